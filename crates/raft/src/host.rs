@@ -20,6 +20,7 @@ use crate::replica::{Parts, Replica};
 use crate::shard::Shard;
 use crate::spans::Spans;
 use crate::status::{KnownLeaders, Leadership};
+use crate::ticker::LeaderContact;
 use crate::transport::{Frame, Inbound, PeerState, Transport};
 use crate::types::Raft;
 use crate::wire::FrameKind;
@@ -108,6 +109,7 @@ impl Host {
             me: me.clone(),
         });
         host.start_maintenance();
+        host.start_ticker();
         Ok(host)
     }
 
@@ -176,6 +178,7 @@ impl Host {
             gate: Mutex::default(),
             barrier: Barrier::default(),
             longer_log: LongerLog::default(),
+            leader_contact: LeaderContact::default(),
             matched,
             peers_without_shard,
             campaign,

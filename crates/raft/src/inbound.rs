@@ -207,6 +207,9 @@ impl Host {
             let answered = calls.lock().pop_front();
             let (call, arrived) = answered.map_or((0, None), |(call, arrived, _)| (call, arrived));
             let accepted = matches!(answer, Ok(Ok(_)));
+            if accepted {
+                shard.leader_contact.renew();
+            }
             let answer = answer.map_or(Answer::Refused(Refusal::Stopped), Answer::Append);
             self.links.answer(from, shard.id(), call, answer).await;
             if let Some(arrived) = arrived {
@@ -226,6 +229,9 @@ impl Host {
                 Some(Ok(answer)) => Answer::Append(answer),
                 Some(Err(_)) | None => Answer::Refused(Refusal::Stopped),
             };
+            if matches!(answer, Answer::Append(Ok(_))) {
+                shard.leader_contact.renew();
+            }
             links.answer(from, shard.id(), call, answer).await;
         });
     }

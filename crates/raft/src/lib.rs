@@ -58,6 +58,7 @@ mod replica;
 pub mod shard;
 mod spans;
 pub mod status;
+mod ticker;
 pub mod transport;
 mod types;
 mod wire;

@@ -256,8 +256,7 @@ impl Host {
         for shard in resumed.into_iter().filter_map(|shard| self.shard(shard)) {
             if shard.leads() {
                 if shard.resume("a replica asks") {
-                    let shard = shard.clone();
-                    self.runtime.spawn(async move { shard.raft.trigger().heartbeat().await });
+                    shard.send_heartbeats();
                 }
             } else if shard.leadership().leader == Some(from) {
                 shard.resume_as_follower("its leader asks", self.links.config.election_max());

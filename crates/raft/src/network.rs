@@ -1,9 +1,10 @@
 //! The consensus library's network over the transport: pipelined, bounded, with a deadline for every answer.
 
+mod pipeline;
+
 use crate::campaign::Campaign;
-use crate::links::{CallError, Links, Pending};
+use crate::links::{CallError, Links};
 use crate::observer::Observer;
-use crate::spans::SentTraces;
 use crate::transport::{EntryTrace, Frame, Lane, PeerState};
 use crate::types::{LogId, Snapshot, Types, Vote, node};
 use crate::wire::{self, Answer, FrameKind, Refusal, SnapshotPiece};
@@ -15,23 +16,19 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{AnyError, EmptyNode, EntryPayload, OptionalSend};
+use openraft::{AnyError, EmptyNode, OptionalSend};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::pin::Pin;
+use pipeline::Pipeline;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Sleep;
 
 /// Appends must be acknowledged within this many heartbeats: a disk may be slow, but a peer must not be
 /// silent.
 const APPEND_TTL_HEARTBEATS: u32 = 20;
-/// Longest time for which a new commit index waits for entries to travel with. It moves with every entry, and
-/// a frame of its own would cost the leader and each follower as much as the entry's.
-const COMMIT_WAIT_MAX: Duration = Duration::from_millis(20);
 /// Pause before a vote is requested again from a node that has not started the shard yet.
 const NOT_STARTED_PAUSE: Duration = Duration::from_millis(20);
 
@@ -165,198 +162,6 @@ fn failed(error: CallError) -> RPCError<Types> {
     }
 }
 
-/// A request that was sent.
-struct Sent {
-    pending: Pending,
-    bytes: usize,
-    request_vote: Vote,
-    prev: Option<LogId>,
-    listed: Option<SentTraces>,
-    /// The last entry of the peer's log if it accepts this request.
-    end: Option<LogId>,
-}
-
-/// Append requests to one replica, answered in order.
-struct Pipeline<S> {
-    peer: Network,
-    to: NodeId,
-    lane: Lane,
-    name: u64,
-    ttl: Duration,
-    input: Option<S>,
-    sent: VecDeque<Sent>,
-    bytes: usize,
-    /// A request with a new commit index and no entries: it waits for the next entries to travel with.
-    waiting_commit: Option<AppendEntriesRequest<Types>>,
-    /// When `waiting_commit` is sent alone. The timer keeps running after entries took the commit index along,
-    /// so that not every entry starts a timer.
-    commit_timer: Option<Pin<Box<Sleep>>>,
-    failed: bool,
-}
-
-fn weight(request: &AppendEntriesRequest<Types>) -> usize {
-    let of = |entry: &crate::types::Entry| match &entry.payload {
-        EntryPayload::Normal(data) => data.header.len() + data.payload.len() + 64,
-        EntryPayload::Blank | EntryPayload::Membership(_) => 128,
-    };
-    128 + request.entries.iter().map(of).sum::<usize>()
-}
-
-impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
-    /// Sends a request now, or a little later if it has only a commit index.
-    async fn take(&mut self, request: AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
-        if let Some(before) = self.waiting_commit.take() {
-            let has_all = (request.vote, request.prev_log_id) == (before.vote, before.prev_log_id)
-                && request.leader_commit >= before.leader_commit;
-            // If it has, its answer is for both: openraft goes by the entry that an answer names.
-            if !has_all {
-                self.send(before).await?;
-            }
-        }
-        // Every node acts on its own applied replica of the controller. Other shards are read from their
-        // leader.
-        let may_wait = self.lane == Lane::Data && self.peer.shard != ShardId::CONTROLLER;
-        if may_wait && request.entries.is_empty() {
-            self.waiting_commit = Some(request);
-            self.commit_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(COMMIT_WAIT_MAX)));
-            return Ok(());
-        }
-        self.send(request).await
-    }
-
-    /// Sends the waiting commit index, if there is one.
-    async fn send_commit(&mut self) -> Result<(), RPCError<Types>> {
-        self.commit_timer = None;
-        match self.waiting_commit.take() {
-            Some(commit) => self.send(commit).await,
-            None => Ok(()),
-        }
-    }
-
-    async fn send(&mut self, request: AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
-        let term = request.vote.leader_id.term;
-        if self.peer.matched.is_reverted(self.to, term) {
-            return Err(unreachable("it has lost entries that it had acknowledged"));
-        }
-        let bytes = weight(&request);
-        let frame = wire::append(self.peer.shard, self.lane, self.name, &request);
-        if self.peer.shard.is_partition() && !frame.payloads.is_empty() && self.peer.links.is_full(self.to) {
-            return Err(failed(CallError::Refused(Refusal::Full)));
-        }
-        let pending = self.peer.links.expect(self.to);
-        let listed = self.peer.links.spans.list(&request);
-        let traces = listed.as_ref().map(SentTraces::traces).unwrap_or_default();
-        let frame = Frame { call: pending.call, traces, ..frame };
-        self.peer.links.send(self.to, frame).await.map_err(failed)?;
-        self.bytes += bytes;
-        let (request_vote, prev) = (request.vote, request.prev_log_id);
-        let end = request.entries.last().map(|entry| entry.log_id).or(prev);
-        self.sent.push_back(Sent { pending, bytes, request_vote, prev, listed, end });
-        Ok(())
-    }
-
-    /// The next answer. Meanwhile further requests are sent, as far as the bounds allow.
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<Types>, RPCError<Types>>> {
-        if self.failed {
-            return None;
-        }
-        let config = &self.peer.links.config;
-        let (max_messages, max_bytes) = (config.pipeline_max_messages, config.pipeline_max_bytes);
-        loop {
-            if self.input.is_none() && self.sent.is_empty() {
-                return None;
-            }
-            let has_room = self.sent.len() < max_messages && self.bytes < max_bytes;
-            let input = if has_room { self.input.as_mut() } else { None };
-            let timer = self.commit_timer.as_mut();
-            let ttl = self.ttl;
-            let taken = tokio::select! {
-                biased;
-                answer = async { match self.sent.front_mut() {
-                    Some(sent) => sent.pending.wait(ttl).await,
-                    None => std::future::pending().await,
-                }} => {
-                    let sent = self.sent.pop_front()?;
-                    self.bytes -= sent.bytes;
-                    let answer = self.heard(&sent, answer);
-                    self.failed = !matches!(answer, Ok(Ok(_)));
-                    return Some(answer);
-                }
-                request = async { match input {
-                    Some(input) => input.next().await,
-                    None => std::future::pending().await,
-                }} => match request {
-                    Some(request) => self.take(request).await,
-                    None => {
-                        self.input = None;
-                        self.send_commit().await
-                    }
-                },
-                () = async { match timer {
-                    Some(timer) => timer.await,
-                    None => std::future::pending().await,
-                }}, if has_room => self.send_commit().await,
-            };
-            if let Err(error) = taken {
-                self.failed = true;
-                return Some(Err(error));
-            }
-        }
-    }
-
-    fn heard(
-        &self,
-        sent: &Sent,
-        answer: Result<Answer, CallError>,
-    ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
-        let Network { shard, observer, matched, links, .. } = &self.peer;
-        if self.lane == Lane::Control {
-            self.peer.peers_without_shard.note(self.to, &answer);
-        }
-        if let Some(listed) = &sent.listed {
-            links.spans.replicated(*shard, self.to, listed, not_taken(&answer));
-        }
-        if answer == Err(CallError::Refused(Refusal::Full)) {
-            links.note_full(self.to);
-        }
-        if planted(Mutant::AckBeforeQuorum) && answer.is_err() {
-            return Ok(Ok(sent.end));
-        }
-        let Answer::Append(answer) = answer.map_err(failed)? else {
-            return Err(failed(CallError::UnexpectedAnswer));
-        };
-        let term = sent.request_vote.leader_id.term;
-        match answer {
-            Ok(Some(id)) => matched.note(self.to, term, id),
-            Ok(None) | Err(StreamAppendError::HigherVote(_)) => {}
-            Err(StreamAppendError::Conflict(id)) => {
-                // A heartbeat refers to an entry that is known to match.
-                let is_known = self.lane == Lane::Control && sent.prev.is_some();
-                if is_known {
-                    matched.note(self.to, term, id);
-                }
-                if matched.contradicts(self.to, term, id) {
-                    let why = format!("it lacks entry {id}, which it had acknowledged");
-                    links.metrics.reversions.inc();
-                    observer.reverted(*shard, self.to, &why);
-                    return Err(unreachable(why));
-                }
-            }
-        }
-        Ok(answer)
-    }
-}
-
-/// Why a peer did not accept entries; `None` if it did.
-fn not_taken(answer: &Result<Answer, CallError>) -> Option<String> {
-    match answer {
-        Ok(Answer::Append(Ok(_))) => None,
-        Ok(Answer::Append(Err(refusal))) => Some(format!("{refusal:?}")),
-        Ok(_) => Some(CallError::UnexpectedAnswer.to_string()),
-        Err(error) => Some(error.to_string()),
-    }
-}
-
 impl Peer {
     async fn ask_vote(
         &self,
@@ -467,20 +272,7 @@ impl RaftNetworkV2<Types> for Peer {
                 Lane::Control => option.hard_ttl(),
                 Lane::Data => links.config.heartbeat() * APPEND_TTL_HEARTBEATS,
             };
-            let mut pipeline = Pipeline {
-                peer: self.network.clone(),
-                to: self.to,
-                lane: self.lane,
-                name: links.number(),
-                ttl,
-                input: Some(input),
-                sent: VecDeque::new(),
-                bytes: 0,
-                waiting_commit: None,
-                commit_timer: None,
-                failed: false,
-            };
-            pipeline.send(first).await?;
+            let pipeline = Pipeline::start(self, ttl, first, input).await?;
             let answers: BoxStream<'s, _> =
                 Box::pin(futures::stream::unfold(pipeline, async |mut pipeline| {
                     let answer = pipeline.next().await?;

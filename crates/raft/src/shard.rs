@@ -11,6 +11,7 @@ use crate::network::{Matched, PeersWithoutShard};
 use crate::proposal::{Gate, Known, Released, ReplySender, Waiting, WriteResult, write_result};
 use crate::replica::Replica;
 use crate::status::{Leadership, Progress, ReplicaStatus};
+use crate::ticker::LeaderContact;
 use crate::types::{Data, Raft, Reply, from_raft, node};
 use bytes::Bytes;
 use flotilla_machine::Command;
@@ -48,6 +49,7 @@ pub struct Shard {
     pub(crate) gate: Mutex<Gate>,
     pub(crate) barrier: Barrier,
     pub(crate) longer_log: LongerLog,
+    pub(crate) leader_contact: LeaderContact,
     pub(crate) matched: Arc<Matched>,
     pub(crate) peers_without_shard: Arc<PeersWithoutShard>,
     pub(crate) campaign: Arc<Campaign>,

@@ -38,7 +38,7 @@ async fn a_new_shard_has_a_leader_in_milliseconds_and_appends_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn followers_hear_of_a_commit_with_the_next_entries_or_soon() {
+async fn followers_hear_of_a_commit_with_the_next_entries_or_heartbeat() {
     let cluster = Cluster::start(3, config()).await;
     cluster.start_shard(SHARD, &[1, 2, 3]).await;
     cluster.append(SHARD, b"first").await;
@@ -53,7 +53,8 @@ async fn followers_hear_of_a_commit_with_the_next_entries_or_soon() {
     assert!(frames < 600, "{frames} frames");
     let start = Instant::now();
     cluster.converge(SHARD).await;
-    assert!(start.elapsed() < Duration::from_millis(100), "converged after {:?}", start.elapsed());
+    let two_intervals = Duration::from_millis(2 * cluster.config.heartbeat_ms);
+    assert!(start.elapsed() <= two_intervals, "converged after {:?}", start.elapsed());
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,6 +11,7 @@ mod cluster;
 mod fast_election;
 mod full;
 mod harness;
+mod heartbeats;
 mod order;
 mod quiesce;
 mod replicas;

@@ -1,0 +1,221 @@
+//! One stream of append requests from a leader to a replica: several in flight, answered in order.
+
+use super::{Network, Peer, failed, unreachable};
+use crate::links::{CallError, Pending};
+use crate::spans::SentTraces;
+use crate::transport::{Frame, Lane};
+use crate::types::{LogId, Types, Vote};
+use crate::wire::{self, Answer, Refusal};
+use flotilla_types::{Mutant, NodeId, ShardId, planted};
+use futures::{Stream, StreamExt};
+use openraft::EntryPayload;
+use openraft::errors::RPCError;
+use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// A request that was sent.
+struct Sent {
+    pending: Pending,
+    bytes: usize,
+    request_vote: Vote,
+    prev: Option<LogId>,
+    listed: Option<SentTraces>,
+    /// The last entry of the peer's log if it accepts this request.
+    end: Option<LogId>,
+}
+
+/// Append requests to one replica, answered in order.
+pub(super) struct Pipeline<S> {
+    peer: Network,
+    to: NodeId,
+    lane: Lane,
+    name: u64,
+    ttl: Duration,
+    input: Option<S>,
+    sent: VecDeque<Sent>,
+    bytes: usize,
+    /// A request with a new commit index and no entries. The next entries or heartbeat carry that index too,
+    /// and a frame of its own would cost the leader and the follower as much as an entry's.
+    waiting_commit: Option<AppendEntriesRequest<Types>>,
+    failed: bool,
+}
+
+fn weight(request: &AppendEntriesRequest<Types>) -> usize {
+    let of = |entry: &crate::types::Entry| match &entry.payload {
+        EntryPayload::Normal(data) => data.header.len() + data.payload.len() + 64,
+        EntryPayload::Blank | EntryPayload::Membership(_) => 128,
+    };
+    128 + request.entries.iter().map(of).sum::<usize>()
+}
+
+impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
+    /// Sends the `first` request. Those of `input` follow while answers are awaited.
+    pub async fn start(
+        peer: &Peer,
+        ttl: Duration,
+        first: AppendEntriesRequest<Types>,
+        input: S,
+    ) -> Result<Self, RPCError<Types>> {
+        let mut pipeline = Self {
+            peer: peer.network.clone(),
+            to: peer.to,
+            lane: peer.lane,
+            name: peer.network.links.number(),
+            ttl,
+            input: Some(input),
+            sent: VecDeque::new(),
+            bytes: 0,
+            waiting_commit: None,
+            failed: false,
+        };
+        pipeline.send(first).await?;
+        Ok(pipeline)
+    }
+
+    /// Sends a request, or lets it wait if it has only a commit index.
+    async fn take(&mut self, request: AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
+        if let Some(before) = self.waiting_commit.take() {
+            let has_all = (request.vote, request.prev_log_id) == (before.vote, before.prev_log_id)
+                && request.leader_commit >= before.leader_commit;
+            // If it has, its answer is for both: openraft goes by the entry that an answer names.
+            if !has_all {
+                self.send(before).await?;
+            }
+        }
+        // Every node acts on its own applied replica of the controller. Other shards are read from their
+        // leader.
+        let may_wait = self.lane == Lane::Data && self.peer.shard != ShardId::CONTROLLER;
+        if may_wait && request.entries.is_empty() {
+            self.waiting_commit = Some(request);
+            return Ok(());
+        }
+        self.send(request).await
+    }
+
+    /// Sends the waiting commit index, if there is one.
+    async fn send_commit(&mut self) -> Result<(), RPCError<Types>> {
+        match self.waiting_commit.take() {
+            Some(commit) => self.send(commit).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn send(&mut self, request: AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
+        let term = request.vote.leader_id.term;
+        if self.peer.matched.is_reverted(self.to, term) {
+            return Err(unreachable("it has lost entries that it had acknowledged"));
+        }
+        let bytes = weight(&request);
+        let frame = wire::append(self.peer.shard, self.lane, self.name, &request);
+        if self.peer.shard.is_partition() && !frame.payloads.is_empty() && self.peer.links.is_full(self.to) {
+            return Err(failed(CallError::Refused(Refusal::Full)));
+        }
+        let pending = self.peer.links.expect(self.to);
+        let listed = self.peer.links.spans.list(&request);
+        let traces = listed.as_ref().map(SentTraces::traces).unwrap_or_default();
+        let frame = Frame { call: pending.call, traces, ..frame };
+        self.peer.links.send(self.to, frame).await.map_err(failed)?;
+        self.bytes += bytes;
+        let (request_vote, prev) = (request.vote, request.prev_log_id);
+        let end = request.entries.last().map(|entry| entry.log_id).or(prev);
+        self.sent.push_back(Sent { pending, bytes, request_vote, prev, listed, end });
+        Ok(())
+    }
+
+    /// The next answer. Meanwhile further requests are sent, as far as the bounds allow.
+    pub async fn next(&mut self) -> Option<Result<StreamAppendResult<Types>, RPCError<Types>>> {
+        if self.failed {
+            return None;
+        }
+        let config = &self.peer.links.config;
+        let (max_messages, max_bytes) = (config.pipeline_max_messages, config.pipeline_max_bytes);
+        loop {
+            if self.input.is_none() && self.sent.is_empty() {
+                return None;
+            }
+            let has_room = self.sent.len() < max_messages && self.bytes < max_bytes;
+            let input = if has_room { self.input.as_mut() } else { None };
+            let ttl = self.ttl;
+            let taken = tokio::select! {
+                biased;
+                answer = async { match self.sent.front_mut() {
+                    Some(sent) => sent.pending.wait(ttl).await,
+                    None => std::future::pending().await,
+                }} => {
+                    let sent = self.sent.pop_front()?;
+                    self.bytes -= sent.bytes;
+                    let answer = self.heard(&sent, answer);
+                    self.failed = !matches!(answer, Ok(Ok(_)));
+                    return Some(answer);
+                }
+                request = async { match input {
+                    Some(input) => input.next().await,
+                    None => std::future::pending().await,
+                }} => match request {
+                    Some(request) => self.take(request).await,
+                    None => {
+                        self.input = None;
+                        self.send_commit().await
+                    }
+                },
+            };
+            if let Err(error) = taken {
+                self.failed = true;
+                return Some(Err(error));
+            }
+        }
+    }
+
+    fn heard(
+        &self,
+        sent: &Sent,
+        answer: Result<Answer, CallError>,
+    ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
+        let Network { shard, observer, matched, links, .. } = &self.peer;
+        if self.lane == Lane::Control {
+            self.peer.peers_without_shard.note(self.to, &answer);
+        }
+        if let Some(listed) = &sent.listed {
+            links.spans.replicated(*shard, self.to, listed, not_taken(&answer));
+        }
+        if answer == Err(CallError::Refused(Refusal::Full)) {
+            links.note_full(self.to);
+        }
+        if planted(Mutant::AckBeforeQuorum) && answer.is_err() {
+            return Ok(Ok(sent.end));
+        }
+        let Answer::Append(answer) = answer.map_err(failed)? else {
+            return Err(failed(CallError::UnexpectedAnswer));
+        };
+        let term = sent.request_vote.leader_id.term;
+        match answer {
+            Ok(Some(id)) => matched.note(self.to, term, id),
+            Ok(None) | Err(StreamAppendError::HigherVote(_)) => {}
+            Err(StreamAppendError::Conflict(id)) => {
+                // A heartbeat refers to an entry that is known to match.
+                let is_known = self.lane == Lane::Control && sent.prev.is_some();
+                if is_known {
+                    matched.note(self.to, term, id);
+                }
+                if matched.contradicts(self.to, term, id) {
+                    let why = format!("it lacks entry {id}, which it had acknowledged");
+                    links.metrics.reversions.inc();
+                    observer.reverted(*shard, self.to, &why);
+                    return Err(unreachable(why));
+                }
+            }
+        }
+        Ok(answer)
+    }
+}
+
+/// Why a peer did not accept entries; `None` if it did.
+fn not_taken(answer: &Result<Answer, CallError>) -> Option<String> {
+    match answer {
+        Ok(Answer::Append(Ok(_))) => None,
+        Ok(Answer::Append(Err(refusal))) => Some(format!("{refusal:?}")),
+        Ok(_) => Some(CallError::UnexpectedAnswer.to_string()),
+        Err(error) => Some(error.to_string()),
+    }
+}

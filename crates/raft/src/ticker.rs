@@ -1,0 +1,86 @@
+//! One timer for all active shards of a node, in place of a timer for each.
+//!
+//! openraft wakes every replica five times per heartbeat interval to look at its deadlines. With a thousand
+//! shards that costs more than their entries. So the host visits each active shard once per interval:
+//!
+//! - A leader sends its heartbeats then. Those of many shards share a packet.
+//! - A follower that hears its leader has nothing to do.
+//! - Any other replica gets openraft's ticks back, before its election timeout can have passed.
+
+use crate::host::Host;
+use crate::shard::Shard;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// Shards are visited in so many slots of an interval, so that entries do not wait behind all heartbeats.
+const SLOTS: u32 = 8;
+/// Visits for which one accepted append keeps a follower's ticks off. The next visit comes within three
+/// heartbeat intervals of the append, and no election timeout is shorter.
+const VISITS_PER_CONTACT: u32 = 2;
+
+/// Whether a follower has heard its leader lately, as the number of visits for which that still holds.
+#[derive(Debug, Default)]
+pub(crate) struct LeaderContact(AtomicU32);
+
+impl LeaderContact {
+    /// The follower has accepted entries or a heartbeat.
+    pub fn renew(&self) {
+        self.0.store(VISITS_PER_CONTACT, Ordering::Relaxed);
+    }
+
+    /// Counts one visit. Returns true if the contact is still recent.
+    fn count_down(&self) -> bool {
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
+    }
+}
+
+impl Host {
+    /// Starts the task that visits the shards. It ends with the host: a node that hands over its leadership
+    /// still sends heartbeats.
+    pub(crate) fn start_ticker(self: &Arc<Self>) {
+        let host = Arc::downgrade(self);
+        let period = self.links.config.heartbeat();
+        self.runtime.spawn(async move {
+            let mut interval = tokio::time::interval(period);
+            interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+            loop {
+                let begun = interval.tick().await;
+                let Some(shards) = host.upgrade().map(|host| host.shards()) else { return };
+                // Weak, so that a stopped shard lets go of the store at once.
+                let mut slots: BTreeMap<u32, Vec<_>> = BTreeMap::new();
+                for shard in shards.into_iter().filter(|shard| !shard.is_quiesced()) {
+                    slots.entry(shard.id().0 % SLOTS).or_default().push(Arc::downgrade(&shard));
+                }
+                for (slot, shards) in slots {
+                    tokio::time::sleep_until(begun + period * slot / SLOTS).await;
+                    shards.iter().filter_map(|shard| shard.upgrade()).for_each(|shard| shard.visit());
+                }
+            }
+        });
+    }
+}
+
+impl Shard {
+    fn visit(&self) {
+        let leads = self.leads();
+        let hears_leader = self.leader_contact.count_down();
+        {
+            // Under this lock the shard is not being quiesced, which stops its ticks too.
+            let _gate = self.gate.lock();
+            if self.is_quiesced() || self.is_stopped() {
+                return;
+            }
+            self.raft.runtime_config().tick(!leads && !hears_leader);
+        }
+        if leads {
+            self.send_heartbeats();
+        }
+    }
+
+    /// Leader only: sends a heartbeat to each replica that has not just acknowledged something else.
+    pub(crate) fn send_heartbeats(&self) {
+        let raft = self.raft.clone();
+        self.runtime.spawn(async move { raft.trigger().heartbeat().await });
+    }
+}
