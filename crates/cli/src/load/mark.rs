@@ -62,12 +62,11 @@ impl Mark {
         value.put_u64_le(self.sequence);
         value.put_u64_le(self.due_us);
         value.put_u64_le(hash(&value));
+        value.resize(size.max(MARK_BYTES), 0);
         let mut filling = self.filling();
-        while value.len() < size {
-            let word = filling.next_word();
-            let room = (size - value.len()).min(word.len());
-            value.put_slice(&word[..room]);
-        }
+        let (words, rest) = value[MARK_BYTES..].as_chunks_mut();
+        words.fill_with(|| filling.next_word());
+        rest.copy_from_slice(&filling.next_word()[..rest.len()]);
         value.freeze()
     }
 
@@ -82,7 +81,9 @@ impl Mark {
         }
         let Some(mark) = Self::read(value) else { return Found::Corrupt };
         let mut filling = mark.filling();
-        let whole = value[MARK_BYTES..].chunks(4).all(|chunk| filling.next_word().starts_with(chunk));
+        let (words, rest) = value[MARK_BYTES..].as_chunks();
+        let whole =
+            words.iter().all(|word| *word == filling.next_word()) && filling.next_word().starts_with(rest);
         if whole { Found::Mark(mark) } else { Found::Corrupt }
     }
 

@@ -154,10 +154,11 @@ async fn produce(
 ) -> Result<(Report, Ended), Failed> {
     let client = session.client().await?;
     let plan = Plan::new(arguments, &client).await?;
+    let clients = producers::connect(session, &client, &plan).await?;
     let checks = Checks::default();
     let measure = measure(session, arguments.warm_up);
     let ended = tokio::select! {
-        sent = producers::run(&client, &plan, &measure, &checks, Ends::Stored) => sent.map(|()| Ended::Complete)?,
+        sent = producers::run(&clients, &plan, &measure, &checks, Ends::Stored) => sent.map(|()| Ended::Complete)?,
         () = measure.lines(arguments.rate) => Ended::Complete,
         () = signals.any() => Ended::Interrupted,
     };
@@ -173,13 +174,14 @@ async fn both(
 ) -> Result<(Report, Ended), Failed> {
     let client = session.client().await?;
     let plan = Plan::new(arguments, &client).await?;
+    let clients = producers::connect(session, &client, &plan).await?;
     let mut consumer = consumers::at_the_end(&client, &arguments.topic).await?;
     let checks = Checks::default();
     let measure = measure(session, arguments.warm_up);
     let time_acks = kills.is_some();
     let reading = consumers::run(&mut consumer, plan.run, &measure, &checks, !time_acks);
     let ends = if time_acks { Ends::Stored } else { Ends::Read };
-    let sending = producers::run(&client, &plan, &measure, &checks, ends);
+    let sending = producers::run(&clients, &plan, &measure, &checks, ends);
     let killing = async {
         match kills {
             Some(kills) => failover::kill(kills, &measure, session.shows_progress()).await,
@@ -204,12 +206,13 @@ async fn queue(
 ) -> Result<(Report, Ended), Failed> {
     let client = session.client().await?;
     let plan = Plan::new(&arguments.load, &client).await?;
+    let clients = producers::connect(session, &client, &plan).await?;
     let mut workers = Workers::start(session, arguments).await?;
     let checks = Checks::default();
     let measure = measure(session, arguments.load.warm_up);
     let windows = Windows::new(&plan);
     let working = workers.run(plan.run, &measure, &checks, &windows);
-    let sending = producers::run(&client, &plan, &measure, &checks, Ends::Worked(&windows));
+    let sending = producers::run(&clients, &plan, &measure, &checks, Ends::Worked(&windows));
     // If the workers receive no more records, the producers' windows stay full: the run ends nevertheless.
     let most = plan.duration + plan.options.delivery_timeout;
     let sending = async { tokio::time::timeout(most, sending).await.unwrap_or(Ok(())) };

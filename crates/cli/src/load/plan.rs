@@ -45,7 +45,7 @@ pub struct ProduceArguments {
     #[arg(short = 's', long, value_parser = size, default_value = "1KiB", value_name = "SIZE")]
     pub size: ByteSize,
     /// Producers, each with connections of its own
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=256))]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub producers: u32,
     /// How batches are compressed
     #[arg(short = 'z', long, value_enum, ignore_case = true, default_value = "none")]

@@ -6,8 +6,10 @@ use super::measure::Measure;
 use super::plan::{Plan, WINDOW_MAX};
 use crate::exit::Failed;
 use crate::produce::Outlet;
+use crate::session::Session;
 use flotilla_client::{Client, Delivery, Record, TransactionOptions};
 use flotilla_types::PartitionId;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,15 +54,29 @@ fn window(plan: &Plan) -> Arc<Semaphore> {
     Arc::new(Semaphore::new(plan.window as usize))
 }
 
+/// A client for each producer, `first` among them: producers of one client would share its connections.
+pub async fn connect(session: &Session, first: &Client, plan: &Plan) -> Result<Vec<Client>, Failed> {
+    // The usual soft limit of 1,024 open files is too low for hundreds of clients. Where it cannot be raised, a
+    // connection fails with the reason.
+    let files = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files });
+    let mut clients = vec![first.clone()];
+    for _ in 1..plan.producers {
+        clients.push(session.client().await?);
+    }
+    Ok(clients)
+}
+
 /// Sends all that is planned and waits until every record is acknowledged, or has failed.
 pub async fn run(
-    client: &Client,
+    clients: &[Client],
     plan: &Plan,
     measure: &Measure,
     checks: &Checks,
     ends: Ends<'_>,
 ) -> Result<(), Failed> {
-    let each = (0..plan.producers).map(|number| one(client, plan, measure, checks, ends, number));
+    let each =
+        clients.iter().zip(0..).map(|(client, number)| one(client, plan, measure, checks, ends, number));
     futures::future::try_join_all(each).await?;
     Ok(())
 }
