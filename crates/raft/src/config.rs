@@ -120,8 +120,8 @@ impl Config {
         openraft::Config {
             cluster_name: "flotilla".into(),
             heartbeat_interval: self.heartbeat_ms,
-            // A replicated entry counts as a heartbeat. Less than the interval, or each heartbeat would
-            // suppress the next one.
+            // A replicated entry counts as a heartbeat. This limit is below the heartbeat interval, or each
+            // heartbeat would suppress the next one.
             heartbeat_min_interval: Some(self.heartbeat_ms * 9 / 10),
             election_timeout_min: self.election_min_ms,
             election_timeout_max: self.election_max_ms,

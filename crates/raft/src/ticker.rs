@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Shards are visited in so many slots of an interval, so that entries do not wait behind all heartbeats.
+/// The host spreads its visits over this many slots of an interval, so that heartbeats come in small bursts.
 const SLOTS: u32 = 8;
-/// Visits for which one accepted append keeps a follower's ticks off. The next visit comes within three
-/// heartbeat intervals of the append, and no election timeout is shorter.
+/// Visits for which one accepted append keeps a follower's ticks off. The visit after those comes within
+/// three heartbeat intervals of the append, and no election timeout is shorter.
 const VISITS_PER_CONTACT: u32 = 2;
 
 /// Whether a follower has heard its leader lately, as the number of visits for which that still holds.
@@ -47,7 +47,7 @@ impl Host {
             loop {
                 let begun = interval.tick().await;
                 let Some(shards) = host.upgrade().map(|host| host.shards()) else { return };
-                // Weak, so that a stopped shard lets go of the store at once.
+                // The slots hold weak references, so that a stopped shard lets go of the store at once.
                 let mut slots: BTreeMap<u32, Vec<_>> = BTreeMap::new();
                 for shard in shards.into_iter().filter(|shard| !shard.is_quiesced()) {
                     slots.entry(shard.id().0 % SLOTS).or_default().push(Arc::downgrade(&shard));
@@ -62,11 +62,12 @@ impl Host {
 }
 
 impl Shard {
+    /// Turns openraft's ticks on only if the replica may have to campaign, and sends a leader's heartbeats.
     fn visit(&self) {
         let leads = self.leads();
         let hears_leader = self.leader_contact.count_down();
         {
-            // Under this lock the shard is not being quiesced, which stops its ticks too.
+            // `Shard::quiesce` stops the ticks under this lock, so a visit cannot restart them afterwards.
             let _gate = self.gate.lock();
             if self.is_quiesced() || self.is_stopped() {
                 return;

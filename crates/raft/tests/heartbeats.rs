@@ -14,7 +14,7 @@ async fn steady() -> (Cluster, Duration) {
     let cluster = Cluster::start(3, config).await;
     cluster.start_shard(SHARD, &[1, 2, 3]).await;
     cluster.append(SHARD, b"first").await;
-    // Between two heartbeats.
+    // Each test begins between two heartbeats.
     tokio::time::sleep(10 * interval + interval / 4).await;
     (cluster, interval)
 }

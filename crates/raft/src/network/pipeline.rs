@@ -78,7 +78,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         if let Some(before) = self.waiting_commit.take() {
             let has_all = (request.vote, request.prev_log_id) == (before.vote, before.prev_log_id)
                 && request.leader_commit >= before.leader_commit;
-            // If it has, its answer is for both: openraft goes by the entry that an answer names.
+            // One answer then serves both requests: openraft goes by the entry that an answer names.
             if !has_all {
                 self.send(before).await?;
             }
