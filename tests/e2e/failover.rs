@@ -35,7 +35,7 @@ async fn measure(departure: Departure, partitions: u32, rounds: u32) {
     for _ in 0..rounds {
         running.acknowledges(enough, PROGRESS).await;
         let leader = cluster.leader(TOPIC, 0).await;
-        let since = running.history.events().last().map_or(0, |event| event.at);
+        let since = running.history.now();
         running.history.fault(format!("{departure:?}: node {leader}"));
         match departure {
             Departure::Asked => {
@@ -59,6 +59,7 @@ async fn measure(departure: Departure, partitions: u32, rounds: u32) {
     scan(&cluster, TOPIC, partitions, &history).await;
     judge(&cluster, &history);
     cluster.assert_healthy();
+    println!("gaps, round by round: {longest:.0?}");
     longest.sort_unstable();
     let (median, most) = (longest[longest.len() / 2], longest[longest.len() - 1]);
     println!(
@@ -69,7 +70,7 @@ async fn measure(departure: Departure, partitions: u32, rounds: u32) {
 
 /// Of each partition, the longest silence since `since`, once all were heard again.
 async fn silences_until_all_are_heard(running: &Running, partitions: u32, since: u64) -> Vec<Duration> {
-    let now = || silences(&running.history.events(), partitions, since);
+    let now = || silences(&running.history.events_after(since), partitions, since);
     let all_are_heard = async {
         loop {
             running.acknowledges(100 * partitions.min(12) as usize, PROGRESS).await;

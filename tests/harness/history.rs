@@ -3,6 +3,7 @@
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::io::Write;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// How far an operation is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -164,11 +165,13 @@ pub fn machine_time() -> u64 {
 pub struct History {
     begun: u64,
     events: Mutex<Vec<Event>>,
+    /// Counted as they come: a look through all events would hold up the clients whose times are measured.
+    acknowledged: AtomicUsize,
 }
 
 impl Default for History {
     fn default() -> Self {
-        Self { begun: machine_time(), events: Mutex::default() }
+        Self { begun: machine_time(), events: Mutex::default(), acknowledged: AtomicUsize::new(0) }
     }
 }
 
@@ -182,7 +185,8 @@ impl History {
     pub fn add_at_node(&self, process: u32, stage: Stage, node: Option<u32>, operation: Operation) {
         let mut events = self.events.lock();
         // Within the lock, so that the order of lines is the order of times.
-        let at = machine_time() - self.begun;
+        let at = self.now();
+        self.count(stage, &operation);
         events.push(Event { at, process, stage, node, operation });
     }
 
@@ -191,7 +195,19 @@ impl History {
         let at = noted.saturating_sub(self.begun);
         let mut events = self.events.lock();
         let place = events.partition_point(|event| event.at <= at);
+        self.count(stage, &operation);
         events.insert(place, Event { at, process, stage, node: None, operation });
+    }
+
+    fn count(&self, stage: Stage, operation: &Operation) {
+        if stage == Stage::Ok && matches!(operation, Operation::Send { .. }) {
+            self.acknowledged.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// The time of an event that happens now.
+    pub fn now(&self) -> u64 {
+        machine_time() - self.begun
     }
 
     /// Notes what the test did to the cluster.
@@ -209,10 +225,15 @@ impl History {
         self.events.lock().clone()
     }
 
+    /// The events after a time.
+    pub fn events_after(&self, at: u64) -> Vec<Event> {
+        let events = self.events.lock();
+        events[events.partition_point(|event| event.at <= at)..].to_vec()
+    }
+
     /// Sends that were answered with success so far.
     pub fn acknowledged(&self) -> usize {
-        let ok = |e: &&Event| e.stage == Stage::Ok && matches!(e.operation, Operation::Send { .. });
-        self.events.lock().iter().filter(ok).count()
+        self.acknowledged.load(Ordering::Relaxed)
     }
 
     /// Writes one JSON object a line.
