@@ -219,13 +219,16 @@ impl Metadata {
     async fn follow(&self) {
         let mut backoff = Backoff::default();
         loop {
+            let begun = self.options.clock.monotonic();
             for endpoint in self.endpoints() {
                 match self.follow_at(&endpoint).await {
                     Ok(()) => backoff.reset(),
                     Err(error) => tracing::debug!(%endpoint, %error, "metadata watch could not begin"),
                 }
             }
-            tokio::time::sleep(backoff.pause(&*self.options.random, None).max(REFRESH_EVERY)).await;
+            // The pause counts from the round's start: when a long watch ends, leaders are about to change.
+            let pause = backoff.pause(&*self.options.random, None).max(REFRESH_EVERY);
+            tokio::time::sleep(begun.plus(pause).since(self.options.clock.monotonic())).await;
         }
     }
 

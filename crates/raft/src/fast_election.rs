@@ -27,9 +27,9 @@ use flotilla_types::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::watch;
 
 /// How long a candidate has before the next one in turn campaigns. An election takes a tenth of it, even with
 /// hundreds of shards.
@@ -41,18 +41,24 @@ pub(crate) const CAMPAIGNS_AT_ONCE: usize = 64;
 /// Longest wait for this node's log to be synced before it campaigns.
 const FLUSH_WAIT: Duration = Duration::from_millis(50);
 
-/// Candidates that this replica refused because its own log is longer.
+/// The latest term in which this replica refused a candidate because its own log is longer.
 #[derive(Debug, Default)]
-pub(crate) struct LongerLog {
-    term: AtomicU64,
-    news: Notify,
-}
+pub(crate) struct LongerLog(watch::Sender<u64>);
 
 impl LongerLog {
-    /// A candidate of `term` was refused that campaigned because its leader is gone.
+    /// A candidate of `term` was refused.
     pub fn note(&self, term: u64) {
-        self.term.fetch_max(term, Ordering::AcqRel);
-        self.news.notify_one();
+        self.0.send_modify(|latest| *latest = term.max(*latest));
+    }
+
+    fn term(&self) -> u64 {
+        *self.0.borrow()
+    }
+
+    /// Waits for a refusal in a later term than `term`, and returns its term. Refusals of earlier elections
+    /// must not count: the replica would campaign out of turn and split the votes.
+    async fn after(&self, term: u64) -> u64 {
+        self.0.subscribe().wait_for(|latest| *latest > term).await.map_or(term, |latest| *latest)
     }
 }
 
@@ -118,11 +124,12 @@ impl Host {
             }
         }
         let mut turn = TURN * rank;
+        let mut refused_in = vote.leader_id.term;
         for _ in 0..CAMPAIGNS_MAX {
             tokio::select! {
                 biased;
                 () = shard.has_leader_after(&vote) => return true,
-                () = shard.longer_log.news.notified() => {}
+                term = shard.longer_log.after(refused_in) => refused_in = term,
                 () = tokio::time::sleep(turn) => {}
             }
             // The old leader has been heard from again, so it is alive: stop campaigning.
@@ -203,7 +210,7 @@ impl Shard {
             Ok(Some(Ok(Err(_)))) | Err(_) => return trigger.elect(true).await.map_err(|_| Stopped),
         }
         // The candidate with the shorter log has voted for itself in that term.
-        if self.longer_log.term.load(Ordering::Acquire) > vote.leader_id.term {
+        if self.longer_log.term() > vote.leader_id.term {
             trigger.elect(false).await.map_err(|_| Stopped)?;
         }
         Ok(())

@@ -25,6 +25,11 @@ use tonic::transport::{Channel, Endpoint};
 /// Largest packet taken or sent: frames with several of the largest batches still fit.
 pub(super) const PACKET_MAX_BYTES: usize = 64 << 20;
 
+/// Pauses between the first tries after a lost connection. A process that ends may close its listener last, so
+/// that the first try is reset and not refused; its shards elect only after a refusal.
+const PROBE_PAUSES: [Duration; 4] =
+    [Duration::from_millis(1), Duration::from_millis(2), Duration::from_millis(4), Duration::from_millis(8)];
+
 /// One peer.
 #[derive(Debug)]
 pub(super) struct Link {
@@ -273,6 +278,7 @@ impl Keeper {
         let metrics = &self.shared.metrics;
         metrics.links(&labels);
         let mut pause = settings.reconnect_min;
+        let mut probes = [].iter();
         loop {
             let stood = self.converse(&labels).await;
             metrics.link_up.get_or_create(&labels).set(0);
@@ -280,6 +286,7 @@ impl Keeper {
                 Ok(why) => {
                     metrics.link_losses.get_or_create(&labels).inc();
                     pause = settings.reconnect_min;
+                    probes = PROBE_PAUSES.iter();
                     tracing::debug!(peer = %self.peer, lane = labels.lane, "connection lost: {why}");
                     if let Some(link) = self.link.upgrade() {
                         link.log.lock().lost(why);
@@ -291,6 +298,10 @@ impl Keeper {
             };
             if let Some(link) = self.link.upgrade() {
                 link.log_not_connected(labels.lane, &why);
+            }
+            if let Some(probe) = probes.next() {
+                tokio::time::sleep(*probe).await;
+                continue;
             }
             let jitter = self.shared.random.below(1 + pause.as_micros() as u64 / 2);
             tokio::select! {

@@ -240,6 +240,33 @@ async fn a_lost_peer_is_reported_and_found_again() {
     assert_eq!(states, [PeerState::Up, PeerState::Refused, PeerState::Up], "gone is said once");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_that_closes_its_listener_last_is_found_gone_without_a_pause() {
+    let hour = Duration::from_secs(3600);
+    let (one, two) =
+        (end_with(1, 1, Settings { reconnect_min: hour, reconnect_max: hour, ..settings() }), end(2));
+    two.transport.learn(NodeId(1), "127.0.0.1:1");
+    two.start();
+    let (listener, at) = listen("127.0.0.1:0").await;
+    let _serving = two.serve(listener);
+    let (relay, relay_at) = listen("127.0.0.1:0").await;
+    one.transport.learn(TWO, &relay_at.to_string());
+    one.start();
+    let mut lanes = tokio::task::JoinSet::new();
+    for _ in 0..2 {
+        let (mut near, _) = relay.accept().await.unwrap();
+        let mut far = tokio::net::TcpStream::connect(at).await.unwrap();
+        lanes.spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+    }
+    until("up", || one.transport.state(TWO) == PeerState::Up).await;
+
+    lanes.shutdown().await;
+    let first_tries = (relay.accept().await.unwrap(), relay.accept().await.unwrap());
+    drop(relay);
+    drop(first_tries);
+    until("gone", || one.transport.state(TWO) == PeerState::Refused).await;
+}
+
 /// All nodes of a cluster have new addresses: what each has stored of the others is old, and their configurations are right.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_is_found_where_the_configuration_says_though_stored_state_says_otherwise() {
