@@ -58,7 +58,7 @@ impl Default for Options {
 pub struct ProducerOptions {
     /// How long a batch waits for more records while an earlier batch of its partition is on the way; with
     /// nothing on the way it is sent at once. While a node has 64 of this producer's batches to answer, others wait
-    /// until their partition has none on the way. Zero never waits. Default 5 ms.
+    /// for their turn, unless they are full or flushed. Zero never waits. Default 5 ms.
     pub linger: Duration,
     /// A batch is closed when its body reaches this, before compression. At most the topic's
     /// `max_batch_bytes`, which is looked up once per topic. Default 512 KiB.

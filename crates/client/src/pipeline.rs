@@ -34,16 +34,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
+use turn::Turn;
 
 mod recovery;
 mod remainder;
+mod turn;
 
 /// An attempt is given up this much after the server should have answered it, or after as much again as it
 /// had, whichever is less.
 const ANSWER_SLACK: Duration = Duration::from_secs(1);
-/// While a node has so many batches to answer, others gather records until their partition has none in flight: a batch
-/// costs the nodes as much as dozens of records.
-const BUSY_IN_FLIGHT: usize = 64;
 /// How long the old leader may still answer once a newer one is known.
 const OLD_LEADER_GRACE: Duration = Duration::from_millis(300);
 
@@ -138,6 +137,7 @@ pub(crate) struct Pipeline {
     pause_until: Option<Monotonic>,
     abandon_at: Option<Monotonic>,
     linger: Option<Duration>,
+    turn: Turn,
     backoff: Backoff,
     last_error: Option<Error>,
 }
@@ -170,6 +170,7 @@ impl Pipeline {
             pause_until: None,
             abandon_at: None,
             linger: None,
+            turn: Turn::None,
             backoff: Backoff::default(),
             last_error: None,
         }
@@ -181,6 +182,9 @@ impl Pipeline {
             self.identity = self.shared.identities.current(&self.shared.client).await;
         }
         loop {
+            if self.turn.ends_at().is_some_and(|at| at <= self.now()) {
+                self.turn.pass();
+            }
             self.expire().await;
             if self.end_with_transaction() {
                 return;
@@ -254,7 +258,15 @@ impl Pipeline {
 
     /// Whether the leader's node has so many batches to answer that few large ones are faster than many small ones.
     fn is_leader_busy(&self) -> bool {
-        self.stream.as_ref().is_some_and(|(stream, _)| stream.in_flight() >= BUSY_IN_FLIGHT)
+        self.stream.as_ref().is_some_and(|(stream, _)| stream.is_busy())
+    }
+
+    /// Whether a batch that is not full may go without lingering: none is in flight, and it is the partition's turn.
+    fn may_send_early(&mut self, now: Monotonic) -> bool {
+        if !self.window.is_empty() || !self.queue.batcher.lock().is_gathering() {
+            return false;
+        }
+        self.stream.as_ref().is_none_or(|(stream, _)| !stream.is_alive() || self.turn.ask(&stream.turns, now))
     }
 
     /// Fills the window with batches whose time has come.
@@ -262,10 +274,10 @@ impl Pipeline {
         let now = self.now();
         self.linger = None;
         let linger = self.shared.options.linger;
-        // Without an end, a batch waits until its partition has none in flight. Each answer wakes this pipeline.
+        // Without an end, a batch waits for its partition's turn, which wakes this pipeline.
         let linger = if !linger.is_zero() && self.is_leader_busy() { Duration::MAX } else { linger };
         while !self.given_up && self.has_room() {
-            let idle = self.window.is_empty();
+            let idle = self.may_send_early(now);
             let next = self.queue.batcher.lock().next(now, linger, idle);
             match next {
                 Next::Batch(batch) => self.admit(batch),
@@ -463,6 +475,7 @@ impl Pipeline {
         tokio::select! {
             attempt = answered => self.take_answer(place.unwrap_or(0), attempt),
             () = self.queue.wake.notified() => {}
+            () = self.turn.granted(|| self.shared.client.options.clock.monotonic()) => {}
             changed = self.routes.changed() => {
                 if changed.is_ok() {
                     self.reroute();
@@ -483,10 +496,11 @@ impl Pipeline {
         let waiting = || self.queue.batcher.lock().oldest().map(|since| since.plus(options.delivery_timeout));
         let delivery = delivery.or_else(waiting);
         let times = [linger, attempt, delivery, self.pause_until, self.abandon_at, self.leader_check_at()];
-        times.into_iter().flatten().min()
+        times.into_iter().flatten().chain(self.turn.ends_at()).min()
     }
 
     fn take_answer(&mut self, place: usize, attempt: Attempt) {
+        self.turn.pass();
         self.recovering |= attempt.is_err();
         if let Some(sent) = self.window.get_mut(place) {
             sent.state = State::Answered(attempt);

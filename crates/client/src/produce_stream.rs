@@ -15,11 +15,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Batches that wait for the connection to take them. The producer's buffer bounds their bytes.
 const QUEUED_MAX: usize = 16;
+/// A node that has so many batches to answer is busy: other batches gather records until it is their turn.
+const BUSY_IN_FLIGHT: usize = 64;
 
 /// A batch that was not stored, with what the server says of single records.
 #[derive(Clone, Debug)]
@@ -79,6 +81,8 @@ impl ProduceStreams {
 #[derive(Debug)]
 pub(crate) struct ProduceStream {
     pub(crate) endpoint: String,
+    /// For partitions that send a batch that is not full.
+    pub(crate) turns: Arc<Semaphore>,
     connection: Connection,
     requests: mpsc::Sender<v1::ProduceRequest>,
     answers: Arc<Answers>,
@@ -104,16 +108,17 @@ impl ProduceStream {
         let answers = Arc::new(Answers::default());
         let client = LogClient::new(connection.channel.clone()).max_decoding_message_size(DECODE_MAX_BYTES);
         let reader = Owned::spawn(read(client, queued, Arc::clone(&answers), clock));
-        Self { endpoint: endpoint.to_owned(), connection, requests, answers, reader }
+        let turns = Arc::new(Semaphore::new(BUSY_IN_FLIGHT));
+        Self { endpoint: endpoint.to_owned(), turns, connection, requests, answers, reader }
     }
 
     pub(crate) fn is_alive(&self) -> bool {
         !self.answers.0.lock().dead
     }
 
-    /// Batches that the node has not answered.
-    pub(crate) fn in_flight(&self) -> usize {
-        self.answers.0.lock().by_correlation.len()
+    /// Whether the node has many batches to answer.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.turns.available_permits() == 0 || self.answers.0.lock().by_correlation.len() >= BUSY_IN_FLIGHT
     }
 
     /// Until when the node takes no batches because of a quota, if it has ever said so.

@@ -396,6 +396,29 @@ async fn records_gather_while_their_node_has_many_batches_to_answer() {
     assert_eq!(mock.values(0).len(), 12);
 }
 
+#[tokio::test]
+async fn partitions_without_answers_do_not_keep_others_from_their_turn() {
+    let mock = Mock::start(1, 101);
+    let (request_timeout, delivery_timeout) = (2 * PROGRESS, 4 * PROGRESS);
+    let producer = client(&mock).await.producer(ProducerOptions {
+        request_timeout,
+        delivery_timeout,
+        ..ProducerOptions::default()
+    });
+    let send =
+        async |partition| producer.send_to(TOPIC, PartitionId(partition), Record::new("x")).await.unwrap();
+    for partition in 0..=100 {
+        send(partition).await.await.unwrap();
+    }
+    mock.script(vec![Fault::Swallow; 100]);
+    for partition in 0..100 {
+        drop(send(partition).await);
+    }
+    taken(&mock, 0).await;
+    let delivered = tokio::time::timeout(PROGRESS, send(100).await).await.unwrap();
+    assert_eq!(delivered.unwrap().offset, Offset(1));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_cannot_be_sent_is_refused_at_once() {
     let mock = Mock::start(1, 1);
