@@ -34,6 +34,9 @@ pub struct Config {
     pub pipeline_max_messages: usize,
     /// Most bytes of entries in flight to one replica of one shard. Default 8 MiB.
     pub pipeline_max_bytes: usize,
+    /// How fast the replicas of partitions that this node leads catch up, all together, while records are
+    /// written. Default 64 MiB. 0 = no limit.
+    pub catch_up_bytes_per_second: u64,
     /// Recent entries kept in memory per shard, in bytes. Default 4 MiB, or eight batches where those are larger.
     pub cache_shard_bytes: usize,
     /// The same for the whole node. Default 128 MiB. Entries that are not synced yet are kept beyond it.
@@ -61,6 +64,7 @@ impl Default for Config {
             message_max_bytes: 1 << 20,
             pipeline_max_messages: 32,
             pipeline_max_bytes: 8 << 20,
+            catch_up_bytes_per_second: 64 << 20,
             cache_shard_bytes: 4 << 20,
             cache_node_bytes: 128 << 20,
             proposals_max: 4096,

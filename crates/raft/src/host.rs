@@ -159,6 +159,7 @@ impl Host {
         let network = Network {
             links: self.links.clone(),
             shard: id,
+            log: log.clone(),
             observer: self.observer.clone(),
             matched: matched.clone(),
             peers_without_shard: peers_without_shard.clone(),

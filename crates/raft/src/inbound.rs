@@ -156,6 +156,9 @@ impl Host {
         if !request.entries.is_empty() {
             shard.resume("entries from the leader");
         }
+        if !frame.payloads.is_empty() {
+            self.links.throttle.note_write();
+        }
         if frame.lane == Lane::Control {
             self.heartbeat(from, shard.clone(), frame.call, request);
             return Ok(());

@@ -58,6 +58,7 @@ mod replica;
 pub mod shard;
 mod spans;
 pub mod status;
+mod throttle;
 mod ticker;
 pub mod transport;
 mod types;

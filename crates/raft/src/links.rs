@@ -4,6 +4,7 @@ use crate::config::Config;
 use crate::liveness::Table;
 use crate::metrics::Metrics;
 use crate::spans::Spans;
+use crate::throttle::Throttle;
 use crate::transport::{Frame, PeerState, Transport};
 use crate::wire::{self, Answer, Refusal};
 use flotilla_types::{Clock, Monotonic, NodeId, ShardId};
@@ -25,6 +26,7 @@ pub(crate) struct Links {
     pub transport: Arc<dyn Transport>,
     pub metrics: Metrics,
     pub spans: Arc<Spans>,
+    pub throttle: Throttle,
     /// Requests without an answer yet. Bounded by the callers: each shard has a bounded pipeline per replica.
     waiting: Mutex<HashMap<u64, Asked>>,
     /// Peers without room for records, and when each last said so.
@@ -93,6 +95,7 @@ impl Links {
     ) -> Arc<Self> {
         Arc::new(Self {
             node,
+            throttle: Throttle::new(config.catch_up_bytes_per_second, clock.clone()),
             config,
             transport,
             metrics: Metrics::default(),

@@ -117,6 +117,10 @@ impl LogStore {
         self.inner.state.lock().last
     }
 
+    pub fn committed(&self) -> Option<LogId> {
+        self.inner.state.lock().committed
+    }
+
     pub fn vote(&self) -> Option<Vote> {
         self.inner.state.lock().vote
     }
@@ -329,7 +333,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
-        Ok(self.inner.state.lock().committed)
+        Ok(self.committed())
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), io::Error>

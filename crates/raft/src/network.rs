@@ -4,6 +4,7 @@ mod pipeline;
 
 use crate::campaign::Campaign;
 use crate::links::{CallError, Links};
+use crate::log_store::LogStore;
 use crate::observer::Observer;
 use crate::transport::{EntryTrace, Frame, Lane, PeerState};
 use crate::types::{LogId, Snapshot, Types, Vote, node};
@@ -47,6 +48,7 @@ fn away_pauses() -> impl Iterator<Item = Duration> + Send + 'static {
 pub(crate) struct Network {
     pub links: Arc<Links>,
     pub shard: ShardId,
+    pub log: LogStore,
     pub observer: Arc<dyn Observer>,
     pub matched: Arc<Matched>,
     pub peers_without_shard: Arc<PeersWithoutShard>,

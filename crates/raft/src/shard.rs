@@ -94,6 +94,9 @@ impl Shard {
             caller.answer(Err(refusal));
             return proposal;
         }
+        if !data.payload.is_empty() {
+            self.links.throttle.note_write();
+        }
         let waiting = Waiting { data, caller, waited: false };
         self.replica.touch();
         let mut gate = self.gate.lock();

@@ -7,6 +7,7 @@
 )]
 
 mod acknowledge;
+mod catch_up;
 mod cluster;
 mod fast_election;
 mod full;

@@ -3,6 +3,7 @@
 use super::{Network, Peer, failed, unreachable};
 use crate::links::{CallError, Pending};
 use crate::spans::SentTraces;
+use crate::throttle::Pace;
 use crate::transport::{Frame, Lane};
 use crate::types::{LogId, Types, Vote};
 use crate::wire::{self, Answer, Refusal};
@@ -38,6 +39,7 @@ pub(super) struct Pipeline<S> {
     /// A request with a new commit index and no entries. The next entries or heartbeat carry that index too,
     /// and a frame of its own would cost the leader and the follower as much as an entry's.
     waiting_commit: Option<AppendEntriesRequest<Types>>,
+    pace: Pace,
     failed: bool,
 }
 
@@ -67,6 +69,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             sent: VecDeque::new(),
             bytes: 0,
             waiting_commit: None,
+            pace: Pace::default(),
             failed: false,
         };
         pipeline.send(first).await?;
@@ -117,6 +120,9 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         let frame = Frame { call: pending.call, traces, ..frame };
         self.peer.links.send(self.to, frame).await.map_err(failed)?;
         self.bytes += bytes;
+        if self.peer.shard.is_partition() {
+            self.pace.sent(&self.peer.links.throttle, &self.peer.log, &request, bytes);
+        }
         let (request_vote, prev) = (request.vote, request.prev_log_id);
         let end = request.entries.last().map(|entry| entry.log_id).or(prev);
         self.sent.push_back(Sent { pending, bytes, request_vote, prev, listed, end });
@@ -150,7 +156,10 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
                     return Some(answer);
                 }
                 request = async { match input {
-                    Some(input) => input.next().await,
+                    Some(input) => {
+                        self.pace.ready(&self.peer.links.throttle, &self.peer.log).await;
+                        input.next().await
+                    }
                     None => std::future::pending().await,
                 }} => match request {
                     Some(request) => self.take(request).await,
