@@ -117,6 +117,7 @@ impl Host {
             shard.resume_as_follower("its leader is gone", self.links.config.election_max());
         }
         if ending == LeaderLoss::Gone {
+            shard.leader_contact.end();
             // A transfer to another node than this one: it only ends the lease.
             let end_lease = TransferLeaderRequest::new(vote, u64::from(leader.0), None);
             if shard.raft.handle_transfer_leader(end_lease).await.is_err() {

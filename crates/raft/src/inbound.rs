@@ -211,7 +211,7 @@ impl Host {
             let (call, arrived) = answered.map_or((0, None), |(call, arrived, _)| (call, arrived));
             let accepted = matches!(answer, Ok(Ok(_)));
             if accepted {
-                shard.leader_contact.renew();
+                shard.leader_contact.renew(&shard.links.config);
             }
             let answer = answer.map_or(Answer::Refused(Refusal::Stopped), Answer::Append);
             self.links.answer(from, shard.id(), call, answer).await;
@@ -233,7 +233,7 @@ impl Host {
                 Some(Err(_)) | None => Answer::Refused(Refusal::Stopped),
             };
             if matches!(answer, Answer::Append(Ok(_))) {
-                shard.leader_contact.renew();
+                shard.leader_contact.renew(&shard.links.config);
             }
             links.answer(from, shard.id(), call, answer).await;
         });
@@ -276,6 +276,7 @@ impl Host {
     fn transfer(&self, from: NodeId, shard: Arc<Shard>, frame: &Frame) -> Result<(), Refusal> {
         let request = wire::read_transfer(frame).map_err(|_| Refusal::Malformed)?;
         shard.resume("leadership is handed over");
+        shard.leader_contact.end();
         shard.note_cause(Cause::Transfer);
         let (links, call) = (self.links.clone(), frame.call);
         self.runtime.spawn(async move {

@@ -4,29 +4,38 @@
 //! shards that costs more than their entries. So the host visits each active shard once per interval:
 //!
 //! - A leader sends its heartbeats then. Those of many shards share a packet.
+//! - With many active shards, a partition's leader sends only the heartbeats that its lease needs. The liveness
+//!   exchange notices a silent node without them.
 //! - A follower that hears its leader has nothing to do.
 //! - Any other replica gets openraft's ticks back, before its election timeout can have passed.
 
+use crate::config::Config;
 use crate::host::Host;
 use crate::shard::Shard;
+use openraft::Instant as _;
+use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The host spreads its visits over this many slots of an interval, so that heartbeats come in small bursts.
 const SLOTS: u32 = 8;
-/// Visits for which one accepted append keeps a follower's ticks off. The visit after those comes within
-/// three heartbeat intervals of the append, and no election timeout is shorter.
-const VISITS_PER_CONTACT: u32 = 2;
+/// With more active shards than this on a node, heartbeats in every interval would cost as much as the entries.
+const MANY_SHARDS: usize = 128;
 
 /// Whether a follower has heard its leader lately, as the number of visits for which that still holds.
 #[derive(Debug, Default)]
-pub(crate) struct LeaderContact(AtomicU32);
+pub(crate) struct LeaderContact(AtomicU64);
 
 impl LeaderContact {
-    /// The follower has accepted entries or a heartbeat.
-    pub fn renew(&self) {
-        self.0.store(VISITS_PER_CONTACT, Ordering::Relaxed);
+    /// The follower has accepted entries or a heartbeat. It does not campaign during the lease that this grants.
+    pub fn renew(&self, config: &Config) {
+        self.0.store(config.election_max_ms / config.heartbeat_ms, Ordering::Relaxed);
+    }
+
+    /// The lease may have ended early: leadership is transferred, or the leader is gone.
+    pub fn end(&self) {
+        self.0.store(0, Ordering::Relaxed);
     }
 
     /// Counts one visit. Returns true if the contact is still recent.
@@ -52,9 +61,10 @@ impl Host {
                 for shard in shards.into_iter().filter(|shard| !shard.is_quiesced()) {
                     slots.entry(shard.id().0 % SLOTS).or_default().push(Arc::downgrade(&shard));
                 }
+                let are_many = slots.values().map(Vec::len).sum::<usize>() > MANY_SHARDS;
                 for (slot, shards) in slots {
                     tokio::time::sleep_until(begun + period * slot / SLOTS).await;
-                    shards.iter().filter_map(|shard| shard.upgrade()).for_each(|shard| shard.visit());
+                    shards.iter().filter_map(|shard| shard.upgrade()).for_each(|shard| shard.visit(are_many));
                 }
             }
         });
@@ -63,7 +73,7 @@ impl Host {
 
 impl Shard {
     /// Turns openraft's ticks on only if the replica may have to campaign, and sends a leader's heartbeats.
-    fn visit(&self) {
+    fn visit(&self, among_many: bool) {
         let leads = self.leads();
         let hears_leader = self.leader_contact.count_down();
         {
@@ -74,9 +84,22 @@ impl Shard {
             }
             self.raft.runtime_config().tick(!leads && !hears_leader);
         }
-        if leads {
+        if leads && !(among_many && self.id().is_partition() && self.leases_last()) {
             self.send_heartbeats();
         }
+    }
+
+    /// Leader only: whether the lease of each replica lasts for two more intervals, one until the next visit and
+    /// one for the answer to its heartbeat.
+    fn leases_last(&self) -> bool {
+        let config = &self.links.config;
+        let age_max = config.election_max().saturating_sub(2 * config.heartbeat());
+        let own = u64::from(self.links.node.0);
+        let metrics = self.raft.data_metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.heartbeat.as_ref().is_some_and(|acknowledged| {
+            acknowledged.iter().all(|(id, at)| *id == own || at.is_some_and(|at| at.elapsed() < age_max))
+        })
     }
 
     /// Leader only: sends a heartbeat to each replica that has not just acknowledged something else.

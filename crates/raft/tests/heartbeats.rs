@@ -2,7 +2,7 @@
 
 use crate::harness::{Cluster, SHARD, config, offset};
 use flotilla_raft::Config;
-use flotilla_types::{NodeId, Offset};
+use flotilla_types::{NodeId, Offset, ShardId};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -48,6 +48,28 @@ async fn sparse_entries_need_neither_heartbeats_nor_frames_for_their_commits() {
     tokio::time::sleep(2 * interval).await;
     for id in cluster.nodes.keys() {
         assert_eq!(cluster.shard(*id, SHARD).progress().high_watermark, Offset(22));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn many_partitions_get_only_the_heartbeats_that_keep_their_leases() {
+    let (cluster, interval) = steady().await;
+    let shards = || (0..200).map(|number| ShardId(SHARD.0 + number));
+    for shard in shards() {
+        cluster.start_shard(shard, &[1, 2, 3]).await;
+        cluster.append(shard, b"x").await;
+    }
+    tokio::time::sleep(10 * interval).await;
+    let leaderships =
+        || shards().map(|shard| cluster.shard(NodeId(2), shard).leadership()).collect::<Vec<_>>();
+    let before = leaderships();
+    take_requests(&cluster);
+    tokio::time::sleep(30 * interval).await;
+    // A lease lasts for seven intervals, and is renewed after five.
+    assert_eq!(take_requests(&cluster), 200 * 30 / 5);
+    assert_eq!(leaderships(), before);
+    for shard in shards() {
+        assert_eq!(cluster.shard(NodeId(2), shard).progress(), cluster.shard(NodeId(1), shard).progress());
     }
 }
 
