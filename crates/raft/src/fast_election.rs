@@ -220,3 +220,17 @@ impl Shard {
 
 /// Consensus of the shard has ended here.
 struct Stopped;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+
+    #[test]
+    fn a_refusal_starts_a_campaign_only_in_its_own_election() {
+        let refused = LongerLog::default();
+        refused.note(5);
+        assert_eq!(refused.after(5).now_or_never(), None, "the leader of term 5 was elected since");
+        assert_eq!(refused.after(4).now_or_never(), Some(5), "the refusal may come before the wait");
+    }
+}
