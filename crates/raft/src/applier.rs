@@ -158,6 +158,7 @@ impl Applier {
             .collect();
         replica.observer.applied(replica.shard, &entries);
         drop(entries);
+        replica.log.applied(last.index);
         replica.touch();
         let before = replica.progress.send_replace(progress).applied;
         let is_first_of_term = before.is_none_or(|before| before.term < last.term);

@@ -40,6 +40,7 @@ pub struct Config {
     /// Recent entries kept in memory per shard, in bytes. Default 4 MiB, or eight batches where those are larger.
     pub cache_shard_bytes: usize,
     /// The same for the whole node. Default 128 MiB. Entries that are not synced yet are kept beyond it.
+    /// Applied entries are kept by leaders only, and take at most half of it.
     pub cache_node_bytes: usize,
     /// Most commands of one shard that wait for its consensus core. Default 4096.
     pub proposals_max: usize,

@@ -130,6 +130,18 @@ impl LogStore {
         self.inner.state.lock().recent.newest_bytes(entries)
     }
 
+    /// The applier is done with the entries up to `last`.
+    pub fn applied(&self, last: LogIndex) {
+        let leads = self.leads();
+        self.inner.state.lock().recent.applied(last.0, leads);
+    }
+
+    /// Whether this node leads the shard or campaigns, by its vote.
+    fn leads(&self) -> bool {
+        let own = u64::from(self.inner.store.identity().node.0);
+        self.vote().is_some_and(|vote| vote.leader_id.voted_for == own)
+    }
+
     /// Drops cached entries that the store can return.
     pub fn evict(&self) {
         self.inner.state.lock().recent.evict();

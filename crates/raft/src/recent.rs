@@ -29,6 +29,12 @@ impl Budget {
     fn is_exceeded(&self) -> bool {
         self.used.get() > self.limit as i64
     }
+
+    /// Applied entries get half of the limit. If they filled it, newer entries would be evicted before they are
+    /// applied, and be read back from disk.
+    fn has_room_for_applied(&self) -> bool {
+        self.used.get() <= self.limit as i64 / 2
+    }
 }
 
 /// The newest entries, without a gap. Entries that are not synced are never evicted, whatever the limits: the
@@ -41,6 +47,10 @@ pub(crate) struct Recent {
     weights: VecDeque<u32>,
     /// Entries below this index are synced.
     synced_below: u64,
+    /// Entries below this index are applied.
+    applied_below: u64,
+    /// Only a leader reads entries after they are applied, for replicas that lag.
+    keeps_applied: bool,
     shard_limit: usize,
     budget: Arc<Budget>,
 }
@@ -59,6 +69,8 @@ impl Recent {
             bytes: 0,
             weights: VecDeque::new(),
             synced_below: 0,
+            applied_below: 0,
+            keeps_applied: false,
             shard_limit,
             budget,
         }
@@ -86,9 +98,22 @@ impl Recent {
     /// All entries up to `last` are synced.
     pub fn synced(&mut self, last: u64) {
         self.synced_below = self.synced_below.max(last + 1);
-        while self.first().is_some_and(|first| first < self.synced_below) {
+        self.trim();
+    }
+
+    /// All entries up to `last` are applied.
+    pub fn applied(&mut self, last: u64, leads: bool) {
+        (self.applied_below, self.keeps_applied) = (last + 1, leads);
+        self.trim();
+    }
+
+    /// Drops synced entries that have no more readers, or are beyond a limit.
+    fn trim(&mut self) {
+        while let Some(first) = self.first().filter(|first| *first < self.synced_below) {
+            let is_needed =
+                first >= self.applied_below || (self.keeps_applied && self.budget.has_room_for_applied());
             let over = self.bytes > self.shard_limit && self.entries.len() > KEEP_ENTRIES;
-            if !over && !self.budget.is_exceeded() {
+            if is_needed && !over && !self.budget.is_exceeded() {
                 break;
             }
             self.pop_front();
@@ -207,14 +232,44 @@ mod tests {
     use crate::types::to_raft;
     use flotilla_types::{LogIndex, Term};
 
+    /// An entry that weighs 128 bytes.
+    fn blank(index: u64) -> Entry {
+        let at = flotilla_types::LogId { term: Term(1), index: LogIndex(index) };
+        Entry { log_id: to_raft(at), payload: EntryPayload::Blank }
+    }
+
+    #[test]
+    fn only_a_leader_keeps_entries_that_are_synced_and_applied() {
+        for (leads, firsts) in [(true, [1, 1]), (false, [2, 3])] {
+            let mut recent = Recent::new(1 << 20, Budget::new(1 << 20, Gauge::default()));
+            (1..=3).for_each(|index| recent.push(blank(index)));
+            recent.synced(1);
+            recent.applied(2, leads);
+            assert_eq!(recent.first(), Some(firsts[0]), "the store cannot return entry 2 yet");
+            recent.synced(3);
+            assert_eq!(recent.first(), Some(firsts[1]), "entry 3 is not applied yet");
+        }
+    }
+
+    #[test]
+    fn applied_entries_of_other_shards_leave_room_for_new_ones() {
+        let used = Gauge::default();
+        let budget = Budget::new(20 * 128, used.clone());
+        let mut shards: Vec<Recent> = (0..100).map(|_| Recent::new(1 << 20, budget.clone())).collect();
+        for recent in &mut shards {
+            recent.push(blank(1));
+            recent.synced(1);
+            assert!(recent.range(1, 2, usize::MAX).is_some(), "the applier would read from disk");
+            recent.applied(1, true);
+        }
+        assert_eq!(used.get(), 10 * 128);
+    }
+
     #[test]
     fn operators_see_what_entries_take() {
         let used = Gauge::default();
         let mut recent = Recent::new(1 << 20, Budget::new(1 << 20, used.clone()));
-        for index in 1..=3 {
-            let at = flotilla_types::LogId { term: Term(1), index: LogIndex(index) };
-            recent.push(Entry { log_id: to_raft(at), payload: EntryPayload::Blank });
-        }
+        (1..=3).for_each(|index| recent.push(blank(index)));
         assert_eq!(used.get(), 3 * 128);
         recent.purge(1);
         assert_eq!(used.get(), 2 * 128);
