@@ -44,7 +44,7 @@ fn append(shard: u32, index: u64, payload: &Bytes) -> Write {
         header: Bytes::from_static(&[7; 100]),
         payload: payload.clone(),
     };
-    Write::Append { shard: ShardId(1024 + shard), rows: vec![row] }
+    Write::Append { shard: ShardId(1024 + shard), rows: vec![row], keep_cached: true }
 }
 
 fn appends(criterion: &mut Criterion) {

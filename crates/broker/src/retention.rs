@@ -223,7 +223,7 @@ mod tests {
         let append = |entry: u64, offsets: std::ops::Range<u64>| {
             let (applied, nothing) = (LogId { term: Term(1), index: LogIndex(entry) }, bytes::Bytes::new);
             let log = LogRow { id: applied, kind: EntryKind::Command, header: nothing(), payload: nothing() };
-            write(Write::Append { shard, rows: vec![log] });
+            write(Write::Append { shard, rows: vec![log], keep_cached: true });
             let row = |offset| IndexRow {
                 base_offset: Offset(offset),
                 log_index: applied.index,

@@ -112,7 +112,7 @@ impl Store for Gapped {
         self.store.identity()
     }
     fn submit(&self, write: Write, done: Done) {
-        if let Write::Append { shard, rows } = &write
+        if let Write::Append { shard, rows, .. } = &write
             && self.begun.lock().insert(*shard)
             && let Some(before) = rows[0].id.index.0.checked_sub(1).filter(|before| *before > 0)
         {

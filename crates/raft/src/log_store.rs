@@ -375,7 +375,7 @@ impl RaftLogStorage<Types> for LogStore {
             callback.io_completed(Ok(()));
         }
         self.inner.store.submit(
-            Write::Append { shard: self.inner.shard, rows },
+            Write::Append { shard: self.inner.shard, rows, keep_cached: self.leads() },
             Box::new(move |result| {
                 drop(permit);
                 if let Ok(written) = &result {

@@ -94,6 +94,7 @@ impl LogWriter {
                         (job.done)(Ok(Written { queued: job.queued, superseded, ..written }));
                     }
                     self.preallocation.committed(log_bytes);
+                    self.appender.evict_pages();
                 }
                 Err(why) => {
                     self.breaker.trip(&why);
@@ -204,11 +205,11 @@ impl LogWriter {
         let log = family(&self.db, family::LOG);
         let text = |error: ReadError| error.to_string();
         match write {
-            Write::Append { rows, .. } => {
+            Write::Append { rows, keep_cached, .. } => {
                 let mut segment = None;
                 for row in rows {
                     let goes = in_segment && row.payload.len() >= SEGMENT_ROW_MIN;
-                    let at = if goes { Some(self.appender.place(&row.payload)?) } else { None };
+                    let at = if goes { Some(self.appender.place(&row.payload, *keep_cached)?) } else { None };
                     if let Some(at) = at {
                         let (index, len) = (row.id.index, row.payload.len() as u64);
                         let part = self.log.segments().table().add(at, shard, index, len);
@@ -339,7 +340,7 @@ mod tests {
 
     #[test]
     fn the_last_append_to_each_log_supersedes_those_before_it() {
-        let append = |shard| Write::Append { shard: ShardId(shard), rows: Vec::new() };
+        let append = |shard| Write::Append { shard: ShardId(shard), rows: Vec::new(), keep_cached: true };
         let vote = |shard| Write::Vote { shard: ShardId(shard), vote: Bytes::new() };
         let jobs = [append(1), append(2), append(1), vote(1), append(1), vote(2)].map(|write| Job {
             write,

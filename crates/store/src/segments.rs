@@ -8,6 +8,7 @@
 //! Small commits write their payloads with the rows: a second sync would cost more than to write them twice.
 
 mod appender;
+mod page_cache;
 mod table;
 
 pub(crate) use appender::Appender;

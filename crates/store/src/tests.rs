@@ -112,7 +112,8 @@ fn payload(number: u64, len: usize) -> Bytes {
 }
 
 fn append(shard: ShardId, indexes: std::ops::RangeInclusive<u64>, len: usize) -> Write {
-    Write::Append { shard, rows: indexes.map(|index| row(index, payload(index, len))).collect() }
+    let rows = indexes.map(|index| row(index, payload(index, len))).collect();
+    Write::Append { shard, rows, keep_cached: true }
 }
 
 fn apply(shard: ShardId, index: u64) -> Write {

@@ -56,6 +56,8 @@ pub enum Write {
         shard: ShardId,
         /// In index order, without a hole.
         rows: Vec<LogRow>,
+        /// Whether the payloads are likely to be read, as a leader's are. Others leave the page cache soon.
+        keep_cached: bool,
     },
     /// Removes the end of the log: `from` and everything after it, none of which was applied. Synced.
     Truncate {

@@ -1,5 +1,6 @@
 //! Writes payloads to the newest segment. Only the log writer has one.
 
+use super::page_cache::{Evictions, FileRange};
 use super::{Position, Segments};
 use crate::directory;
 use bytes::Bytes;
@@ -15,25 +16,33 @@ pub(crate) struct Appender {
     /// A segment that has so many bytes gets no more.
     max_bytes: u64,
     open: Option<Open>,
+    evictions: Evictions,
 }
 
 #[derive(Debug)]
 struct Open {
     number: u64,
-    file: File,
+    file: Arc<File>,
     /// Where the next payload goes.
     end: u64,
     /// Payloads that have a position and are not written yet.
-    waiting: Vec<Bytes>,
+    waiting: Vec<Placed>,
+}
+
+#[derive(Debug)]
+struct Placed {
+    payload: Bytes,
+    offset: u64,
+    keep_cached: bool,
 }
 
 impl Appender {
     pub fn new(segments: Arc<Segments>, next: u64, max_bytes: u64) -> Self {
-        Self { segments, next, max_bytes, open: None }
+        Self { segments, next, max_bytes, open: None, evictions: Evictions::default() }
     }
 
     /// Gives a payload its position. [`Appender::write`] writes it.
-    pub fn place(&mut self, payload: &Bytes) -> Result<Position, String> {
+    pub fn place(&mut self, payload: &Bytes, keep_cached: bool) -> Result<Position, String> {
         let is_full = |open: &Open| open.end >= self.max_bytes && open.waiting.is_empty();
         if self.open.as_ref().is_none_or(is_full) {
             self.open = Some(self.start()?);
@@ -41,7 +50,7 @@ impl Appender {
         let Some(open) = &mut self.open else { return Err("there is no segment".to_owned()) };
         let at = Position { segment: open.number, offset: open.end };
         open.end += payload.len() as u64;
-        open.waiting.push(payload.clone());
+        open.waiting.push(Placed { payload: payload.clone(), offset: at.offset, keep_cached });
         Ok(at)
     }
 
@@ -51,21 +60,33 @@ impl Appender {
         let file = directory::create_file(&path).map_err(|error| error.to_string())?;
         self.next += 1;
         self.segments.table().open(number);
-        Ok(Open { number, file, end: 0, waiting: Vec::new() })
+        Ok(Open { number, file: Arc::new(file), end: 0, waiting: Vec::new() })
     }
 
     /// Writes what has a position, and syncs it if `sync` says so. The rows that refer to it come later.
     pub fn write(&mut self, sync: bool) -> Result<(), String> {
         let Some(open) = self.open.as_mut().filter(|open| !open.waiting.is_empty()) else { return Ok(()) };
         let payloads = std::mem::take(&mut open.waiting);
-        let written = write_all(&mut open.file, &payloads);
+        // The kernel caches a write in folios of many pages, and drops only whole ones. So payloads that it should
+        // keep do not share a write with others.
+        let written = payloads.chunk_by(|a, b| a.keep_cached == b.keep_cached).try_for_each(|run| {
+            let Placed { offset, keep_cached, .. } = run[0];
+            let len = run.iter().map(|placed| placed.payload.len() as u64).sum();
+            self.evictions.add(FileRange { file: Arc::clone(&open.file), offset, len, keep_cached });
+            write_all(&open.file, run)
+        });
         let synced = written.and_then(|()| if sync { open.file.sync_data() } else { Ok(()) });
         synced.map_err(|error| format!("write {}: {error}", self.segments.path(open.number).display()))
     }
+
+    /// Drops older payloads that are unlikely to be read from the page cache.
+    pub fn evict_pages(&mut self) {
+        self.evictions.run();
+    }
 }
 
-fn write_all(file: &mut File, payloads: &[Bytes]) -> io::Result<()> {
-    let mut slices: Vec<IoSlice<'_>> = payloads.iter().map(|payload| IoSlice::new(payload)).collect();
+fn write_all(mut file: &File, payloads: &[Placed]) -> io::Result<()> {
+    let mut slices: Vec<IoSlice<'_>> = payloads.iter().map(|placed| IoSlice::new(&placed.payload)).collect();
     let mut left = &mut slices[..];
     while !left.is_empty() {
         match file.write_vectored(left) {

@@ -211,7 +211,7 @@ fn a_write_without_a_reservation_is_refused_in_the_end() {
             }
         };
         let rows = vec![row(1, big.clone())];
-        store.submit(Write::Append { shard: ShardId(2000 + index), rows }, Box::new(done));
+        store.submit(Write::Append { shard: ShardId(2000 + index), rows, keep_cached: true }, Box::new(done));
     }
     store.close().unwrap();
     let refused = refused.load(Ordering::Relaxed);
@@ -230,7 +230,7 @@ fn what_was_applied_is_never_refused_for_want_of_room() {
     for index in 1..=60u32 {
         let refused = Arc::clone(&refused);
         let rows = vec![row(1, big.clone())];
-        let append = Write::Append { shard: ShardId(2000 + index), rows };
+        let append = Write::Append { shard: ShardId(2000 + index), rows, keep_cached: true };
         let count = move |result: Result<Written, WriteError>| {
             refused.fetch_add(usize::from(result.is_err()), Ordering::Relaxed);
         };

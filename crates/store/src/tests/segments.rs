@@ -54,6 +54,22 @@ fn large_commits_are_in_segments_and_small_ones_are_not() {
 }
 
 #[test]
+fn payloads_that_left_the_page_cache_are_read_from_disk() {
+    let home = tempfile::tempdir().unwrap();
+    let store = create(home.path());
+    // Together more than stays cached in any case. No payload ends where a page does.
+    let (followed, len) = (ShardId(7), 500_001);
+    for index in 1..=40 {
+        let rows = vec![row(index, payload(index, len))];
+        store.submit(Write::Append { shard: followed, rows, keep_cached: false }, Box::new(drop));
+        write(&store, append(SHARD, index..=index, len)).unwrap();
+    }
+    for shard in [SHARD, followed] {
+        assert!(payloads(&store, shard) == expected_payloads(1..=40, len), "shard {shard} differs");
+    }
+}
+
+#[test]
 fn purged_segments_are_removed_and_what_is_left_of_others_moves() {
     let home = tempfile::tempdir().unwrap();
     let store = create(home.path());

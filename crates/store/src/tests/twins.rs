@@ -56,7 +56,8 @@ fn valid(model: &MemoryStore, step: &Step, number: u64) -> Option<Write> {
                 header: bytes(index, usize::from(len) % 90),
                 payload: bytes(number + index, usize::from(len)),
             };
-            Some(Write::Append { shard, rows: (start..start + u64::from(rows)).map(row).collect() })
+            let rows = (start..start + u64::from(rows)).map(row).collect();
+            Some(Write::Append { shard, rows, keep_cached: start % 2 == 0 })
         }
         Step::Truncate { shard, back } => {
             let (shard, marks, purged, applied, _) = state(shard);
