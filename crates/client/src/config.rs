@@ -6,6 +6,7 @@ use crate::traces::Traces;
 use flotilla_types::random::Seeded;
 use flotilla_types::time::SystemClock;
 use flotilla_types::{Clock, Compression, Random, limits};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,7 +76,8 @@ pub struct ProducerOptions {
     pub partitioner: Partitioner,
     /// Batches of one partition on the way at once, 1 to [`limits::PRODUCER_REMEMBERED_BATCHES`] (the default).
     pub in_flight: usize,
-    /// Bytes of records accepted and not yet settled; beyond it `send` waits. Default 32 MiB.
+    /// Bytes of records accepted and not yet settled; beyond it `send` waits. All partitions share it, so with
+    /// hundreds of busy ones a larger buffer makes larger batches and a higher rate. Default 32 MiB.
     pub buffer_bytes: usize,
     /// One attempt is given up after this, its outcome unknown. Default 10 s.
     pub request_timeout: Duration,
@@ -103,13 +105,16 @@ impl Default for ProducerOptions {
 }
 
 impl ProducerOptions {
+    /// The bounds of [`buffer_bytes`](Self::buffer_bytes).
+    pub const BUFFER_BYTES: RangeInclusive<usize> = 2 * limits::BATCH_MAX_BYTES..=1 << 31;
+
     /// The same, with every value inside its bounds.
     pub(crate) fn bounded(mut self) -> Self {
         self.batch_bytes = self.batch_bytes.clamp(1 << 10, limits::BATCH_MAX_BYTES);
         self.batch_records = self.batch_records.clamp(1, limits::BATCH_MAX_RECORDS);
         self.in_flight = self.in_flight.clamp(1, limits::PRODUCER_REMEMBERED_BATCHES);
         // A record may take all of it, so that no record waits for ever.
-        self.buffer_bytes = self.buffer_bytes.clamp(2 * limits::BATCH_MAX_BYTES, 1 << 31);
+        self.buffer_bytes = self.buffer_bytes.clamp(*Self::BUFFER_BYTES.start(), *Self::BUFFER_BYTES.end());
         self
     }
 }

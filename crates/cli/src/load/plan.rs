@@ -59,6 +59,9 @@ pub struct ProduceArguments {
     /// A batch is closed at so many records
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub batch_records: Option<u32>,
+    /// Records that a producer holds until they are answered; its partitions share this, which bounds their batches
+    #[arg(long, value_parser = buffer_bytes, default_value = "32MiB", value_name = "SIZE")]
+    pub buffer_bytes: ByteSize,
     /// Batches of a partition on the way at once, 1 to 5 (the default)
     #[arg(long, value_name = "COUNT", value_parser = in_flight)]
     pub in_flight: Option<usize>,
@@ -95,6 +98,15 @@ fn window(text: &str) -> Result<u32, String> {
 fn share(options: &ProducerOptions, size: usize, partitions: u32) -> u32 {
     let records = options.buffer_bytes / size / partitions.max(1) as usize;
     records.clamp(1, WINDOW_MAX as usize) as u32
+}
+
+fn buffer_bytes(text: &str) -> Result<ByteSize, String> {
+    let (given, bounds) = (size(text)?, ProducerOptions::BUFFER_BYTES);
+    if bounds.contains(&given.get()) {
+        return Ok(given);
+    }
+    let [least, most] = [bounds.start(), bounds.end()].map(|bytes| ByteSize(*bytes as u64));
+    Err(format!("--buffer-bytes is {given}, expected {least} to {most}"))
 }
 
 fn in_flight(text: &str) -> Result<usize, String> {
@@ -226,7 +238,8 @@ impl Plan {
             None if arguments.rate > 0.0 => Duration::ZERO,
             None => ProducerOptions::default().linger,
         };
-        let defaults = ProducerOptions::default();
+        let defaults =
+            ProducerOptions { buffer_bytes: arguments.buffer_bytes.get(), ..ProducerOptions::default() };
         let producers = arguments.producers;
         Ok(Self {
             run: Seeded::from_entropy().bits(),
