@@ -1,7 +1,9 @@
 //! Data directories that earlier versions have written open whole. `formats/make` writes one with the programs of any version.
 
+use flotilla_tests::clock_offset::set_wall_clock;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::run;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -12,11 +14,14 @@ fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
-/// A node on a copy of the packed directory.
+/// A node on a copy of the packed directory. Its clock starts a minute after the directory was written, so message ids
+/// and committed offsets have not expired, whatever today's date is.
 fn cluster(packed: &Path, data: &Path) -> Cluster {
     let unpacked = Command::new("tar").arg("-xzf").arg(packed).arg("-C").arg(data).status();
     assert!(unpacked.expect("tar is there").success(), "{}", packed.display());
-    let cluster = Cluster::with_data(1, "", |_| Some(data.to_owned()));
+    let mut cluster = Cluster::with_data(1, "", |_| Some(data.to_owned()));
+    let written = std::fs::metadata(data.join("marker")).expect("every format has a marker").mtime();
+    set_wall_clock(&mut cluster.nodes[0], (written + 60) * 1000);
     let config = cluster.nodes[0].config();
     let text = std::fs::read_to_string(&config).expect("it was written");
     let is_id = |line: &&str| line.starts_with("cluster_id = ");

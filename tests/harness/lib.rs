@@ -19,6 +19,7 @@ pub mod binaries;
 pub mod capabilities;
 pub mod checkers;
 pub mod child;
+pub mod clock_offset;
 pub mod cluster;
 pub mod collector;
 pub mod command;

@@ -54,6 +54,11 @@ impl Node {
         self.environment = environment.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
     }
 
+    /// Sets an environment variable, effective from the next start.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        self.environment.push((name.to_owned(), value.to_owned()));
+    }
+
     /// From the next start on, runs as users run it again, or with the planted bug of this whole test.
     pub fn use_plain_build(&mut self) {
         let fresh = Self::new(self.id, String::new(), PathBuf::new());
