@@ -3,6 +3,7 @@
 
 mod capabilities;
 mod failed_sync;
+mod isolated_leader;
 mod pairs;
 mod power_cut;
 mod scripts;

@@ -39,6 +39,7 @@ mod pause;
 mod produce;
 mod profiles;
 mod queue_commands;
+mod queue_deposed;
 mod queue_killed;
 mod queue_poison;
 mod restart;

@@ -8,6 +8,7 @@ use crate::history::Event;
 
 pub mod acknowledged_present;
 pub mod activity;
+pub mod fresh_reads;
 pub mod group_order;
 pub mod honest_failure;
 pub mod linearizable;
@@ -45,6 +46,7 @@ pub const ALL: &[Checker] = &[
     ("no offset passes", no_offset_passes::check),
     ("processed by someone", processed_by_someone::check),
     ("watermarks", watermarks::check),
+    ("fresh reads", fresh_reads::check),
     ("linearizable", linearizable::check),
     ("liveness", liveness::check),
     ("activity", activity::check),

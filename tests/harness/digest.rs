@@ -95,6 +95,8 @@ pub struct Digest {
     pub groups: Vec<Event>,
     /// In the order they were told.
     pub bounds: Vec<Bounds>,
+    /// Acknowledged sends and requests for the end of a partition, in the order of time.
+    pub ends: Vec<Event>,
     /// What was set and looked at of metadata, in the order of time.
     pub registers: Vec<Event>,
     /// When a record of a partition was acknowledged.
@@ -123,6 +125,7 @@ impl Digest {
                         digest.last_invoked = digest.last_invoked.max(event.at);
                     }
                     if let Outcome::Acknowledged(offset) = outcome {
+                        digest.ends.push(event.clone());
                         digest.acknowledged.push((event.at, *partition));
                         digest.seen.push(Sighting { partition: *partition, offset, value: *value });
                     }
@@ -166,6 +169,7 @@ impl Digest {
                         last_committed: *last_committed,
                     });
                 }
+                Operation::End { .. } => digest.ends.push(event.clone()),
                 Operation::Register { .. } => digest.registers.push(event.clone()),
                 Operation::Fault { .. } => digest.faults.push(event.at),
                 Operation::Healed {} => digest.heals.push(event.at),

@@ -83,9 +83,9 @@ fn concerns(named: &Named, event: &Event) -> bool {
             let to = offset.is_some_and(|offset| named.offsets.contains(&offset));
             named.partitions.contains(partition) && (partition_only || to)
         }
-        Operation::Sought { partition, .. } | Operation::Bounds { partition, .. } => {
-            named.partitions.contains(partition)
-        }
+        Operation::Sought { partition, .. }
+        | Operation::Bounds { partition, .. }
+        | Operation::End { partition, .. } => named.partitions.contains(partition),
         Operation::Died { .. } | Operation::Register { .. } => named.processes.contains(&event.process),
         Operation::Fault { .. } | Operation::Healed {} => false,
     }

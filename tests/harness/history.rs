@@ -118,6 +118,14 @@ pub enum Operation {
         #[serde(skip_serializing_if = "Option::is_none", default)]
         last_committed: Option<u64>,
     },
+    /// The end of a partition is requested from one node.
+    End {
+        /// Of which partition.
+        partition: u32,
+        /// The high watermark, once known.
+        #[serde(skip_serializing_if = "Option::is_none", default)]
+        offset: Option<u64>,
+    },
     /// A piece of metadata is set or looked at, which all nodes show alike.
     Register {
         /// Which piece.

@@ -1,8 +1,7 @@
 //! The rules of a queue group, checked on what its workers received, how they settled it, and what is there in the end.
 //!
-//! A leader that is cut off and replaced may not know it yet, and hand out records that others have or have done. No
-//! settlement of such a delivery counts, but it comes to a worker. So rules about what may come to workers hold for
-//! deliveries with a [`Delivery::term`] only: those are certainly of the partition's latest leader.
+//! The rules hold for every delivery, including those of a leader that is cut off. Only exclusive leases are checked
+//! within one [`Delivery::term`], because they are in the leader's memory.
 
 use crate::queue::Place;
 use bytes::Bytes;
@@ -190,14 +189,14 @@ fn settled_again(deliveries: &[&Delivery]) -> bool {
 
 fn delivered_again(deliveries: &[&Delivery]) -> bool {
     let Some(finished) = finished_at(deliveries) else { return false };
-    deliveries.iter().any(|delivery| delivery.term.is_some() && delivery.asked > finished)
+    deliveries.iter().any(|delivery| delivery.asked > finished)
 }
 
-/// Pairs of deliveries of which the second one was certainly made later, and by the latest leader.
+/// Pairs of deliveries of which the second one was certainly made later.
 fn successions<'a>(deliveries: &'a [&'a Delivery]) -> impl Iterator<Item = (&'a Delivery, &'a Delivery)> {
     let pairs =
         deliveries.iter().flat_map(move |first| deliveries.iter().map(move |second| (*first, *second)));
-    pairs.filter(|(first, second)| second.term.is_some() && first.received < second.asked)
+    pairs.filter(|(first, second)| first.received < second.asked)
 }
 
 fn settled_late(deliveries: &[&Delivery]) -> bool {
@@ -206,7 +205,9 @@ fn settled_late(deliveries: &[&Delivery]) -> bool {
 
 /// A lease is in its leader's memory, so that it ends with the leader.
 fn leased_twice(deliveries: &[&Delivery]) -> bool {
-    successions(deliveries).any(|(first, second)| first.term == second.term && second.received < first.until)
+    successions(deliveries).any(|(first, second)| {
+        first.term.is_some() && first.term == second.term && second.received < first.until
+    })
 }
 
 /// A failure that counted is an attempt, a release is none, and the number of attempts never goes back.
@@ -220,7 +221,7 @@ fn miscounted(deliveries: &[&Delivery]) -> bool {
             (before(Outcome::Retry, delivery.asked), before(Outcome::Release, delivery.asked));
         delivery.delivery_count <= failures || delivery.acquire_count < delivery.delivery_count + releases
     };
-    deliveries.iter().filter(|delivery| delivery.term.is_some()).any(is_wrong)
+    deliveries.iter().any(is_wrong)
         || successions(deliveries).any(|(first, second)| second.delivery_count < first.delivery_count)
 }
 
@@ -231,8 +232,7 @@ fn out_of_order(facts: &Facts, by_record: &ByRecord<'_>) -> Vec<String> {
     let mut later: BTreeMap<(u32, u64), (u64, Place)> = BTreeMap::new();
     for (place, key) in facts.keys.iter().rev() {
         let deliveries = by_record.get(place).map(Vec::as_slice).unwrap_or_default();
-        let known =
-            deliveries.iter().filter(|delivery| delivery.term.is_some()).map(|delivery| delivery.asked);
+        let known = deliveries.iter().map(|delivery| delivery.asked);
         let settled = deliveries.iter().flat_map(|delivery| delivery.ends()).map(|said| said.asked);
         let open_at = known.chain(settled).max();
         let came = deliveries.iter().map(|delivery| (delivery.received, *place)).min();
@@ -381,17 +381,18 @@ mod tests {
             let outdated = Delivery { term: None, ..delivery(1, 1, 60) };
             finding(|facts| facts.deliveries.push(settled(outdated, outcome, Answer::Accepted)))
         };
-        assert_eq!(by_an_outdated_leader(Outcome::Acknowledge), again);
-        assert_eq!(by_an_outdated_leader(Outcome::Release), again);
-        assert_eq!(by_an_outdated_leader(Outcome::Extend), "");
+        let redelivered = "record (0, 1) came to a worker after it had been settled for good";
+        assert_eq!(by_an_outdated_leader(Outcome::Acknowledge), format!("{again}; {redelivered}"));
+        assert_eq!(by_an_outdated_leader(Outcome::Release), format!("{again}; {redelivered}"));
+        assert_eq!(by_an_outdated_leader(Outcome::Extend), redelivered);
     }
 
     #[test]
-    fn a_record_that_comes_again_after_its_end_is_found_unless_an_outdated_leader_may_have_sent_it() {
+    fn a_record_that_comes_again_after_its_end_is_found_whichever_leader_sent_it() {
         let told = finding(|facts| facts.deliveries.push(delivery(1, 1, 60)));
         assert_eq!(told, "record (0, 1) came to a worker after it had been settled for good");
         let outdated = Delivery { term: None, ..delivery(1, 1, 60) };
-        assert_eq!(finding(|facts| facts.deliveries.push(outdated)), "");
+        assert_eq!(finding(|facts| facts.deliveries.push(outdated)), told);
     }
 
     /// A worker gets record 1 at 15, before the one that settles it, under a leader of this term.

@@ -29,6 +29,7 @@ mod members;
 mod nemesis;
 mod network;
 mod params;
+mod probes;
 mod producers;
 mod readers;
 mod record;

@@ -30,6 +30,7 @@ pub const KINDS: &[&str] = &[
     "clock jump",
     "hand over",
     "kill leader",
+    "delayed responses",
 ];
 
 /// A fault that stays until it is undone.
@@ -202,6 +203,7 @@ impl Nemesis {
                 self.cluster.net.slow(node, other, by);
                 self.later(Undo::Speed(node, other));
             }
+            "delayed responses" => self.delay_responses(kind).await,
             "loss" => {
                 let lost = self.dice.one_of(&[5, 50, 200]);
                 self.tell(kind, &format!("{lost} of 1000 frames"));
@@ -244,6 +246,19 @@ impl Nemesis {
             "hand over" => self.hand_over(other),
             _ => unreachable!("{kind} is one of the kinds"),
         }
+    }
+
+    /// Responses to a leader are delayed for longer than an election, and arrive after it has been deposed.
+    async fn delay_responses(&mut self, kind: &'static str) {
+        let leader = self.leader();
+        let peers: Vec<NodeId> = self.cluster.ids().into_iter().filter(|id| *id != leader).collect();
+        for peer in &peers {
+            let delay = Duration::from_millis(self.dice.between(2500, 5000));
+            self.cluster.net.slow(*peer, leader, delay);
+            self.pending.push((crate::clock::now() + delay, Undo::Speed(*peer, leader)));
+        }
+        tokio::time::sleep(Duration::from_millis(self.dice.between(50, 500))).await;
+        self.cut(kind, peers.into_iter().map(|peer| (leader, peer)).collect());
     }
 
     #[expect(clippy::disallowed_methods, reason = "nobody waits for it")]

@@ -7,6 +7,7 @@ use crate::leases;
 use crate::members::Member;
 use crate::nemesis::{KINDS, Nemesis};
 use crate::params::Params;
+use crate::probes::Probe;
 use crate::producers::Producer;
 use crate::readers::Reader;
 use crate::record::Record;
@@ -183,6 +184,15 @@ impl Clients {
                 let stopped = read.clone();
                 readers.spawn(async move { reader.run(stopped).await.1 });
             }
+        }
+        for node in cluster.ids() {
+            let caller = Caller::new(cluster, 500 + node.get());
+            let probe = Probe { caller, record: record.clone(), topic: log.clone(), node };
+            let stopped = read.clone();
+            readers.spawn(async move {
+                probe.run(stopped).await;
+                Vec::new()
+            });
         }
         // A group must find everything: it is there where nothing is removed.
         let count = if params.retention_bytes.is_none() { params.members } else { 0 };

@@ -3,6 +3,7 @@
 //! Each part above the core (reading, writing, administration, groups, transactions, queues) has its own state and uses
 //! the core. The core uses none of them.
 
+mod confirm;
 mod disk;
 mod leaders;
 mod locate;
@@ -111,9 +112,9 @@ impl Core {
         self.serving.as_ref().ok()?.host.shard(shard)
     }
 
-    /// A shard that this node leads and may serve for.
+    /// A shard that this node leads and may serve for. A response from its state needs [`Core::confirmed_shard`].
     pub(crate) fn led(&self, shard: ShardId) -> Option<Arc<Shard>> {
-        self.shard(shard).filter(|shard| shard.leadership().is_leader)
+        self.shard(shard).filter(|shard| shard.leadership().can_serve())
     }
 
     /// The current table.

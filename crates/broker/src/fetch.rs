@@ -1,6 +1,6 @@
 //! A reader's way: route, bound by the watermark, memory, then disk, else wait and look again.
 //!
-//! No Raft message, and near the end no disk and no other task. What was read once is kept while more is
+//! No Raft message while the lease is valid, and near the end no disk and no other task. What was read once is kept while more is
 //! waited for, so `min_bytes` costs nothing twice.
 
 mod ahead;
@@ -219,15 +219,13 @@ impl Reader {
         let located = self.locate_soon(&routes, &asked.topic, asked.partition, asked.topic_id).await?;
         self.fence(&routes, (&asked.topic, asked.partition), &located.leadership, asked.leader_epoch)?;
         answer.leader_epoch = located.leadership.term;
+        located.shard.confirm_leadership().await.map_err(|_| Error::Unconfirmed)?;
         let mut progress = located.shard.watch_progress();
         let mut now = *progress.borrow_and_update();
         if asked.offset > now.high_watermark {
-            // A deposed leader that does not know it yet must not send readers back.
-            let barrier = located.shard.read_barrier();
-            match tokio::time::timeout(self.config.forward_timeout, barrier).await {
-                Ok(Ok(_)) => now = *progress.borrow_and_update(),
-                _ => return Err(Error::Unconfirmed),
-            }
+            // This error makes consumers reset their position, so it does not rely on the lease.
+            located.shard.read_barrier().await.map_err(|_| Error::Unconfirmed)?;
+            now = *progress.borrow_and_update();
         }
         answer.see(&now);
         if asked.offset < now.log_start || asked.offset > now.high_watermark {
@@ -247,7 +245,7 @@ impl Reader {
         reading: &Reading,
     ) -> Result<(), Error> {
         let leadership = reading.shard.leadership();
-        if leadership.is_leader && leadership.term == answer.leader_epoch {
+        if leadership.can_serve() && leadership.term == answer.leader_epoch {
             return Ok(());
         }
         let routes = self.routes();
@@ -328,10 +326,10 @@ impl Reader {
                     (reading.progress.clone(), reading.shard.watch_leadership());
                 let (term, leads) = {
                     let now = leadership.borrow_and_update();
-                    (now.term, now.is_leader)
+                    (now.term, now.can_serve())
                 };
                 Box::pin(async move {
-                    let lost = leadership.wait_for(|now| now.term != term || now.is_leader != leads);
+                    let lost = leadership.wait_for(|now| now.term != term || now.can_serve() != leads);
                     tokio::select! {
                         _ = progress.changed() => {}
                         _ = lost => {}

@@ -127,7 +127,7 @@ impl Observer for BrokerObserver {
         tracing::debug!(%shard, leader = ?leadership.leader, term = %leadership.term, "leadership changed");
         self.notices.leaders_changed.notify_one();
         if shard.is_coordinator() {
-            if !leadership.is_leader {
+            if !leadership.can_serve() {
                 // Calls that wait here must look elsewhere.
                 self.groups.memory.end(shard);
                 self.transactions.end(shard);

@@ -189,9 +189,26 @@ impl QueueManager {
         Ok((place, located.shard))
     }
 
+    /// The same, for a response from the partition's state.
+    async fn confirmed_place(
+        &self,
+        id: ShardId,
+    ) -> Result<(TopicPartition, Arc<flotilla_raft::Shard>), Error> {
+        let (place, shard) = self.led_place(id)?;
+        shard.confirm_leadership().await.map_err(partition::refused)?;
+        Ok((place, shard))
+    }
+
+    /// Proves that no other leader has existed since this node took the queue over, so its memory is up to date.
+    async fn confirm_led(&self, queue: &QueuePartition) -> Result<(), Error> {
+        let confirmed = queue.shard.confirm_leadership().await;
+        self.check_led(queue)?;
+        confirmed.map_err(partition::refused)
+    }
+
     /// Fails where this node does not lead a queue's partition any more.
     fn check_led(&self, queue: &QueuePartition) -> Result<(), Error> {
-        if queue.is_current() {
+        if queue.can_serve() {
             return Ok(());
         }
         let routes = self.routes();

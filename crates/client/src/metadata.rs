@@ -3,7 +3,7 @@
 //!
 //! A node that hangs neither ends its watch nor answers. So the watch ends when pings are not answered, a
 //! request goes to the next node when one is slow, and producers that wait long for a leader ask whether it
-//! still leads.
+//! still leads. A node that names no controller may be cut off from the cluster, so other nodes are tried too.
 
 use crate::config::Options;
 use crate::connection::{Lane, Pool};
@@ -111,6 +111,7 @@ impl Metadata {
         let mut failed: Option<Error> = None;
         let mut endpoints = self.endpoints().into_iter();
         let mut asked = FuturesUnordered::new();
+        let mut has_response = false;
         loop {
             let next = endpoints.next();
             let is_last = next.is_none();
@@ -118,8 +119,12 @@ impl Metadata {
             tokio::select! {
                 answer = asked.next() => match answer {
                     Some(Ok(news)) => {
+                        let is_current = names_controller(&news);
                         self.merge(news, true);
-                        return Ok(());
+                        if is_current {
+                            return Ok(());
+                        }
+                        has_response = true;
                     }
                     // A node that is away may come back, which is worth more than that another one speaks no TLS.
                     Some(Err(error)) => {
@@ -127,6 +132,7 @@ impl Metadata {
                             failed = Some(error);
                         }
                     }
+                    None if has_response => return Ok(()),
                     None => return Err(failed.unwrap_or_else(|| Error::invalid("no endpoints were given"))),
                 },
                 () = tokio::time::sleep(NEXT_AFTER), if !is_last => {}
@@ -245,9 +251,17 @@ impl Metadata {
             }
         };
         let mut first = true;
+        let mut had_controller = false;
         loop {
             match watch.message().await {
-                Ok(Some(news)) => self.merge(news, std::mem::take(&mut first)),
+                Ok(Some(news)) => {
+                    let has_controller = names_controller(&news);
+                    self.merge(news, std::mem::take(&mut first));
+                    if had_controller && !has_controller {
+                        return Ok(());
+                    }
+                    had_controller = has_controller;
+                }
                 Ok(None) if !first => return Ok(()),
                 Ok(None) => return Err(Error::outcome_unknown("metadata watch ended before it began")),
                 Err(status) => {
@@ -264,6 +278,11 @@ impl Metadata {
             tokio::time::sleep(POLL_EVERY).await;
         }
     }
+}
+
+/// False for a node that is cut off from the cluster, whose routes may be outdated.
+fn names_controller(metadata: &v1::Metadata) -> bool {
+    metadata.controller_node_id != 0
 }
 
 fn client(connection: &crate::connection::Connection) -> ClusterClient<AuthorizedChannel> {

@@ -10,6 +10,7 @@ mod consume;
 mod group_positions;
 mod group_sessions;
 mod groups;
+mod isolated_nodes;
 mod kept_traces;
 mod mock;
 mod news;

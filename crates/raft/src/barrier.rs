@@ -2,7 +2,7 @@
 
 use crate::error::ProposeError;
 use crate::shard::Shard;
-use flotilla_types::LogIndex;
+use flotilla_types::{LogIndex, Mutant, planted};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -44,10 +44,27 @@ impl Barrier {
                 }
                 std::mem::take(&mut state.waiting)
             };
-            let heard = shard.reach_majority().await;
+            let heard = round_trip(shard).await;
             for reader in readers {
                 let _ = reader.send(heard.clone());
             }
         }
     }
+}
+
+/// Succeeds once a majority has accepted requests that were sent after this call began.
+async fn round_trip(shard: &Shard) -> Result<LogIndex, ProposeError> {
+    if planted(Mutant::StaleLeaderRead) && shard.leadership().is_leader {
+        return Ok(shard.progress().applied.map_or(LogIndex(0), |id| id.index));
+    }
+    shard.links.metrics.read_barriers.inc();
+    let (term, number) = (shard.observe().term.0, shard.links.number());
+    let confirmed = async {
+        // Sends the heartbeats and waits for the applier, but may succeed on a delayed response.
+        let index = shard.reach_majority().await?;
+        shard.acknowledged_after(term, number).await;
+        Ok(index)
+    };
+    let confirmed = tokio::time::timeout(shard.links.config.call_timeout(), confirmed).await;
+    confirmed.unwrap_or_else(|_| Err(shard.why_no_majority()))
 }

@@ -158,6 +158,15 @@ impl Config {
         Duration::from_millis(self.election_max_ms)
     }
 
+    pub(crate) fn election_min(&self) -> Duration {
+        Duration::from_millis(self.election_min_ms)
+    }
+
+    /// How long an acknowledgement proves leadership. The margin covers clocks that run at different rates.
+    pub(crate) fn read_lease(&self) -> Duration {
+        self.election_min() * 9 / 10
+    }
+
     pub(crate) fn quiesce_after(&self) -> Option<Duration> {
         (self.rest_after_ms > 0).then(|| Duration::from_millis(self.rest_after_ms))
     }

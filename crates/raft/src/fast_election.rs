@@ -15,8 +15,8 @@
 //! the same order, but with ordinary votes, and only after a majority has granted a pre-vote. With hundreds
 //! of shards, candidates with random timers would often split the votes, and each time wait again.
 //!
-//! Safety does not depend on it: terms, logs and votes decide as ever. A live leader that is taken for gone
-//! is deposed by its successor's higher term, as in any leadership transfer.
+//! The safety of writes does not depend on it: terms, logs and votes decide as ever. A live leader that is taken for
+//! gone is deposed by its successor's higher term. It drops its read lease when it sees its connections close.
 
 use crate::host::Host;
 use crate::metrics::Cause;

@@ -9,6 +9,7 @@ use crate::error::Error;
 use crate::fast_election::{CAMPAIGNS_AT_ONCE, LongerLog};
 use crate::health::Health;
 use crate::inbound::Intake;
+use crate::lease::{Acknowledgements, VoteDelay};
 use crate::links::Links;
 use crate::liveness::Table;
 use crate::log_store::{Limits, LogStore};
@@ -156,7 +157,11 @@ impl Host {
         let campaign = Arc::new(Campaign::default());
         let matched = Arc::new(Matched::default());
         let peers_without_shard = Arc::new(PeersWithoutShard::default());
+        let acknowledgements = Arc::new(Acknowledgements::default());
+        let may_have_granted_lease = log.vote().is_some_and(|vote| vote.committed);
+        let lease_end = self.clock.monotonic().plus(self.links.config.election_min());
         let network = Network {
+            acknowledgements: acknowledgements.clone(),
             links: self.links.clone(),
             shard: id,
             log: log.clone(),
@@ -178,6 +183,9 @@ impl Host {
             leadership: watch::Sender::new(Leadership::default()),
             gate: Mutex::default(),
             barrier: Barrier::default(),
+            acknowledgements,
+            vote_delay: VoteDelay::until(may_have_granted_lease.then_some(lease_end)),
+            isolated: AtomicBool::new(false),
             longer_log: LongerLog::default(),
             leader_contact: LeaderContact::default(),
             matched,

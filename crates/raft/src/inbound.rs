@@ -211,7 +211,7 @@ impl Host {
             let (call, arrived) = answered.map_or((0, None), |(call, arrived, _)| (call, arrived));
             let accepted = matches!(answer, Ok(Ok(_)));
             if accepted {
-                shard.leader_contact.renew(&shard.links.config);
+                shard.note_leader_contact();
             }
             let answer = answer.map_or(Answer::Refused(Refusal::Stopped), Answer::Append);
             self.links.answer(from, shard.id(), call, answer).await;
@@ -233,7 +233,7 @@ impl Host {
                 Some(Err(_)) | None => Answer::Refused(Refusal::Stopped),
             };
             if matches!(answer, Answer::Append(Ok(_))) {
-                shard.leader_contact.renew(&shard.links.config);
+                shard.note_leader_contact();
             }
             links.answer(from, shard.id(), call, answer).await;
         });
@@ -258,6 +258,9 @@ impl Host {
         let (is_succession, theirs) = (request.leadership_transfer, request.last_log_id);
         let term = request.vote.leader_id.term;
         self.runtime.spawn(async move {
+            if let Some(delay) = shard.vote_delay.remaining(links.now()).filter(|_| !is_succession) {
+                tokio::time::sleep(delay).await;
+            }
             let response = match kind {
                 FrameKind::PreVote => shard.raft.pre_vote(request).await,
                 _ => shard.raft.vote(request).await,

@@ -25,6 +25,8 @@
 //! - A damaged frame or batch is refused before consensus sees it (`wire::tests`).
 //! - A leader whose process is gone is replaced at once, a silent one when its lease has expired, and nothing
 //!   is lost if a live leader is taken for gone (`tests/fast_election.rs`).
+//! - A leader has no read lease once another one is elected, and a delayed response passes no read barrier
+//!   (`tests/leases.rs`).
 //! - Quiescing a shard changes no leader, term or data (`tests/quiesce.rs`).
 
 #![allow(missing_docs, reason = "an internal crate: a comment says what the name cannot")]
@@ -42,6 +44,7 @@ mod health;
 pub mod host;
 pub mod hostile;
 mod inbound;
+mod lease;
 mod links;
 mod liveness;
 mod log_store;

@@ -115,6 +115,10 @@ impl Links {
         self.next_call.fetch_add(1, Ordering::Relaxed)
     }
 
+    pub fn now(&self) -> Monotonic {
+        self.clock.monotonic()
+    }
+
     /// Registers a request to `peer`, whose answer can then arrive.
     pub fn expect(self: &Arc<Self>, peer: NodeId) -> Pending {
         let call = self.number();

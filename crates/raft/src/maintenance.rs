@@ -113,12 +113,13 @@ impl Host {
     /// Quiesces or resumes this replica, as its leader reports of itself.
     fn follow_leader(&self, leader: NodeId, led: LeaderClaim) {
         let Some(shard) = self.shard(led.shard) else { return };
-        if !led.leads || !shard.is_with(leader, led.term) {
+        if !shard.is_with(leader, led.term) {
             return;
         }
-        if shard.is_quiesced() && !led.quiesced {
+        let is_leader_quiesced = led.leads && led.quiesced;
+        if shard.is_quiesced() && !is_leader_quiesced {
             shard.resume_as_follower("its leader has resumed", self.links.config.election_max());
-        } else if led.quiesced
+        } else if is_leader_quiesced
             && !shard.is_quiesced()
             && let Some(last) = shard.last_if_applied()
         {
@@ -141,6 +142,9 @@ impl Host {
 
     pub(crate) fn peer_down(self: &Arc<Self>, peer: NodeId) {
         self.links.disconnected(peer);
+        for shard in self.shards() {
+            shard.acknowledgements.forget(peer);
+        }
         self.forget(|from, _| from == peer);
         if self.links.table.lock().lose(peer) {
             self.resume_shards_with(peer, "the connection to a peer is lost");
@@ -270,7 +274,7 @@ impl Host {
 
     /// Updates the liveness table with the leadership that this node's replica sees.
     fn announce(&self, shard: &Shard, now: &Leadership) {
-        let leads = now.leader == Some(self.links.node) && !shard.is_stopped();
+        let leads = now.leader == Some(self.links.node) && !now.is_isolated && !shard.is_stopped();
         let led = LeaderClaim { shard: shard.id(), term: now.term, leads, quiesced: shard.is_quiesced() };
         let mut table = self.links.table.lock();
         let is_news = table.lead(led);

@@ -38,6 +38,8 @@ pub struct MemoryNetwork {
     cut: RwLock<BTreeSet<(NodeId, NodeId)>>,
     /// Pairs without a connection: sender and receiver.
     apart: RwLock<BTreeSet<(NodeId, NodeId)>>,
+    /// Frames that are delayed until they are released, by sender and receiver.
+    held: RwLock<BTreeMap<(NodeId, NodeId), Vec<Frame>>>,
     /// Number of frames sent so far.
     pub frames: AtomicU64,
 }
@@ -100,6 +102,20 @@ impl MemoryNetwork {
         self.is_isolated(from) || self.is_isolated(to) || self.cut.read().contains(&(from, to))
     }
 
+    /// Delays all frames from one node to another until [`MemoryNetwork::release`].
+    pub fn hold(&self, from: NodeId, to: NodeId) {
+        self.held.write().entry((from, to)).or_default();
+    }
+
+    /// Delivers the delayed frames, even if the nodes have been cut off since.
+    pub fn release(&self, from: NodeId, to: NodeId) {
+        let frames = self.held.write().remove(&(from, to)).unwrap_or_default();
+        let host = self.hosts.read().get(&to).and_then(Weak::upgrade);
+        if let Some(host) = host {
+            frames.into_iter().for_each(|frame| host.receive(from, frame));
+        }
+    }
+
     /// No frames vanish any more.
     pub fn heal(&self) {
         self.isolated.write().clear();
@@ -139,9 +155,14 @@ impl Transport for MemoryTransport {
             let Some(host) = host.filter(|_| !self.process.has_ended() && !is_apart) else {
                 return Err(Unreachable { node: to, why: "not connected".into() });
             };
-            if !self.network.is_silent(self.from, to) {
-                host.receive(self.from, frame);
+            if self.network.is_silent(self.from, to) {
+                return Ok(());
             }
+            if let Some(held) = self.network.held.write().get_mut(&(self.from, to)) {
+                held.push(frame);
+                return Ok(());
+            }
+            host.receive(self.from, frame);
             Ok(())
         })
     }

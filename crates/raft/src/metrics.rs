@@ -56,6 +56,7 @@ flotilla_types::metrics! {
     wakes: Counter = register("wakes", "Times a quiesced shard resumed");
     leader_changes: Counter = register("leader_changes", "Times a shard here got another leader");
     elections: Family<CauseLabel, Counter> = register("elections", "Elections won by this node, by cause");
+    read_barriers: Counter = register("read_barriers", "Round trips to a majority that confirmed leadership for reads");
     frames_malformed: Counter = register("frames_malformed", "Frames that were damaged or malformed");
     frames_refused_busy: Counter = register("frames_refused_busy", "Frames refused because too much was waiting");
     frames_refused_full: Counter = register("frames_refused_full", "Frames with records refused because the disk is full");

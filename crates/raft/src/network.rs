@@ -3,6 +3,7 @@
 mod pipeline;
 
 use crate::campaign::Campaign;
+use crate::lease::Acknowledgements;
 use crate::links::{CallError, Links};
 use crate::log_store::LogStore;
 use crate::observer::Observer;
@@ -46,6 +47,7 @@ fn away_pauses() -> impl Iterator<Item = Duration> + Send + 'static {
 /// Makes the clients from one shard to its replicas.
 #[derive(Clone)]
 pub(crate) struct Network {
+    pub acknowledgements: Arc<Acknowledgements>,
     pub links: Arc<Links>,
     pub shard: ShardId,
     pub log: LogStore,
@@ -342,7 +344,8 @@ impl RaftNetworkV2<Types> for Peer {
         request: TransferLeaderRequest<Types>,
         _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        let Network { links, shard, .. } = &self.network;
+        let Network { links, shard, acknowledgements, .. } = &self.network;
+        acknowledgements.revoke_lease(request.from_leader().leader_id.term);
         let frame = wire::transfer(*shard, &request);
         match links.ask(self.to, frame, links.config.call_timeout()).await.map_err(failed)? {
             Answer::Transferred(true) => Ok(Ok(())),

@@ -30,7 +30,7 @@ impl Shard {
         // While a node is away no shard can be quiesced. Idle ones must not keep the memory of busy ones.
         self.log.evict();
         let leadership = self.leadership.borrow().clone();
-        if !leadership.is_leader || !self.leads() {
+        if !leadership.can_serve() || !self.leads() {
             return None;
         }
         let last = self.last_if_applied()?;

@@ -4,6 +4,7 @@ use crate::barrier::Barrier;
 use crate::campaign::Campaign;
 use crate::error::{Error, ProposeError};
 use crate::fast_election::LongerLog;
+use crate::lease::{Acknowledgements, VoteDelay};
 use crate::links::Links;
 use crate::log_store::LogStore;
 use crate::metrics::Cause;
@@ -16,7 +17,7 @@ use crate::types::{Data, Raft, Reply, from_raft, node};
 use bytes::Bytes;
 use flotilla_machine::Command;
 use flotilla_types::trace::{Journey, Stage};
-use flotilla_types::{LogIndex, Mutant, NodeId, Offset, ShardId, Term, planted};
+use flotilla_types::{LogIndex, NodeId, Offset, ShardId, Term};
 use futures::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ForwardToLeader;
@@ -37,6 +38,8 @@ const REGAIN_ROUNDS: u32 = 3;
 /// Pause between these attempts.
 const REGAIN_PAUSE: Duration = Duration::from_millis(20);
 
+const NO_MAJORITY: ProposeError = ProposeError::Unavailable { why: "the leader does not hear a majority" };
+
 /// A command on its way to consensus. Resolves to true if consensus accepted it.
 type Sent = Pin<Box<dyn Future<Output = bool> + Send>>;
 
@@ -48,6 +51,10 @@ pub struct Shard {
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) gate: Mutex<Gate>,
     pub(crate) barrier: Barrier,
+    pub(crate) acknowledgements: Arc<Acknowledgements>,
+    pub(crate) vote_delay: VoteDelay,
+    /// See [`Leadership::is_isolated`]. Written by the ticker.
+    pub(crate) isolated: AtomicBool,
     pub(crate) longer_log: LongerLog,
     pub(crate) leader_contact: LeaderContact,
     pub(crate) matched: Arc<Matched>,
@@ -122,6 +129,9 @@ impl Shard {
     pub async fn read_barrier(&self) -> Result<LogIndex, ProposeError> {
         if let Some(refusal) = self.refusal() {
             return Err(refusal);
+        }
+        if self.leadership.borrow().is_isolated {
+            return Err(NO_MAJORITY);
         }
         match self.me.upgrade() {
             Some(me) => self.barrier.wait(me).await,
@@ -226,6 +236,7 @@ impl Shard {
             leader: metrics.current_leader.map(node),
             term: Term(term),
             is_leader: leads && has_begun && !self.is_stopped() && self.broken().is_none(),
+            is_isolated: leads && self.isolated.load(Ordering::Acquire),
             voters: membership.voter_ids().map(node).collect(),
             joint: membership.get_joint_config().len() > 1,
             learners: membership.learner_ids().map(node).collect(),
@@ -351,11 +362,9 @@ impl Shard {
         });
     }
 
-    /// One round trip to a majority. Everything up to the returned index is applied here.
+    /// Renews openraft's lease for writes with a round trip to a majority. Everything up to the returned index is
+    /// applied here. Not sufficient for reads: see [`Shard::read_barrier`].
     pub(crate) async fn reach_majority(&self) -> Result<LogIndex, ProposeError> {
-        if planted(Mutant::StaleLeaderRead) && self.leadership().is_leader {
-            return Ok(self.watch_progress().borrow().applied.map_or(LogIndex(0), |id| id.index));
-        }
         let read = self.run_to_end(|raft| async move {
             raft.ensure_linearizable(LinearizerOption::from(ReadPolicy::ReadIndex)).await
         });
@@ -374,7 +383,7 @@ impl Shard {
 
     /// Why no majority answered the leader in time: replicas are unreachable, or they are reachable and their
     /// disks are behind.
-    fn why_no_majority(&self) -> ProposeError {
+    pub(crate) fn why_no_majority(&self) -> ProposeError {
         let voters = self.leadership().voters;
         let is_there = |id: &&NodeId| {
             **id == self.links.node || (self.links.is_reachable(**id) && !self.peers_without_shard.has(**id))
@@ -382,7 +391,7 @@ impl Shard {
         if 2 * voters.iter().filter(is_there).count() > voters.len() {
             ProposeError::Overloaded
         } else {
-            ProposeError::Unavailable { why: "the leader does not hear a majority" }
+            NO_MAJORITY
         }
     }
 

@@ -12,6 +12,9 @@ pub struct Leadership {
     pub term: Term,
     /// This node leads and has applied everything from before its term: it can serve.
     pub is_leader: bool,
+    /// This node leads but cannot reach a majority, which may have elected another leader. It refuses requests and
+    /// does not advertise itself until the majority is back.
+    pub is_isolated: bool,
     pub voters: BTreeSet<NodeId>,
     /// The voters are changing. Until that is finished, decisions need a majority of the old and one of the
     /// new voters.
@@ -21,7 +24,13 @@ pub struct Leadership {
 
 impl Leadership {
     pub fn known(&self) -> Option<(NodeId, Term)> {
-        self.leader.map(|leader| (leader, self.term))
+        self.leader.filter(|_| !self.is_isolated).map(|leader| (leader, self.term))
+    }
+
+    /// Whether requests may be routed here. No proof of leadership: see
+    /// [`Shard::confirm_leadership`](crate::Shard::confirm_leadership).
+    pub const fn can_serve(&self) -> bool {
+        self.is_leader && !self.is_isolated
     }
 }
 

@@ -72,6 +72,12 @@ impl Host {
 }
 
 impl Shard {
+    /// Follower only: entries or a heartbeat were accepted, which grants the leader a lease.
+    pub(crate) fn note_leader_contact(&self) {
+        self.leader_contact.renew(&self.links.config);
+        self.vote_delay.end();
+    }
+
     /// Turns openraft's ticks on only if the replica may have to campaign, and sends a leader's heartbeats.
     fn visit(&self, among_many: bool) {
         let leads = self.leads();
@@ -84,7 +90,9 @@ impl Shard {
             }
             self.raft.runtime_config().tick(!leads && !hears_leader);
         }
-        if leads && !(among_many && self.id().is_partition() && self.leases_last()) {
+        // Followers that receive heartbeats but cannot respond would never elect a leader that can commit.
+        let is_isolated = self.update_isolation(leads);
+        if leads && !is_isolated && !(among_many && self.id().is_partition() && self.leases_last()) {
             self.send_heartbeats();
         }
     }

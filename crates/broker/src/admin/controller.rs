@@ -14,6 +14,17 @@ use std::sync::Arc;
 impl Admin {
     /// Does what another node, or this one, asks.
     pub(crate) async fn carry_out(&self, call: Call) -> Result<Answer, Error> {
+        // These may be refused, validated or found to change nothing by the controller's state alone.
+        if matches!(
+            call,
+            Call::CreateTopic { .. }
+                | Call::UpdateTopic { .. }
+                | Call::DeleteTopic { .. }
+                | Call::Prefer { .. }
+                | Call::Access(_)
+        ) {
+            self.controller()?.confirm_leadership().await.map_err(|error| self.away(error))?;
+        }
         match call {
             Call::CreateTopic { topic, validate_only, request } => {
                 self.create_here(topic, validate_only, request).await
@@ -36,7 +47,7 @@ impl Admin {
                 }
             }
             Call::Version => self.version_here().await,
-            Call::Report { shards } => Ok(Answer::Report(Box::new(self.report(shards.as_ref())))),
+            Call::Report { shards } => Ok(Answer::Report(Box::new(self.report(shards.as_ref()).await))),
             Call::Transfer { shard, to } => self.transfer_here(shard, to).await,
             Call::Prefer { shard, leader } => self.prefer_here(shard, leader).await,
             Call::Access(change) => self.change_access_here(*change).await,
@@ -140,7 +151,7 @@ impl Admin {
     }
 
     async fn trim_here(&self, id: ShardId, before: Option<Offset>) -> Result<Answer, Error> {
-        let shard = self.led(id);
+        let shard = self.confirmed_shard(id).await;
         let shard = shard.ok_or_else(|| Error::NoLeader("it moved".to_owned()))?;
         let end = shard.progress().high_watermark;
         let log_start = before.unwrap_or(end);
@@ -159,7 +170,7 @@ impl Admin {
 
     /// Hands over the leadership of a shard that this node leads.
     async fn transfer_here(&self, id: ShardId, to: Option<NodeId>) -> Result<Answer, Error> {
-        let shard = self.led(id);
+        let shard = self.confirmed_shard(id).await;
         let shard = shard.ok_or_else(|| Error::NoLeader("it moved".to_owned()))?;
         let own = self.info.id;
         if to == Some(own) {

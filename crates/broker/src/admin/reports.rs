@@ -42,11 +42,14 @@ pub(crate) struct NodeReport {
 }
 
 impl Admin {
-    pub(super) fn report(&self, shards: Option<&BTreeSet<ShardId>>) -> NodeReport {
+    pub(super) async fn report(&self, shards: Option<&BTreeSet<ShardId>>) -> NodeReport {
         let usage = self.disk.usage();
-        let led = self.serving().map(|serving| serving.host.shards()).unwrap_or_default();
-        let wanted =
-            |id: ShardId| id != ShardId::CONTROLLER && shards.is_none_or(|shards| shards.contains(&id));
+        // Health checks and the planner request all shards and use no offsets, so idle shards cost them no round trip.
+        let led: Vec<_> = match shards {
+            Some(ids) => self.confirmed_shards(ids.iter().copied().collect()).await.into_values().collect(),
+            None => self.serving().map(|serving| serving.host.shards()).unwrap_or_default(),
+        };
+        let wanted = |id: ShardId| id != ShardId::CONTROLLER;
         let reverted = self.notices.reverted.lock().clone();
         NodeReport {
             node: self.info.id,
@@ -67,7 +70,7 @@ impl Admin {
     /// How a partition that this node leads stands.
     fn led_state(&self, shard: &Shard) -> Option<StateDto> {
         let leadership = shard.leadership();
-        if !leadership.is_leader {
+        if !leadership.can_serve() {
             return None;
         }
         let Progress { high_watermark, last_stable, log_start, .. } = shard.progress();

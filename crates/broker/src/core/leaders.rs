@@ -64,7 +64,7 @@ impl Core {
 
     fn newest_leader(&self, shard: ShardId, reported: Option<(NodeId, Term)>) -> Option<(NodeId, Term)> {
         let own = self.shard(shard).map(|shard| shard.leadership());
-        if let Some(leadership) = own.as_ref().filter(|leadership| leadership.is_leader) {
+        if let Some(leadership) = own.as_ref().filter(|leadership| leadership.can_serve()) {
             return Some((self.info.id, leadership.term));
         }
         let known = own.and_then(|leadership| leadership.known());

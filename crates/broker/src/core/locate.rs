@@ -35,7 +35,7 @@ impl Core {
         let mut leadership = shard.watch_leadership();
         let own = Some(self.info.id);
         let settled =
-            leadership.wait_for(|now| now.is_leader || now.leader.is_some_and(|_| now.leader != own));
+            leadership.wait_for(|now| now.can_serve() || now.leader.is_some_and(|_| now.leader != own));
         if tokio::time::timeout(ELECTION_WAIT, settled).await.is_err() {
             return located;
         }
@@ -58,7 +58,7 @@ impl Core {
         let shard = serving.host.shard(placed.shard);
         let leadership = shard.as_ref().map(|shard| shard.leadership());
         match (shard, leadership) {
-            (Some(shard), Some(leadership)) if leadership.is_leader => {
+            (Some(shard), Some(leadership)) if leadership.can_serve() => {
                 Ok(Located { topic: route, shard, leadership })
             }
             (_, leadership) => Err(self.not_leader(routes, (topic, partition), placed, leadership.as_ref())),

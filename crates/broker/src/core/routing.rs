@@ -95,6 +95,14 @@ impl Core {
                 }
             }
         }
+        // A node that is cut off cannot know the controller's leader. Readiness and clients go by that.
+        let is_cut_off = |leader: NodeId| {
+            let controller = serving.host.shard(ShardId::CONTROLLER);
+            !serving.host.is_alive(leader) && controller.is_some_and(|shard| !shard.reaches_majority())
+        };
+        if leaders.get(&ShardId::CONTROLLER).is_some_and(|(leader, _)| is_cut_off(*leader)) {
+            leaders.remove(&ShardId::CONTROLLER);
+        }
         leaders
     }
 

@@ -26,7 +26,7 @@ pub enum Error {
         /// First offset that is not committed.
         high_watermark: Offset,
     },
-    /// The offset is beyond what this node knows, and it could not confirm that it still leads.
+    /// This node could not confirm that it still leads.
     #[error("leadership could not be confirmed in time")]
     Unconfirmed,
     /// More than one request may ask for.

@@ -91,6 +91,8 @@ impl Reader {
         let routes = self.routes();
         let located = self.locate_soon(&routes, &query.topic, query.partition, None).await?;
         let (shard, term) = (located.shard, located.leadership.term);
+        // Consumers choose their start by the result, so it does not rely on the lease.
+        shard.read_barrier().await.map_err(|_| Error::Unconfirmed)?;
         let progress = shard.progress();
         match query.position {
             Position::Earliest => Ok((Some(progress.log_start), None, term)),

@@ -31,9 +31,10 @@ impl GroupCoordinator {
     }
 
     /// What holds partitions back that this node leads.
-    pub(super) fn blockers_here(&self, asked: &[ShardId]) -> Vec<(ShardId, Blocker)> {
+    pub(super) async fn blockers_here(&self, asked: &[ShardId]) -> Vec<(ShardId, Blocker)> {
+        let led = self.confirmed_shards(asked.iter().take(ASKED_AT_ONCE).copied().collect()).await;
         let of = |id: &ShardId| {
-            let blocker = self.led(*id)?.read(|state| {
+            let blocker = led.get(id)?.read(|state| {
                 let partition = state.partition()?;
                 let (producer, open) = partition.transactions().oldest()?;
                 let stable = partition.last_stable_offset().get();

@@ -70,8 +70,9 @@ impl GroupCoordinator {
     /// What this node, which leads them, knows of these partitions. Others are left out.
     pub(super) async fn ends_here(&self, asked: Vec<(ShardId, Want)>) -> Vec<(ShardId, End)> {
         let mut ends = Vec::with_capacity(asked.len());
+        let led = self.confirmed_shards(asked.iter().take(ASKED_AT_ONCE).map(|(id, _)| *id).collect()).await;
         for (id, want) in asked.into_iter().take(ASKED_AT_ONCE) {
-            let Some(shard) = self.led(id) else { continue };
+            let Some(shard) = led.get(&id) else { continue };
             let progress = shard.progress();
             let mut end = End {
                 log_start: progress.log_start.get(),

@@ -1,8 +1,8 @@
 //! Members: they join, heartbeat, get their assignment, acknowledge it, leave. All in one call, which is held
 //! while there is no news.
 //!
-//! A heartbeat that changes nothing writes nothing: it moves a deadline in memory. A leader that was deposed
-//! without knowing it can only give outdated answers: offset commits are checked by the log.
+//! A heartbeat that changes nothing writes nothing: it moves a deadline in memory. The coordinator confirms its
+//! leadership before it responds, or a member could keep partitions that a new coordinator has reassigned.
 
 mod check;
 mod disconnect;
@@ -61,7 +61,9 @@ impl GroupCoordinator {
         if heartbeat.member_epoch == 0 {
             return self.join(&shard, &key, &heartbeat).await;
         }
-        self.renew(&shard, &key, heartbeat).await
+        let response = self.renew(&shard, &key, heartbeat).await?;
+        self.confirm(&key.group, &shard).await?;
+        Ok(response)
     }
 
     async fn join(

@@ -55,7 +55,7 @@ impl GroupCoordinator {
     pub(super) fn led_coordinator(&self, id: ShardId) -> Option<Arc<Shard>> {
         let shard = self.shard(id)?;
         let leadership = shard.leadership();
-        if !leadership.is_leader {
+        if !leadership.can_serve() {
             self.local.memory.end(id);
             return None;
         }
@@ -75,6 +75,11 @@ impl GroupCoordinator {
                 why: "its majority did not answer in time".to_owned(),
             }),
         }
+    }
+
+    /// Fails unless this node is certain that it still leads the coordinator.
+    pub(super) async fn confirm(&self, group: &GroupId, shard: &Shard) -> Result<(), Error> {
+        shard.confirm_leadership().await.map_err(|error| self.group_away(group, error))
     }
 
     /// Proposes to a group's coordinator and waits for the outcome.

@@ -51,7 +51,7 @@ impl GroupCoordinator {
             PeerCall::Group(call) => PeerAnswer::Group(Box::new(self.coordinate(*call).await?)),
             PeerCall::Ends { asked } => PeerAnswer::Ends(self.ends_here(asked).await),
             PeerCall::Times { asked } => PeerAnswer::Times(self.times_here(asked).await),
-            PeerCall::Blockers { shards } => PeerAnswer::Blockers(self.blockers_here(&shards)),
+            PeerCall::Blockers { shards } => PeerAnswer::Blockers(self.blockers_here(&shards).await),
             PeerCall::QueueGroup { group } => PeerAnswer::QueueGroup(self.queue_here(&group)),
         })
     }

@@ -108,7 +108,7 @@ impl QueueManager {
         id: ShardId,
         offsets: &[Offset],
     ) -> Result<Vec<Option<LogRecord>>, Error> {
-        let (_, shard) = self.led_place(id)?;
+        let (_, shard) = self.confirmed_place(id).await?;
         let mut recent = Recent::default();
         let mut originals = Vec::with_capacity(offsets.len());
         for offset in offsets {

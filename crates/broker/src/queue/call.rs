@@ -141,11 +141,13 @@ impl QueueManager {
                 Ok(Answer::Settled(answers.into_iter().map(told).collect()))
             }
             Call::Stats { group, shards } => Ok(Answer::Stats(self.stats_here(&group, &shards).await)),
-            Call::List { after, limit } => Ok(Answer::Listed(self.list_here(after.as_ref(), limit as usize))),
+            Call::List { after, limit } => {
+                Ok(Answer::Listed(self.list_here(after.as_ref(), limit as usize).await))
+            }
             Call::Configure { group, shard, policy } => {
                 self.configure_here(shard, group, policy).await.map(|()| Answer::Done)
             }
-            Call::Policy { group, shard } => self.policy_here(shard, &group).map(Answer::Policy),
+            Call::Policy { group, shard } => self.policy_here(shard, &group).await.map(Answer::Policy),
             Call::Delete { group, shard } => {
                 self.delete_queue_here(shard, group).await.map(|()| Answer::Done)
             }
@@ -189,7 +191,7 @@ impl QueueManager {
 
     /// The node that leads a partition, as far as is known.
     pub(super) fn leader_of(&self, id: ShardId) -> Result<Option<NodeId>, Error> {
-        if self.shard(id).is_some_and(|shard| shard.leadership().is_leader) {
+        if self.led(id).is_some() {
             return Ok(Some(self.info.id));
         }
         let routes = self.routes();

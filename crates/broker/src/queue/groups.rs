@@ -169,7 +169,7 @@ impl QueueManager {
             return self.check_name(group).await.map(|()| None);
         };
         let policy = if node == self.info.id {
-            self.policy_here(shard, group)?
+            self.policy_here(shard, group).await?
         } else {
             let call = PeerCall::Queue(Box::new(Call::Policy { group: group.clone(), shard }));
             match self.peers.ask_within::<_, Answer>(node, &call, NAME_CHECK_MAX).await {
@@ -224,8 +224,8 @@ impl QueueManager {
         }
     }
 
-    pub(super) fn policy_here(&self, id: ShardId, group: &GroupId) -> Result<Option<PolicyDto>, Error> {
-        let (_, shard) = self.led_place(id)?;
+    pub(super) async fn policy_here(&self, id: ShardId, group: &GroupId) -> Result<Option<PolicyDto>, Error> {
+        let (_, shard) = self.confirmed_place(id).await?;
         Ok(shard.read(|state| Some(state.partition()?.queues().get(group)?.policy().into())))
     }
 

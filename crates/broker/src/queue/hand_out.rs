@@ -85,7 +85,11 @@ impl QueueManager {
         }
         let deliveries =
             self.deliveries(queue, &mut recent, (&picked.records, expires), request.bytes).await?;
-        self.check_led(queue)?;
+        if deliveries.is_empty() {
+            self.check_led(queue)?;
+        } else {
+            self.confirm_led(queue).await?;
+        }
         let sent: BTreeSet<Offset> = deliveries.iter().map(|delivery| delivery.offset).collect();
         unsent.offsets.retain(|offset| !sent.contains(offset));
         drop(unsent);

@@ -178,7 +178,7 @@ impl QueueManager {
     /// The dead letters of a partition that this node leads.
     pub(super) async fn letters_here(&self, id: ShardId, list: &ListLetters) -> Result<LetterPage, Error> {
         let filter: Filter = list.filter.parse()?;
-        let (place, shard) = self.led_place(id)?;
+        let (place, shard) = self.confirmed_place(id).await?;
         let (letters_group, now) = (letters_group()?, self.clock.wall());
         let progress = shard.progress();
         let end = progress.last_stable.min(progress.high_watermark);

@@ -7,7 +7,8 @@ use super::{QueueManager, stats};
 use crate::context::Context;
 use crate::groups::{Filter, GroupState, ListGroups};
 use crate::routes::RouteError;
-use flotilla_types::{GroupId, TopicName};
+use flotilla_machine::partitions::Partition;
+use flotilla_types::{GroupId, ShardId, TopicName};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,11 +98,18 @@ impl QueueManager {
     }
 
     /// The first groups after a name in the partitions that this node leads, and one more than `limit`.
-    pub(super) fn list_here(&self, after: Option<&GroupId>, limit: usize) -> Vec<ListedQueue> {
+    pub(super) async fn list_here(&self, after: Option<&GroupId>, limit: usize) -> Vec<ListedQueue> {
         let routes = self.routes();
         let mut found: BTreeMap<GroupId, BTreeSet<TopicName>> = BTreeMap::new();
+        // A deposed leader could list a deleted group. A partition without groups adds nothing either way.
+        let has_groups = |id: &ShardId| {
+            let any = |partition: &Partition| partition.queues().iter().next().is_some();
+            self.led(*id).is_some_and(|shard| shard.read(|state| state.partition().is_some_and(any)))
+        };
+        let ids = routes.partitions().map(|(_, _, placed)| placed.shard).filter(has_groups).collect();
+        let led = self.confirmed_shards(ids).await;
         for (topic, _, placed) in routes.partitions() {
-            let Some(shard) = self.led(placed.shard) else { continue };
+            let Some(shard) = led.get(&placed.shard) else { continue };
             shard.read(|state| {
                 let queues = state.partition().into_iter().flat_map(|partition| partition.queues().iter());
                 let names = queues.map(|(name, _)| name);

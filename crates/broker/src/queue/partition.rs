@@ -146,6 +146,12 @@ impl QueuePartition {
         leads && !self.is_over.load(Ordering::Acquire) && self.look(|_| ()).is_ok()
     }
 
+    /// Whether it is current and the leader is not isolated. An isolated leader keeps its workers' leases, in case the
+    /// majority returns without an election.
+    pub(super) fn can_serve(&self) -> bool {
+        self.is_current() && !self.shard.watch_leadership().borrow().is_isolated
+    }
+
     /// Waits until no hand-out is under way. From then on this queue hands out nothing and settles nothing.
     pub(super) async fn end(&self) {
         let _turn = self.turn.lock().await;

@@ -88,6 +88,11 @@ impl QueueManager {
         for queue in &receiver.queues {
             kept.extend(receiver.join(queue, &open.held).await?);
         }
+        if !open.held.is_empty() {
+            for queue in &receiver.queues {
+                self.confirm_led(queue).await?;
+            }
+        }
         receiver.refused.lock().extend(open.held.into_iter().filter(|id| !kept.contains(id)));
         Ok(receiver)
     }
@@ -136,7 +141,7 @@ impl Receiver {
             let topics = self.queues.iter().map(|queue| Resource::topic(queue.place.topic.as_str()));
             let read = std::iter::once(Resource::group(self.group.as_str())).chain(topics);
             self.manager.permit(&self.context, read.map(|resource| (Operation::Read, resource)))?;
-            if let Some(moved) = self.queues.iter().find(|queue| !queue.is_current()) {
+            if let Some(moved) = self.queues.iter().find(|queue| !queue.can_serve()) {
                 return Err(self.manager.why_moved(moved).await);
             }
             let is_latest =
@@ -159,7 +164,7 @@ impl Receiver {
                 }
                 Ok(records) => return Ok(Event::Records(records)),
                 // The next round names the next leader.
-                Err(_) if self.queues.iter().any(|queue| !queue.is_current()) => {}
+                Err(_) if self.queues.iter().any(|queue| !queue.can_serve()) => {}
                 Err(error) => return Err(error),
             }
         }

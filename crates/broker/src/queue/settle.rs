@@ -33,6 +33,7 @@ impl QueueManager {
             Ok(queue) => queue,
             // Without the group there is no hand-out of it.
             Err(Error::Rules(refusal)) if matches!(*refusal, Refusal::UnknownGroup(_)) => {
+                self.confirmed_place(shard).await?;
                 let stale = |(id, _): &Named| Err(Refusal::Stale { offset: id.offset }.into());
                 return Ok(settlements.iter().map(stale).collect());
             }
@@ -43,11 +44,18 @@ impl QueueManager {
         let traces: Vec<_> = settlements.iter().map(|(id, _)| queue.trace_of(id)).collect();
         let decisions = prepared.iter().filter_map(|one| one.as_ref().ok()?.clone()).collect();
         let mut decided = queue.settle(decisions).await.into_iter();
+        // Lease extensions, and refusals that precede a proposal, are decided in memory.
+        let is_all_replicated = prepared.iter().all(|one| matches!(one, Ok(Some(_))));
+        let confirmed = if is_all_replicated { Ok(()) } else { self.confirm_led(&queue).await };
+        if decided.len() == 0 {
+            // Nothing was written, so the caller can retry all of it at the new leader.
+            confirmed.clone()?;
+        }
         let mut answers = Vec::with_capacity(settlements.len());
         for ((prepared, (id, said)), trace) in prepared.into_iter().zip(settlements).zip(traces) {
             let answer = match prepared {
-                Err(error) => Err(error),
-                Ok(None) => Ok(()),
+                Err(error) => confirmed.clone().and(Err(error)),
+                Ok(None) => confirmed.clone(),
                 Ok(Some(_)) => {
                     let no_answer = || Err(Error::OutcomeUnknown("there is no answer".to_owned()));
                     let settled = decided.next().unwrap_or_else(no_answer);

@@ -132,8 +132,8 @@ impl QueueManager {
     /// What this node, which leads them, knows of these partitions. Others are left out.
     pub(super) async fn stats_here(&self, group: &GroupId, shards: &[ShardId]) -> Vec<QueueSummary> {
         let mut summaries = Vec::with_capacity(shards.len());
-        for id in shards.iter().take(ASKED_AT_ONCE) {
-            let Some(shard) = self.led(*id) else { continue };
+        let led = self.confirmed_shards(shards.iter().take(ASKED_AT_ONCE).copied().collect()).await;
+        for (id, shard) in &led {
             let progress = shard.progress();
             let end = progress.last_stable.min(progress.high_watermark);
             let found = shard.read(|state| {
@@ -142,12 +142,12 @@ impl QueueManager {
             });
             let (start, dead_letters) = found.unwrap_or((progress.log_start, 0));
             let is_there = found.is_some();
-            let depth = match self.depth_here(&shard, group).await {
+            let depth = match self.depth_here(shard, group).await {
                 Some(depth) => depth,
                 // All that is kept is there for it.
                 None => Depth {
                     available: end.get().saturating_sub(progress.log_start.get()),
-                    oldest_age: self.age_of(&shard, start, end).await,
+                    oldest_age: self.age_of(shard, start, end).await,
                     ..Depth::default()
                 },
             };

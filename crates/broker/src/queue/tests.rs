@@ -1,6 +1,7 @@
 //! Queue groups on a whole node, and on several.
 
 mod dead_letters;
+mod deposed;
 mod input;
 mod leaders;
 mod leases;

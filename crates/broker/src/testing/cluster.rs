@@ -77,26 +77,32 @@ pub(crate) struct Cluster {
     nodes: BTreeMap<NodeId, Running>,
 }
 
-fn raft_config() -> flotilla_raft::Config {
+fn raft_config(liveness_timeout_ms: u64) -> flotilla_raft::Config {
     flotilla_raft::Config {
         heartbeat_ms: 100,
         election_min_ms: 500,
         election_max_ms: 900,
         rest_after_ms: 0,
         liveness_ms: 100,
-        liveness_timeout_ms: 700,
+        liveness_timeout_ms,
         ..flotilla_raft::Config::default()
     }
 }
 
 impl Cluster {
     pub async fn start(count: u32, change: impl Fn(&mut Config)) -> Self {
+        Self::start_with_liveness(count, 700, change).await
+    }
+
+    /// The same, with nodes that notice a silent peer after `timeout_ms`.
+    pub async fn start_with_liveness(count: u32, timeout_ms: u64, change: impl Fn(&mut Config)) -> Self {
         let ids: Vec<NodeId> = (1..=count).map(NodeId).collect();
         let mut config = config();
         change(&mut config);
         let mut cluster = Self { net: Arc::default(), nodes: BTreeMap::new() };
         for id in &ids {
-            let running = start_node(*id, &ids, config.clone(), cluster.net.clone()).await;
+            let running =
+                start_node(*id, &ids, config.clone(), raft_config(timeout_ms), cluster.net.clone()).await;
             cluster.net.brokers.lock().insert(*id, Arc::downgrade(&running.broker));
             cluster.net.raft.connect(*id, &running.host);
             cluster.nodes.insert(*id, running);
@@ -192,7 +198,13 @@ impl Cluster {
     }
 }
 
-async fn start_node(id: NodeId, ids: &[NodeId], config: Config, net: Arc<Net>) -> Running {
+async fn start_node(
+    id: NodeId,
+    ids: &[NodeId],
+    config: Config,
+    raft: flotilla_raft::Config,
+    net: Arc<Net>,
+) -> Running {
     let cluster = ClusterId(uuid::Uuid::from_u128(7));
     let memory = MemoryStore::new(Identity::new(cluster, id));
     let store: Arc<dyn Store> = Arc::new(memory.clone());
@@ -211,7 +223,7 @@ async fn start_node(id: NodeId, ids: &[NodeId], config: Config, net: Arc<Net>) -
     let fatal = Box::new(move |why: &str| assert!(ending.has_ended(), "fatal: {why}"));
     let observer = BrokerObserver::new(&config, Metrics::default(), fatal);
     let (to_peers, ear) = (transport.clone(), observer.clone());
-    let host = Host::start(raft_config(), id, store.clone(), to_peers, ear, clock.clone(), random.clone());
+    let host = Host::start(raft, id, store.clone(), to_peers, ear, clock.clone(), random.clone());
     let host = host.await.unwrap();
     let parts = Parts {
         info,

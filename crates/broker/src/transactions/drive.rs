@@ -66,7 +66,7 @@ impl TransactionCoordinator {
         for placed in &self.routes().coordinators {
             let Some(shard) = self.shard(placed.shard) else { continue };
             let leadership = shard.leadership();
-            if !leadership.is_leader {
+            if !leadership.can_serve() {
                 self.local.end(placed.shard);
                 continue;
             }

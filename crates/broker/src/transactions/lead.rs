@@ -68,6 +68,7 @@ impl TransactionCoordinator {
                 partitions.iter().all(|(shard, ..)| transactions.joined(id, producer, epoch, *shard))
             })?;
         if known {
+            shard.confirm_leadership().await.map_err(|error| self.transaction_away(id, error))?;
             return Ok(Answer::Joined);
         }
         let one = |(shard, topic, partition): &(ShardId, TopicId, PartitionId)| Participant {

@@ -101,6 +101,12 @@ pub struct Cluster {
     pub fetched_bytes: std::sync::atomic::AtomicUsize,
     /// Nodes that keep silent about metadata changes.
     pub watch_is_silent: std::sync::atomic::AtomicBool,
+    /// Nodes that are cut off from the cluster, and so name no controller.
+    pub isolated: Mutex<HashSet<usize>>,
+    /// The node of each `GetMetadata` request.
+    pub metadata_requests: Mutex<Vec<usize>>,
+    /// The node of each watch that has sent its first message.
+    pub metadata_watches: Mutex<Vec<usize>>,
     pub group: Mutex<groups::Group>,
     pub transactions: Mutex<transactions::Transactions>,
     /// Locked after the partitions.
@@ -134,6 +140,9 @@ impl Mock {
             delay: Mutex::default(),
             fetched_bytes: Default::default(),
             watch_is_silent: Default::default(),
+            isolated: Mutex::default(),
+            metadata_requests: Mutex::default(),
+            metadata_watches: Mutex::default(),
             group: Mutex::default(),
             transactions: Mutex::default(),
             queue: Mutex::default(),
@@ -389,7 +398,7 @@ impl Cluster {
         answer
     }
 
-    pub fn metadata(&self) -> v1::Metadata {
+    pub fn metadata(&self, node: usize) -> v1::Metadata {
         let partitions = self.partitions.lock();
         let none = |p: &Partition| v1::Leader { leader_epoch: p.term as i64, ..Default::default() };
         let leader = |p: &Partition| {
@@ -397,7 +406,7 @@ impl Cluster {
         };
         v1::Metadata {
             cluster_id: "mock".to_owned(),
-            controller_node_id: 1,
+            controller_node_id: i32::from(!self.isolated.lock().contains(&node)),
             nodes: self
                 .endpoints
                 .iter()

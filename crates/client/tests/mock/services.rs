@@ -159,16 +159,21 @@ impl ClusterService for Node {
     type WatchEventsStream = Stream<v1::Event>;
 
     async fn get_metadata(&self, _: Request<v1::GetMetadataRequest>) -> Answer<v1::Metadata> {
-        Ok(Response::new(self.cluster.metadata()))
+        self.cluster.metadata_requests.lock().push(self.node);
+        Ok(Response::new(self.cluster.metadata(self.node)))
     }
 
     async fn watch_metadata(&self, _: Request<v1::GetMetadataRequest>) -> Answer<Self::WatchMetadataStream> {
         let cluster = Arc::clone(&self.cluster);
         let changes = tokio_stream::wrappers::WatchStream::new(cluster.changed.subscribe());
-        let mut first = true;
+        let (node, mut first) = (self.node, true);
         let news = changes.filter_map(move |_| {
-            let silent = cluster.watch_is_silent.load(Ordering::Relaxed) && !std::mem::take(&mut first);
-            (!silent).then(|| Ok(cluster.metadata()))
+            let metadata = cluster.metadata(node);
+            if std::mem::take(&mut first) {
+                cluster.metadata_watches.lock().push(node);
+                return Some(Ok(metadata));
+            }
+            (!cluster.watch_is_silent.load(Ordering::Relaxed)).then_some(Ok(metadata))
         });
         Ok(Response::new(Box::pin(news)))
     }

@@ -1,11 +1,12 @@
 //! One stream of append requests from a leader to a replica: several in flight, answered in order.
 
 use super::{Network, Peer, failed, unreachable};
+use crate::lease::RequestStamp;
 use crate::links::{CallError, Pending};
 use crate::spans::SentTraces;
 use crate::throttle::Pace;
 use crate::transport::{Frame, Lane};
-use crate::types::{LogId, Types, Vote};
+use crate::types::{LogId, Types};
 use crate::wire::{self, Answer, Refusal};
 use flotilla_types::{Mutant, NodeId, ShardId, planted};
 use futures::{Stream, StreamExt};
@@ -19,7 +20,7 @@ use std::time::Duration;
 struct Sent {
     pending: Pending,
     bytes: usize,
-    request_vote: Vote,
+    stamp: RequestStamp,
     prev: Option<LogId>,
     listed: Option<SentTraces>,
     /// The last entry of the peer's log if it accepts this request.
@@ -115,6 +116,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             return Err(failed(CallError::Refused(Refusal::Full)));
         }
         let pending = self.peer.links.expect(self.to);
+        let stamp = RequestStamp { term, number: pending.call, sent_at: self.peer.links.now() };
         let listed = self.peer.links.spans.list(&request);
         let traces = listed.as_ref().map(SentTraces::traces).unwrap_or_default();
         let frame = Frame { call: pending.call, traces, ..frame };
@@ -123,9 +125,9 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         if self.peer.shard.is_partition() {
             self.pace.sent(&self.peer.links.throttle, &self.peer.log, &request, bytes);
         }
-        let (request_vote, prev) = (request.vote, request.prev_log_id);
+        let prev = request.prev_log_id;
         let end = request.entries.last().map(|entry| entry.log_id).or(prev);
-        self.sent.push_back(Sent { pending, bytes, request_vote, prev, listed, end });
+        self.sent.push_back(Sent { pending, bytes, stamp, prev, listed, end });
         Ok(())
     }
 
@@ -197,7 +199,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         let Answer::Append(answer) = answer.map_err(failed)? else {
             return Err(failed(CallError::UnexpectedAnswer));
         };
-        let term = sent.request_vote.leader_id.term;
+        let term = sent.stamp.term;
         match answer {
             Ok(Some(id)) => matched.note(self.to, term, id),
             Ok(None) | Err(StreamAppendError::HigherVote(_)) => {}
@@ -214,6 +216,9 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
                     return Err(unreachable(why));
                 }
             }
+        }
+        if answer.is_ok() {
+            self.peer.acknowledgements.record(self.to, sent.stamp);
         }
         Ok(answer)
     }

@@ -23,7 +23,9 @@ pub(super) async fn readiness(broker: Arc<Broker>, pages: Pages, health: HealthR
                 None => Readiness::Ready,
                 Some(why) => Readiness::ReadyBut(format!("coordinators: {why}")),
             },
-            None => Readiness::Not("the cluster's controller has no leader yet".to_owned()),
+            None => {
+                Readiness::Not("the cluster's controller has no leader that this node can reach".to_owned())
+            }
         };
         if pages.set(readiness.clone()) {
             report_health(&health, ready).await;
