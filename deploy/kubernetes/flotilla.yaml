@@ -26,6 +26,10 @@ data:
     # Every pod that reaches the port for clients may do everything. Remove this once [tls] and [auth] are set.
     insecure = true
 
+    [limits]
+    # With the store and the caches, this fits the pod's memory limit.
+    receive_bytes = "384MiB"
+
     [log]
     format = "json"
 ---

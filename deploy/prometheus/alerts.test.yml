@@ -19,6 +19,7 @@ tests:
       - { series: 'flotilla_store_sync_seconds_bucket{node="2", le="0.0512"}', values: '0+1x200' }
       - { series: 'flotilla_store_sync_seconds_bucket{node="2", le="0.1024"}', values: '0+100x200' }
       - { series: 'flotilla_store_sync_seconds_bucket{node="2", le="+Inf"}', values: '0+100x200' }
+      - { series: 'flotilla_store_read_errors_total{node="2"}', values: '0+5x200' }
       - { series: 'flotilla_disk_free_bytes{node="2"}', values: '5x200' }
       - { series: 'flotilla_disk_size_bytes{node="2"}', values: '100x200' }
       - { series: 'flotilla_disk_state{node="2"}', values: '0x3 2x200' }
@@ -88,6 +89,13 @@ tests:
             exp_annotations:
               summary: "A disk takes long to sync: everything acknowledged waits for it."
               runbook: docs/operating/alerts.md#flotillaslowsync
+      - eval_time: 30m
+        alertname: FlotillaDiskErrors
+        exp_alerts:
+          - exp_labels: { severity: warning, node: '2' }
+            exp_annotations:
+              summary: "A node cannot read or measure its disk."
+              runbook: docs/operating/alerts.md#flotilladiskerrors
       - eval_time: 30m
         alertname: FlotillaDiskLow
         exp_alerts:

@@ -58,6 +58,14 @@ groups:
         annotations:
           summary: "A disk takes long to sync: everything acknowledged waits for it."
           runbook: docs/operating/alerts.md#flotillaslowsync
+      - alert: FlotillaDiskErrors
+        expr: 'max by (node) (flotilla_disk_measurement_failed) > 0 or sum by (node) (rate(flotilla_store_read_errors_total[1m])) > 0'
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node cannot read or measure its disk."
+          runbook: docs/operating/alerts.md#flotilladiskerrors
       - alert: FlotillaDiskLow
         expr: 'flotilla_disk_free_bytes / flotilla_disk_size_bytes < 0.15'
         for: 1m

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 
 const TOPIC: &str = "orders";
 /// What HTTP/2 begins with, and empty settings.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: scripts/soak"]

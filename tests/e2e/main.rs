@@ -45,6 +45,7 @@ mod queue_poison;
 mod restart;
 mod shipped;
 mod stop;
+mod storage;
 mod tls;
 mod trace_commands;
 mod traces;

@@ -269,10 +269,10 @@ impl Store for Mounted {
         self.disk.store.shards()
     }
 
-    fn disk(&self) -> DiskUsage {
-        let usage = self.disk.store.disk();
+    fn disk(&self) -> Result<DiskUsage, String> {
+        let usage = self.disk.store.disk()?;
         let free = self.disk.state.lock().free.unwrap_or(usage.free);
-        DiskUsage { total: TOTAL, free, used: TOTAL - free }
+        Ok(DiskUsage { total: TOTAL, free, used: TOTAL - free })
     }
 
     fn close(&self) -> Result<(), WriteError> {

@@ -28,12 +28,14 @@ pub(crate) struct Disk {
     config: DiskConfig,
     state: AtomicU8,
     usage: Mutex<DiskUsage>,
+    /// Why the last measurement failed. State and usage are then those of the last one that succeeded.
+    error: Mutex<Option<String>>,
     metrics: Metrics,
 }
 
 impl Disk {
     pub fn new(config: DiskConfig, metrics: Metrics) -> Self {
-        Self { config, state: AtomicU8::new(0), usage: Mutex::default(), metrics }
+        Self { config, state: AtomicU8::new(0), usage: Mutex::default(), error: Mutex::default(), metrics }
     }
 
     pub fn state(&self) -> DiskState {
@@ -46,6 +48,17 @@ impl Disk {
 
     pub fn usage(&self) -> DiskUsage {
         *self.usage.lock()
+    }
+
+    pub fn error(&self) -> Option<String> {
+        self.error.lock().clone()
+    }
+
+    /// Records whether a measurement failed. Returns whether that differs from the last one.
+    pub fn set_error(&self, error: Option<String>) -> bool {
+        let failed = error.is_some();
+        self.metrics.disk_measurement_failed.set(i64::from(failed));
+        std::mem::replace(&mut *self.error.lock(), error).is_some() != failed
     }
 
     /// Bytes that must be free for produce.

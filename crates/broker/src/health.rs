@@ -201,7 +201,14 @@ fn check_replicas(states: &[PartitionState]) -> Check {
 
 fn check_disks(reports: &BTreeMap<NodeId, NodeReport>, limits: &DiskConfig) -> Check {
     let worst = reports.values().map(|report| report.disk).max().unwrap_or(DiskState::Normal);
+    // Older nodes report a failed measurement as a size of 0.
+    let error = |r: &NodeReport| {
+        r.disk_error.clone().or_else(|| (r.disk_total == 0).then(|| "free space is unknown".to_owned()))
+    };
+    let errors: Vec<String> =
+        reports.values().filter_map(|r| Some(format!("node {}: {}", r.node, error(r)?))).collect();
     let status = match worst {
+        DiskState::Normal if !errors.is_empty() => Status::Degraded,
         DiskState::Normal => Status::Healthy,
         DiskState::NearlyFull => Status::Degraded,
         DiskState::Full => Status::Unhealthy,
@@ -220,6 +227,7 @@ fn check_disks(reports: &BTreeMap<NodeId, NodeReport>, limits: &DiskConfig) -> C
                 ),
             }
         })
+        .chain(errors)
         .collect();
     check("disk", status, lines.join(", "))
 }
@@ -303,6 +311,7 @@ mod tests {
             disk,
             disk_free,
             disk_total: 100 << 30,
+            disk_error: None,
             broken: (0..5000).map(|shard| (ShardId(shard), "why".to_owned())).collect(),
             suspect: BTreeMap::new(),
             reverted: Vec::new(),
@@ -328,6 +337,23 @@ mod tests {
             nearly.detail.contains("11GiB of 100GiB free, it takes records again from 12GiB on"),
             "{nearly:?}"
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_disk_that_cannot_be_measured_is_not_healthy() {
+        let node = crate::testing::Node::start(crate::testing::config()).await;
+        for (error, status) in [(Some("Input/output error"), Status::Degraded), (None, Status::Healthy)] {
+            node.store.fail_reads(error);
+            node.broker.look_at_disk().await;
+            let checks = node.broker.health(&crate::testing::context()).await.unwrap().checks;
+            let disk = checks.iter().find(|check| check.name == "disk").unwrap();
+            assert_eq!(disk.status, status);
+            assert!(disk.detail.contains(error.unwrap_or(" free")), "{disk:?}");
+            assert_eq!(node.broker.metrics.disk_measurement_failed.get(), i64::from(error.is_some()));
+        }
+        let mut older = report(DiskState::Normal, 0);
+        older.values_mut().for_each(|report| report.disk_total = 0);
+        assert_eq!(check_disks(&older, &DiskConfig::default()).detail, "node 2: free space is unknown");
     }
 
     #[test]

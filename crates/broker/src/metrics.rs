@@ -165,6 +165,8 @@ flotilla_types::metrics! {
     quarantined: Gauge =
         register("flotilla_quarantined", "1 if this node serves no data, because its store may have lost some");
     disk_state: Gauge = register("flotilla_disk_state", "0 normal, 1 nearly full, 2 full");
+    disk_measurement_failed: Gauge =
+        register("flotilla_disk_measurement_failed", "1 if the last measurement of the disk failed");
     disk_free_bytes: Gauge = register_with_unit("flotilla_disk_free", "Free on the store's file system", Unit::Bytes);
     disk_size_bytes: Gauge = register_with_unit("flotilla_disk_size", "Size of the store's file system", Unit::Bytes);
     disk_used_bytes: Gauge = register_with_unit("flotilla_disk_used", "What the store takes of it", Unit::Bytes);

@@ -38,6 +38,16 @@ impl Pool {
         self.places.as_ref().is_some_and(|places| places.available_permits() > 0)
     }
 
+    /// Runs `work` without waiting for a place, so that load cannot delay it. Only for a single periodic task. `None` if the
+    /// runtime is stopping.
+    #[expect(clippy::disallowed_methods, reason = "the pool itself: bounded by its one caller")]
+    pub(crate) async fn run_unqueued<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        if self.places.is_none() { Some(work()) } else { tokio::task::spawn_blocking(work).await.ok() }
+    }
+
     /// Runs `work` and waits for it. Work that was begun runs to its end even if the caller stops waiting.
     #[expect(clippy::disallowed_methods, reason = "the pool itself: bounded by its places")]
     pub(crate) async fn run<T: Send + 'static>(

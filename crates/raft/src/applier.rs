@@ -2,6 +2,7 @@
 //! queue the change set behind its log row, call the observer, publish progress, answer the caller.
 
 use crate::encoding::{Checkpoint, encode_log_id, encode_stored_membership};
+use crate::health::APPLY_RETRY_MAX;
 use crate::observer::AppliedEntry;
 use crate::replica::{Replica, progress_of};
 use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, Types, from_raft};
@@ -264,7 +265,10 @@ impl RaftStateMachine<Types> for Applier {
         let Some(at) = self.replica.snapshot.lock().as_ref().and_then(|meta| meta.last_log_id) else {
             return Ok(None);
         };
-        let found = self.replica.checkpoint_at(LogIndex(at.index)).map_err(|why| self.broken(why))?;
+        let (replica, index) = (&self.replica, LogIndex(at.index));
+        let stored = replica.health.retry(APPLY_RETRY_MAX, || replica.stored_checkpoint(index)).await;
+        let found = Replica::decode_checkpoint(index, stored.map_err(io::Error::other)?)
+            .map_err(|why| self.broken(why))?;
         Ok(found.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
     }
 }

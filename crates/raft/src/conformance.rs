@@ -155,7 +155,7 @@ impl Store for Gapped {
     fn shards(&self) -> Result<Vec<ShardId>, ReadError> {
         self.store.shards()
     }
-    fn disk(&self) -> DiskUsage {
+    fn disk(&self) -> Result<DiskUsage, String> {
         self.store.disk()
     }
     fn close(&self) -> Result<(), WriteError> {

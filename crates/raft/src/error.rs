@@ -64,6 +64,9 @@ pub enum Error {
     /// The stored data of the shard contradicts itself, or was written by a newer build.
     #[error("shard {shard} is broken on this node: {why}")]
     Broken { shard: ShardId, why: String },
+    /// An I/O error kept the shard from starting. Retry later.
+    #[error("shard {shard} cannot be read now: {why}")]
+    Unreadable { shard: ShardId, why: String },
     /// The operation was started and did not finish in time. It may still finish.
     #[error("shard {shard}: {what} has not happened within {ms} ms")]
     TimedOut { shard: ShardId, what: &'static str, ms: u64 },

@@ -143,17 +143,20 @@ impl Host {
         if self.stopping.load(Ordering::Acquire) {
             return Err(Error::Stopped { shard: id });
         }
+        let health = Arc::new(Health::default());
         let broken = |why: String| {
+            if health.is_unreadable() {
+                return Error::Unreadable { shard: id, why };
+            }
             self.observer.broken(id, &why);
             Error::Broken { shard: id, why }
         };
-        let health = Arc::new(Health::default());
         let (store, spans) = (self.store.clone(), self.links.spans.clone());
         let log = LogStore::open(id, store, health.clone(), spans, &self.limits).map_err(broken)?;
         let is_pristine = log.last().is_none() && log.vote().is_none();
         let parts =
             Parts { store: self.store.clone(), observer: self.observer.clone(), clock: self.clock.clone() };
-        let replica = Arc::new(Replica::load(id, kind, parts, health, log.clone()).map_err(broken)?);
+        let replica = Arc::new(Replica::load(id, kind, parts, health.clone(), log.clone()).map_err(broken)?);
         let campaign = Arc::new(Campaign::default());
         let matched = Arc::new(Matched::default());
         let peers_without_shard = Arc::new(PeersWithoutShard::default());
@@ -175,6 +178,7 @@ impl Host {
         let raft = Raft::new(node, self.raft_config.clone(), network, log.clone(), applier)
             .await
             .map_err(|error| broken(error.to_string()))?;
+        health.set_running(true);
         let shard = Arc::new_cyclic(|me| Shard {
             replica,
             raft,

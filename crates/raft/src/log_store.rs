@@ -7,7 +7,7 @@
 use crate::encoding::{
     decode_log_id, decode_membership, decode_vote, encode_log_id, encode_membership, encode_vote,
 };
-use crate::health::Health;
+use crate::health::{APPLY_RETRY_MAX, Health};
 use crate::recent::{Budget, Recent};
 use crate::spans::{Spans, TimedEntries};
 use crate::types::{Data, Entry, LogId, Types, Vote, from_raft, to_raft};
@@ -22,6 +22,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// A shard's log. Clones are readers of the same log.
@@ -71,7 +72,7 @@ impl LogStore {
         spans: Arc<Spans>,
         limits: &Limits,
     ) -> Result<Self, String> {
-        let marks = store.shard_marks(shard).map_err(|error| error.to_string())?;
+        let marks = store.shard_marks(shard).map_err(|error| health.read_failed(&error))?;
         let vote = marks.vote.map(decode_vote).transpose().map_err(|error| format!("vote {error}"))?;
         let vote = vote.map(|vote| step_down(vote, store.identity().node));
         let purged = marks
@@ -153,7 +154,7 @@ impl LogStore {
     }
 
     /// Entries of `from..to`, from memory or disk: about `max_bytes`, but at least one if there is any.
-    fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
+    fn read(&self, from: u64, to: u64, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {
         let to = {
             let state = self.inner.state.lock();
             let to = to.min(state.last.map_or(0, |last| last.index + 1));
@@ -167,16 +168,20 @@ impl LogStore {
             to.min(state.recent.first().unwrap_or(to))
         };
         let Inner { shard, store, .. } = &*self.inner;
-        let rows = blocking(|| store.log(*shard, LogIndex(from)..LogIndex(to), max_bytes))
-            .map_err(|error| self.unreadable(&error))?;
-        rows.into_iter().map(|row| entry_of(row).map_err(io::Error::other)).collect()
+        let rows = blocking(|| store.log(*shard, LogIndex(from)..LogIndex(to), max_bytes))?;
+        let corrupt = |why| ReadError::Corrupt { shard: *shard, index: None, what: "a log entry", why };
+        rows.into_iter().map(|row| entry_of(row).map_err(corrupt)).collect()
     }
 
-    /// As [`LogStore::read`], but fails unless the result begins at `from`: consensus takes the first entry
-    /// for the one it asked for. If the log was purged in the meantime, a replica would get a log with a
-    /// hole.
-    fn read_from(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry>> {
-        let entries = self.read(from, to, max_bytes)?;
+    /// As [`LogStore::read`], with a bounded retry after I/O errors.
+    async fn read_with_retry(&self, from: u64, to: u64) -> io::Result<Vec<Entry>> {
+        let read = || self.read(from, to, self.inner.read_max_bytes);
+        self.inner.health.retry(APPLY_RETRY_MAX, read).await.map_err(io::Error::other)
+    }
+
+    /// Fails unless the entries begin at `from`: consensus takes the first entry for the one it requested. If the log was
+    /// purged in the meantime, a replica would get a log with a hole.
+    fn check_start(&self, from: u64, entries: Vec<Entry>) -> io::Result<Vec<Entry>> {
         match entries.first().map(|first| first.log_id.index) {
             Some(first) if first != from => {
                 let why = format!("the log begins at {first}, and consensus asked for {from}");
@@ -188,24 +193,16 @@ impl LogStore {
     }
 
     /// As [`LogStore::read`], without a limit.
-    fn read_all(&self, mut from: u64, to: u64) -> io::Result<Vec<Entry>> {
+    async fn read_all(&self, mut from: u64, to: u64) -> io::Result<Vec<Entry>> {
         let mut out: Vec<Entry> = Vec::new();
         loop {
-            let more = self.read(from, to, self.inner.read_max_bytes)?;
+            let more = self.read_with_retry(from, to).await?;
             match more.last() {
                 Some(last) => from = last.log_id.index + 1,
                 None => return Ok(out),
             }
             out.extend(more);
         }
-    }
-
-    /// A damaged entry stops this shard on this node; a disk that cannot be read stops the process.
-    fn unreadable(&self, error: &ReadError) -> io::Error {
-        if matches!(error, ReadError::Corrupt { .. }) {
-            self.inner.health.break_down(error.to_string());
-        }
-        io::Error::other(error.to_string())
     }
 
     async fn write(&self, write: Write) -> io::Result<()> {
@@ -287,7 +284,7 @@ impl RaftLogReader<Types> for LogStore {
         let (from, to) = bounds(&range);
         // In pieces: after a restart, all of a long log may have to be applied.
         futures::stream::try_unfold((self.clone(), from), move |(log, from)| async move {
-            let entries = log.read_from(from, to, log.inner.read_max_bytes)?;
+            let entries = log.check_start(from, log.read_with_retry(from, to).await?)?;
             let next = entries.last().map(|last| last.log_id.index + 1);
             io::Result::Ok(next.map(|next| (futures::stream::iter(entries).map(Ok), (log, next))))
         })
@@ -300,14 +297,27 @@ impl RaftLogReader<Types> for LogStore {
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
         let (from, to) = bounds(&range);
-        self.read_all(from, to)
+        self.read_all(from, to).await
     }
 
     async fn limited_get_log_entries(&mut self, from: u64, to: u64) -> Result<Vec<Entry>, io::Error> {
         // The same entries again: the replica is away. openraft reads before each attempt, and keeps what it has
         // read until then. One entry is enough to try.
         let is_repeated = self.replicated_from.replace(from) == Some(from);
-        self.read_from(from, to, if is_repeated { 0 } else { self.inner.read_max_bytes })
+        let max_bytes = if is_repeated { 0 } else { self.inner.read_max_bytes };
+        // Only one follower waits, so the retry has no limit. openraft does not wait for a stream that it closes before it
+        // changes the log: a retry that has become obsolete returns no entries, which openraft accepts.
+        let mut last_vote = None;
+        let read = || {
+            let vote = self.vote();
+            let is_purged = || self.purged().is_some_and(|purged| purged.index >= from);
+            match last_vote.replace(vote) {
+                Some(before) if before != vote || is_purged() => Ok(Vec::new()),
+                _ => self.read(from, to, max_bytes),
+            }
+        };
+        let entries = self.inner.health.retry(Duration::MAX, read).await.map_err(io::Error::other)?;
+        self.check_start(from, entries)
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

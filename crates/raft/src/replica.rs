@@ -8,7 +8,7 @@ use crate::status::Progress;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, from_raft, to_raft};
 use bytes::Bytes;
 use flotilla_machine::{self as machine, Command, Kind, PurgeTo};
-use flotilla_store::Store;
+use flotilla_store::{ReadError, Store};
 use flotilla_types::{Clock, LogIndex, Offset, ShardId};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -65,9 +65,9 @@ impl Replica {
         log: LogStore,
     ) -> Result<Self, String> {
         let Parts { store, observer, clock } = parts;
-        let rows = store.state(shard).map_err(|error| error.to_string())?;
+        let rows = store.state(shard).map_err(|error| health.read_failed(&error))?;
         let machine = machine::Shard::load(kind, &rows).map_err(|broken| broken.to_string())?;
-        let applied = store.shard_marks(shard).map_err(|error| error.to_string())?.applied;
+        let applied = store.shard_marks(shard).map_err(|error| health.read_failed(&error))?.applied;
         let membership = match &applied {
             Some(applied) => decode_stored_membership(applied.membership.clone())
                 .map_err(|error| format!("membership {error}"))?,
@@ -82,7 +82,9 @@ impl Replica {
         }
         let progress = progress_of(&machine);
         let snapshot = match log.purged() {
-            Some(purged) => read_checkpoint(&*store, shard, purged)?.map(|checkpoint| meta_of(&checkpoint)),
+            Some(purged) => {
+                read_checkpoint(&*store, &health, shard, purged)?.map(|checkpoint| meta_of(&checkpoint))
+            }
             None => None,
         };
         let replica = Self {
@@ -149,7 +151,17 @@ impl Replica {
 
     /// The checkpoint at exactly `index`, if there is one.
     pub fn checkpoint_at(&self, index: LogIndex) -> Result<Option<(SnapshotMeta, Bytes)>, String> {
-        let bytes = blocking(|| self.store.checkpoint(self.shard, index)).map_err(|e| e.to_string())?;
+        Self::decode_checkpoint(index, self.stored_checkpoint(index).map_err(|error| error.to_string())?)
+    }
+
+    pub fn stored_checkpoint(&self, index: LogIndex) -> Result<Option<Bytes>, ReadError> {
+        blocking(|| self.store.checkpoint(self.shard, index))
+    }
+
+    pub fn decode_checkpoint(
+        index: LogIndex,
+        bytes: Option<Bytes>,
+    ) -> Result<Option<(SnapshotMeta, Bytes)>, String> {
         let Some(bytes) = bytes else { return Ok(None) };
         let checkpoint =
             Checkpoint::decode(bytes.clone()).map_err(|error| format!("checkpoint at {index}: {error}"))?;
@@ -164,8 +176,13 @@ pub(crate) fn meta_of(checkpoint: &Checkpoint) -> SnapshotMeta {
     SnapshotMeta { last_log_id: Some(checkpoint.at), last_membership: checkpoint.membership.clone() }
 }
 
-fn read_checkpoint(store: &dyn Store, shard: ShardId, at: LogId) -> Result<Option<Checkpoint>, String> {
-    let bytes = store.checkpoint(shard, LogIndex(at.index)).map_err(|error| error.to_string())?;
+fn read_checkpoint(
+    store: &dyn Store,
+    health: &Health,
+    shard: ShardId,
+    at: LogId,
+) -> Result<Option<Checkpoint>, String> {
+    let bytes = store.checkpoint(shard, LogIndex(at.index)).map_err(|error| health.read_failed(&error))?;
     let Some(bytes) = bytes else { return Ok(None) };
     let checkpoint = Checkpoint::decode(bytes).map_err(|error| format!("checkpoint at {at}: {error}"))?;
     if checkpoint.at == at {

@@ -425,6 +425,7 @@ impl Shard {
         for waiting in overtaken.into_iter().chain(ready) {
             waiting.caller.answer(Err(self.refusal().unwrap_or(ProposeError::Stopped)));
         }
+        self.replica.health.set_running(false);
         let _ = self.raft.shutdown().await;
         let _ = self.replica.applier_gone.subscribe().wait_for(|gone| *gone).await;
         self.replica.changed.notify_one();

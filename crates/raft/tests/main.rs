@@ -13,6 +13,7 @@ mod fast_election;
 mod full;
 mod harness;
 mod heartbeats;
+mod io_errors;
 mod leases;
 mod order;
 mod quiesce;

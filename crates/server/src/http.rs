@@ -1,6 +1,6 @@
 //! HTTP for probes and scrapers: `/healthz`, `/readyz`, `/metrics`.
 
-mod greeting;
+mod connections;
 
 use crate::shutdown::{Phase, Phases};
 use axum::Router;
@@ -9,7 +9,6 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use flotilla_tls::Door;
-use greeting::Greeting;
 use parking_lot::RwLock;
 use prometheus_client::registry::Registry;
 use std::sync::{Arc, OnceLock};
@@ -68,19 +67,9 @@ impl Pages {
     }
 }
 
-/// Serves until the node closes; over TLS, if there is a door.
-pub async fn serve(listener: TcpListener, door: Option<Door>, pages: Pages, phases: Phases) {
-    let closing = async move { phases.reached(Phase::Closing).await };
-    let served = match door {
-        None => axum::serve(listener, pages.router()).with_graceful_shutdown(closing).await,
-        Some(door) => {
-            let listener = Greeting::new(listener, door);
-            axum::serve(listener, pages.router()).with_graceful_shutdown(closing).await
-        }
-    };
-    if let Err(error) = served {
-        tracing::warn!("http: {error}");
-    }
+/// Serves at most `limit` connections until the node closes; over TLS, if there is a door.
+pub async fn serve(listener: TcpListener, door: Option<Door>, limit: u32, pages: Pages, phases: Phases) {
+    connections::serve(listener, door, limit as usize, pages.router(), phases.reached(Phase::Closing)).await;
 }
 
 async fn readyz(State(pages): State<Pages>) -> impl IntoResponse {

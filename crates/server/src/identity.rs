@@ -78,6 +78,9 @@ pub enum Refused {
         /// As known.
         ours: StoreId,
     },
+    /// An I/O error kept this node from recording a new peer's store. The peer reconnects.
+    #[error("{0}")]
+    Unrecorded(String),
     /// Not a UUID.
     #[error("store id {0:?} is not a UUID")]
     StoreId(String),
@@ -137,7 +140,7 @@ impl PeerRegistry {
         let store = Uuid::parse_str(&hello.store_id)
             .map(StoreId)
             .map_err(|_| Refused::StoreId(hello.store_id.chars().take(64).collect()))?;
-        match self.stores.meet(node, store) {
+        match self.stores.meet(node, store).map_err(Refused::Unrecorded)? {
             Some(ours) if ours != store => Err(Refused::Store { node, theirs: store, ours }),
             _ => Ok(node),
         }

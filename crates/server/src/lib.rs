@@ -32,6 +32,7 @@ pub mod node;
 pub mod peer;
 pub mod permissions;
 pub mod reload;
+mod resources;
 pub mod shutdown;
 pub mod telemetry;
 #[cfg(test)]

@@ -3,6 +3,7 @@
 mod process;
 
 pub use process::Process;
+pub(crate) use process::size as proc_size;
 
 use flotilla_broker::exemplar::Seconds;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -13,7 +14,7 @@ use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Registry, Unit};
 use std::sync::Arc;
 
-/// Label of the listeners: `client` or `peer`.
+/// Label of the listeners: `client`, `peer` or `http`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct ListenerLabel {
     /// Which.
@@ -98,6 +99,10 @@ flotilla_types::metrics! {
         register("flotilla_server_connections_accepted", "Connections accepted since start");
     connections_refused: Family<ListenerLabel, Counter> =
         register("flotilla_server_connections_refused", "Connections closed at once because of limits.connections or limits.connections_per_address");
+    connection_limit: Family<ListenerLabel, Gauge> =
+        register("flotilla_server_connection_limit", "Maximum number of connections, after fitting the settings to the limit on open files");
+    memory_limit: Gauge =
+        register_with_unit("flotilla_server_memory_limit", "Memory available to the process at its start; 0 if unknown", Unit::Bytes);
     handshakes_failed: Family<ListenerLabel, Counter> =
         register("flotilla_server_handshakes_failed", "Connections that were refused at the greeting: no TLS, no certificate, or no HTTP/2 in time");
     connections_idle_closed: Family<ListenerLabel, Counter> =

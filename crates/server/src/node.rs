@@ -131,6 +131,12 @@ const PEER_RUNTIME_STOP: Duration = Duration::from_secs(1);
 
 impl Drop for Node {
     fn drop(&mut self) {
+        // Tests delete the data directory next, which is fatal while the store is open.
+        #[cfg(test)]
+        if let (Some(store), Some(runtime)) = (self.store.clone(), self.peer_runtime.take()) {
+            std::thread::spawn(move || drop(runtime)).join().ok();
+            store.close().ok();
+        }
         // A runtime must not be dropped within another.
         if let Some(runtime) = self.peer_runtime.take() {
             runtime.shutdown_background();

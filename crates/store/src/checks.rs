@@ -1,4 +1,4 @@
-//! The checks before a store is used. They change nothing that was written.
+//! The checks before a store is used. They change nothing that was acknowledged.
 //!
 //! 1. The marker can be read, and the database's last batch is not behind it.
 //! 2. Identity file and database agree.
@@ -10,21 +10,23 @@
 
 use crate::config::Config;
 use crate::database::{self, Access};
-use crate::directory::{Directory, io_error};
+use crate::directory::{self, Directory, io_error};
 use crate::error::{OpenError, ReadError};
 use crate::identity::Identity;
 use crate::log_rows::LogRows;
 use crate::marker;
 use crate::metrics::Metrics;
-use crate::preallocation;
 use crate::quarantine::Defect;
 use crate::reader::Reader;
 use crate::rows::{self, family};
 use crate::segments::Segments;
 use crate::tails::{Tail, Tails};
+use crate::wal;
+use crate::watchdog::Watchdog;
 use flotilla_types::{Clock, LogIndex, Mutant, ShardId, planted};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,8 +36,6 @@ pub(crate) struct Checked {
     pub segments: Arc<Segments>,
     /// Number of the last batch.
     pub number: u64,
-    /// The write-ahead log is damaged, behind everything that was synced.
-    pub damaged_end: bool,
 }
 
 /// Entries that are checked at a log's end, and most bytes of them.
@@ -43,27 +43,25 @@ const END_ROWS: u64 = 8;
 const END_BYTES: usize = 64 << 10;
 
 /// Runs all checks. An error says why the store must not be used.
-pub(crate) fn look(directory: &Directory, config: &Config, identity: &Identity) -> Result<Checked, Defect> {
-    let marker = marker::read(&directory.marker(), identity.store).map_err(Defect::Marker)?;
+pub(crate) fn look(
+    directory: &Directory,
+    config: &Config,
+    identity: &Identity,
+    clock: &dyn Clock,
+    watchdog: &Watchdog,
+) -> Result<Checked, Defect> {
+    let marker =
+        watchdog.watch("a read of the marker", || marker::read(&directory.marker(), identity.store))?;
     if marker.damaged_slots > 0 {
         tracing::warn!(path = %directory.marker().display(), "one slot of the marker is damaged; the other is used");
     }
     let path = directory.database();
-    if let Err(error) = preallocation::remove(&path) {
-        // If the log cannot be read, RocksDB fails too, and its error says more.
-        tracing::debug!(%error, "the write-ahead log keeps its zeros");
+    check_readable(&path, watchdog)?;
+    if !planted(Mutant::WalModePit) {
+        recover_log(directory, config, marker.number, clock)?;
     }
-    let (db, damaged_end) = match database::open(&path, config, Access::Look) {
-        Ok(db) => (db, false),
-        Err(error) if Defect::Database(error.to_string()).may_pass() => {
-            return Err(Defect::Database(error.to_string()));
-        }
-        Err(error) => {
-            tracing::error!(%error, path = %path.display(), "the database is damaged; looking how far it is sound");
-            let damaged = |_| Defect::Database(error.to_string());
-            (database::open(&path, config, Access::LookUpToDamage).map_err(damaged)?, true)
-        }
-    };
+    let db =
+        database::open(&path, config, Access::Look).map_err(|error| Defect::Database(error.to_string()))?;
     // This reader's metrics are dropped: they only count what the checks read.
     let reader = Reader::new(Arc::new(db), Metrics::default());
     let number = reader.batch_number().map_err(Defect::Database)?.unwrap_or_default();
@@ -71,13 +69,61 @@ pub(crate) fn look(directory: &Directory, config: &Config, identity: &Identity) 
         return Err(Defect::Behind { found: number, marker: marker.number });
     }
     identities_agree(&reader, identity)?;
-    let segments = Arc::new(Segments::find(&directory.segments(), &reader)?);
+    let segments = Arc::new(Segments::find(&directory.segments(), &reader, config, watchdog)?);
     let log = LogRows::new(reader.clone(), Arc::clone(&segments));
     let mut tails = Tails::default();
     for shard in reader.shards()? {
         tails.set(shard, verify_shard(&reader, &log, shard)?);
     }
-    Ok(Checked { tails, segments, number, damaged_end })
+    Ok(Checked { tails, segments, number })
+}
+
+/// Opens each file of the database. RocksDB opens most of them lazily, and reports some inaccessible files as missing.
+fn check_readable(database: &Path, watchdog: &Watchdog) -> Result<(), Defect> {
+    let failed = |path: &Path, error: std::io::Error| Defect::io(format_args!("{}: {error}", path.display()));
+    for file in std::fs::read_dir(database).map_err(|error| failed(database, error))? {
+        let file = file.map_err(|error| failed(database, error))?;
+        let (path, name) = (file.path(), file.file_name());
+        let is_data = ["sst", "blob", "log"].iter().any(|kind| directory::number_of(&path, kind).is_some());
+        if is_data || name == "CURRENT" || name.to_string_lossy().starts_with("MANIFEST-") {
+            watchdog.watch("opening a file", || File::open(&path)).map_err(|error| failed(&path, error))?;
+        }
+    }
+    Ok(())
+}
+
+/// Truncates the write-ahead log to its valid prefix. Changes nothing if that would drop a batch up to `marker`.
+fn recover_log(directory: &Directory, config: &Config, marker: u64, clock: &dyn Clock) -> Result<(), Defect> {
+    let path = directory.database();
+    let prefix = wal::Prefix::find(&path, marker).map_err(Defect::io)?;
+    let dropped_bytes = prefix.dropped_bytes;
+    let found = prefix.last_batch.unwrap_or_default();
+    if dropped_bytes > 0 && found < marker && !planted(Mutant::MarkerIgnored) {
+        // The log may start with the damage, after batches that are all flushed.
+        let flushed = database::open(&path, config, Access::LookAtTables)
+            .map_err(|error| error.to_string())
+            .and_then(|db| Reader::new(Arc::new(db), Metrics::default()).batch_number());
+        match flushed {
+            Ok(Some(flushed)) if flushed >= marker => {}
+            Err(why) if database::is_transient(&why) => return Err(Defect::Database(why)),
+            other => {
+                return Err(Defect::Behind { found: found.max(other.ok().flatten().unwrap_or(0)), marker });
+            }
+        }
+    }
+    if prefix.has_hole {
+        let copy = directory.copy_logs_aside(clock.wall()).map_err(Defect::io)?;
+        tracing::warn!(
+            dropped_bytes, copy = %copy.display(),
+            "dropping incomplete writes after the last synced batch of the write-ahead log; a power cut is the usual cause"
+        );
+    } else if dropped_bytes > 0 {
+        tracing::warn!(
+            dropped_bytes,
+            "dropping a torn write at the end of the write-ahead log; a power cut or a crash is the usual cause"
+        );
+    }
+    prefix.truncate().map_err(Defect::io)
 }
 
 fn identities_agree(reader: &Reader, file: &Identity) -> Result<(), Defect> {
@@ -127,28 +173,25 @@ fn verify_shard(reader: &Reader, log: &LogRows, shard: ShardId) -> Result<Tail, 
 /// A sync that takes longer than this delays every shard.
 const SYNC_SLOW: Duration = Duration::from_millis(50);
 const SELF_TESTS: u64 = 5;
-/// Open files a busy node needs.
-const FILES_WANTED: u64 = 65_536;
 
-/// Writes and syncs a few blocks and returns the slowest sync. Also warns about a low limit on open files.
-pub(crate) fn self_test(directory: &Directory, clock: &dyn Clock) -> Result<Duration, OpenError> {
+/// Writes and syncs a few blocks and returns the slowest sync.
+pub(crate) fn self_test(
+    directory: &Directory,
+    clock: &dyn Clock,
+    watchdog: &Watchdog,
+) -> Result<Duration, OpenError> {
     let path = directory.root().join("self-test.new");
-    let file = File::create(&path).map_err(io_error("create", &path))?;
+    let file = watchdog.watch("the self-test", || File::create(&path)).map_err(io_error("create", &path))?;
     let mut slowest = Duration::ZERO;
     for block in 0..SELF_TESTS {
         let started = clock.monotonic();
-        file.write_all_at(&[block as u8; 4096], block * 4096)
-            .and_then(|()| file.sync_data())
-            .map_err(io_error("write and sync", &path))?;
+        let write = || file.write_all_at(&[block as u8; 4096], block * 4096).and_then(|()| file.sync_data());
+        watchdog.watch("the self-test", write).map_err(io_error("write and sync", &path))?;
         slowest = slowest.max(clock.monotonic().since(started));
     }
     std::fs::remove_file(&path).map_err(io_error("remove", &path))?;
     if slowest > SYNC_SLOW {
         tracing::warn!(?slowest, path = %directory.root().display(), "syncs are slow on this disk");
-    }
-    let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-    if let Some(files) = files.filter(|files| *files < FILES_WANTED) {
-        tracing::warn!(files, wanted = FILES_WANTED, "the limit on open files is low");
     }
     Ok(slowest)
 }

@@ -10,6 +10,7 @@ use crate::log_writer::Breaker;
 use crate::metrics::Metrics;
 use crate::reader;
 use crate::rows::family;
+use crate::watchdog::Watchdog;
 use flotilla_types::{LogIndex, ShardId};
 use parking_lot::{Condvar, Mutex};
 use rocksdb::{ColumnFamily, DB, properties};
@@ -64,14 +65,22 @@ impl Reclaimer {
     }
 
     /// The thread's body.
-    pub fn run(&self, db: &DB, log: &LogRows, pause: Duration, metrics: &Metrics, breaker: &Breaker) {
+    pub fn run(
+        &self,
+        db: &DB,
+        log: &LogRows,
+        pause: Duration,
+        metrics: &Metrics,
+        breaker: &Breaker,
+        watchdog: &Watchdog,
+    ) {
         let mut idle = Idle::default();
         while let Some((shard, upto)) = self.next(|| background_error(db).is_none()) {
             if let Some(why) = background_error(db) {
                 breaker.trip(&why);
                 return;
             }
-            log.reclaim_segments(&breaker.queue);
+            log.reclaim_segments(&breaker.queue, watchdog);
             let Some(shard) = shard else {
                 idle.look(db);
                 continue;

@@ -32,7 +32,7 @@ pub struct Config {
     /// At most 1s.
     #[serde(with = "flotilla_types::duration")]
     pub apply_wait_max: Duration,
-    /// A sync that takes longer ends the process, so that other nodes take over and a supervisor starts this one again. Default
+    /// A sync or another disk operation that takes longer ends the process, so that other nodes take over and a supervisor starts this one again. Default
     /// 60s: a disk that hangs for so long stops every partition that the node leads. Between 1s and 10m.
     #[serde(with = "flotilla_types::duration")]
     pub sync_timeout: Duration,
@@ -50,7 +50,7 @@ pub struct Config {
     /// Pause between compactions that give purged space back. Default 10s. At most 1h.
     #[serde(with = "flotilla_types::duration")]
     pub compaction_pause: Duration,
-    /// Files the database keeps open. Default 2048. At least 64.
+    /// Files the database keeps open; an eighth as many segments, at most 256, stay open too. Default 2048. At least 64.
     pub files_open_max: u32,
     /// Largest size of the file `ballast`, which an operator can delete when the disk is full. Default 1GiB,
     /// or 2 % of the disk if that is less. 0 keeps none.
@@ -113,6 +113,11 @@ impl Config {
         require("store.files_open_max", (64..=1 << 30).contains(&files), || {
             format!("{files} is not 64 or more")
         })
+    }
+
+    /// Segments that stay open for reading.
+    pub fn segments_open_max(&self) -> u32 {
+        (self.files_open_max / 8).min(256)
     }
 
     #[cfg(feature = "rocks")]

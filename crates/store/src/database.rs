@@ -17,27 +17,31 @@ pub(crate) enum Access {
     Create,
     /// Read it without changing a byte of it.
     Look,
-    /// Read it up to the first damage in the write-ahead log, without changing a byte of it.
-    LookUpToDamage,
+    /// Read only its tables, without the write-ahead log.
+    LookAtTables,
     /// Open it to write.
     Write,
-    /// Open it to write and drop the write-ahead log from the first damage on, which is known to lie behind
-    /// everything acknowledged.
-    WriteUpToDamage,
 }
 
 /// Opens the database in `path`.
 pub(crate) fn open(path: &Path, config: &Config, access: Access) -> Result<DB, rocksdb::Error> {
-    let options = options(config, access);
+    let mut options = options(config, access);
+    if access == Access::LookAtTables {
+        // The data directory itself has no log files.
+        options.set_wal_dir(path.join(".."));
+    }
     let families = families(config);
     match access {
-        Access::Look | Access::LookUpToDamage => {
+        Access::Look | Access::LookAtTables => {
             DB::open_cf_descriptors_read_only(&options, path, families, false)
         }
-        Access::Create | Access::Write | Access::WriteUpToDamage => {
-            DB::open_cf_descriptors(&options, path, families)
-        }
+        Access::Create | Access::Write => DB::open_cf_descriptors(&options, path, families),
     }
+}
+
+/// Whether an error of RocksDB, as text, is an I/O error that proves nothing about the data. A missing file is damage.
+pub(crate) fn is_transient(error: &str) -> bool {
+    error.starts_with("IO error: ") && !error.contains("No such file or directory")
 }
 
 /// Stops flushing and compacting, so that the handle can be dropped at once.
@@ -58,12 +62,12 @@ fn options(config: &Config, access: Access) -> Options {
 
     // These options keep the order and the tail of the write-ahead log. One writer submits in order; none of
     // the modes that trade this order for speed is on.
-    options.set_wal_recovery_mode(match access {
-        _ if planted(Mutant::WalModePit) => DBRecoveryMode::PointInTime,
+    options.set_wal_recovery_mode(if planted(Mutant::WalModePit) {
+        DBRecoveryMode::PointInTime
+    } else {
         // The default, PointInTime, silently drops everything after a flipped bit, acknowledged or not
         // (measured). This mode forgives a torn last record only.
-        Access::Create | Access::Look | Access::Write => DBRecoveryMode::TolerateCorruptedTailRecords,
-        Access::LookUpToDamage | Access::WriteUpToDamage => DBRecoveryMode::PointInTime,
+        DBRecoveryMode::TolerateCorruptedTailRecords
     });
     options.set_paranoid_checks(true);
     // Covers write-ahead logs that are closed; the marker covers the live one.

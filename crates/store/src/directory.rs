@@ -10,7 +10,7 @@
 //! | `segments/` | payloads of the log, see [`segments`](crate::segments) |
 //! | `peers` | the stores of the other nodes; the server writes it |
 //! | `ballast` | space reserved for the operator, see [`ballast`](crate::ballast) |
-//! | `damaged-log-*/` | copies of a damaged write-ahead log that was opened without its end |
+//! | `damaged-log-*/` | copy of the last write-ahead log that was truncated at a hole |
 
 use crate::error::OpenError;
 use rustix::fs::{FlockOperation, flock};
@@ -34,7 +34,7 @@ pub(crate) struct Directory {
 impl Directory {
     /// Locks the directory. `create` creates it if there is none.
     pub fn open(root: &Path, create: bool) -> Result<Self, OpenError> {
-        if create && !root.exists() {
+        if create && !exists(root)? {
             root.parent().map_or(Ok(()), fs::create_dir_all).map_err(io_error("create", root))?;
             create_directory(root)?;
         }
@@ -57,7 +57,7 @@ impl Directory {
                 ),
             }
         }
-        if !create && !has_store(root) {
+        if !create && !has_store(root)? {
             return Err(OpenError::Empty(root.to_owned()));
         }
         let path = root.join("lock");
@@ -108,8 +108,17 @@ impl Directory {
         foreign_file(&self.root)
     }
 
-    /// Copies the write-ahead logs to a directory of their own, for examination.
+    /// Copies the write-ahead logs to a directory of their own, for examination. Removes earlier copies first, because
+    /// each can have the size of `store.wal_max_bytes`.
     pub fn copy_logs_aside(&self, now_ms: i64) -> Result<PathBuf, OpenError> {
+        for file in fs::read_dir(&self.root).map_err(io_error("list", &self.root))? {
+            let file = file.map_err(io_error("list", &self.root))?;
+            let name = file.file_name().to_string_lossy().into_owned();
+            let is_copy = name.strip_prefix("damaged-log-").is_some_and(|time| time.parse::<i64>().is_ok());
+            if is_copy && let Err(error) = fs::remove_dir_all(file.path()) {
+                tracing::warn!(%error, name, "cannot remove an earlier copy of the write-ahead log");
+            }
+        }
         let aside = self.root.join(format!("damaged-log-{now_ms}"));
         fs::DirBuilder::new().mode(DIRECTORY_MODE).create(&aside).map_err(io_error("create", &aside))?;
         let copied = self.copy_logs_to(&aside);
@@ -147,8 +156,13 @@ pub(crate) fn number_of(path: &Path, extension: &str) -> Option<u64> {
 }
 
 /// Whether there is a store, or a part of one.
-pub(crate) fn has_store(root: &Path) -> bool {
-    ["identity", "db", "marker"].iter().any(|name| root.join(name).exists())
+pub(crate) fn has_store(root: &Path) -> Result<bool, OpenError> {
+    Ok(exists(&root.join("identity"))? || exists(&root.join("db"))? || exists(&root.join("marker"))?)
+}
+
+/// Unlike [`Path::exists`], does not take an I/O error for a missing file.
+pub(crate) fn exists(path: &Path) -> Result<bool, OpenError> {
+    path.try_exists().map_err(io_error("stat", path))
 }
 
 fn holds_nothing_foreign(root: &Path) -> Result<bool, OpenError> {
@@ -206,11 +220,12 @@ pub(crate) fn create_directory(path: &Path) -> Result<(), OpenError> {
     sync_directory(parent.unwrap_or(Path::new(".")))
 }
 
-/// Makes a file that is there after a power cut.
-pub(crate) fn create_file(path: &Path) -> Result<File, OpenError> {
-    let file = File::options().create_new(true).write(true).mode(FILE_MODE).open(path);
-    let file = file.map_err(io_error("create", path))?;
-    sync_directory(path.parent().unwrap_or(Path::new(".")))?;
+/// Creates a file that is there after a power cut. Opens the directory first, so that a lack of file descriptors leaves no
+/// file behind.
+pub(crate) fn create_file(path: &Path) -> io::Result<File> {
+    let directory = File::open(path.parent().unwrap_or(Path::new(".")))?;
+    let file = File::options().create_new(true).write(true).mode(FILE_MODE).open(path)?;
+    directory.sync_all()?;
     Ok(file)
 }
 
@@ -250,6 +265,6 @@ mod tests {
         // A directory cannot be copied as a file.
         fs::create_dir(directory.database().join("2.log")).unwrap();
         assert!(directory.copy_logs_aside(2).is_err());
-        assert!(copy.exists() && !home.path().join("damaged-log-2").exists());
+        assert!(!copy.exists() && !home.path().join("damaged-log-2").exists());
     }
 }

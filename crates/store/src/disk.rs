@@ -1,64 +1,79 @@
-//! Disk usage.
+//! Disk usage, and recent read errors.
 
+use crate::error::ReadError;
 use crate::interface::DiskUsage;
 use flotilla_types::{Clock, Monotonic};
 use parking_lot::Mutex;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 /// Sizes of files are added up again when they are older than this.
 const FRESH: Duration = Duration::from_secs(1);
+/// How long a read error is reported: longer than the backoff of callers that retry.
+const READ_ERROR_TTL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct Disk {
     root: PathBuf,
     clock: Arc<dyn Clock>,
     used: Mutex<Option<(Monotonic, u64)>>,
+    read_error: Mutex<Option<(Monotonic, ReadError)>>,
 }
 
 impl Disk {
     pub fn new(root: PathBuf, clock: Arc<dyn Clock>) -> Self {
-        Self { root, clock, used: Mutex::new(None) }
+        Self { root, clock, used: Mutex::new(None), read_error: Mutex::new(None) }
     }
 
-    /// The file system's figures, and the store's size. Free is 0 if the file system does not answer.
-    pub fn usage(&self) -> DiskUsage {
-        let used = self.used();
-        match rustix::fs::statvfs(&self.root) {
-            Ok(stat) => DiskUsage {
-                total: stat.f_blocks * stat.f_frsize,
-                // Without the space reserved for root: a server does not run as root.
-                free: stat.f_bavail * stat.f_frsize,
-                used,
-            },
-            Err(error) => {
-                tracing::error!(%error, path = %self.root.display(), "the file system does not say how full it is");
-                DiskUsage { total: 0, free: 0, used }
-            }
-        }
+    /// The file system's figures, and the store's size.
+    pub fn usage(&self) -> Result<DiskUsage, String> {
+        let failed = |error: io::Error| format!("cannot measure {}: {error}", self.root.display());
+        let stat = rustix::fs::statvfs(&self.root).map_err(|error| failed(error.into()))?;
+        Ok(DiskUsage {
+            total: stat.f_blocks * stat.f_frsize,
+            // Without the space reserved for root: a server does not run as root.
+            free: stat.f_bavail * stat.f_frsize,
+            used: self.used().map_err(failed)?,
+        })
     }
 
-    fn used(&self) -> u64 {
+    pub fn record_read_error(&self, error: &ReadError) {
+        *self.read_error.lock() = Some((self.clock.monotonic(), error.clone()));
+    }
+
+    pub fn recent_read_error(&self) -> Option<ReadError> {
+        let (at, error) = self.read_error.lock().clone()?;
+        (self.clock.monotonic().since(at) < READ_ERROR_TTL).then_some(error)
+    }
+
+    fn used(&self) -> io::Result<u64> {
         let now = self.clock.monotonic();
         let mut used = self.used.lock();
         match *used {
-            Some((then, bytes)) if now.since(then) < FRESH => bytes,
+            Some((then, bytes)) if now.since(then) < FRESH => Ok(bytes),
             _ => {
                 let places = [self.root.clone(), self.root.join("db"), self.root.join("segments")];
-                let bytes = places.iter().map(|place| size_of_files(place)).sum();
+                let bytes = places.iter().map(|place| size_of_files(place)).sum::<io::Result<u64>>()?;
                 *used = Some((now, bytes));
-                bytes
+                Ok(bytes)
             }
         }
     }
 }
 
-fn size_of_files(directory: &Path) -> u64 {
-    // Files come and go in the meantime; a deleted one takes no space.
-    let files = fs::read_dir(directory).into_iter().flatten().flatten();
-    // The reserved space holds no data.
-    let files = files.filter(|file| file.file_name() != "ballast");
-    files.filter_map(|file| file.metadata().ok()).filter(fs::Metadata::is_file).map(|data| data.len()).sum()
+fn size_of_files(directory: &Path) -> io::Result<u64> {
+    let mut bytes = 0;
+    for file in fs::read_dir(directory)? {
+        let file = file?;
+        match file.metadata() {
+            // The reserved space holds no data.
+            Ok(found) if found.is_file() && file.file_name() != "ballast" => bytes += found.len(),
+            // Files come and go in the meantime; a deleted one takes no space.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+    }
+    Ok(bytes)
 }

@@ -33,6 +33,7 @@ pub enum ReadError {
         what: &'static str,
         why: String,
     },
+    /// An I/O error that proves nothing about the data, such as a lack of file descriptors. A retry may succeed.
     #[error("shard {shard}: reading {what} failed: {why}")]
     Io { shard: ShardId, what: &'static str, why: String },
 }

@@ -54,7 +54,14 @@ pub trait Store: Send + Sync + Debug + 'static {
     /// All shards with any row, ascending.
     fn shards(&self) -> Result<Vec<ShardId>, ReadError>;
 
-    fn disk(&self) -> DiskUsage;
+    /// Measures the disk, or returns why that failed. Also checks that the data directory is still in place, and ends all
+    /// writing if it is not.
+    fn disk(&self) -> Result<DiskUsage, String>;
+
+    /// The last [`ReadError::Io`] of the past few seconds. Does not block.
+    fn recent_read_error(&self) -> Option<ReadError> {
+        None
+    }
 
     /// Writes and syncs everything queued, and leaves an exact marker. Blocks. Later writes fail; reads still
     /// work.

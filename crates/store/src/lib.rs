@@ -56,6 +56,8 @@ pub mod opening;
 #[cfg(feature = "rocks")]
 mod preallocation;
 #[cfg(feature = "rocks")]
+mod presence;
+#[cfg(feature = "rocks")]
 mod processor;
 pub mod quarantine;
 #[cfg(feature = "rocks")]
@@ -72,6 +74,8 @@ mod tails;
 #[cfg(test)]
 #[cfg(feature = "rocks")]
 mod tests;
+#[cfg(feature = "rocks")]
+mod wal;
 #[cfg(feature = "rocks")]
 mod watchdog;
 pub mod write;

@@ -5,7 +5,7 @@ mod parts;
 use crate::error::ReadError;
 use crate::reader::{self, Reader};
 use crate::rows::{entry, family};
-use crate::segments::{Extent, Position, Segments};
+use crate::segments::{Extent, PayloadError, Position, Segments};
 use crate::write::LogRow;
 use bytes::Bytes;
 use flotilla_types::{LogId, LogIndex, ShardId};
@@ -145,7 +145,10 @@ impl LogRows {
     ) -> Result<Option<LogRow>, ReadError> {
         let Some(extent) = extent else { return Ok(Some(row)) };
         let payload = self.segments.read(&extent);
-        let payload = payload.map_err(|why| self.reader.corrupt(shard, Some(row.id.index), WHAT, why))?;
+        let payload = payload.map_err(|error| match error {
+            PayloadError::Corrupt(why) => self.reader.corrupt(shard, Some(row.id.index), WHAT, why),
+            PayloadError::Io(why) => ReadError::Io { shard, what: WHAT, why },
+        })?;
         Ok(payload.map(|payload| LogRow { payload, ..row }))
     }
 

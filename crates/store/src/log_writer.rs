@@ -17,6 +17,7 @@ use crate::log_rows::LogRows;
 use crate::marker::MarkerWriter;
 use crate::metrics::Metrics;
 use crate::preallocation::Preallocation;
+use crate::presence::Presence;
 use crate::queue::{Job, Queue};
 use crate::reader::{self, family};
 use crate::rows::{applied, batch_number, checkpoint, family, index, part, purged, state, vote};
@@ -79,6 +80,7 @@ pub(crate) struct LogWriter {
     pub metrics: Metrics,
     pub breaker: Breaker,
     pub watchdog: Arc<Watchdog>,
+    pub presence: Arc<Presence>,
 }
 
 impl LogWriter {
@@ -87,14 +89,14 @@ impl LogWriter {
     pub fn run(mut self) -> Option<u64> {
         let watchdog = Arc::clone(&self.watchdog);
         while let Some(jobs) = self.queue.take(self.commit_max_bytes) {
-            match watchdog.watch(|| self.commit(&jobs)) {
+            match watchdog.watch("a sync", || self.commit(&jobs)) {
                 Ok((written, log_bytes)) => {
                     let superseded = superseded(&jobs);
                     for (job, superseded) in jobs.into_iter().zip(superseded) {
                         (job.done)(Ok(Written { queued: job.queued, superseded, ..written }));
                     }
-                    self.preallocation.committed(log_bytes);
-                    self.appender.evict_pages();
+                    watchdog.watch("preallocating the log", || self.preallocation.committed(log_bytes));
+                    watchdog.watch("evicting cached pages", || self.appender.evict_pages());
                 }
                 Err(why) => {
                     self.breaker.trip(&why);
@@ -107,7 +109,7 @@ impl LogWriter {
         if matches!(self.queue.stopped(), Some(WriteError::Failed(_))) {
             return None;
         }
-        match watchdog.watch(|| self.sync_rest()) {
+        match watchdog.watch("a sync", || self.sync_rest()) {
             Ok(()) => Some(self.number),
             Err(why) => {
                 self.breaker.trip(&why);
@@ -123,7 +125,7 @@ impl LogWriter {
         let sync = jobs.iter().any(|job| job.write.needs_sync());
         let mut batch = WriteBatch::with_capacity_bytes(weight + weight / 16);
         let payload = jobs.iter().map(|job| segment_bytes(&job.write)).sum::<usize>();
-        let in_segment = payload > 0 && payload >= self.segment_from_bytes;
+        let in_segment = payload > 0 && payload >= self.segment_from_bytes && self.appender.prepare()?;
         // Entries of this batch, which the database cannot return yet.
         let mut fresh = BTreeMap::new();
         for job in jobs {
@@ -146,6 +148,7 @@ impl LogWriter {
         let synced = self.clock.monotonic();
         self.log.segments().table().written(sync);
         if sync {
+            self.presence.check()?;
             self.marker.synced(self.number);
             self.metrics.syncs.inc();
             self.metrics.sync_seconds.observe(synced.since(started).as_secs_f64());

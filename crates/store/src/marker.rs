@@ -16,6 +16,8 @@
 use crate::directory;
 use crate::error::OpenError;
 use crate::fault::Faults;
+use crate::quarantine::Defect;
+use crate::watchdog::Watchdog;
 use flotilla_types::{Clock, StoreId};
 use parking_lot::{Condvar, Mutex};
 use std::fs::File;
@@ -43,9 +45,15 @@ pub(crate) struct Marker {
     pub damaged_slots: usize,
 }
 
-/// Reads the file. An error says why it cannot be trusted.
-pub(crate) fn read(path: &Path, store: StoreId) -> Result<Marker, String> {
-    parse(&std::fs::read(path).map_err(|error| format!("it cannot be read: {error}"))?, store)
+/// Reads the file.
+pub(crate) fn read(path: &Path, store: StoreId) -> Result<Marker, Defect> {
+    match std::fs::read(path) {
+        Ok(bytes) => parse(&bytes, store).map_err(Defect::Marker),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Err(Defect::Marker("it is missing".to_owned()))
+        }
+        Err(error) => Err(Defect::io(format_args!("{}: {error}", path.display()))),
+    }
 }
 
 /// The offsets of the slots in a file of this length.
@@ -179,7 +187,7 @@ impl MarkerWriter {
     }
 
     /// The thread's main loop. Returns when stopped, or with the error that ends all writing.
-    pub fn run(&self, written: impl Fn()) -> Result<(), String> {
+    pub fn run(&self, watchdog: &Watchdog, written: impl Fn()) -> Result<(), String> {
         let mut slot = 0;
         loop {
             let number = {
@@ -193,7 +201,7 @@ impl MarkerWriter {
                 }
                 state.synced
             };
-            self.write(slot, number)?;
+            watchdog.watch("a write of the marker", || self.write(slot, number))?;
             written();
             slot = 1 - slot;
             let mut state = self.state.lock();
@@ -232,7 +240,12 @@ mod tests {
         let full = Path::new("/dev/full");
         let marker = MarkerWriter::open(full, STORE, 1, clock, Arc::default()).unwrap();
         marker.synced(2);
-        assert!(marker.run(|| panic!("nothing was written")).unwrap_err().contains("/dev/full"));
+        assert!(
+            marker
+                .run(&Watchdog::new(PAUSE), || panic!("nothing was written"))
+                .unwrap_err()
+                .contains("/dev/full")
+        );
     }
 
     #[test]
@@ -243,7 +256,7 @@ mod tests {
         let clock = Arc::new(flotilla_types::time::SystemClock::new());
         let marker = MarkerWriter::open(&path, STORE, 1, clock, Arc::default()).unwrap();
         std::thread::scope(|scope| {
-            let thread = scope.spawn(|| marker.run(|| ()));
+            let thread = scope.spawn(|| marker.run(&Watchdog::new(PAUSE), || ()));
             for number in 2..20 {
                 // Every other number comes in the pause after a write.
                 while number % 2 == 0 && !marker.state.lock().sleeps {
@@ -276,7 +289,7 @@ mod tests {
         let path = directory.path().join("marker");
         create(&path, STORE, 41, 0).unwrap();
         assert_eq!(read(&path, STORE), Ok(Marker { number: 41, damaged_slots: 0 }));
-        assert!(read(&path, StoreId(Uuid::from_u128(8))).unwrap_err().contains("another store"));
+        assert!(read(&path, StoreId(Uuid::from_u128(8))).unwrap_err().to_string().contains("another store"));
 
         let sound = std::fs::read(&path).unwrap();
         for bit in 0..SLOT_LEN * 8 {

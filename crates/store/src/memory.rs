@@ -48,6 +48,8 @@ struct Inner {
     tails: Tails,
     /// Why nothing is written any more.
     stopped: Option<WriteError>,
+    /// The I/O error that all reads return.
+    read_error: Option<String>,
 }
 
 impl std::fmt::Debug for Inner {
@@ -166,6 +168,19 @@ impl MemoryStore {
         }
         self.commit();
     }
+
+    /// Reads fail with this I/O error, until the next call with `None`.
+    pub fn fail_reads(&self, why: Option<&str>) {
+        self.inner.lock().read_error = why.map(str::to_owned);
+    }
+
+    fn read<T>(&self, shard: ShardId, read: impl FnOnce(&Tables) -> T) -> Result<T, ReadError> {
+        let inner = self.inner.lock();
+        match &inner.read_error {
+            Some(why) => Err(ReadError::Io { shard, what: "a row", why: why.clone() }),
+            None => Ok(read(&inner.written)),
+        }
+    }
 }
 
 impl Inner {
@@ -222,49 +237,49 @@ impl Store for MemoryStore {
         range: Range<LogIndex>,
         max_bytes: usize,
     ) -> Result<Vec<LogRow>, ReadError> {
-        Ok(self.inner.lock().written.log(shard, range, max_bytes))
+        self.read(shard, |tables| tables.log(shard, range, max_bytes))
     }
 
     fn log_row(&self, shard: ShardId, index: LogIndex) -> Result<Option<LogRow>, ReadError> {
-        Ok(self.inner.lock().written.log(shard, index..index.next(), 0).pop())
+        self.read(shard, |tables| tables.log(shard, index..index.next(), 0).pop())
     }
 
     fn shard_marks(&self, shard: ShardId) -> Result<ShardMarks, ReadError> {
-        Ok(self.inner.lock().written.marks(shard))
+        self.read(shard, |tables| tables.marks(shard))
     }
 
     fn state(&self, shard: ShardId) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
-        Ok(self.inner.lock().written.state(shard))
+        self.read(shard, |tables| tables.state(shard))
     }
 
     fn index_floor(&self, shard: ShardId, offset: Offset) -> Result<Option<IndexRow>, ReadError> {
-        Ok(self.inner.lock().written.index_floor(shard, offset))
+        self.read(shard, |tables| tables.index_floor(shard, offset))
     }
 
     fn index_range(&self, shard: ShardId, from: Offset, max_rows: usize) -> Result<Vec<IndexRow>, ReadError> {
-        Ok(self.inner.lock().written.index_range(shard, from, max_rows))
+        self.read(shard, |tables| tables.index_range(shard, from, max_rows))
     }
 
     fn index_at_time(&self, shard: ShardId, time: TimestampMs) -> Result<Option<IndexRow>, ReadError> {
-        Ok(self.inner.lock().written.index_at_time(shard, time))
+        self.read(shard, |tables| tables.index_at_time(shard, time))
     }
 
     fn checkpoint(&self, shard: ShardId, at: LogIndex) -> Result<Option<Bytes>, ReadError> {
-        Ok(self.inner.lock().written.checkpoint(shard, at))
+        self.read(shard, |tables| tables.checkpoint(shard, at))
     }
 
     fn checkpoints(&self, shard: ShardId) -> Result<Vec<LogIndex>, ReadError> {
-        Ok(self.inner.lock().written.checkpoints(shard))
+        self.read(shard, |tables| tables.checkpoints(shard))
     }
 
     fn shards(&self) -> Result<Vec<ShardId>, ReadError> {
-        Ok(self.inner.lock().written.shards())
+        self.read(ShardId(0), Tables::shards)
     }
 
-    fn disk(&self) -> DiskUsage {
+    fn disk(&self) -> Result<DiskUsage, String> {
         const TOTAL: u64 = 1 << 40;
-        let used = self.inner.lock().written.weight();
-        DiskUsage { total: TOTAL, free: TOTAL.saturating_sub(used), used }
+        let used = self.read(ShardId(0), Tables::weight).map_err(|error| error.to_string())?;
+        Ok(DiskUsage { total: TOTAL, free: TOTAL.saturating_sub(used), used })
     }
 
     fn close(&self) -> Result<(), WriteError> {

@@ -25,6 +25,7 @@ flotilla_types::metrics! {
     queue_writes: Gauge = register("queue_writes", "Writes waiting for the writer");
     queue_bytes: Gauge = register_with_unit("queue", "Bytes waiting for the writer", Unit::Bytes);
     corrupt_rows: Counter = register("corrupt_rows", "Rows read that were damaged");
+    read_errors: Counter = register("read_errors", "Reads that failed with an I/O error");
     markers: Counter = register("markers", "Durable-tail markers written");
     compactions: Counter = register("compactions", "Compactions after purges");
     self_test_seconds: Gauge<f64, std::sync::atomic::AtomicU64> =

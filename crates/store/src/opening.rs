@@ -16,6 +16,7 @@ use crate::quarantine::{Defect, Quarantine};
 use crate::reader::{Reader, family};
 use crate::rocks::{Parts, RocksStore};
 use crate::rows::{IDENTITY_KEY, batch_number, family};
+use crate::watchdog::Watchdog;
 use flotilla_types::{Clock, ClusterId, NodeId};
 use rocksdb::{DB, WriteBatch, WriteOptions};
 use std::fs;
@@ -46,7 +47,7 @@ pub struct Expected {
 impl Expected {
     /// Whether opening makes a store, because there is none.
     pub fn makes_store(&self) -> bool {
-        self.mode == OpenMode::Init && !directory::has_store(&self.path)
+        self.mode == OpenMode::Init && directory::has_store(&self.path).is_ok_and(|has_store| !has_store)
     }
 }
 
@@ -74,7 +75,11 @@ pub(crate) fn open(
     clock: Arc<dyn Clock>,
     faults: Faults,
 ) -> Result<Opened, OpenError> {
-    let opened = check_and_open(config, expected, on_fatal, clock, faults);
+    processor::check()?;
+    config.check()?;
+    let opened = Watchdog::scoped(config.sync_timeout, &*on_fatal, |watchdog| {
+        check_and_open(config, expected, Arc::clone(&on_fatal), clock, faults, watchdog)
+    });
     opened.map_err(|error| name_full_disk(error, &expected.path))
 }
 
@@ -94,18 +99,17 @@ fn check_and_open(
     on_fatal: OnFatal,
     clock: Arc<dyn Clock>,
     faults: Faults,
+    watchdog: &Watchdog,
 ) -> Result<Opened, OpenError> {
-    processor::check()?;
-    config.check()?;
     let init = expected.mode == OpenMode::Init;
-    let directory = Directory::open(&expected.path, init)?;
+    let directory = watchdog.watch("locking the data directory", || Directory::open(&expected.path, init))?;
     let quarantine = |identity, why| {
         let quarantine = Quarantine { path: expected.path.clone(), identity, why };
         let (path, advice) = (quarantine.path.display(), quarantine.advice());
         tracing::error!(%path, why = %quarantine.why, advice, "the store is quarantined");
         Ok(Opened::Quarantined(quarantine))
     };
-    let identity = match find(&directory)? {
+    let identity = match watchdog.watch("a read of the identity", || find(&directory))? {
         Found::Broken(why) => return quarantine(None, why),
         Found::Finished(identity) => {
             check_identity(&identity, expected)?;
@@ -129,23 +133,21 @@ fn check_and_open(
         Found::Unfinished(_) | Found::Nothing => return Err(OpenError::Empty(expected.path.clone())),
     };
     let metrics = Metrics::default();
-    let slowest = checks::self_test(&directory, &*clock)?;
+    let slowest = checks::self_test(&directory, &*clock, watchdog)?;
     metrics.self_test_seconds.set(slowest.as_secs_f64());
 
     let not_now = |why: &Defect| OpenError::Database { path: directory.database(), why: why.to_string() };
-    // An error of the file system now is not damage.
-    read_if_there(&directory.marker())?;
-    let sound = match checks::look(&directory, config, &identity) {
+    let sound = match checks::look(&directory, config, &identity, &*clock, watchdog) {
         Ok(sound) => sound,
         Err(why) if why.may_pass() => return Err(not_now(&why)),
         Err(why) => return quarantine(Some(identity), why),
     };
-    let db = match open_to_write(&directory, config, &sound, &*clock)? {
+    let db = match open_to_write(&directory, config, &sound) {
         Ok(db) => db,
         Err(why) if why.may_pass() => return Err(not_now(&why)),
         Err(why) => return quarantine(Some(identity), why),
     };
-    let identity = raise_format(&directory, identity)?;
+    let identity = watchdog.watch("a write of the identity", || raise_format(&directory, identity))?;
     ballast::keep(&directory, config.ballast_max_bytes.0);
     tracing::info!(%identity, batch = sound.number, "the store is open");
     let Checked { tails, segments, number, .. } = sound;
@@ -166,7 +168,7 @@ fn find(directory: &Directory) -> Result<Found, OpenError> {
             Err(error) => Found::Broken(Defect::IdentityUnreadable(error.to_string())),
         });
     }
-    if directory.database().exists() || directory.marker().exists() {
+    if directory::has_store(directory.root())? {
         return Ok(Found::Broken(Defect::IdentityMissing));
     }
     Ok(Found::Nothing)
@@ -232,29 +234,11 @@ fn finish(
 }
 
 /// Opens a checked store to write, and checks its last batch again.
-fn open_to_write(
-    directory: &Directory,
-    config: &Config,
-    sound: &Checked,
-    clock: &dyn Clock,
-) -> Result<Result<Arc<DB>, Defect>, OpenError> {
-    let mut access = Access::Write;
-    if sound.damaged_end {
-        let aside = directory.copy_logs_aside(clock.wall())?;
-        tracing::error!(
-            copy = %aside.display(),
-            "the end of the log is damaged, behind everything acknowledged; going on without it"
-        );
-        access = Access::WriteUpToDamage;
+fn open_to_write(directory: &Directory, config: &Config, sound: &Checked) -> Result<Arc<DB>, Defect> {
+    let db = database::open(&directory.database(), config, Access::Write);
+    let db = Arc::new(db.map_err(|error| Defect::Database(error.to_string()))?);
+    match Reader::new(Arc::clone(&db), Metrics::default()).batch_number().map_err(Defect::Database)? {
+        Some(found) if found == sound.number => Ok(db),
+        found => Err(Defect::Behind { found: found.unwrap_or_default(), marker: sound.number }),
     }
-    let db = match database::open(&directory.database(), config, access) {
-        Ok(db) => Arc::new(db),
-        Err(error) => return Ok(Err(Defect::Database(error.to_string()))),
-    };
-    let number = Reader::new(Arc::clone(&db), Metrics::default()).batch_number();
-    Ok(match number {
-        Ok(Some(found)) if found == sound.number => Ok(db),
-        Ok(found) => Err(Defect::Behind { found: found.unwrap_or_default(), marker: sound.number }),
-        Err(why) => Err(Defect::Database(why)),
-    })
 }

@@ -3,13 +3,11 @@
 //! To sync a file that grows, the file system writes metadata too, and waits for other files that grow. To sync overwritten
 //! zeros, it does neither. RocksDB skips the zeros when it reads a log, and removes them when it closes one.
 //!
-//! After a crash the zeros are still there. RocksDB forgives a torn record at the end of a log, but in front of zeros it
-//! takes it for damage. So the zeros are removed before the log is read.
+//! After a crash the zeros are still there; [`wal`](crate::wal) removes them before the log is read.
 
 use crate::directory;
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// What the log gets at a time.
@@ -20,8 +18,6 @@ const LEFT_MIN_BYTES: usize = 64 << 10;
 const COMMIT_MAX_BYTES: usize = 16 << 10;
 /// Roughly what RocksDB adds to a commit in the log.
 const RECORD_OVERHEAD_BYTES: usize = 20;
-/// Most zeros that a record itself ends in: a batch ends in its number and a checksum.
-const RECORD_ZEROS_MAX: u64 = 16;
 
 /// Keeps zeros at the end of the newest log.
 #[derive(Debug)]
@@ -63,38 +59,13 @@ fn newest_log(database: &Path) -> io::Result<Option<PathBuf>> {
     Ok(directory::logs(database)?.into_iter().max_by_key(|log| directory::number_of(log, "log")))
 }
 
-/// Removes the zeros at the end of the newest log, but for those that its last record may end in.
-pub(crate) fn remove(database: &Path) -> io::Result<()> {
-    let Some(newest) = newest_log(database)? else { return Ok(()) };
-    let file = File::options().read(true).write(true).open(newest)?;
-    let len = file.metadata()?.len();
-    let end = end_of_data(&file, len)? + RECORD_ZEROS_MAX;
-    if end < len { file.set_len(end) } else { Ok(()) }
-}
-
-/// The offset after the last byte that is not 0.
-fn end_of_data(file: &File, len: u64) -> io::Result<u64> {
-    let mut end = len;
-    let mut block = vec![0; 64 << 10];
-    while end > 0 {
-        let start = end.saturating_sub(block.len() as u64);
-        let part = &mut block[..(end - start) as usize];
-        file.read_exact_at(part, start)?;
-        if let Some(last) = part.iter().rposition(|byte| *byte != 0) {
-            return Ok(start + last as u64 + 1);
-        }
-        end = start;
-    }
-    Ok(0)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use std::fs;
 
     #[test]
-    fn zeros_are_added_to_the_newest_log_and_removed_again() {
+    fn zeros_are_added_to_the_newest_log() {
         let home = tempfile::tempdir().unwrap();
         let log = |name: &str| home.path().join(name);
         let len = |name: &str| fs::metadata(log(name)).unwrap().len();
@@ -109,13 +80,7 @@ mod tests {
         assert_eq!(len("000010.log"), 180 + ZEROS.len() as u64);
         (0..ZEROS.len() / 1000).for_each(|_| preallocation.committed(1000));
         assert_eq!(len("000010.log"), 180 + 2 * ZEROS.len() as u64);
-        remove(home.path()).unwrap();
-        assert_eq!(len("000010.log"), 90 + RECORD_ZEROS_MAX);
-        remove(home.path()).unwrap();
-        assert_eq!(
-            (len("000009.log"), len("000010.log"), len("000011.sst")),
-            (100, 90 + RECORD_ZEROS_MAX, 100)
-        );
+        assert_eq!((len("000009.log"), len("000011.sst")), (100, 100));
     }
 
     #[test]
@@ -123,7 +88,6 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         fs::write(home.path().join("000009.log"), []).unwrap();
         Preallocation::new(home.path().to_owned()).committed(100);
-        remove(home.path()).unwrap();
         assert_eq!(fs::metadata(home.path().join("000009.log")).unwrap().len(), 0);
     }
 }

@@ -65,12 +65,21 @@ pub enum Defect {
     Row(#[from] ReadError),
 }
 
+#[cfg(feature = "rocks")]
 impl Defect {
+    /// An I/O error, in the format of RocksDB's.
+    pub(crate) fn io(error: impl fmt::Display) -> Self {
+        Self::Database(format!("IO error: {error}"))
+    }
+
     /// Whether the system refused to read, for example for want of files, memory or disk space, so that the
     /// next attempt may succeed. A missing file is damage.
     pub(crate) fn may_pass(&self) -> bool {
-        let (Self::Database(why) | Self::Row(ReadError::Io { why, .. })) = self else { return false };
-        why.starts_with("IO error: ") && !why.contains("No such file or directory")
+        match self {
+            Self::Database(why) => crate::database::is_transient(why),
+            Self::Row(error) => matches!(error, ReadError::Io { .. }),
+            _ => false,
+        }
     }
 }
 

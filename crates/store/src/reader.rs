@@ -1,5 +1,6 @@
 //! Reads of all rows but log entries. Each row's checksum is verified.
 
+use crate::database;
 use crate::error::ReadError;
 use crate::interface::ShardMarks;
 use crate::metrics::Metrics;
@@ -55,6 +56,9 @@ impl Reader {
     pub fn failed(&self, shard: ShardId, what: &'static str, error: &rocksdb::Error) -> ReadError {
         match error.kind() {
             ErrorKind::Corruption => self.corrupt(shard, None, what, error.to_string()),
+            ErrorKind::IOError if !database::is_transient(error.as_ref()) => {
+                self.corrupt(shard, None, what, error.to_string())
+            }
             _ => ReadError::Io { shard, what, why: error.to_string() },
         }
     }

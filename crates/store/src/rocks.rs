@@ -5,7 +5,7 @@
 //! | `store-writer` | all writes | when closed and everything is synced, or when a write fails |
 //! | `store-marker` | the durable-tail marker | when stopped by `close`, or when writing it fails |
 //! | `store-reclaim` | compactions after purges, flushes when idle; detects failed flushes | when stopped by `close` |
-//! | `store-watchdog` | detects a sync that hangs | when stopped by `close`, or when a sync hangs |
+//! | `store-watchdog` | detects a disk operation that hangs | when stopped by `close`, or when one hangs |
 
 use crate::compaction::Reclaimer;
 use crate::config::Config;
@@ -22,6 +22,7 @@ use crate::marker::MarkerWriter;
 use crate::metrics::Metrics;
 use crate::opening::{self, Expected, Opened};
 use crate::preallocation::Preallocation;
+use crate::presence::Presence;
 use crate::queue::Queue;
 use crate::reader::Reader;
 use crate::segments::{Appender, Segments};
@@ -49,6 +50,8 @@ pub struct RocksStore {
     marker: Arc<MarkerWriter>,
     reclaimer: Arc<Reclaimer>,
     watchdog: Arc<Watchdog>,
+    presence: Arc<Presence>,
+    breaker: Breaker,
     threads: Mutex<Option<Threads>>,
     metrics: Metrics,
     disk: Disk,
@@ -121,6 +124,7 @@ impl RocksStore {
         let breaker = Breaker { queue: Arc::clone(&queue), on_fatal };
         let reader = Reader::new(Arc::clone(&db), metrics.clone());
         let next = segments.prepare()?;
+        let presence = Arc::new(Presence::new(&directory)?);
         let appender = Appender::new(Arc::clone(&segments), next, config.blob_file_bytes.0);
         let log = Arc::new(LogRows::new(reader.clone(), segments));
         let reclaimer = Arc::new(Reclaimer::default());
@@ -142,14 +146,16 @@ impl RocksStore {
             metrics: metrics.clone(),
             breaker: breaker.clone(),
             watchdog: Arc::clone(&watchdog),
+            presence: Arc::clone(&presence),
         };
         let threads = Threads {
             writer: spawn("store-writer", &breaker, move || writer.run())?,
             marker: spawn("store-marker", &breaker, {
                 let (marker, breaker, written) =
                     (Arc::clone(&marker), breaker.clone(), metrics.markers.clone());
+                let watchdog = Arc::clone(&watchdog);
                 move || {
-                    if let Err(why) = marker.run(|| {
+                    if let Err(why) = marker.run(&watchdog, || {
                         written.inc();
                     }) {
                         breaker.trip(&why);
@@ -159,7 +165,8 @@ impl RocksStore {
             reclaim: spawn("store-reclaim", &breaker, {
                 let (reclaimer, log, metrics) = (Arc::clone(&reclaimer), Arc::clone(&log), metrics.clone());
                 let (pause, breaker) = (config.compaction_pause, breaker.clone());
-                move || reclaimer.run(&db, &log, pause, &metrics, &breaker)
+                let watchdog = Arc::clone(&watchdog);
+                move || reclaimer.run(&db, &log, pause, &metrics, &breaker, &watchdog)
             })?,
             watchdog: spawn("store-watchdog", &breaker, {
                 let (watchdog, breaker) = (Arc::clone(&watchdog), breaker.clone());
@@ -180,6 +187,8 @@ impl RocksStore {
             marker,
             reclaimer,
             watchdog,
+            presence,
+            breaker,
             threads: Mutex::new(Some(threads)),
             metrics,
             disk: Disk::new(directory.root().to_owned(), clock),
@@ -189,6 +198,18 @@ impl RocksStore {
 
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
+    }
+
+    /// Runs a read under the watchdog, and records an I/O error.
+    fn read<T>(&self, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, ReadError> {
+        self.watchdog.watch("a read", read).inspect_err(|error| self.record(error))
+    }
+
+    fn record(&self, error: &ReadError) {
+        if matches!(error, ReadError::Io { .. }) {
+            self.metrics.read_errors.inc();
+            self.disk.record_read_error(error);
+        }
     }
 
     #[cfg(test)]
@@ -253,11 +274,12 @@ impl Store for RocksStore {
         max_bytes: usize,
     ) -> Result<Vec<LogRow>, ReadError> {
         let start = range.start;
-        let rows = self.log.read(shard, range, max_bytes)?;
+        let rows = self.read(|| self.log.read(shard, range, max_bytes))?;
         if let Some(found) = rows.first().map(|row| row.id.index).filter(|found| *found != start) {
             // The range began before the log. The purge point is read after the rows, so it can only be
             // further than it was for them. A log that was never purged begins at 0 or 1.
-            let purged = self.reader.marks(shard)?.purged.map_or(LogIndex(0), |purged| purged.upto);
+            let purged =
+                self.read(|| self.reader.marks(shard))?.purged.map_or(LogIndex(0), |purged| purged.upto);
             if purged.next() < found {
                 let why = format!("everything from {start} on is missing: a log has no holes");
                 return Err(self.reader.corrupt(shard, Some(found), "a log entry", why));
@@ -267,43 +289,50 @@ impl Store for RocksStore {
     }
 
     fn log_row(&self, shard: ShardId, index: LogIndex) -> Result<Option<LogRow>, ReadError> {
-        Ok(self.log.read(shard, index..index.next(), 0)?.pop())
+        Ok(self.read(|| self.log.read(shard, index..index.next(), 0))?.pop())
     }
 
     fn shard_marks(&self, shard: ShardId) -> Result<ShardMarks, ReadError> {
-        Ok(ShardMarks { last: self.log.last_below(shard, None)?, ..self.reader.marks(shard)? })
+        self.read(|| Ok(ShardMarks { last: self.log.last_below(shard, None)?, ..self.reader.marks(shard)? }))
     }
 
     fn state(&self, shard: ShardId) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
-        self.reader.state(shard)
+        self.read(|| self.reader.state(shard))
     }
 
     fn index_floor(&self, shard: ShardId, offset: Offset) -> Result<Option<IndexRow>, ReadError> {
-        self.reader.index_floor(shard, offset)
+        self.read(|| self.reader.index_floor(shard, offset))
     }
 
     fn index_range(&self, shard: ShardId, from: Offset, max_rows: usize) -> Result<Vec<IndexRow>, ReadError> {
-        self.reader.index_range(shard, from, max_rows)
+        self.read(|| self.reader.index_range(shard, from, max_rows))
     }
 
     fn index_at_time(&self, shard: ShardId, time: TimestampMs) -> Result<Option<IndexRow>, ReadError> {
-        self.reader.index_at_time(shard, time)
+        self.read(|| self.reader.index_at_time(shard, time))
     }
 
     fn checkpoint(&self, shard: ShardId, at: LogIndex) -> Result<Option<Bytes>, ReadError> {
-        self.reader.checkpoint(shard, at)
+        self.read(|| self.reader.checkpoint(shard, at))
     }
 
     fn checkpoints(&self, shard: ShardId) -> Result<Vec<LogIndex>, ReadError> {
-        self.reader.checkpoints(shard)
+        self.read(|| self.reader.checkpoints(shard))
     }
 
     fn shards(&self) -> Result<Vec<ShardId>, ReadError> {
-        self.reader.shards()
+        // Not under the watchdog: its duration grows with the number of shards.
+        self.reader.shards().inspect_err(|error| self.record(error))
     }
 
-    fn disk(&self) -> DiskUsage {
-        self.disk.usage()
+    fn disk(&self) -> Result<DiskUsage, String> {
+        let present = self.watchdog.watch("checking the data directory", || self.presence.check_all());
+        present.inspect_err(|why| self.breaker.trip(why))?;
+        self.watchdog.watch("measuring the disk", || self.disk.usage())
+    }
+
+    fn recent_read_error(&self) -> Option<ReadError> {
+        self.disk.recent_read_error()
     }
 
     fn close(&self) -> Result<(), WriteError> {
@@ -317,17 +346,20 @@ impl Store for RocksStore {
         let number = threads.writer.join().ok().flatten();
         self.marker.stop();
         self.reclaimer.stop();
-        self.watchdog.stop();
         database::quiesce(self.reader.db());
         // A panic in one of the threads was reported by its guard.
-        let _ = (threads.marker.join(), threads.reclaim.join(), threads.watchdog.join());
-        match (number, self.queue.stopped()) {
-            (Some(number), None | Some(WriteError::Closed)) => {
-                self.marker.finish(number).map_err(|why| WriteError::Failed(why.into()))
-            }
+        let _ = (threads.marker.join(), threads.reclaim.join());
+        let closed = match (number, self.queue.stopped()) {
+            (Some(number), None | Some(WriteError::Closed)) => self
+                .watchdog
+                .watch("a write of the marker", || self.marker.finish(number))
+                .map_err(|why| WriteError::Failed(why.into())),
             (_, Some(error)) => Err(error),
             (None, None) => Err(WriteError::Failed("the writer is gone".into())),
-        }
+        };
+        self.watchdog.stop();
+        let _ = threads.watchdog.join();
+        closed
     }
 }
 

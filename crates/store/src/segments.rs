@@ -14,11 +14,13 @@ mod table;
 pub(crate) use appender::Appender;
 pub(crate) use table::Part;
 
+use crate::config::Config;
 use crate::directory;
 use crate::error::OpenError;
 use crate::quarantine::Defect;
 use crate::reader::Reader;
 use crate::rows::entry;
+use crate::watchdog::Watchdog;
 use bytes::Bytes;
 use flotilla_types::ShardId;
 use parking_lot::Mutex;
@@ -31,8 +33,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use table::Table;
 
-/// Files that are kept open to read.
-const OPEN_MAX: usize = 256;
 /// Bytes of a removed file that are freed in one step: 4 MiB take ext4 2 ms, and 128 MiB take it 50 ms.
 const FREED_AT_ONCE: u64 = 4 << 20;
 /// Pause between two steps.
@@ -54,34 +54,58 @@ pub(crate) struct Extent {
     pub crc: u32,
 }
 
+/// Why a payload was not read.
+#[derive(Debug)]
+pub(crate) enum PayloadError {
+    /// The file is missing or too short, or the checksum does not match.
+    Corrupt(String),
+    /// Any other error: it proves nothing about the data.
+    Io(String),
+}
+
 /// All segments of a store.
 #[derive(Debug)]
 pub(crate) struct Segments {
     directory: PathBuf,
     table: Mutex<Table>,
     files: Mutex<BTreeMap<u64, Arc<File>>>,
+    /// Most entries of `files`.
+    open_max: usize,
 }
 
 impl Segments {
-    /// Finds the segments that the database refers to. Fails if one is missing or cut off.
-    pub fn find(directory: &Path, reader: &Reader) -> Result<Self, Defect> {
+    /// Finds the segments that the database refers to. Fails if one is missing, cut off or cannot be opened.
+    pub fn find(
+        directory: &Path,
+        reader: &Reader,
+        config: &Config,
+        watchdog: &Watchdog,
+    ) -> Result<Self, Defect> {
         let mut table = Table::default();
         reader.parts(ShardId(0)..=ShardId(u32::MAX), |segment, part| {
             table.load(segment, &part);
             true
         })?;
-        let found =
-            Self { directory: directory.to_owned(), table: Mutex::new(table), files: Mutex::default() };
+        let found = Self {
+            directory: directory.to_owned(),
+            table: Mutex::new(table),
+            files: Mutex::default(),
+            open_max: config.segments_open_max() as usize,
+        };
         let ends = found.table.lock().ends();
         for (segment, end) in ends {
-            let defect = |why: String| Defect::Segment { path: found.path(segment), why };
-            match fs::metadata(found.path(segment)) {
+            let path = found.path(segment);
+            let defect = |why: String| Defect::Segment { path: path.clone(), why };
+            match watchdog.watch("opening a segment", || File::open(&path)?.metadata()) {
+                Ok(file) if file.is_dir() => {
+                    return Err(Defect::io(format_args!("{} is a directory", path.display())));
+                }
                 Ok(file) if file.len() >= end => {}
                 Ok(file) => return Err(defect(format!("has {} bytes instead of {end}", file.len()))),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     return Err(defect("is missing".to_owned()));
                 }
-                Err(error) => return Err(Defect::Database(format!("IO error: {error}"))),
+                Err(error) => return Err(Defect::io(format_args!("{}: {error}", path.display()))),
             }
         }
         Ok(found)
@@ -90,7 +114,7 @@ impl Segments {
     /// Makes the directory, and finds files that no row refers to. Returns the number for the next segment.
     pub fn prepare(&self) -> Result<u64, OpenError> {
         let failed = directory::io_error;
-        if !self.directory.exists() {
+        if !directory::exists(&self.directory)? {
             directory::create_directory(&self.directory)?;
         }
         let known: BTreeSet<u64> = self.table.lock().ends().into_keys().collect();
@@ -115,29 +139,38 @@ impl Segments {
     }
 
     /// Reads a payload. `None` = its segment was removed, or is about to be.
-    pub fn read(&self, extent: &Extent) -> Result<Option<Bytes>, String> {
-        match self.try_read(extent) {
-            Ok(payload) => Ok(Some(payload)),
-            Err(_) if !self.table().is_needed(extent.at.segment) => Ok(None),
-            Err(why) => Err(format!("{}: {why}", self.path(extent.at.segment).display())),
-        }
+    pub fn read(&self, extent: &Extent) -> Result<Option<Bytes>, PayloadError> {
+        let segment = extent.at.segment;
+        let error = match self.try_read(extent) {
+            Ok(payload) => return Ok(Some(payload)),
+            Err(_) if !self.table().is_needed(segment) => return Ok(None),
+            Err(error) => error,
+        };
+        // The descriptor may be stale: a retry opens the file again.
+        self.files.lock().remove(&segment);
+        let why = format!("{}: {error}", self.path(segment).display());
+        Err(match error.kind() {
+            io::ErrorKind::NotFound | io::ErrorKind::InvalidData => PayloadError::Corrupt(why),
+            _ => PayloadError::Io(why),
+        })
     }
 
-    fn try_read(&self, extent: &Extent) -> Result<Bytes, String> {
+    fn try_read(&self, extent: &Extent) -> io::Result<Bytes> {
         let Extent { at, len, crc } = *extent;
-        let file = self.file(at.segment).map_err(|error| error.to_string())?;
+        let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
+        let file = self.file(at.segment)?;
         let mut payload = Vec::with_capacity(len);
         while payload.len() < len {
             let offset = at.offset + payload.len() as u64;
             match rustix::io::pread(&file, spare_capacity(&mut payload), offset) {
-                Ok(0) => return Err(format!("it ends before {}", at.offset + len as u64)),
+                Ok(0) => return Err(invalid(format!("it ends before {}", at.offset + len as u64))),
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(error.into()),
             }
         }
         // The vector may have room for more than was asked for.
         payload.truncate(len);
-        entry::verify_payload(&payload, crc)?;
+        entry::verify_payload(&payload, crc).map_err(invalid)?;
         Ok(payload.into())
     }
 
@@ -147,7 +180,7 @@ impl Segments {
             return Ok(Arc::clone(file));
         }
         let file = Arc::new(File::open(self.path(segment))?);
-        if files.len() >= OPEN_MAX {
+        if files.len() >= self.open_max {
             files.pop_first();
         }
         files.insert(segment, Arc::clone(&file));
@@ -155,31 +188,36 @@ impl Segments {
     }
 
     /// Removes the files that nothing refers to any more, while `goes_on`. The next start removes the others.
-    pub fn remove_unused(&self, goes_on: impl Fn() -> bool) {
+    pub fn remove_unused(&self, watchdog: &Watchdog, goes_on: impl Fn() -> bool) {
         while goes_on()
             && let Some(segment) = { self.table().next_unused() }
         {
             self.files.lock().remove(&segment);
             let path = self.path(segment);
-            match remove(&path, &goes_on) {
+            match remove(&path, watchdog, &goes_on) {
                 Ok(()) => tracing::debug!(path = %path.display(), "segment removed"),
-                Err(error) => tracing::warn!(path = %path.display(), %error, "segment not removed"),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => {
+                    tracing::warn!(path = %path.display(), %error, "segment not removed; retrying later");
+                    return self.table().add_emptied(segment);
+                }
             }
         }
     }
 }
 
 /// Frees a file's blocks in steps: while a file system frees many at once, syncs of other files wait.
-fn remove(path: &Path, goes_on: &impl Fn() -> bool) -> io::Result<()> {
-    let file = File::options().write(true).open(path)?;
-    let mut len = file.metadata()?.len();
+fn remove(path: &Path, watchdog: &Watchdog, goes_on: &impl Fn() -> bool) -> io::Result<()> {
+    const NAME: &str = "removing a segment";
+    let file = watchdog.watch(NAME, || File::options().write(true).open(path))?;
+    let mut len = watchdog.watch(NAME, || file.metadata())?.len();
     while len > 0 {
         if !goes_on() {
             return Ok(());
         }
         len = len.saturating_sub(FREED_AT_ONCE);
-        file.set_len(len)?;
+        watchdog.watch(NAME, || file.set_len(len))?;
         std::thread::sleep(FREE_PAUSE);
     }
-    fs::remove_file(path)
+    watchdog.watch(NAME, || fs::remove_file(path))
 }

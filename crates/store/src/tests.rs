@@ -2,6 +2,7 @@
 
 mod damage;
 mod failures;
+mod io_errors;
 mod opening;
 mod retention;
 mod segments;

@@ -1,45 +1,71 @@
 //! Detects a disk that hangs: it reports no error, and every shard of the node waits for it.
 //!
-//! The writer counts the begin and the end of each commit. A commit that is still running after
-//! [`Config::sync_timeout`](crate::Config) ends all writing, like one that fails. What counts is how often it
-//! was seen running, not a clock: after a pause of the process or the machine, the watchdog has looked only
-//! once.
+//! Threads register their disk operations. One that is still running after [`Config::sync_timeout`](crate::Config) ends
+//! all writing, like a commit that fails. What counts is how often it was seen running, not a clock: after a pause of the
+//! process or the machine, the watchdog has checked only once.
 
 use flotilla_types::duration;
 use parking_lot::{Condvar, Mutex};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How often the same commit must be seen running, within the timeout, to count as hanging.
-const LOOKS: u32 = 8;
+/// Checks per timeout.
+const CHECKS: u32 = 8;
 
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     timeout: Duration,
-    /// Number of begins and ends of commits: odd while one is running.
-    commits: AtomicU64,
+    /// One slot per concurrent operation; free slots are reused.
+    operations: Mutex<Vec<Option<Operation>>>,
     stopped: Mutex<bool>,
     changed: Condvar,
 }
 
-/// The result of the last look.
-#[derive(Debug, Default)]
-struct Seen {
-    commits: u64,
-    looks: u32,
+#[derive(Debug)]
+struct Operation {
+    name: &'static str,
+    /// Checks that found it running.
+    checks: u32,
+}
+
+/// Runs a closure when dropped, also after a panic.
+struct Defer<F: FnMut()>(F);
+
+impl<F: FnMut()> Drop for Defer<F> {
+    fn drop(&mut self) {
+        (self.0)();
+    }
 }
 
 impl Watchdog {
     pub fn new(timeout: Duration) -> Self {
-        Self { timeout, commits: AtomicU64::new(0), stopped: Mutex::new(false), changed: Condvar::new() }
+        Self { timeout, operations: Mutex::default(), stopped: Mutex::new(false), changed: Condvar::new() }
     }
 
-    /// Runs a commit that must end in time. Only one thread may call this at a time.
-    pub fn watch<T>(&self, commit: impl FnOnce() -> T) -> T {
-        self.commits.fetch_add(1, Ordering::Relaxed);
-        let done = commit();
-        self.commits.fetch_add(1, Ordering::Relaxed);
-        done
+    /// Runs `body` with a watchdog of its own, for the time before the store's threads start.
+    pub fn scoped<T>(
+        timeout: Duration,
+        on_hang: &(dyn Fn(&str) + Send + Sync),
+        body: impl FnOnce(&Self) -> T,
+    ) -> T {
+        let watchdog = Self::new(timeout);
+        std::thread::scope(|scope| {
+            scope.spawn(|| watchdog.run().unwrap_or_else(|why| on_hang(&why)));
+            let _stop = Defer(|| watchdog.stop());
+            body(&watchdog)
+        })
+    }
+
+    /// Runs a disk operation that must end in time.
+    pub fn watch<T>(&self, name: &'static str, operation: impl FnOnce() -> T) -> T {
+        let mut operations = self.operations.lock();
+        let slot = operations.iter().position(Option::is_none).unwrap_or_else(|| {
+            operations.push(None);
+            operations.len() - 1
+        });
+        operations[slot] = Some(Operation { name, checks: 0 });
+        drop(operations);
+        let _release = Defer(|| self.operations.lock()[slot] = None);
+        operation()
     }
 
     /// Ends the thread.
@@ -50,25 +76,24 @@ impl Watchdog {
 
     /// The thread's main loop. Returns when stopped, or with the error that ends all writing.
     pub fn run(&self) -> Result<(), String> {
-        let mut seen = Seen::default();
         let mut stopped = self.stopped.lock();
         while !*stopped {
-            if self.hangs(&mut seen) {
+            if let Some(name) = self.find_hanging() {
                 let timeout = duration::format(self.timeout);
                 return Err(format!(
-                    "the disk hangs: a sync takes longer than store.sync_timeout, {timeout}"
+                    "the disk hangs: {name} takes longer than store.sync_timeout, {timeout}"
                 ));
             }
-            self.changed.wait_while_for(&mut stopped, |stopped| !*stopped, self.timeout / LOOKS);
+            self.changed.wait_while_for(&mut stopped, |stopped| !*stopped, self.timeout / CHECKS);
         }
         Ok(())
     }
 
-    fn hangs(&self, seen: &mut Seen) -> bool {
-        let commits = self.commits.load(Ordering::Relaxed);
-        let is_same = commits % 2 == 1 && commits == seen.commits;
-        *seen = Seen { commits, looks: if is_same { seen.looks + 1 } else { 0 } };
-        seen.looks >= LOOKS
+    fn find_hanging(&self) -> Option<&'static str> {
+        self.operations.lock().iter_mut().flatten().find_map(|operation| {
+            operation.checks += 1;
+            (operation.checks > CHECKS).then_some(operation.name)
+        })
     }
 }
 
@@ -77,19 +102,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_one_commit_that_does_not_end_counts_as_hanging() {
+    fn only_an_operation_that_does_not_end_counts_as_hanging() {
         let watchdog = Watchdog::new(Duration::from_secs(60));
-        let mut seen = Seen::default();
         for _ in 0..100 {
-            assert!(!watchdog.hangs(&mut seen), "nothing is under way");
+            assert_eq!(watchdog.find_hanging(), None, "nothing is running");
+            watchdog.watch("a sync", || assert_eq!(watchdog.find_hanging(), None, "each is another one"));
         }
-        for _ in 0..100 {
-            watchdog.watch(|| assert!(!watchdog.hangs(&mut seen), "each is another one"));
-        }
-        watchdog.watch(|| {
-            let looks = (0..1_000).take_while(|_| !watchdog.hangs(&mut seen)).count();
-            assert_eq!(looks, LOOKS as usize);
+        watchdog.watch("a read", || {
+            for _ in 0..CHECKS {
+                assert_eq!(watchdog.watch("a sync", || watchdog.find_hanging()), None);
+            }
+            assert_eq!(watchdog.find_hanging(), Some("a read"), "other operations do not hide it");
         });
-        assert!(!watchdog.hangs(&mut seen), "it has ended after all");
+        assert_eq!(watchdog.find_hanging(), None, "it has ended after all");
     }
 }

@@ -24,6 +24,9 @@ pub(crate) struct NodeReport {
     pub disk: DiskState,
     pub disk_free: u64,
     pub disk_total: u64,
+    /// Why the disk cannot be measured or read. Absent from older nodes.
+    #[serde(default)]
+    pub disk_error: Option<String>,
     /// Shards that stopped there, and why.
     pub broken: BTreeMap<ShardId, String>,
     /// Shards whose bytes on its disk are wrong, and how it showed.
@@ -57,6 +60,7 @@ impl Admin {
             disk: self.disk.state(),
             disk_free: usage.free,
             disk_total: usage.total,
+            disk_error: self.disk_error(),
             broken: self.notices.broken.lock().clone(),
             suspect: self.suspects.lock().clone(),
             reverted: reverted.into_iter().map(|((shard, node), why)| (shard, node, why)).collect(),

@@ -12,10 +12,23 @@ impl Core {
         }
     }
 
+    /// Why this node's disk cannot be measured or read at present.
+    pub fn disk_error(&self) -> Option<String> {
+        let read_error = || Some(self.serving().ok()?.store.recent_read_error()?.to_string());
+        self.disk.error().or_else(read_error)
+    }
+
     pub(crate) async fn look_at_disk(&self) {
         let Ok(serving) = self.serving() else { return };
         let store = serving.store.clone();
-        let Ok(usage) = self.pool.run(move || store.disk()).await else { return };
+        let Some(measured) = self.pool.run_unqueued(move || store.disk()).await else { return };
+        if self.disk.set_error(measured.as_ref().err().cloned()) {
+            match &measured {
+                Ok(_) => tracing::info!("the disk can be measured again"),
+                Err(why) => tracing::error!(why, "free disk space is unknown"),
+            }
+        }
+        let Ok(usage) = measured else { return };
         let (state, news) = self.disk.observe(usage);
         serving.host.set_full(state == DiskState::Full);
         if news {

@@ -116,7 +116,11 @@ impl QueueManager {
                     let (group, topic) = (group.to_string(), topic.clone());
                     depths.push((QueueDepthLabels { group, topic, partition, state }, records as i64));
                 }
-                let age = depth.oldest_age.map_or(0.0, |age| age.as_secs_f64());
+                // An age that could not be read is absent, not 0.
+                let Some(age) = depth.oldest_age.or((depth.total() == 0).then_some(Duration::ZERO)) else {
+                    continue;
+                };
+                let age = age.as_secs_f64();
                 ages.push((GroupPartitionLabels { group: group.to_string(), topic, partition }, age));
             }
         }

@@ -37,20 +37,21 @@ impl KnownStores {
         Ok(Self { path: Some(path.to_owned()), stores: Mutex::new(stores) })
     }
 
-    /// The store that `node` is known with; `store` is remembered if none is.
-    pub fn meet(&self, node: NodeId, store: StoreId) -> Option<StoreId> {
+    /// The store that `node` is known with; `store` is remembered if none is, unless that cannot be written.
+    pub fn meet(&self, node: NodeId, store: StoreId) -> Result<Option<StoreId>, String> {
         let mut stores = self.stores.lock();
         if let Some(known) = stores.get(&node).filter(|_| !planted(Mutant::NodeIdReuse)) {
-            return Some(*known);
+            return Ok(Some(*known));
         }
         stores.insert(node, store);
         // Once in a peer's life: the others may wait for the lock.
         if let Some(path) = &self.path
             && let Err(error) = write(path, &stores)
         {
-            tracing::warn!(path = %path.display(), "stores of peers are not kept: {error}");
+            stores.remove(&node);
+            return Err(format!("cannot write {}: {error}", path.display()));
         }
-        None
+        Ok(None)
     }
 }
 
@@ -83,11 +84,23 @@ mod tests {
         let path = directory.path().join("peers");
         let store = |number| StoreId(Uuid::from_u128(number));
         let stores = KnownStores::open(&path).unwrap();
-        assert_eq!(stores.meet(NodeId(2), store(7)), None);
-        assert_eq!(stores.meet(NodeId(3), store(8)), None);
+        assert_eq!(stores.meet(NodeId(2), store(7)), Ok(None));
+        assert_eq!(stores.meet(NodeId(3), store(8)), Ok(None));
         let again = KnownStores::open(&path).unwrap();
-        assert_eq!(again.meet(NodeId(2), store(9)), Some(store(7)), "the lost disk is noticed");
-        assert_eq!(again.meet(NodeId(3), store(8)), Some(store(8)));
+        assert_eq!(again.meet(NodeId(2), store(9)), Ok(Some(store(7))), "the lost disk is noticed");
+        assert_eq!(again.meet(NodeId(3), store(8)), Ok(Some(store(8))));
+    }
+
+    #[test]
+    fn a_store_that_could_not_be_recorded_is_recorded_at_the_next_hello() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, store) = (directory.path().join("peers"), StoreId(Uuid::from_u128(7)));
+        let stores = KnownStores::open(&path).unwrap();
+        std::fs::create_dir(path.with_extension("new")).unwrap();
+        assert!(stores.meet(NodeId(2), store).is_err());
+        std::fs::remove_dir(path.with_extension("new")).unwrap();
+        assert_eq!(stores.meet(NodeId(2), store), Ok(None));
+        assert_eq!(KnownStores::open(&path).unwrap().meet(NodeId(2), store), Ok(Some(store)));
     }
 
     #[test]

@@ -60,7 +60,7 @@ impl Collector for Process {
 }
 
 /// Bytes in a line of `/proc/self/status`, which says `VmRSS:    1234 kB`.
-fn size(status: &str, line: &str) -> Option<u64> {
+pub(crate) fn size(status: &str, line: &str) -> Option<u64> {
     let rest = status.lines().find_map(|text| text.strip_prefix(line))?;
     let kibibytes: u64 = rest.trim().strip_suffix("kB")?.trim().parse().ok()?;
     kibibytes.checked_mul(1024)

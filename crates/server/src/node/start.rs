@@ -27,11 +27,12 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-pub(super) async fn start(config: Config, mode: OpenMode) -> Result<Node, StartError> {
+pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, StartError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     let random: Arc<dyn Random> = Arc::new(Seeded::from_entropy());
     let phases = Phases::default();
     let metrics = Metrics::default();
+    let http_connections = crate::resources::fit(&mut config, &metrics);
     let broker_metrics = flotilla_broker::Metrics::default();
     let mut registry = Registry::default();
     metrics.register(&mut registry);
@@ -68,7 +69,7 @@ pub(super) async fn start(config: Config, mode: OpenMode) -> Result<Node, StartE
     let pages = Pages::default();
     let http = TcpListener::from_std(http).map_err(|error| StartError::System(error.to_string()))?;
     let mut probes = JoinSet::new();
-    probes.spawn(http::serve(http, door(Port::Http), pages.clone(), phases.clone()));
+    probes.spawn(http::serve(http, door(Port::Http), http_connections, pages.clone(), phases.clone()));
 
     let opened = open(&config, expected, Arc::clone(&clock)).await?;
     for path in [&config.data_dir, &config.tls.key, &config.auth.admin_token_file] {

@@ -7,6 +7,7 @@ use crate::queue::Queue;
 use crate::reader;
 use crate::rows::{entry, family, part};
 use crate::segments::Part;
+use crate::watchdog::Watchdog;
 use crate::write::{LogRow, Write};
 use flotilla_types::{LogIndex, ShardId};
 use rocksdb::WriteBatch;
@@ -75,15 +76,18 @@ impl LogRows {
     }
 
     /// Removes segments that are purged, and moves payloads out of some that are mostly purged.
-    pub fn reclaim_segments(&self, queue: &Queue) {
-        self.segments.remove_unused(|| queue.stopped().is_none());
+    pub fn reclaim_segments(&self, queue: &Queue, watchdog: &Watchdog) {
+        self.segments.remove_unused(watchdog, || queue.stopped().is_none());
         let mut bytes = 0;
         while bytes < MOVED_PER_TURN {
             let Some(segment) = self.segments.table().next_sparse() else { return };
-            match self.move_out(queue, segment) {
+            match self.move_out(queue, segment, watchdog) {
                 // The rest is not applied yet.
                 Ok(0) => return,
                 Ok(moved) => bytes += moved,
+                Err(error) if matches!(error.downcast_ref::<ReadError>(), Some(ReadError::Io { .. })) => {
+                    return tracing::warn!(segment, %error, "cannot compact a segment; retrying later");
+                }
                 Err(error) => {
                     tracing::warn!(segment, %error, "a segment that is mostly purged stays");
                     return self.segments.table().set_failed(segment);
@@ -93,7 +97,7 @@ impl LogRows {
     }
 
     /// Moves the entries of a segment to the database. Returns their bytes.
-    fn move_out(&self, queue: &Queue, segment: u64) -> Result<usize, Box<dyn Error>> {
+    fn move_out(&self, queue: &Queue, segment: u64, watchdog: &Watchdog) -> Result<usize, Box<dyn Error>> {
         let mut bytes = 0;
         for shard in self.reader.shards()? {
             while let Some(part) = self.part(shard, segment)? {
@@ -101,7 +105,8 @@ impl LogRows {
                 let applied = self.reader.marks(shard)?.applied;
                 let last = applied.map(|applied| applied.id.index.min(part.last));
                 let Some(last) = last.filter(|last| *last >= part.first) else { break };
-                let (rows, upto) = self.in_segment(shard, segment, part.first..last.next())?;
+                let (rows, upto) =
+                    watchdog.watch("a read", || self.in_segment(shard, segment, part.first..last.next()))?;
                 bytes += rows.iter().map(|row| row.payload.len()).sum::<usize>();
                 let (done, written) = sync_channel(1);
                 let rewrite = Write::Rewrite { shard, segment, upto, rows };

@@ -4,8 +4,10 @@ use super::page_cache::{Evictions, FileRange};
 use super::{Position, Segments};
 use crate::directory;
 use bytes::Bytes;
+use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, IoSlice, Write};
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -41,26 +43,42 @@ impl Appender {
         Self { segments, next, max_bytes, open: None, evictions: Evictions::default() }
     }
 
-    /// Gives a payload its position. [`Appender::write`] writes it.
-    pub fn place(&mut self, payload: &Bytes, keep_cached: bool) -> Result<Position, String> {
-        let is_full = |open: &Open| open.end >= self.max_bytes && open.waiting.is_empty();
-        if self.open.as_ref().is_none_or(is_full) {
-            self.open = Some(self.start()?);
+    /// Provides a segment for the next commit. Returns false if the process lacks the descriptors or the memory to create
+    /// one: the payloads then stay with their rows.
+    pub fn prepare(&mut self) -> Result<bool, String> {
+        if self.open.as_ref().is_some_and(|open| open.end < self.max_bytes) {
+            return Ok(true);
         }
+        let number = self.next;
+        let path = self.segments.path(number);
+        let file = match directory::create_file(&path) {
+            Ok(file) => Arc::new(file),
+            Err(error)
+                if matches!(
+                    Errno::from_io_error(&error),
+                    Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)
+                ) =>
+            {
+                tracing::warn!(path = %path.display(), %error, "cannot create a segment; writing payloads to the database");
+                // The file may exist if the error came from the sync.
+                self.next += 1;
+                return Ok(false);
+            }
+            Err(error) => return Err(format!("create {}: {error}", path.display())),
+        };
+        self.next += 1;
+        self.segments.table().open(number);
+        self.open = Some(Open { number, file, end: 0, waiting: Vec::new() });
+        Ok(true)
+    }
+
+    /// Gives a payload its position in the prepared segment. [`Appender::write`] writes it.
+    pub fn place(&mut self, payload: &Bytes, keep_cached: bool) -> Result<Position, String> {
         let Some(open) = &mut self.open else { return Err("there is no segment".to_owned()) };
         let at = Position { segment: open.number, offset: open.end };
         open.end += payload.len() as u64;
         open.waiting.push(Placed { payload: payload.clone(), offset: at.offset, keep_cached });
         Ok(at)
-    }
-
-    fn start(&mut self) -> Result<Open, String> {
-        let number = self.next;
-        let path = self.segments.path(number);
-        let file = directory::create_file(&path).map_err(|error| error.to_string())?;
-        self.next += 1;
-        self.segments.table().open(number);
-        Ok(Open { number, file: Arc::new(file), end: 0, waiting: Vec::new() })
     }
 
     /// Writes what has a position, and syncs it if `sync` says so. The rows that refer to it come later.
@@ -76,6 +94,10 @@ impl Appender {
             write_all(&open.file, run)
         });
         let synced = written.and_then(|()| if sync { open.file.sync_data() } else { Ok(()) });
+        let synced = synced.and_then(|()| match open.file.metadata() {
+            Ok(file) if file.nlink() == 0 => Err(io::Error::other("the file was deleted while in use")),
+            _ => Ok(()),
+        });
         synced.map_err(|error| format!("write {}: {error}", self.segments.path(open.number).display()))
     }
 

@@ -172,6 +172,34 @@ fn a_flipped_bit_behind_the_marker_costs_what_is_behind_it_and_a_copy_is_kept() 
     assert_eq!(store.shard_marks(SHARD).unwrap().last, Some(id(1, 62)), "sound again");
 }
 
+/// Pages of unsynced batches reach the disk in any order.
+#[test]
+fn a_page_of_zeros_ends_the_log_and_the_marker_decides() {
+    let (home, path) = killed();
+    let (name, whole) = (log(&path).file_name().unwrap().to_owned(), written(&path));
+    let (identity, _) = marked(&path);
+    for (time, page) in (0..whole.len() - 8192).step_by(4096).enumerate() {
+        let cut = home.path().join(format!("cut-{page}"));
+        copy(&path, &cut);
+        let mut bytes = whole.clone();
+        bytes[page..page + 4096].fill(0);
+        fs::write(cut.join("db").join(&name), bytes).unwrap();
+        let before = all_files(&cut);
+        assert!(matches!(quarantined(&cut).why, Defect::Behind { .. }), "page at {page}");
+        assert!(before == all_files(&cut), "a quarantined store is unchanged");
+
+        crate::marker::create(&cut.join("marker"), identity.store, 1, 0).unwrap();
+        let earlier = cut.join(format!("damaged-log-{time}"));
+        fs::create_dir(&earlier).unwrap();
+        let store = reopen(&cut);
+        let rows = store.log(SHARD, LogIndex(0)..LogIndex(1000), 1 << 30).unwrap();
+        assert!(rows.len() <= page / 700, "{} rows before {page}", rows.len());
+        let names = fs::read_dir(&cut).unwrap().map(|file| file.unwrap().file_name());
+        assert_eq!(names.filter(|name| name.to_string_lossy().starts_with("damaged-log-")).count(), 1);
+        assert!(!earlier.exists(), "only the newest copy is kept");
+    }
+}
+
 #[test]
 fn a_missing_or_damaged_marker_is_quarantined_and_one_damaged_slot_is_not() {
     let (_home, path) = killed();

@@ -27,7 +27,7 @@ fn what_was_written_is_there_after_a_restart() {
     assert_eq!(marks.last, Some(id(1, 9)));
     assert_eq!(marks.applied.map(|applied| applied.id), Some(id(1, 9)));
     assert_eq!(store.shards().unwrap(), [SHARD]);
-    assert!(store.disk().used > 0 && store.disk().free > 0);
+    assert!(store.disk().is_ok_and(|disk| disk.used > 0 && disk.free > 0));
     write(&store, append(SHARD, 10..=10, 1)).unwrap();
 }
 

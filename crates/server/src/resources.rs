@@ -1,0 +1,35 @@
+//! Fits the node's settings to the limits of its process. A setting that does not fit is lowered or reported with a
+//! warning; the node starts in either case.
+
+mod descriptors;
+mod memory;
+
+use crate::config::Config;
+use crate::metrics::{ListenerLabel, Metrics};
+use rustix::process::{Resource, getrlimit};
+use std::path::Path;
+
+/// Lowers settings that exceed a limit. Returns the connection limit of the HTTP port, which has no setting.
+pub(crate) fn fit(config: &mut Config, metrics: &Metrics) -> u32 {
+    let http = descriptors::fit(config);
+    for (listener, limit) in
+        [("client", config.limits.connections), ("peer", config.peer.connections), ("http", http)]
+    {
+        metrics.connection_limit.get_or_create(&ListenerLabel { listener }).set(i64::from(limit));
+    }
+    let rlimits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
+    match rlimits.into_iter().chain([memory::limit(Path::new("/"))]).flatten().min() {
+        Some(limit) => {
+            metrics.memory_limit.set(i64::try_from(limit).unwrap_or(i64::MAX));
+            memory::fit(config, limit).iter().for_each(|warning| tracing::warn!("{warning}"));
+        }
+        None => tracing::warn!("cannot determine the available memory; memory settings are not checked"),
+    }
+    if let Some(limit) = getrlimit(Resource::Fsize).current {
+        tracing::warn!(
+            limit,
+            "the size of files is limited, and the node ends when a file reaches it; remove the limit (ulimit -f)"
+        );
+    }
+    http
+}

@@ -1,0 +1,120 @@
+//! Compares the memory settings with the memory of the machine and the limits of the process's cgroups.
+
+use crate::config::Config;
+use flotilla_types::bytesize::ByteSize;
+use std::fs;
+use std::path::Path;
+
+/// The least `store.memory`.
+const STORE_MIN: u64 = 16 << 20;
+
+/// The lowest of physical memory and all cgroup limits, from `proc` and `sys` below `root`.
+pub(super) fn limit(root: &Path) -> Option<u64> {
+    let read = |path: &Path| fs::read_to_string(root.join(path)).unwrap_or_default();
+    let physical = crate::metrics::proc_size(&read(Path::new("proc/meminfo")), "MemTotal:");
+    let mut limits: Vec<u64> = physical.into_iter().collect();
+    for line in read(Path::new("proc/self/cgroup")).lines() {
+        let Some((controllers, group)) = line.split_once(':').and_then(|(_, rest)| rest.split_once(':'))
+        else {
+            continue;
+        };
+        let (mount, file) = match controllers {
+            "" => ("sys/fs/cgroup", "memory.max"),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                ("sys/fs/cgroup/memory", "memory.limit_in_bytes")
+            }
+            _ => continue,
+        };
+        // Limits of ancestors apply too. A container may see its own group at the mount point, whatever its name.
+        for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            limits.extend(read(&Path::new(mount).join(group).join(file)).trim().parse::<u64>().ok());
+        }
+    }
+    limits.into_iter().min()
+}
+
+/// Lowers a `store.memory` that alone reaches `limit`. Returns the warnings to log.
+pub(super) fn fit(config: &mut Config, limit: u64) -> Vec<String> {
+    let mib = |bytes: u64| ByteSize(bytes >> 20 << 20);
+    let available = format!("the {} available to this process", mib(limit));
+    let mut warnings = Vec::new();
+    if config.store.memory.0 >= limit {
+        let lowered = mib((limit / 2).max(STORE_MIN));
+        warnings.push(format!(
+            "store.memory = {} does not fit {available}: using {lowered}",
+            config.store.memory
+        ));
+        config.store.memory = lowered;
+    }
+    let mut settings = vec![
+        ("store.memory", config.store.memory.0),
+        ("store.queue_max_bytes", config.store.queue_max_bytes.0),
+        ("raft.cache_node_bytes", config.raft.cache_node_bytes as u64),
+        ("broker.tail_bytes", config.broker.tail_bytes.0),
+        ("broker.produce_in_flight_bytes", config.broker.produce_in_flight_bytes.0),
+        ("limits.receive_bytes", config.limits.receive_bytes.0),
+    ];
+    let peers = config.nodes().len() as u64 - 1;
+    if peers > 0 {
+        settings.push(("peer.queue_bytes for all peers", config.peer.queue_bytes.0.saturating_mul(peers)));
+    }
+    let total = settings.iter().fold(0, |total: u64, (_, bytes)| total.saturating_add(*bytes));
+    if total > limit {
+        let settings: Vec<String> =
+            settings.iter().map(|(key, bytes)| format!("{key} = {}", ByteSize(*bytes))).collect();
+        warnings.push(format!(
+            "the settings allow {} of memory, more than {available}, so the node may be killed under load; \
+             add memory or lower {}",
+            mib(total),
+            settings.join(", ")
+        ));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GIB: u64 = 1 << 30;
+
+    #[test]
+    fn the_lowest_limit_of_machine_and_cgroups_counts() {
+        let cases = [
+            ("0::/a/b", "a/b/memory.max", "max", 8 * GIB),
+            ("0::/a/b", "a/b/memory.max", "1073741824\n", GIB),
+            ("0::/a/b", "a/memory.max", "1073741824", GIB),
+            ("0::/", "memory.max", "1073741824", GIB),
+            ("5:cpu:/x\n4:memory:/a", "memory/a/memory.limit_in_bytes", "1073741824", GIB),
+            ("4:memory:/docker/id", "memory/memory.limit_in_bytes", "1073741824", GIB),
+            ("4:memory:/", "memory/memory.limit_in_bytes", "9223372036854771712", 8 * GIB),
+        ];
+        for (groups, file, value, expected) in cases {
+            let root = tempfile::tempdir().unwrap();
+            assert_eq!(limit(root.path()), None);
+            let file = format!("sys/fs/cgroup/{file}");
+            for (path, text) in [
+                ("proc/meminfo", "MemTotal: 8388608 kB\n"),
+                ("proc/self/cgroup", groups),
+                (file.as_str(), value),
+            ] {
+                let path = root.path().join(path);
+                fs::create_dir_all(path.parent().unwrap()).unwrap();
+                fs::write(path, text).unwrap();
+            }
+            assert_eq!(limit(root.path()), Some(expected), "{groups} {file}");
+        }
+    }
+
+    #[test]
+    fn settings_beyond_the_limit_are_lowered_or_reported() {
+        let mut config = Config::default();
+        assert_eq!(fit(&mut config, 4 * GIB), [""; 0]);
+        let warnings = fit(&mut config, 2 * GIB);
+        assert!(warnings.len() == 1 && warnings[0].contains("limits.receive_bytes = 2GiB"), "{warnings:?}");
+        config.store.memory = ByteSize(200 * GIB);
+        let warning = "store.memory = 200GiB does not fit the 24GiB available to this process: using 12GiB";
+        assert_eq!(fit(&mut config, 24 * GIB), [warning]);
+        assert_eq!(config.store.memory, ByteSize(12 * GIB));
+    }
+}
