@@ -1,4 +1,4 @@
-//! A node whose data directory disappears, and one with few file descriptors.
+//! A node whose data directory disappears, one whose files cannot be read, and one with few file descriptors.
 
 use crate::connections::PREFACE;
 use flotilla_proto::v1::TopicConfig;
@@ -22,6 +22,28 @@ async fn a_node_whose_data_directory_is_renamed_acknowledges_nothing_and_exits()
     assert!(!response.is_ok_and(|response| response.error.is_none()), "it was acknowledged");
     assert_eq!(node.wait_exit(PROGRESS).await.and_then(|status| status.code()), Some(70));
     assert!(node.log_end().contains("deleted, renamed, replaced or unmounted"), "{}", node.log_end());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_cannot_be_read_fails_the_start_and_is_named() {
+    let mut cluster = Cluster::start(1, "").await;
+    let node = cluster.node(1);
+    node.kill();
+    std::fs::write(node.data.join("peers"), "").unwrap();
+    for name in ["peers", "identity", "marker", "db/CURRENT"] {
+        let (path, aside) = (node.data.join(name), node.directory.join("aside"));
+        std::fs::rename(&path, &aside).unwrap();
+        // A link to itself cannot be opened, even by root.
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        node.start();
+        let status = node.wait_exit(PROGRESS).await.expect("the node exits");
+        let log = node.log_end();
+        assert_eq!(status.code(), Some(1), "{name}: {log}");
+        assert!(log.lines().last().is_some_and(|line| line.contains(name)), "{name}: {log}");
+        std::fs::rename(&aside, &path).unwrap();
+    }
+    node.start();
+    node.wait_ready(PROGRESS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -90,7 +90,8 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
         }
     };
 
-    let peer_runtime = peer_runtime(&config)?;
+    let mut guard = RuntimeGuard(None);
+    let peer_runtime = &*guard.0.insert(peer_runtime(&config)?);
     let own = own_entry(&config, &addresses);
     if config.initial_nodes.is_empty() && addresses.client.ip().is_unspecified() {
         tracing::warn!(
@@ -149,7 +150,7 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
     if let Ok(serving) = &serving {
         transport.start(&(Arc::clone(&serving.host) as Arc<dyn Inbound>));
         let settings = Settings { door: door(Port::Peer), ..Settings::peer(&config.peer, &config.limits) };
-        serve_peers(peer, settings, &service, &phases, &metrics, &clock, &peer_runtime);
+        serve_peers(peer, settings, &service, &phases, &metrics, &clock, peer_runtime);
     }
     let broker = Broker::start(
         config.broker.clone(),
@@ -225,7 +226,7 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
         node = %config.node_id, client = %client_at, peer = %peer_at, http = %http_at,
         data = %config.data_dir.display(), "started"
     );
-    let peer_runtime = Some(peer_runtime);
+    let peer_runtime = guard.0.take();
     Ok(Node { broker, addresses, quarantined, phases, pages, store, transport, tasks, probes, peer_runtime })
 }
 
@@ -261,6 +262,17 @@ async fn open(config: &Config, expected: Expected, clock: Arc<dyn Clock>) -> Res
     let settings = config.store.clone();
     let on_fatal = Arc::new(|why: &str| -> () { crate::exit::fatal(why) });
     Ok(blocking(move || RocksStore::open(&settings, &expected, on_fatal, clock)).await?)
+}
+
+/// Shuts a runtime down if the start fails. Dropping it inside another runtime would panic and hide the error.
+struct RuntimeGuard(Option<tokio::runtime::Runtime>);
+
+impl Drop for RuntimeGuard {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
 }
 
 fn peer_runtime(config: &Config) -> Result<tokio::runtime::Runtime, StartError> {
