@@ -5,7 +5,7 @@ use flotilla_proto::v1::{PullRequest, TopicConfig};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{run, run_at};
 use flotilla_tests::wait::until;
-use flotilla_tests::wire::Wire;
+use flotilla_tests::wire::{Wire, told};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,7 +41,11 @@ async fn a_resumed_leader_delivers_no_settled_record() {
     cluster.node(old).resume();
     match pulled.await {
         Ok(response) => assert_eq!(response.into_inner().deliveries, []),
-        Err(status) => assert_eq!(status.code(), tonic::Code::Unavailable, "{status}"),
+        // Depends on whether the node has learned of its successor.
+        Err(status) => {
+            let (_, reason) = told(&status);
+            assert!(["NOT_LEADER", "LEADER_NOT_AVAILABLE"].contains(&reason.as_str()), "{status}");
+        }
     }
     cluster.assert_healthy();
 }
