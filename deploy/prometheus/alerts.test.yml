@@ -242,3 +242,28 @@ tests:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 29m30s, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 31m, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: [] }
+
+  - name: an upgrade that is finalized after 25 hours, without a node that returns with an old build
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_feature_level_supported{node="1"}', values: '1x1600' }
+      - { series: 'flotilla_feature_level{node="1"}', values: '0x1500 1x100' }
+      - { series: 'flotilla_outdated_nodes{node="1"}', values: '0x1530 1x70' }
+    alert_rule_test:
+      - { eval_time: 23h, alertname: FlotillaUpgradeNotFinalized, exp_alerts: [] }
+      - eval_time: 24h30m
+        alertname: FlotillaUpgradeNotFinalized
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "An upgrade has not been finalized for a day."
+              runbook: docs/operating/alerts.md#flotillaupgradenotfinalized
+      - eval_time: 26h
+        alertname: FlotillaNodeOutdated
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: "A node is refused because its build is too old."
+              runbook: docs/operating/alerts.md#flotillanodeoutdated
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25h15m, exp_samples: [] }

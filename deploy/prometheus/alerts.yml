@@ -187,3 +187,19 @@ groups:
         annotations:
           summary: "The certificate of a node expires within a week."
           runbook: docs/operating/alerts.md#flotillacertificateexpires
+      - alert: FlotillaUpgradeNotFinalized
+        expr: 'max(flotilla_feature_level_supported) > max(flotilla_feature_level)'
+        for: 24h
+        labels:
+          severity: warning
+        annotations:
+          summary: "An upgrade has not been finalized for a day."
+          runbook: docs/operating/alerts.md#flotillaupgradenotfinalized
+      - alert: FlotillaNodeOutdated
+        expr: 'max(flotilla_outdated_nodes) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A node is refused because its build is too old."
+          runbook: docs/operating/alerts.md#flotillanodeoutdated

@@ -3,6 +3,7 @@
 use flotilla_tests::clock_offset::set_wall_clock;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::run;
+use flotilla_types::FeatureLevel;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
@@ -29,6 +30,12 @@ fn cluster(packed: &Path, data: &Path) -> Cluster {
     let text = text.replace(id, &format!("cluster_id = \"{CLUSTER_ID}\""));
     std::fs::write(config, text).expect("it can be written again");
     cluster
+}
+
+/// The format in the identity file.
+fn format(data: &Path) -> u32 {
+    let identity = std::fs::read(data.join("identity")).expect("every format has an identity file");
+    u32::from_le_bytes(identity[8..12].try_into().expect("four bytes"))
 }
 
 /// Everything that was acknowledged is there, in order and with its positions.
@@ -62,6 +69,7 @@ async fn what_earlier_versions_have_written_opens_whole() {
         println!("{}", packed.display());
         let data = tempfile::tempdir().expect("temporary directory");
         let mut cluster = cluster(&packed, data.path());
+        let written = format(data.path());
         cluster.start_all().await;
         assert_whole(&cluster);
         let again =
@@ -71,6 +79,9 @@ async fn what_earlier_versions_have_written_opens_whole() {
             (&2.into(), &1.into()),
             "message ids are remembered"
         );
+        assert_eq!(format(data.path()), written.max(3), "the format waits for the feature level");
+        run(&cluster, &words("cluster upgrade finalize"), "").succeeded();
+        assert_eq!(format(data.path()), 3 + FeatureLevel::LATEST.get());
         // This version has written to it meanwhile.
         cluster.nodes[0].kill();
         cluster.start_all().await;

@@ -57,3 +57,4 @@ mod txn_holders;
 mod txn_killed;
 mod txn_late;
 mod txn_many;
+mod upgrade;

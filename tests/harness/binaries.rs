@@ -72,7 +72,8 @@ fn build(variant: &str, features: &[&str]) -> Binaries {
     copied
 }
 
-fn within(directory: &Path) -> Binaries {
+/// The two programs in a directory.
+pub(crate) fn within(directory: &Path) -> Binaries {
     Binaries { server: directory.join("flotilla-server"), cli: directory.join("flotilla") }
 }
 

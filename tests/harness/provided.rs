@@ -1,5 +1,6 @@
 //! Programs that tests need and cargo does not build: `scripts/prepare` makes them once and keeps them.
 
+use crate::binaries::{self, Binaries};
 use crate::settings;
 use std::io::Write;
 use std::path::PathBuf;
@@ -41,6 +42,28 @@ pub fn base_image() -> Option<PathBuf> {
 pub fn kubernetes_validate() -> Option<PathBuf> {
     let kept = "kubernetes-validate/bin/kubernetes-validate";
     program("kubernetes-validate", "FLOTILLA_TEST_KUBERNETES_VALIDATE", kept)
+}
+
+/// The programs of the previous release: in the directory that `FLOTILLA_TEST_PREVIOUS` names, else those that
+/// `scripts/soak` has built. With `none` the test is skipped.
+pub fn previous_release() -> Option<Binaries> {
+    const VARIABLE: &str = "FLOTILLA_TEST_PREVIOUS";
+    let named = settings::text(VARIABLE);
+    if named.as_deref() == Some("none") {
+        not_run(&format!("without the previous release: {VARIABLE}=none"));
+        return None;
+    }
+    let directory = named.map_or_else(|| cache().join("previous"), PathBuf::from);
+    let programs = binaries::within(&directory);
+    if programs.server.is_file() && programs.cli.is_file() {
+        return Some(programs);
+    }
+    let why = format!(
+        "{} lacks flotilla or flotilla-server; {VARIABLE} may name another directory",
+        directory.display()
+    );
+    absent("the previous release", &why);
+    None
 }
 
 /// Where a program is. `None`, having said so, if it is nowhere or is not wanted.

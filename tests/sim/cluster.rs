@@ -1,5 +1,6 @@
 //! The nodes: brokers with everything below them, on simulated disks, clocks and network.
 
+use crate::builds::{self, Builds};
 use crate::clock::{SimClock, now};
 use crate::disk::{Disk, Keeps};
 use crate::life::Life;
@@ -31,6 +32,8 @@ const LOOK: Duration = Duration::from_millis(20);
 pub struct Cluster {
     /// The choices of the run.
     pub params: Params,
+    /// The build for each start of a node.
+    pub builds: Builds,
     /// Between the nodes.
     pub net: Arc<Net>,
     /// What happens.
@@ -98,6 +101,7 @@ impl Cluster {
         let cluster = Arc::new(Self {
             net,
             nodes: ids.iter().map(|id| (*id, node(id))).collect(),
+            builds: Builds::new(params.seed),
             params,
             trace,
             fatal,
@@ -122,6 +126,7 @@ impl Cluster {
             }
         });
         tokio::spawn(cluster.clone().watch_leaders());
+        tokio::spawn(builds::finalize_impatiently(cluster.clone()));
         if cluster.params.retention_bytes.is_some() {
             tokio::spawn(cluster.clone().keep_checkpoints());
         }
@@ -188,7 +193,7 @@ impl Cluster {
     ) -> Result<(Arc<Host>, Arc<Broker>), String> {
         let node = &self.nodes[&id];
         let params = &self.params;
-        let store: Arc<dyn Store> = node.disk.mount(life);
+        let store: Arc<dyn Store> = node.disk.mount(life, self.builds.choose(node.disk.level()));
         let wire = Arc::new(Wire { net: self.net.clone(), life: life.clone() });
         let clock = Arc::new(SimClock::new(self.trace.origin(), node.wall_off_ms.clone()));
         let random =
@@ -399,6 +404,7 @@ fn config(params: &Params) -> Config {
         balance_delay: Duration::from_secs(3),
         produce_timeout: Duration::from_secs(5),
         drain_timeout: Duration::from_secs(1),
+        finalize_delay: Duration::from_secs(2),
         tail_bytes: ByteSize(2_000),
         ..Config::default()
     };

@@ -5,10 +5,13 @@ use crate::life::Life;
 use crate::trace::Trace;
 use bytes::Bytes;
 use flotilla_store::{
-    DiskUsage, Done, Identity, LogRow, MemoryStore, Permit, ReadError, ShardMarks, Store, Write, WriteError,
+    DiskUsage, Done, Identity, LogRow, MemoryStore, NodeLevel, Permit, ReadError, ShardMarks, Store, Write,
+    WriteError,
 };
 use flotilla_tests::dice::Dice;
-use flotilla_types::{ClusterId, IndexRow, LogIndex, NodeId, Offset, ShardId, StoreId, TimestampMs};
+use flotilla_types::{
+    ClusterId, FeatureLevel, IndexRow, LevelRange, LogIndex, NodeId, Offset, ShardId, StoreId, TimestampMs,
+};
 use parking_lot::Mutex;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
@@ -22,6 +25,8 @@ use tokio::time::Instant;
 pub struct Disk {
     node: NodeId,
     store: MemoryStore,
+    /// The feature level of the most recent life.
+    level: Mutex<Arc<NodeLevel>>,
     trace: Arc<Trace>,
     state: Mutex<State>,
 }
@@ -66,13 +71,22 @@ impl Disk {
             had_bad_reads: false,
             free: None,
         };
-        Arc::new(Self { node, store: MemoryStore::manual(identity), trace, state: Mutex::new(state) })
+        let store = MemoryStore::manual(identity);
+        let level = Mutex::new(store.level().clone());
+        Arc::new(Self { node, store, level, trace, state: Mutex::new(state) })
+    }
+
+    /// The feature level of the disk format.
+    pub fn level(&self) -> FeatureLevel {
+        self.level.lock().current()
     }
 
     /// The disk as one life of its node sees it. Writes end with that life.
     #[expect(clippy::disallowed_methods, reason = "the disk works beside its node")]
-    pub fn mount(self: &Arc<Self>, life: &Arc<Life>) -> Arc<Mounted> {
-        let mounted = Arc::new(Mounted { disk: self.clone(), life: life.clone() });
+    pub fn mount(self: &Arc<Self>, life: &Arc<Life>, build: LevelRange) -> Arc<Mounted> {
+        let level = NodeLevel::in_memory(build, self.level());
+        *self.level.lock() = level.clone();
+        let mounted = Arc::new(Mounted { disk: self.clone(), life: life.clone(), level });
         tokio::spawn(self.clone().write(life.clone()));
         mounted
     }
@@ -203,11 +217,16 @@ pub enum Keeps {
 pub struct Mounted {
     disk: Arc<Disk>,
     life: Arc<Life>,
+    level: Arc<NodeLevel>,
 }
 
 impl Store for Mounted {
     fn identity(&self) -> &Identity {
         self.disk.store.identity()
+    }
+
+    fn level(&self) -> &Arc<NodeLevel> {
+        &self.level
     }
 
     fn submit(&self, write: Write, done: Done) {

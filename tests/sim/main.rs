@@ -18,6 +18,7 @@
 
 mod audit;
 mod batches;
+mod builds;
 mod calls;
 mod clock;
 mod cluster;

@@ -94,6 +94,7 @@ impl Nemesis {
             self.cluster.disk(id).heal();
             self.cluster.start_node(id).await;
         }
+        crate::builds::upgrade_all(&self.cluster).await;
         self.mend().await;
         self.cluster.trace.note(format_args!("healed"));
         self.record.add(u32::MAX, Stage::Ok, Operation::Healed {});

@@ -397,6 +397,11 @@ impl Transport for Wire {
         }
     }
 
+    fn levels(&self, peer: NodeId) -> Option<flotilla_types::LevelRange> {
+        let host = self.net.state.lock().running.get(&peer)?.host.upgrade()?;
+        host.support(peer).levels
+    }
+
     fn peers(&self) -> Vec<NodeId> {
         self.net.nodes.iter().copied().filter(|node| *node != self.life.node).collect()
     }

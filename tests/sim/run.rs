@@ -84,6 +84,7 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
         wrong.into_iter().for_each(|what| cluster.find(what));
     }
     audit::replicas(&cluster).await;
+    crate::builds::audit(&cluster);
     cluster.count_snapshots();
 
     let events = record.events();

@@ -120,6 +120,7 @@ pub const SOMETIMES: &[&str] = &[
     "a worker took records along to another stream",
     "a worker was told of lost records",
     "all nodes were gone at once",
+    "an old build was left behind by the feature level",
     "leadership was handed over",
     "records were removed while they were read",
 ];

@@ -10,12 +10,14 @@ pub mod partitions;
 pub(crate) mod placement;
 pub(crate) mod reports;
 mod request;
+mod upgrade;
 mod validate;
 mod wire;
 
 pub use access::{AccessPage, ListAccess, NewToken, Rule, TokenInfo};
 pub use error::Error;
 pub use request::{CreateTopic, ListTopics, Topic, TopicPage, Trim, TrimFailed, UpdateTopic};
+pub use upgrade::{FeatureUpdate, Features, UpgradeState};
 
 pub(crate) use wire::{Answer, Call};
 
@@ -46,6 +48,7 @@ pub(crate) struct Admin {
     core: Arc<Core>,
     /// Producer ids from the controller that were not given out yet.
     producer_ids: Mutex<(ProducerId, u32)>,
+    upgrade: upgrade::Upgrade,
 }
 
 impl Deref for Admin {
@@ -58,7 +61,7 @@ impl Deref for Admin {
 
 impl Admin {
     pub fn new(core: Arc<Core>) -> Self {
-        Self { core, producer_ids: Mutex::default() }
+        Self { core, producer_ids: Mutex::default(), upgrade: upgrade::Upgrade::default() }
     }
 
     pub async fn create_topic(&self, context: &Context, create: CreateTopic) -> Result<Topic, Error> {

@@ -115,6 +115,7 @@ impl Broker {
             tasks.spawn_on(keep_retention(broker.reader.clone()), on);
             tasks.spawn_on(broker.core.clone().keep_watching_disk(), on);
             tasks.spawn_on(broker.admin.clone().catch_up(), on);
+            tasks.spawn_on(broker.admin.clone().run_upgrades(), on);
             tasks.spawn_on(broker.groups.clone().keep_groups(), on);
             tasks.spawn_on(broker.groups.clone().keep_coordinators_informed(), on);
             tasks.spawn_on(broker.groups.clone().run_housekeeping(), on);

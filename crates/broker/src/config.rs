@@ -87,6 +87,10 @@ pub struct Config {
     pub default_partitions: u32,
     /// Replicas of a new topic where the request says nothing, or all nodes if they are fewer. Default 3.
     pub default_replication: u32,
+    /// The cluster's feature level rises once all nodes have been connected and have supported a higher one for this
+    /// long. Default 1h: the time in which an upgrade can be rolled back.
+    #[serde(with = "flotilla_types::duration")]
+    pub finalize_delay: Duration,
     /// When the disk counts as full.
     pub disk: DiskConfig,
     /// Consumer groups.
@@ -194,6 +198,7 @@ impl Default for Config {
             drain_timeout: Duration::from_secs(5),
             default_partitions: 1,
             default_replication: 3,
+            finalize_delay: Duration::from_secs(3600),
             disk: DiskConfig::default(),
             groups: GroupsConfig::default(),
             queues: QueuesConfig::default(),
@@ -290,6 +295,7 @@ impl Config {
             ("reconcile_interval", self.reconcile_interval),
             ("plan_interval", self.plan_interval),
             ("retention_interval", self.retention_interval),
+            ("finalize_delay", self.finalize_delay),
             ("disk.interval", self.disk.interval),
             ("groups.session_timeout", self.groups.session_timeout),
             ("groups.heartbeat_interval", self.groups.heartbeat_interval),

@@ -26,8 +26,9 @@ use arc_swap::ArcSwap;
 use flotilla_machine::controller::NodeSpec;
 use flotilla_raft::{Host, PeerState, Shard, Transport};
 use flotilla_store::Store;
+use flotilla_types::error::Describe;
 use flotilla_types::trace::Tracer;
-use flotilla_types::{Clock, ClusterId, NodeId, Random, ShardId};
+use flotilla_types::{Clock, ClusterId, Failure, FeatureLevel, NodeId, Random, Reason, ShardId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -152,6 +153,13 @@ impl Core {
     pub fn is_ready(&self) -> bool {
         let routes = self.routes.load();
         !self.is_draining() && self.serving.is_ok() && routes.cluster.is_some() && routes.controller.is_some()
+    }
+
+    /// Refuses a call that requires a higher feature level than the cluster has, and names the nodes that keep the
+    /// level from rising. Commands are checked when they are proposed; call this before forwarding a new kind of call.
+    pub fn require_level(&self, required: FeatureLevel) -> Result<(), Failure> {
+        let quarantined = |why| Failure::new(Reason::StorageFailure, format!("node is quarantined: {why}"));
+        self.serving().map_err(quarantined)?.host.require_level(required).map_err(|error| error.describe())
     }
 
     /// Whether a node can be reached from here.

@@ -29,7 +29,7 @@ pub enum Status {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `fsync_latency`, `raft_backlog`,
-    /// `broken_shards`, `orphans`, `quarantine`, `access`.
+    /// `broken_shards`, `orphans`, `quarantine`, `access`, `upgrade`.
     pub name: &'static str,
     /// How well.
     pub status: Status,
@@ -86,6 +86,7 @@ pub(crate) async fn health(admin: &Admin) -> Health {
         check_orphans(&reports),
         check_quarantine(&reports),
         check_access(&reports),
+        check_upgrade(admin),
     ])
 }
 
@@ -298,6 +299,17 @@ fn check_access(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
         ),
     };
     check("access", Status::Healthy, detail)
+}
+
+/// Mixed builds are healthy, because a rolling upgrade waits for that after each node.
+fn check_upgrade(admin: &Admin) -> Check {
+    match admin.features() {
+        Ok(features) if features.outdated().next().is_none() => {
+            check("upgrade", Status::Healthy, features.detail())
+        }
+        Ok(features) => check("upgrade", Status::Degraded, features.detail()),
+        Err(error) => check("upgrade", Status::Degraded, error.to_string()),
+    }
 }
 
 #[cfg(test)]

@@ -164,6 +164,12 @@ flotilla_types::metrics! {
         register("flotilla_orphan_shards", "Shards on disk that no topic claims; never deleted automatically");
     quarantined: Gauge =
         register("flotilla_quarantined", "1 if this node serves no data, because its store may have lost some");
+    feature_level: Gauge = register("flotilla_feature_level", "Feature level of the cluster, as this node has stored it");
+    feature_level_supported: Gauge =
+        register("flotilla_feature_level_supported", "Highest feature level that this node's build supports");
+    feature_level_held: Gauge = register("flotilla_feature_level_held", "1 if the feature level rises only on request");
+    outdated_nodes: Gauge =
+        register("flotilla_outdated_nodes", "Peers that are refused because their build does not support the feature level");
     disk_state: Gauge = register("flotilla_disk_state", "0 normal, 1 nearly full, 2 full");
     disk_measurement_failed: Gauge =
         register("flotilla_disk_measurement_failed", "1 if the last measurement of the disk failed");

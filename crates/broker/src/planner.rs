@@ -29,7 +29,8 @@ pub(crate) async fn keep_planning(admin: Arc<Admin>) {
         } else if routes.cluster.is_none() {
             set_up(&admin).await;
         } else {
-            if routes.coordinators.is_empty() {
+            // The coordinators come last, so a leader that takes over an unfinished setup repeats both steps.
+            if routes.coordinators.is_empty() && initialize_level(&admin).await {
                 place_coordinators(&admin).await;
             }
             plan_once(&admin, &mut online_since).await;
@@ -45,9 +46,17 @@ pub(crate) async fn keep_planning(admin: Arc<Admin>) {
 async fn set_up(admin: &Admin) {
     let command = Command::Bootstrap { cluster: admin.info.cluster, nodes: admin.info.initial.clone() };
     match admin.command(command).await {
-        Ok(_) => tracing::info!(cluster = %admin.info.cluster, "cluster is set up"),
+        Ok(_) => {
+            tracing::info!(cluster = %admin.info.cluster, "cluster is set up");
+            initialize_level(admin).await;
+        }
         Err(error) => tracing::warn!(%error, "cluster is not set up yet"),
     }
+}
+
+async fn initialize_level(admin: &Admin) -> bool {
+    let initialized = admin.initialize_level().await;
+    initialized.inspect_err(|error| tracing::warn!(%error, "feature level is not set yet")).is_ok()
 }
 
 /// Once per cluster. Placed over all nodes, reachable or not: they were all named to be part of it.

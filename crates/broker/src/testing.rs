@@ -74,6 +74,10 @@ impl Transport for Alone {
         PeerState::Down
     }
 
+    fn levels(&self, _: NodeId) -> Option<flotilla_types::LevelRange> {
+        None
+    }
+
     fn peers(&self) -> Vec<NodeId> {
         Vec::new()
     }

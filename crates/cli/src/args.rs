@@ -89,7 +89,7 @@ pub enum Command {
     Txn(crate::transactions::Command),
     /// Where a request or a record's append spent its time, on all nodes
     Trace(crate::trace::Arguments),
-    /// Health, nodes, partitions, leaders
+    /// Health, nodes, partitions, leaders, upgrades
     #[command(subcommand)]
     Cluster(crate::cluster::Command),
     /// Tokens, with which programs say who calls
@@ -366,6 +366,8 @@ mod tests {
             "flotilla trace orders/0@42 -o json --jaeger=",
             "flotilla cluster health --watch --exit-when-healthy --timeout 60s",
             "flotilla cluster partitions --under-replicated -o wide",
+            "flotilla cluster upgrade -o json",
+            "flotilla cluster upgrade finalize --without 3,4 --without 5 -o json",
             "flotilla bench e2e load --rate 1000 --duration 5s --warm-up 1s -o json",
             "flotilla bench produce load --rate 0 --window 1 --partitions 12 --replication-factor 3 --in-flight 1",
             "flotilla bench produce load --rate 0 --transactional-id bench --commit-every 100ms",

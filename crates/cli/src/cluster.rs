@@ -52,6 +52,8 @@ pub enum Command {
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
+    /// Show, hold or finalize the feature level during a rolling upgrade
+    Upgrade(crate::upgrade::Arguments),
 }
 
 /// `flotilla cluster health`.
@@ -75,6 +77,7 @@ impl Command {
     pub fn output(&self) -> Output {
         match self {
             Self::Health(arguments) => arguments.output.output,
+            Self::Upgrade(arguments) => arguments.output,
             Self::Nodes { output }
             | Self::Partitions { output, .. }
             | Self::TransferLeader { output, .. } => output.output,
@@ -114,6 +117,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     let output = command.output();
     match command {
         Command::Health(arguments) => health(session, &arguments).await,
+        Command::Upgrade(arguments) => crate::upgrade::run(session, arguments).await,
         Command::Nodes { .. } => {
             if helped(output, &NODE)? {
                 return Ok(());

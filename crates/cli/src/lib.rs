@@ -50,6 +50,7 @@ pub mod token;
 pub mod topics;
 pub mod trace;
 pub mod transactions;
+pub mod upgrade;
 
 use clap::Parser;
 use exit::Failed;

@@ -20,10 +20,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 mod access;
+mod features;
 mod traces;
 mod view;
 
 pub use access::{AccessRule, NewToken, TokenInfo};
+pub use features::{Features, UpgradeState};
 pub use traces::{KeptTrace, NodeKept, NodeTrace, TraceEvent, TraceSpan};
 pub use view::{Check, Cluster, Health, HealthStatus, Node, PartitionState, Replica, ReplicaRole, Topic};
 

@@ -56,12 +56,21 @@ where
     let mut backoff = Backoff::default();
     loop {
         let mut failed = Error::invalid("no endpoints were given");
-        for endpoint in client.metadata.endpoints() {
+        let endpoints = client.metadata.endpoints();
+        let mut too_old = 0;
+        for endpoint in &endpoints {
             let left = deadline.since(clock.monotonic());
             let stamp = around.as_ref().map(|around| &around.stamp);
-            let attempt = at(client, &endpoint, Lane::Control, attempt_timeout(left, repeat), stamp, &call);
-            match reported_if_silent(&endpoint, attempt).await {
+            let attempt = at(client, endpoint, Lane::Control, attempt_timeout(left, repeat), stamp, &call);
+            match reported_if_silent(endpoint, attempt).await {
                 Ok(answer) => return Ok(answer),
+                // During a rolling upgrade, another node may implement it.
+                Err(error) if error.is_unknown_call() => {
+                    too_old += 1;
+                    if too_old == endpoints.len() {
+                        return Err(error.context("no node implements this call"));
+                    }
+                }
                 Err(error) if may_repeat(&error, repeat) => {
                     if let Some(around) = around {
                         around.retried(&client.tracing, &error);
@@ -73,6 +82,10 @@ where
         }
         let pause = backoff.pause(&*client.options.random, failed.retry_after());
         if deadline.since(clock.monotonic()) <= pause {
+            if too_old > 0 {
+                failed = failed
+                    .context(format!("{too_old} nodes are too old for this call, and another one failed"));
+            }
             return Err(failed);
         }
         tracing::debug!(target: RETRIES, error = %failed, pause_ms = pause.as_millis() as u64, "call is tried again");

@@ -115,6 +115,11 @@ impl Error {
         self.trace
     }
 
+    /// Whether the node has no such gRPC method. A node that knows the method adds metadata to this reason.
+    pub(crate) fn is_unknown_call(&self) -> bool {
+        self.reason() == Some(Reason::UnsupportedVersion) && self.remote.metadata.is_empty()
+    }
+
     /// As an item of a stream or an answer said it.
     pub(crate) fn from_wire(error: v1::Error) -> Self {
         Self::from_remote(wire::from_wire(error))
@@ -133,7 +138,10 @@ impl Error {
                 status.message(),
             ));
         }
-        let message = format!("{:?}: {}", status.code(), status.message());
+        let message = match status.message() {
+            "" => format!("{:?}", status.code()),
+            text => format!("{:?}: {text}", status.code()),
+        };
         match status.code() {
             tonic::Code::Unimplemented => Self::fatal(Reason::UnsupportedVersion, message),
             tonic::Code::Unauthenticated => Self::fatal(Reason::Unauthenticated, message),

@@ -22,3 +22,4 @@ mod queue_patterns;
 mod tls;
 mod traces;
 mod transactions;
+mod upgrade;

@@ -3,7 +3,7 @@
 //! The first byte is a version, the second the kind; numbers are little-endian. Kinds and versions are
 //! never reused, and a command is always written in the lowest version that can carry it, so that an
 //! entry has the same bytes in every build that can read it. Two builds may then replicate side by side
-//! as long as only commands known to both are proposed (`controller::features` says which those are).
+//! as long as only commands known to both are proposed ([`crate::level`] lists those).
 
 use crate::controller;
 use crate::encoding::{Bad, Field, Reader};

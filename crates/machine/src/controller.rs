@@ -14,6 +14,7 @@ mod topics;
 pub use access::{Access, EVERYBODY, Token};
 pub use command::{Command, NodeSpec};
 pub use coordinators::PlacedCoordinator;
+pub use features::CLUSTER_FEATURE;
 pub use nodes::{NODES_MAX, Node};
 pub use outcome::{Outcome, Refusal};
 pub use placement::{PlacedPartition, Replica};
@@ -28,8 +29,8 @@ use bytes::Bytes;
 use coordinators::Coordinators;
 use features::Features;
 use flotilla_types::{
-    ChangeSet, ClusterId, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId, ShardId, TopicId,
-    TopicName,
+    ChangeSet, ClusterId, FeatureLevel, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId, ShardId,
+    TopicId, TopicName,
 };
 use nodes::Nodes;
 use settings::Settings;
@@ -159,6 +160,11 @@ impl Controller {
     /// A feature's level; 0 if it was never set.
     pub fn feature(&self, name: &str) -> u32 {
         self.features.level(name)
+    }
+
+    /// The feature level of the cluster.
+    pub fn level(&self) -> FeatureLevel {
+        FeatureLevel(self.feature(CLUSTER_FEATURE))
     }
 
     pub fn settings(&self) -> &BTreeMap<String, String> {

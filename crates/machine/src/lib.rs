@@ -36,6 +36,7 @@ pub mod controller;
 pub mod coordinator;
 mod encoding;
 pub mod groups;
+pub mod level;
 pub mod message_ids;
 pub mod outcome;
 pub mod partitions;

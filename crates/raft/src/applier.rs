@@ -3,6 +3,7 @@
 
 use crate::encoding::{Checkpoint, encode_log_id, encode_stored_membership};
 use crate::health::APPLY_RETRY_MAX;
+use crate::level::check_applicable;
 use crate::observer::AppliedEntry;
 use crate::replica::{Replica, progress_of};
 use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, Types, from_raft};
@@ -76,6 +77,7 @@ impl Applier {
         &self,
         entries: &mut std::vec::IntoIter<EntryResponder<Types>>,
     ) -> Result<(Batch, crate::status::Progress), io::Error> {
+        let level = self.replica.store.level().current();
         let mut machine = self.replica.machine.lock();
         let mut batch = Batch::default();
         for (entry, responder) in entries {
@@ -84,6 +86,8 @@ impl Applier {
                 EntryPayload::Normal(data) => {
                     let command = Command::decode(&data.header)
                         .map_err(|error| self.broken(format!("entry {at}: {error}")))?;
+                    check_applicable("the command", machine::level::of_command(&data.header), level)
+                        .map_err(|why| self.broken(format!("entry {at}: {why}")))?;
                     (Some(command), data.payload, data.journey)
                 }
                 EntryPayload::Blank => (None, Bytes::new(), None),
@@ -98,6 +102,8 @@ impl Applier {
             };
             let Applied { outcome, changes, checkpoint, purge_to } =
                 applied.map_err(|broken| self.broken(format!("entry {at}: {broken}")))?;
+            check_applicable("a state row", machine::level::of_changes(&changes), level)
+                .map_err(|why| self.broken(format!("entry {at}: {why}")))?;
             let index = batch.changes.index.len()..batch.changes.index.len() + changes.index.len();
             batch.changes.index.extend(changes.index);
             batch.changes.state.extend(changes.state);
@@ -196,6 +202,7 @@ impl RaftStateMachine<Types> for Applier {
             let mut entries = chunk.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter();
             while entries.len() > 0 {
                 let (batch, progress) = self.apply_some(&mut entries)?;
+                self.replica.adopt_level();
                 self.finish(batch, progress).await;
             }
         }
@@ -254,6 +261,7 @@ impl RaftStateMachine<Types> for Applier {
         *replica.membership.lock() = checkpoint.membership;
         *replica.snapshot.lock() = Some(meta.clone());
         *replica.machine.lock() = loaded;
+        replica.adopt_level();
         replica.stored_to.store(progress.high_watermark.0, Ordering::Release);
         replica.observer.installed(replica.shard);
         replica.touch();

@@ -111,6 +111,9 @@ impl Store for Gapped {
     fn identity(&self) -> &Identity {
         self.store.identity()
     }
+    fn level(&self) -> &Arc<flotilla_store::NodeLevel> {
+        self.store.level()
+    }
     fn submit(&self, write: Write, done: Done) {
         if let Write::Append { shard, rows, .. } = &write
             && self.begun.lock().insert(*shard)

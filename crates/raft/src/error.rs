@@ -1,6 +1,6 @@
 //! Errors of proposals and of other operations on a shard.
 
-use flotilla_types::{NodeId, ShardId, Term};
+use flotilla_types::{LevelTooLow, NodeId, ShardId, Term};
 
 /// Why a proposal or a read barrier failed. Except for [`ProposeError::OutcomeUnknown`], nothing was written
 /// and the command has no effect.
@@ -33,6 +33,9 @@ pub enum ProposeError {
     /// The shard's state contradicts itself on this node.
     #[error("the shard is broken on this node: {why}")]
     Broken { why: String },
+    /// The command requires a higher feature level than the cluster has.
+    #[error(transparent)]
+    LevelTooLow(LevelTooLow),
 }
 
 impl ProposeError {

@@ -84,7 +84,8 @@ impl Host {
         let incarnation = random.bits();
         let spans = Spans::new(observer.tracer(), node, clock.clone());
         let table = Table::new(node, incarnation);
-        let links = Links::new(node, config, transport, clock.clone(), spans, table, random.bits() >> 16);
+        let own = (node, store.level().clone());
+        let links = Links::new(own, config, transport, clock.clone(), spans, table, random.bits() >> 16);
         let limits = Limits {
             read_max_bytes: links.config.message_max_bytes,
             cache_shard_bytes: links.config.cache_shard_bytes,
@@ -157,6 +158,8 @@ impl Host {
         let parts =
             Parts { store: self.store.clone(), observer: self.observer.clone(), clock: self.clock.clone() };
         let replica = Arc::new(Replica::load(id, kind, parts, health.clone(), log.clone()).map_err(broken)?);
+        // An older build may have applied the command that raised the level.
+        replica.adopt_level();
         let campaign = Arc::new(Campaign::default());
         let matched = Arc::new(Matched::default());
         let peers_without_shard = Arc::new(PeersWithoutShard::default());
@@ -342,6 +345,9 @@ impl Host {
 impl Inbound for Host {
     fn receive(&self, from: NodeId, frame: Frame) {
         let Some(host) = self.me.upgrade() else { return };
+        if !self.adopt_level(frame.level) {
+            return;
+        }
         match FrameKind::from_number(frame.kind) {
             None => {
                 self.links.metrics.frames_malformed.inc();

@@ -25,6 +25,7 @@ pub fn frame(bytes: &[u8]) {
     let (header, payload) = rest.split_at(length);
     let payloads = if payload.is_empty() { Vec::new() } else { vec![Bytes::copy_from_slice(payload)] };
     let frame = Frame {
+        level: flotilla_types::FeatureLevel::BASE,
         shard: SHARD,
         call: 1,
         kind: head[0],

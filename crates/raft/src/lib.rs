@@ -28,6 +28,7 @@
 //! - A leader has no read lease once another one is elected, and a delayed response passes no read barrier
 //!   (`tests/leases.rs`).
 //! - Quiescing a shard changes no leader, term or data (`tests/quiesce.rs`).
+//! - Nothing above the node's feature level is proposed, applied or sent (`level::tests`).
 
 #![allow(missing_docs, reason = "an internal crate: a comment says what the name cannot")]
 
@@ -45,6 +46,7 @@ pub mod host;
 pub mod hostile;
 mod inbound;
 mod lease;
+mod level;
 mod links;
 mod liveness;
 mod log_store;

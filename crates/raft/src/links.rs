@@ -6,8 +6,9 @@ use crate::metrics::Metrics;
 use crate::spans::Spans;
 use crate::throttle::Throttle;
 use crate::transport::{Frame, PeerState, Transport};
-use crate::wire::{self, Answer, Refusal};
-use flotilla_types::{Clock, Monotonic, NodeId, ShardId};
+use crate::wire::{self, Answer, FrameKind, Refusal};
+use flotilla_store::NodeLevel;
+use flotilla_types::{Clock, FeatureLevel, Monotonic, NodeId, ShardId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub(crate) struct Links {
     pub node: NodeId,
     pub config: Config,
     pub transport: Arc<dyn Transport>,
+    pub level: Arc<NodeLevel>,
     pub metrics: Metrics,
     pub spans: Arc<Spans>,
     pub throttle: Throttle,
@@ -85,7 +87,7 @@ impl Pending {
 
 impl Links {
     pub fn new(
-        node: NodeId,
+        (node, level): (NodeId, Arc<NodeLevel>),
         config: Config,
         transport: Arc<dyn Transport>,
         clock: Arc<dyn Clock>,
@@ -98,6 +100,7 @@ impl Links {
             throttle: Throttle::new(config.catch_up_bytes_per_second, clock.clone()),
             config,
             transport,
+            level,
             metrics: Metrics::default(),
             spans,
             waiting: Mutex::default(),
@@ -145,6 +148,9 @@ impl Links {
 
     /// Sends a frame. If it expects an answer, the request is registered already.
     pub async fn send(&self, peer: NodeId, frame: Frame) -> Result<(), CallError> {
+        let required = FrameKind::from_number(frame.kind).map_or(FeatureLevel::UNASSIGNED, FrameKind::level);
+        self.require_level(required).map_err(|error| CallError::Unreachable(error.to_string()))?;
+        let frame = Frame { level: self.level.current(), ..frame };
         self.transport.send(peer, frame).await.map_err(|error| CallError::Unreachable(error.why))
     }
 

@@ -2,7 +2,7 @@
 
 use crate::host::Host;
 use crate::transport::{Frame, Inbound, PeerState, Transport, Unreachable};
-use flotilla_types::NodeId;
+use flotilla_types::{LevelRange, NodeId};
 use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
@@ -175,6 +175,11 @@ impl Transport for MemoryTransport {
         } else {
             PeerState::Down
         }
+    }
+
+    fn levels(&self, peer: NodeId) -> Option<LevelRange> {
+        let host = self.network.hosts.read().get(&peer).and_then(Weak::upgrade)?;
+        host.support(peer).levels
     }
 
     fn peers(&self) -> Vec<NodeId> {

@@ -95,10 +95,14 @@ impl Shard {
         self.offer(Data { journey: Some(journey), ..Data::new(command.encode(), payload) })
     }
 
-    fn offer(&self, data: Data) -> Proposal {
+    pub(crate) fn offer(&self, data: Data) -> Proposal {
         let (caller, proposal) = ReplySender::new();
         if let Some(refusal) = self.refusal() {
             caller.answer(Err(refusal));
+            return proposal;
+        }
+        if let Err(error) = self.links.require_level(flotilla_machine::level::of_command(&data.header)) {
+            caller.answer(Err(ProposeError::LevelTooLow(error)));
             return proposal;
         }
         if !data.payload.is_empty() {
@@ -404,7 +408,9 @@ impl Shard {
             ProposeError::Stopped => Error::Stopped { shard },
             ProposeError::Broken { why } => Error::Broken { shard, why },
             ProposeError::Unavailable { why } => Error::Refused { shard, why: why.into() },
-            error @ ProposeError::Overloaded => Error::Refused { shard, why: error.to_string() },
+            error @ (ProposeError::Overloaded | ProposeError::LevelTooLow(_)) => {
+                Error::Refused { shard, why: error.to_string() }
+            }
         }
     }
 

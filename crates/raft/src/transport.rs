@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use flotilla_types::trace::TraceContext;
-use flotilla_types::{LogIndex, NodeId, ShardId};
+use flotilla_types::{FeatureLevel, LevelRange, LogIndex, NodeId, ShardId};
 use futures::future::BoxFuture;
 
 /// One message between two nodes. All shards share the connections.
@@ -19,6 +19,8 @@ pub struct Frame {
     /// The number of a [`crate::FrameKind`]. Frames of unknown kinds are dropped and counted.
     pub kind: u8,
     pub lane: Lane,
+    /// The sender's feature level, set when the frame is sent. Its content may need this level.
+    pub level: FeatureLevel,
     /// Encoded by this crate; versioned, with its own CRC.
     pub header: Bytes,
     /// Bodies of batches, shared and not copied.
@@ -82,6 +84,9 @@ pub trait Transport: Send + Sync + std::fmt::Debug + 'static {
     fn send(&self, to: NodeId, frame: Frame) -> BoxFuture<'_, Result<(), Unreachable>>;
 
     fn state(&self, peer: NodeId) -> PeerState;
+
+    /// The feature levels that the peer reported in its most recent handshake, if there was one.
+    fn levels(&self, peer: NodeId) -> Option<LevelRange>;
 
     /// All other nodes that this one is configured or told to talk to.
     fn peers(&self) -> Vec<NodeId>;

@@ -8,7 +8,7 @@ use crate::transport::{Frame, Lane};
 use crate::types::{Data, Entry, LogId, Types, Vote};
 use bytes::{BufMut, Bytes, BytesMut};
 use flotilla_machine::Command;
-use flotilla_types::{ShardId, Term};
+use flotilla_types::{FeatureLevel, ShardId, Term};
 use openraft::EntryPayload;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -39,6 +39,21 @@ pub enum FrameKind {
 }
 
 impl FrameKind {
+    /// The level that a cluster must have before frames of this kind may be sent.
+    pub const fn level(self) -> FeatureLevel {
+        match self {
+            Self::Append
+            | Self::Vote
+            | Self::PreVote
+            | Self::Snapshot
+            | Self::Transfer
+            | Self::Answer
+            | Self::Liveness
+            | Self::Quiesce
+            | Self::Resume => FeatureLevel::BASE,
+        }
+    }
+
     pub const fn from_number(number: u8) -> Option<Self> {
         match number {
             1 => Some(Self::Append),
@@ -62,7 +77,16 @@ fn open(header: &Bytes) -> Result<Reader, Malformed> {
 /// A frame on the control lane that expects no answer.
 pub(crate) fn frame(kind: FrameKind, shard: ShardId, header: Bytes) -> Frame {
     let (payloads, traces) = (Vec::new(), Vec::new());
-    Frame { shard, call: 0, kind: kind as u8, lane: Lane::Control, header, payloads, traces }
+    Frame {
+        shard,
+        call: 0,
+        kind: kind as u8,
+        lane: Lane::Control,
+        level: FeatureLevel::BASE,
+        header,
+        payloads,
+        traces,
+    }
 }
 
 const BLANK: u8 = 0;

@@ -9,6 +9,7 @@ pub mod admin;
 pub mod authentication;
 pub mod call;
 pub mod cluster;
+mod features;
 pub mod groups;
 pub mod later;
 pub mod log;

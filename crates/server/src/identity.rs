@@ -3,15 +3,19 @@
 //! A node that was started with another cluster's data, under a number that is taken, or behind an address
 //! that now belongs to another node must be refused before one frame of it reaches Raft.
 
+mod levels;
 mod stores;
 
+pub use levels::PeerLevels;
 pub use stores::KnownStores;
 
+use flotilla_broker::store::NodeLevel;
 use flotilla_proto::peer::v1 as wire;
-use flotilla_types::{ClusterId, NodeId, StoreId};
+use flotilla_types::{ClusterId, FeatureLevel, LevelRange, NodeId, StoreId};
+use std::sync::Arc;
 use uuid::Uuid;
 
-/// The version of the protocol between nodes. A node talks to its own version and the one before.
+/// The version of the protocol between nodes. Released builds refuse any other, so changes use feature levels instead.
 pub const WIRE_VERSION: u32 = 1;
 const OLDEST_WIRE_VERSION: u32 = 1;
 
@@ -84,6 +88,42 @@ pub enum Refused {
     /// Not a UUID.
     #[error("store id {0:?} is not a UUID")]
     StoreId(String),
+    /// The peer's build does not support the cluster's feature level.
+    #[error(
+        "node {node} supports only {levels}, but the cluster is at feature level {level}: upgrade node {node}"
+    )]
+    BuildTooOld {
+        /// The peer.
+        node: NodeId,
+        /// The peer's range.
+        levels: LevelRange,
+        /// The cluster's level.
+        level: FeatureLevel,
+    },
+    /// This node's build does not support the cluster's feature level.
+    #[error(
+        "node {node} is at feature level {level}, but its peer supports only {supported}: upgrade the peer of node {node}"
+    )]
+    OwnBuildTooOld {
+        /// The peer.
+        node: NodeId,
+        /// This node's range.
+        supported: LevelRange,
+        /// The cluster's level.
+        level: FeatureLevel,
+    },
+    /// The peer's build no longer supports the cluster's feature level.
+    #[error(
+        "node {node} supports only {levels}, but the cluster is still at feature level {level}: finalize the previous upgrade first"
+    )]
+    BuildTooNew {
+        /// The peer.
+        node: NodeId,
+        /// The peer's range.
+        levels: LevelRange,
+        /// The cluster's level.
+        level: FeatureLevel,
+    },
 }
 
 /// This node's identity and what it knows of others'.
@@ -91,12 +131,18 @@ pub enum Refused {
 pub struct PeerRegistry {
     me: Identity,
     stores: KnownStores,
+    levels: PeerLevels,
 }
 
 impl PeerRegistry {
     /// `stores` is what was heard in earlier lives of this process.
-    pub fn new(me: Identity, stores: KnownStores) -> Self {
-        Self { me, stores }
+    pub fn new(me: Identity, stores: KnownStores, level: Arc<NodeLevel>) -> Self {
+        Self { me, stores, levels: PeerLevels::new(level) }
+    }
+
+    /// The feature levels of the peers.
+    pub fn levels(&self) -> &PeerLevels {
+        &self.levels
     }
 
     /// This node.
@@ -114,6 +160,7 @@ impl PeerRegistry {
             wire_version: WIRE_VERSION,
             incarnation: self.me.incarnation,
             lane: lane.into(),
+            levels: Some(self.levels.to_wire()),
         }
     }
 
@@ -142,7 +189,7 @@ impl PeerRegistry {
             .map_err(|_| Refused::StoreId(hello.store_id.chars().take(64).collect()))?;
         match self.stores.meet(node, store).map_err(Refused::Unrecorded)? {
             Some(ours) if ours != store => Err(Refused::Store { node, theirs: store, ours }),
-            _ => Ok(node),
+            _ => self.levels.accept(node, hello.levels).map(|()| node),
         }
     }
 }
@@ -158,7 +205,11 @@ mod tests {
             store: StoreId(Uuid::from_u128(100 + u128::from(node))),
             incarnation: 5,
         };
-        PeerRegistry::new(me, KnownStores::default())
+        PeerRegistry::new(
+            me,
+            KnownStores::default(),
+            NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE),
+        )
     }
 
     #[test]

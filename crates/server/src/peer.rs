@@ -23,7 +23,7 @@ use flotilla_proto::peer::v1 as wire;
 use flotilla_raft::{Frame, Inbound, Lane, PeerState, Transport, Unreachable};
 use flotilla_tls::NodeTls;
 use flotilla_types::trace::TraceContext;
-use flotilla_types::{NodeId, Random};
+use flotilla_types::{LevelRange, NodeId, Random};
 use futures::future::BoxFuture;
 use link::{Arrived, Link};
 use parking_lot::RwLock;
@@ -133,7 +133,10 @@ impl PeerTransport {
         self.links.read().contains_key(&peer)
     }
 
+    /// The link for an outgoing frame or call. Nothing is sent to a build that is too old for this node's level.
     fn link(&self, peer: NodeId) -> Result<Arc<Link>, Unreachable> {
+        let supported = self.shared.registry.levels().check(peer);
+        supported.map_err(|refused| Unreachable { node: peer, why: refused.to_string() })?;
         let unknown = || Unreachable { node: peer, why: "no such node is known".to_owned() };
         self.links.read().get(&peer).cloned().ok_or_else(unknown)
     }
@@ -155,6 +158,10 @@ impl Transport for PeerTransport {
 
     fn state(&self, peer: NodeId) -> PeerState {
         self.links.read().get(&peer).map_or(PeerState::Down, |link| link.state())
+    }
+
+    fn levels(&self, peer: NodeId) -> Option<LevelRange> {
+        self.shared.registry.levels().of(peer)
     }
 
     fn peers(&self) -> Vec<NodeId> {

@@ -63,7 +63,10 @@ pub enum OpenError {
     #[error("{} is in use by another process", .0.display())]
     Locked(PathBuf),
     /// Written by a newer version.
-    #[error("{} has format {found}; this program reads up to {known}", path.display())]
+    #[error(
+        "{} has format {found}; this program reads up to {known}: start a newer build, because a finalized upgrade cannot be rolled back",
+        path.display()
+    )]
     TooNew { path: PathBuf, found: u32, known: u32 },
     #[error("setting {key}: {why}")]
     Config { key: &'static str, why: String },

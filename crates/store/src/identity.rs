@@ -3,11 +3,11 @@
 //! It is stored twice, in the file `identity` and as a row of the database, so that mixed-up directories and
 //! partly restored backups are noticed before anything is read from them.
 
-use flotilla_types::{ClusterId, NodeId, StoreId};
+use flotilla_types::{ClusterId, FeatureLevel, NodeId, StoreId};
 use std::fmt;
 use uuid::Uuid;
 
-/// The cluster, node and store that a data directory belongs to. Never changes once written.
+/// The cluster, node and store that a data directory belongs to. Only the format ever changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub cluster: ClusterId,
@@ -15,7 +15,7 @@ pub struct Identity {
     pub node: NodeId,
     /// The data directory, random.
     pub store: StoreId,
-    /// Version of the formats in the directory.
+    /// The disk format when the store was opened.
     pub format: u32,
 }
 
@@ -31,8 +31,8 @@ pub enum BadIdentity {
 }
 
 impl Identity {
-    /// The version that this program writes. In version 1 the slots of the marker share a block; it stays
-    /// readable. From version 3 on there are segments.
+    /// The format of a new directory, and of feature level 0; each further level adds one. In format 1 the slots
+    /// of the marker share a block; it stays readable. From format 3 on there are segments.
     pub const FORMAT: u32 = 3;
     pub const ENCODED_LEN: usize = 52;
     const MAGIC: [u8; 8] = *b"flotilla";
@@ -40,6 +40,16 @@ impl Identity {
     /// The identity of a new store.
     pub fn new(cluster: ClusterId, node: NodeId) -> Self {
         Self { cluster, node, store: StoreId(Uuid::new_v4()), format: Self::FORMAT }
+    }
+
+    /// The disk format of a feature level.
+    pub const fn format_of(level: FeatureLevel) -> u32 {
+        Self::FORMAT + level.get()
+    }
+
+    /// The feature level of this format.
+    pub const fn level(&self) -> FeatureLevel {
+        FeatureLevel(self.format.saturating_sub(Self::FORMAT))
     }
 
     /// Magic, format, node, cluster, store, then the CRC32C of all these; numbers little-endian.

@@ -2,12 +2,14 @@
 
 use crate::error::{ReadError, WriteError};
 use crate::identity::Identity;
+use crate::level::NodeLevel;
 use crate::write::{Done, LogRow, Write};
 use bytes::Bytes;
 use flotilla_types::{IndexRow, LogId, LogIndex, Offset, ShardId, TimestampMs};
 use std::fmt::Debug;
 use std::ops::Range;
 use std::pin::Pin;
+use std::sync::Arc;
 
 /// Everything that a node stores, for all its shards.
 ///
@@ -15,6 +17,9 @@ use std::pin::Pin;
 /// them only where blocking is allowed.
 pub trait Store: Send + Sync + Debug + 'static {
     fn identity(&self) -> &Identity;
+
+    /// The feature level that the disk format allows.
+    fn level(&self) -> &Arc<NodeLevel>;
 
     /// Queues a write and returns. The order of calls is the order on disk. `done` is called once, possibly
     /// before this returns.
@@ -116,11 +121,7 @@ pub struct Permit(
 
 impl Permit {
     /// Waits for `bytes`, or for the whole budget `of` if that is less.
-    pub(crate) async fn wait(
-        budget: std::sync::Arc<tokio::sync::Semaphore>,
-        bytes: usize,
-        of: usize,
-    ) -> Self {
+    pub(crate) async fn wait(budget: Arc<tokio::sync::Semaphore>, bytes: usize, of: usize) -> Self {
         let bytes = u32::try_from(bytes.min(of)).unwrap_or(u32::MAX);
         Self(budget.acquire_many_owned(bytes).await.ok())
     }

@@ -43,6 +43,7 @@ pub mod fault;
 pub mod hostile;
 pub mod identity;
 pub mod interface;
+pub mod level;
 #[cfg(feature = "rocks")]
 mod log_rows;
 #[cfg(feature = "rocks")]
@@ -84,6 +85,7 @@ pub use config::Config;
 pub use error::{OpenError, ReadError, WriteError};
 pub use identity::Identity;
 pub use interface::{Applied, DiskUsage, Permit, Purged, ShardMarks, Store};
+pub use level::{NodeLevel, RaiseError};
 #[cfg(feature = "rocks")]
 pub use log_writer::OnFatal;
 pub use memory::MemoryStore;

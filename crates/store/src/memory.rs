@@ -5,10 +5,11 @@ mod tables;
 use crate::error::{ReadError, WriteError};
 use crate::identity::Identity;
 use crate::interface::{DiskUsage, Permit, ShardMarks, Store};
+use crate::level::NodeLevel;
 use crate::tails::Tails;
 use crate::write::{Done, LogRow, Write, Written};
 use bytes::Bytes;
-use flotilla_types::{IndexRow, LogIndex, Offset, ShardId, TimestampMs};
+use flotilla_types::{IndexRow, LevelRange, LogIndex, Offset, ShardId, TimestampMs};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -25,6 +26,7 @@ const QUEUE_MAX_BYTES: usize = 64 << 20;
 #[derive(Clone, Debug)]
 pub struct MemoryStore {
     identity: Identity,
+    level: Arc<NodeLevel>,
     manual: bool,
     /// Shared by the clones of one handle, see [`MemoryStore::reopen`].
     is_abandoned: Arc<AtomicBool>,
@@ -67,6 +69,7 @@ impl MemoryStore {
     pub fn new(identity: Identity) -> Self {
         Self {
             identity,
+            level: NodeLevel::in_memory(LevelRange::SUPPORTED, identity.level()),
             manual: false,
             is_abandoned: Arc::default(),
             budget: Arc::new(Semaphore::new(QUEUE_MAX_BYTES)),
@@ -85,6 +88,12 @@ impl MemoryStore {
     #[must_use]
     pub fn reopen(&self) -> Self {
         Self { is_abandoned: Arc::default(), ..self.clone() }
+    }
+
+    /// The same store, as a build with another range of feature levels opens it.
+    #[must_use]
+    pub fn with_level(self, level: Arc<NodeLevel>) -> Self {
+        Self { level, ..self }
     }
 
     /// The process with this handle and its clones is gone: writes through them fail.
@@ -203,6 +212,10 @@ impl Inner {
 impl Store for MemoryStore {
     fn identity(&self) -> &Identity {
         &self.identity
+    }
+
+    fn level(&self) -> &Arc<NodeLevel> {
+        &self.level
     }
 
     fn submit(&self, write: Write, done: Done) {

@@ -8,6 +8,7 @@ use crate::directory::{self, Directory};
 use crate::error::OpenError;
 use crate::fault::Faults;
 use crate::identity::Identity;
+use crate::level::NodeLevel;
 use crate::log_writer::OnFatal;
 use crate::marker;
 use crate::metrics::Metrics;
@@ -17,7 +18,7 @@ use crate::reader::{Reader, family};
 use crate::rocks::{Parts, RocksStore};
 use crate::rows::{IDENTITY_KEY, batch_number, family};
 use crate::watchdog::Watchdog;
-use flotilla_types::{Clock, ClusterId, NodeId};
+use flotilla_types::{Clock, ClusterId, FeatureLevel, LevelRange, NodeId};
 use rocksdb::{DB, WriteBatch, WriteOptions};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -184,8 +185,9 @@ fn read_if_there(path: &Path) -> Result<Option<Vec<u8>>, OpenError> {
 
 fn check_identity(found: &Identity, expected: &Expected) -> Result<(), OpenError> {
     let path = expected.path.clone();
-    if found.format > Identity::FORMAT {
-        return Err(OpenError::TooNew { path, found: found.format, known: Identity::FORMAT });
+    let known = Identity::format_of(FeatureLevel::LATEST);
+    if found.format > known {
+        return Err(OpenError::TooNew { path, found: found.format, known });
     }
     if (found.cluster, found.node) != (expected.cluster, expected.node) {
         let expected = format!("node {} of cluster {}", expected.node, expected.cluster);
@@ -194,15 +196,25 @@ fn check_identity(found: &Identity, expected: &Expected) -> Result<(), OpenError
     Ok(())
 }
 
-/// From here on, older programs refuse the directory: they do not know segments.
+/// Raises formats from before segments to that of feature level 0. Later formats follow the feature level.
 fn raise_format(directory: &Directory, identity: Identity) -> Result<Identity, OpenError> {
-    if identity.format == Identity::FORMAT {
+    if identity.format >= Identity::FORMAT {
         return Ok(identity);
     }
     let raised = Identity { format: Identity::FORMAT, ..identity };
     directory::write_durably(&directory.identity(), &raised.encode())?;
     tracing::info!(from = identity.format, to = raised.format, "the data directory has a newer format now");
     Ok(raised)
+}
+
+/// The feature level of an open directory. Raising it rewrites the format in the identity file.
+pub(crate) fn stored_level(directory: &Directory, identity: Identity) -> Arc<NodeLevel> {
+    let path = directory.identity();
+    let save = move |level| {
+        let raised = Identity { format: Identity::format_of(level), ..identity };
+        directory::write_durably(&path, &raised.encode()).map_err(|error| error.to_string())
+    };
+    NodeLevel::new(LevelRange::SUPPORTED, identity.level(), Box::new(save))
 }
 
 /// Creates the parts of a new store. A crash at any point is harmless: until the last rename the store is

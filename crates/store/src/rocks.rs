@@ -16,6 +16,7 @@ use crate::error::{OpenError, ReadError, WriteError};
 use crate::fault::Faults;
 use crate::identity::Identity;
 use crate::interface::{DiskUsage, Permit, ShardMarks, Store};
+use crate::level::NodeLevel;
 use crate::log_rows::LogRows;
 use crate::log_writer::{Breaker, LogWriter, OnFatal};
 use crate::marker::MarkerWriter;
@@ -42,6 +43,7 @@ use tokio::sync::Semaphore;
 #[derive(Debug)]
 pub struct RocksStore {
     identity: Identity,
+    level: Arc<NodeLevel>,
     reader: Reader,
     log: Arc<LogRows>,
     queue: Arc<Queue>,
@@ -179,6 +181,7 @@ impl RocksStore {
         };
         Ok(Self {
             identity,
+            level: opening::stored_level(&directory, identity),
             reader,
             log,
             queue,
@@ -257,6 +260,10 @@ fn spawn<T: Send + 'static>(
 impl Store for RocksStore {
     fn identity(&self) -> &Identity {
         &self.identity
+    }
+
+    fn level(&self) -> &Arc<NodeLevel> {
+        &self.level
     }
 
     fn submit(&self, write: Write, done: Done) {

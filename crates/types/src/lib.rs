@@ -28,6 +28,7 @@ pub mod endpoint;
 pub mod error;
 pub mod group;
 pub mod id;
+pub mod level;
 pub mod limits;
 mod metrics;
 pub mod mutant;
@@ -52,6 +53,7 @@ pub use group::{GroupEpoch, GroupId, InstanceId, MemberId};
 pub use id::{
     ClusterId, NodeId, PartitionId, ProducerEpoch, ProducerId, Sequence, ShardId, StoreId, TopicId,
 };
+pub use level::{FeatureLevel, LevelRange, LevelTooLow, NodeSupport};
 pub use mutant::{Mutant, planted};
 pub use name::TopicName;
 pub use offset::{LogId, LogIndex, Offset, Term};

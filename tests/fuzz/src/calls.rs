@@ -55,6 +55,8 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Admin/RevokeToken", false),
     ("/flotilla.v1.Admin/SetQuota", false),
     ("/flotilla.v1.Admin/ListQuotas", false),
+    ("/flotilla.v1.Cluster/GetFeatures", false),
+    ("/flotilla.v1.Cluster/UpdateFeatures", false),
 ];
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.

@@ -240,15 +240,7 @@ impl Admin {
             Answer::Access(changed) => *changed,
             other => return Err(Error::OutcomeUnknown(format!("the controller answered {other:?}"))),
         };
-        let version = changed.version;
-        let nodes: Vec<(NodeId, bool)> =
-            self.routes().nodes.iter().map(|(id, node)| (*id, node.online)).collect();
-        let told = nodes.into_iter().map(|(node, is_online)| async move {
-            let told = async { self.ask(node, Call::Reach { version }).await.is_ok() };
-            let is_told = is_online && tokio::time::timeout(TOLD_WAIT, told).await.unwrap_or(false);
-            (!is_told).then_some(node)
-        });
-        let unreached: Vec<NodeId> = join_all(told).await.into_iter().flatten().collect();
+        let unreached = self.spread(changed.version).await;
         if !unreached.is_empty() {
             tracing::warn!(
                 ?unreached,
@@ -256,6 +248,18 @@ impl Admin {
             );
         }
         Ok((changed, unreached))
+    }
+
+    /// Waits until the nodes have applied the controller's log up to `version`. Returns those that did not confirm it.
+    pub(super) async fn spread(&self, version: LogIndex) -> Vec<NodeId> {
+        let nodes: Vec<(NodeId, bool)> =
+            self.routes().nodes.iter().map(|(id, node)| (*id, node.online)).collect();
+        let told = nodes.into_iter().map(|(node, is_online)| async move {
+            let told = async { self.ask(node, Call::Reach { version }).await.is_ok() };
+            let is_told = is_online && tokio::time::timeout(TOLD_WAIT, told).await.unwrap_or(false);
+            (!is_told).then_some(node)
+        });
+        join_all(told).await.into_iter().flatten().collect()
     }
 
     /// Waits until this node knows the controller's log up to `version`.

@@ -25,6 +25,12 @@ impl Admin {
         let mut away = Error::ControllerAway("it has no leader".to_owned());
         let mut leaders = self.leaders_of(ShardId::CONTROLLER, self.config.forward_timeout, PAUSE);
         while let Some(node) = leaders.next().await {
+            if matches!(call, Call::UpdateFeatures(_))
+                && let Err(error) = Box::pin(self.ensure_upgraded_leader(node)).await
+            {
+                away = error;
+                continue;
+            }
             match self.ask(node, call.clone()).await {
                 Err(Error::OutcomeUnknown(why)) => lost = Some(why),
                 Err(error @ (Error::ControllerAway(_) | Error::NotController(_))) => away = error,

@@ -6,6 +6,7 @@ use crate::disk::DiskState;
 use flotilla_machine::controller::{Command, Controller, NodeSpec, Outcome, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
+use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicConfig;
 use flotilla_types::{LogIndex, NodeId, Offset, ShardId, TopicId, TopicName};
 use std::collections::BTreeMap;
@@ -52,6 +53,7 @@ impl Admin {
             Call::Prefer { shard, leader } => self.prefer_here(shard, leader).await,
             Call::Access(change) => self.change_access_here(*change).await,
             Call::Reach { version } => self.reach(version).await,
+            Call::UpdateFeatures(update) => self.update_features_here(update).await,
         }
     }
 
@@ -215,7 +217,7 @@ impl Admin {
         Ok(self.done())
     }
 
-    async fn version_here(&self) -> Result<Answer, Error> {
+    pub(super) async fn version_here(&self) -> Result<Answer, Error> {
         let controller = self.controller()?;
         let confirmed = tokio::time::timeout(self.config.forward_timeout, controller.read_barrier()).await;
         match confirmed {
@@ -253,6 +255,7 @@ impl Admin {
             ProposeError::NotLeader { leader } => Error::NotController(self.routes().hint(leader)),
             error @ ProposeError::OutcomeUnknown { .. } => Error::OutcomeUnknown(error.to_string()),
             ProposeError::Broken { why } => Error::Refused(why),
+            ProposeError::LevelTooLow(error) => Error::Remote(Box::new(error.describe())),
             error => Error::ControllerAway(error.to_string()),
         }
     }
@@ -265,7 +268,7 @@ impl Admin {
         })
     }
 
-    fn done(&self) -> Answer {
+    pub(super) fn done(&self) -> Answer {
         Answer::Done { version: self.version() }
     }
 

@@ -3,7 +3,7 @@
 use super::access::{Change, Changed};
 use super::partitions::{PartitionState, Replica, Role};
 use super::reports::NodeReport;
-use super::{CreateTopic, Topic, UpdateTopic};
+use super::{CreateTopic, FeatureUpdate, Topic, UpdateTopic};
 use flotilla_machine::controller::NodeSpec;
 use flotilla_types::topic::{Retention, TopicConfig};
 use flotilla_types::{
@@ -66,6 +66,8 @@ pub(crate) enum Call {
         shard: ShardId,
         leader: NodeId,
     },
+    /// Holds or finalizes an upgrade. Sent at any cluster level, but only to a node that supports level 1.
+    UpdateFeatures(FeatureUpdate),
 }
 
 /// What comes back.

@@ -12,8 +12,8 @@ use super::needs::{
 use crate::access::Denied;
 use crate::admin::partitions::{ListPartitions, PartitionPage, PartitionState};
 use crate::admin::{
-    self, AccessPage, CreateTopic, ListAccess, ListTopics, NewToken, Rule, TokenInfo, Topic, TopicPage, Trim,
-    TrimFailed, UpdateTopic,
+    self, AccessPage, CreateTopic, FeatureUpdate, Features, ListAccess, ListTopics, NewToken, Rule,
+    TokenInfo, Topic, TopicPage, Trim, TrimFailed, UpdateTopic,
 };
 use crate::context::Context;
 use crate::fetch::{self, FetchedPartition, offsets};
@@ -162,6 +162,9 @@ impl Broker {
         /// Hands a partition's leadership to a replica; without one, to the one that has most of the log.
         transfer_leadership(topic: &TopicName, partition: PartitionId, to: Option<NodeId>)
             -> Result<PartitionState, admin::Error>, needs [cluster(Operation::Alter)];
+        /// Holds or finalizes an upgrade, and returns the state afterwards.
+        update_features(update: FeatureUpdate) -> Result<Features, admin::Error>,
+            needs [cluster(Operation::Alter)], about &update;
     }
 
     answered_by! { admin:
@@ -174,6 +177,8 @@ impl Broker {
             -> Result<(ProducerId, ProducerEpoch), admin::Error>, needs [];
         /// A page of partitions, as their leaders see them.
         list_partitions(list: ListPartitions) -> Result<PartitionPage, admin::Error>, needs [];
+        /// The feature level of the cluster and the levels that its nodes support.
+        get_features() -> Result<Features, admin::Error>, needs [cluster(Operation::Describe)];
     }
 
     /// Asks every node how it is and says what that comes to.

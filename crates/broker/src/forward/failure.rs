@@ -24,7 +24,7 @@ pub(super) struct FailureDto {
 }
 
 /// Keys that failures carry between nodes; others are left out.
-const KEYS: [&str; 25] = [
+const KEYS: [&str; 28] = [
     "field",
     "resource",
     "topic_id",
@@ -50,6 +50,9 @@ const KEYS: [&str; 25] = [
     "bytes",
     "call",
     "lag_entries",
+    "required_level",
+    "feature_level",
+    "nodes",
 ];
 
 impl From<&Failure> for FailureDto {

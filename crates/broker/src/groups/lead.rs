@@ -105,6 +105,7 @@ impl GroupCoordinator {
                 Error::NotCoordinator { group: group.clone(), leader: self.routes().hint(leader) }
             }
             error @ ProposeError::OutcomeUnknown { .. } => Error::OutcomeUnknown(error.to_string()),
+            ProposeError::LevelTooLow(error) => Error::Remote(Box::new(error.describe())),
             ProposeError::Broken { why } => {
                 Error::Remote(Box::new(Failure::new(Reason::StorageFailure, why)))
             }

@@ -88,6 +88,9 @@ pub enum Error {
     /// The shard stopped on this node.
     #[error("partition is broken on this node: {0}")]
     Broken(String),
+    /// The batch requires a higher feature level than the cluster has.
+    #[error(transparent)]
+    LevelTooLow(flotilla_types::LevelTooLow),
     /// This node serves no data.
     #[error("node is quarantined: {0}")]
     Quarantined(String),
@@ -151,6 +154,7 @@ impl Describe for Error {
             }
             Self::TooLate => Failure::new(Reason::RequestTimedOut, message),
             Self::Refused(refusal) => refusal.describe(),
+            Self::LevelTooLow(error) => error.describe(),
             Self::TimedOut(_) | Self::OutcomeUnknown(_) => {
                 Failure::new(Reason::RequestTimedOut, message).outcome_unknown()
             }

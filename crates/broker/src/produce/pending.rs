@@ -138,6 +138,7 @@ impl InFlight {
             }),
             Err(ProposeError::Stopped) => Err(Error::Unavailable("it is stopped on this node".to_owned())),
             Err(ProposeError::Broken { why }) => Err(Error::Broken(why)),
+            Err(ProposeError::LevelTooLow(error)) => Err(Error::LevelTooLow(error)),
             Err(error @ ProposeError::OutcomeUnknown { .. }) => Err(Error::OutcomeUnknown(error.to_string())),
         }
     }

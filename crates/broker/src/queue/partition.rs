@@ -14,6 +14,7 @@ use flotilla_machine::partitions::Partition;
 use flotilla_machine::queue::{Command, Outcome, Queue, Record, Refusal, Settled, Settlement};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
+use flotilla_types::error::Describe;
 use flotilla_types::{
     Clock, GroupId, LogIndex, Monotonic, Offset, PartitionId, Random, ShardId, Term, TimestampMs, TopicId,
     TopicName,
@@ -320,6 +321,7 @@ fn last_of(settlement: &Settlement) -> u64 {
 pub(super) fn refused(error: ProposeError) -> Error {
     match error {
         ProposeError::NotLeader { .. } => Error::Moved,
+        ProposeError::LevelTooLow(error) => Error::Remote(Box::new(error.describe())),
         error @ ProposeError::OutcomeUnknown { .. } => Error::OutcomeUnknown(error.to_string()),
         error => Error::Unavailable(error.to_string()),
     }

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use flotilla_machine::controller::NodeSpec;
 use flotilla_raft::memory::{MemoryNetwork, Process};
 use flotilla_raft::{Host, PeerState, Transport};
-use flotilla_store::{Identity, MemoryStore, Store};
+use flotilla_store::{Identity, MemoryStore, NodeLevel, Store};
 use flotilla_types::random::Seeded;
 use flotilla_types::trace::{Carried, TraceContext};
-use flotilla_types::{ClusterId, GroupId, NodeId, TransactionalId};
+use flotilla_types::{ClusterId, GroupId, LevelRange, NodeId, TransactionalId};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -49,6 +49,13 @@ impl Forward for Calls {
             let broker = broker.filter(|_| !self.process.has_ended());
             let unreachable = || ForwardError::Unreachable { node: to, why: "not connected".to_owned() };
             let broker = broker.ok_or_else(unreachable)?;
+            assert!(
+                crate::forward::name(&request) != "UpdateFeatures"
+                    || broker
+                        .serving()
+                        .is_ok_and(|serving| serving.store.level().supported() != LevelRange::BASE),
+                "a build from before feature levels cannot decode this call"
+            );
             if self.net.raft.is_silent(self.from, to) {
                 return std::future::pending().await;
             }
@@ -69,13 +76,20 @@ struct Running {
     host: Arc<Host>,
     process: Process,
     store: MemoryStore,
+    clock: Arc<TestClock>,
 }
 
 /// A new cluster, set up.
 pub(crate) struct Cluster {
     net: Arc<Net>,
     nodes: BTreeMap<NodeId, Running>,
+    config: Config,
+    raft: flotilla_raft::Config,
+    /// The stores of all nodes, also of those that do not run.
+    stores: BTreeMap<NodeId, MemoryStore>,
 }
+
+const LIVENESS_TIMEOUT_MS: u64 = 700;
 
 fn raft_config(liveness_timeout_ms: u64) -> flotilla_raft::Config {
     flotilla_raft::Config {
@@ -91,21 +105,36 @@ fn raft_config(liveness_timeout_ms: u64) -> flotilla_raft::Config {
 
 impl Cluster {
     pub async fn start(count: u32, change: impl Fn(&mut Config)) -> Self {
-        Self::start_with_liveness(count, 700, change).await
+        Self::start_with_liveness(count, LIVENESS_TIMEOUT_MS, change).await
     }
 
     /// The same, with nodes that notice a silent peer after `timeout_ms`.
     pub async fn start_with_liveness(count: u32, timeout_ms: u64, change: impl Fn(&mut Config)) -> Self {
-        let ids: Vec<NodeId> = (1..=count).map(NodeId).collect();
+        Self::start_with(&vec![Some(LevelRange::SUPPORTED); count as usize], timeout_ms, change).await
+    }
+
+    /// One node per item, with a build that supports these levels. `None` is not started.
+    pub async fn start_builds(builds: &[Option<LevelRange>], change: impl Fn(&mut Config)) -> Self {
+        Self::start_with(builds, LIVENESS_TIMEOUT_MS, change).await
+    }
+
+    async fn start_with(
+        builds: &[Option<LevelRange>],
+        timeout_ms: u64,
+        change: impl Fn(&mut Config),
+    ) -> Self {
+        let raft = raft_config(timeout_ms);
+        let ids: Vec<NodeId> = (1..=builds.len() as u32).map(NodeId).collect();
         let mut config = config();
         change(&mut config);
-        let mut cluster = Self { net: Arc::default(), nodes: BTreeMap::new() };
-        for id in &ids {
-            let running =
-                start_node(*id, &ids, config.clone(), raft_config(timeout_ms), cluster.net.clone()).await;
-            cluster.net.brokers.lock().insert(*id, Arc::downgrade(&running.broker));
-            cluster.net.raft.connect(*id, &running.host);
-            cluster.nodes.insert(*id, running);
+        let store =
+            |id: &NodeId| (*id, MemoryStore::new(Identity::new(ClusterId(uuid::Uuid::from_u128(7)), *id)));
+        let stores = ids.iter().map(store).collect();
+        let mut cluster = Self { net: Arc::default(), nodes: BTreeMap::new(), config, raft, stores };
+        for (id, build) in ids.iter().zip(builds) {
+            if let Some(build) = build {
+                cluster.restart(*id, *build).await;
+            }
         }
         let well = |broker: &Arc<Broker>| {
             let routes = broker.routes();
@@ -116,6 +145,25 @@ impl Cluster {
         };
         cluster.until("coordinators with leaders", |cluster| cluster.brokers().all(well)).await;
         cluster
+    }
+
+    /// Kills the node if it runs, and starts it on its store with a build that supports these levels.
+    pub async fn restart(&mut self, id: NodeId, build: LevelRange) {
+        if self.nodes.contains_key(&id) {
+            self.kill(id);
+        }
+        let level = self.stores[&id].level().current();
+        let store = self.stores[&id].reopen().with_level(NodeLevel::in_memory(build, level));
+        self.stores.insert(id, store.clone());
+        let ids: Vec<NodeId> = self.stores.keys().copied().collect();
+        let running = start_node(store, &ids, self.config.clone(), self.raft.clone(), self.net.clone()).await;
+        self.net.brokers.lock().insert(id, Arc::downgrade(&running.broker));
+        self.net.raft.connect(id, &running.host);
+        self.nodes.insert(id, running);
+    }
+
+    pub fn clock(&self, id: NodeId) -> &TestClock {
+        &self.nodes[&id].clock
     }
 
     pub fn brokers(&self) -> impl Iterator<Item = &Arc<Broker>> {
@@ -199,14 +247,13 @@ impl Cluster {
 }
 
 async fn start_node(
-    id: NodeId,
+    memory: MemoryStore,
     ids: &[NodeId],
     config: Config,
     raft: flotilla_raft::Config,
     net: Arc<Net>,
 ) -> Running {
-    let cluster = ClusterId(uuid::Uuid::from_u128(7));
-    let memory = MemoryStore::new(Identity::new(cluster, id));
+    let Identity { cluster, node: id, .. } = *memory.identity();
     let store: Arc<dyn Store> = Arc::new(memory.clone());
     let process = Process::default();
     let transport: Arc<dyn Transport> = Arc::new(net.raft.transport(id, ids, process.clone()));
@@ -231,12 +278,12 @@ async fn start_node(
         observer,
         transport,
         forward: Arc::new(Calls { net, from: id, process: process.clone() }),
-        clock,
+        clock: clock.clone(),
         random,
         work_in_place: true,
         wants_principal: false,
         is_open: false,
     };
     let broker = Broker::start(config, parts).await.unwrap();
-    Running { broker, host, process, store: memory }
+    Running { broker, host, process, store: memory, clock }
 }

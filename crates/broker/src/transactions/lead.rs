@@ -9,6 +9,7 @@ use flotilla_machine::transactions::{
 };
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
+use flotilla_types::error::Describe;
 use flotilla_types::{
     Failure, GroupId, NodeId, PartitionId, Reason, ShardId, TopicId, TransactionalId, limits,
 };
@@ -192,6 +193,7 @@ impl TransactionCoordinator {
         match error {
             ProposeError::NotLeader { .. } => self.transaction_elsewhere(id),
             error @ ProposeError::OutcomeUnknown { .. } => Error::OutcomeUnknown(error.to_string()),
+            ProposeError::LevelTooLow(error) => Error::Remote(Box::new(error.describe())),
             ProposeError::Broken { why } => {
                 Error::Remote(Box::new(Failure::new(Reason::StorageFailure, why)))
             }

@@ -107,6 +107,8 @@ pub struct Cluster {
     pub metadata_requests: Mutex<Vec<usize>>,
     /// The node of each watch that has sent its first message.
     pub metadata_watches: Mutex<Vec<usize>>,
+    /// The only node that implements `GetFeatures`.
+    pub upgraded: Mutex<Option<usize>>,
     pub group: Mutex<groups::Group>,
     pub transactions: Mutex<transactions::Transactions>,
     /// Locked after the partitions.
@@ -139,6 +141,7 @@ impl Mock {
             pauses: Mutex::default(),
             delay: Mutex::default(),
             fetched_bytes: Default::default(),
+            upgraded: Mutex::default(),
             watch_is_silent: Default::default(),
             isolated: Mutex::default(),
             metadata_requests: Mutex::default(),

@@ -182,6 +182,15 @@ impl ClusterService for Node {
         Ok(Response::new(v1::Health { status: v1::health::Status::Healthy as i32, checks: Vec::new() }))
     }
 
+    async fn get_features(&self, _: Request<v1::GetFeaturesRequest>) -> Answer<v1::Features> {
+        if *self.cluster.upgraded.lock() != Some(self.node) {
+            return Err(Status::unimplemented(""));
+        }
+        Ok(Response::new(v1::Features { detail: format!("from node {}", self.node), ..Default::default() }))
+    }
+    async fn update_features(&self, _: Request<v1::UpdateFeaturesRequest>) -> Answer<v1::Features> {
+        Err(Status::unimplemented("not here"))
+    }
     async fn list_partitions(
         &self,
         _: Request<v1::ListPartitionsRequest>,

@@ -9,6 +9,9 @@ use bytes::Bytes;
 use flotilla_types::ChangeSet;
 use std::collections::BTreeMap;
 
+/// The name under which the feature level of the cluster is stored.
+pub const CLUSTER_FEATURE: &str = "cluster";
+
 const FEATURES_MAX: usize = 256;
 
 /// Levels by name.

@@ -18,6 +18,20 @@ pub struct Hello {
     pub incarnation: u64,
     #[prost(enumeration = "Lane", tag = "7")]
     pub lane: i32,
+    /// unset in builds from before feature levels: level 0 only
+    #[prost(message, optional, tag = "8")]
+    pub levels: ::core::option::Option<FeatureLevels>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeatureLevels {
+    /// the range that the sender's build supports
+    #[prost(uint32, tag = "1")]
+    pub min: u32,
+    #[prost(uint32, tag = "2")]
+    pub max: u32,
+    /// the cluster's level, as far as the sender knows
+    #[prost(uint32, tag = "3")]
+    pub current: u32,
 }
 /// Whatever the shards of a node had waiting for one peer, up to about 1 MiB.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -47,6 +61,9 @@ pub struct Frame {
     /// whether it was traced or not. Hints: what does not fit is ignored.
     #[prost(message, repeated, tag = "6")]
     pub traces: ::prost::alloc::vec::Vec<EntryTrace>,
+    /// the sender's feature level; the receiver adopts it first
+    #[prost(uint32, tag = "7")]
+    pub level: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EntryTrace {

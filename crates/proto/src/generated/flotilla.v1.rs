@@ -2724,6 +2724,143 @@ pub struct Event {
     #[prost(string, tag = "6")]
     pub trace_id: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetFeaturesRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateFeaturesRequest {
+    #[prost(enumeration = "update_features_request::Action", tag = "1")]
+    pub action: i32,
+    /// with ACTION_FINALIZE: offline nodes that are not waited for
+    #[prost(int32, repeated, tag = "2")]
+    pub without_node_ids: ::prost::alloc::vec::Vec<i32>,
+}
+/// Nested message and enum types in `UpdateFeaturesRequest`.
+pub mod update_features_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Action {
+        Unspecified = 0,
+        /// keep the current level until ACTION_FINALIZE
+        Hold = 1,
+        /// raise the level now and end a hold; cannot be undone
+        Finalize = 2,
+    }
+    impl Action {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "ACTION_UNSPECIFIED",
+                Self::Hold => "ACTION_HOLD",
+                Self::Finalize => "ACTION_FINALIZE",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+                "ACTION_HOLD" => Some(Self::Hold),
+                "ACTION_FINALIZE" => Some(Self::Finalize),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Features {
+    /// never falls
+    #[prost(int32, tag = "1")]
+    pub level: i32,
+    /// the highest level that any connected node supports
+    #[prost(int32, tag = "2")]
+    pub target_level: i32,
+    #[prost(enumeration = "features::State", tag = "3")]
+    pub state: i32,
+    /// set in STATE_SCHEDULED
+    #[prost(message, optional, tag = "4")]
+    pub finalize_in: ::core::option::Option<::prost_types::Duration>,
+    /// human-readable
+    #[prost(string, tag = "5")]
+    pub detail: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "6")]
+    pub nodes: ::prost::alloc::vec::Vec<features::NodeLevels>,
+}
+/// Nested message and enum types in `Features`.
+pub mod features {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct NodeLevels {
+        #[prost(int32, tag = "1")]
+        pub node_id: i32,
+        #[prost(bool, tag = "2")]
+        pub online: bool,
+        /// from the node's most recent handshake; unset if there was none
+        #[prost(int32, optional, tag = "3")]
+        pub min_level: ::core::option::Option<i32>,
+        #[prost(int32, optional, tag = "4")]
+        pub max_level: ::core::option::Option<i32>,
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        /// no connected node supports a higher level
+        Finalized = 1,
+        /// some nodes support a higher level; others are older or offline
+        Waiting = 2,
+        /// all nodes support a higher level, and the delay is running
+        Scheduled = 3,
+        /// the level rises only by ACTION_FINALIZE
+        Held = 4,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Finalized => "STATE_FINALIZED",
+                Self::Waiting => "STATE_WAITING",
+                Self::Scheduled => "STATE_SCHEDULED",
+                Self::Held => "STATE_HELD",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STATE_FINALIZED" => Some(Self::Finalized),
+                "STATE_WAITING" => Some(Self::Waiting),
+                "STATE_SCHEDULED" => Some(Self::Scheduled),
+                "STATE_HELD" => Some(Self::Held),
+                _ => None,
+            }
+        }
+    }
+}
 /// Generated client implementations.
 pub mod cluster_client {
     #![allow(
@@ -3070,6 +3207,50 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "GetTrace"));
             self.inner.unary(req, path, codec).await
         }
+        /// The cluster's feature level. Nodes from before feature levels return UNIMPLEMENTED: try another node.
+        pub async fn get_features(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetFeaturesRequest>,
+        ) -> std::result::Result<tonic::Response<super::Features>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/GetFeatures",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "GetFeatures"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Holds or finalizes an upgrade. Idempotent.
+        pub async fn update_features(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateFeaturesRequest>,
+        ) -> std::result::Result<tonic::Response<super::Features>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/UpdateFeatures",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "UpdateFeatures"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3177,6 +3358,16 @@ pub mod cluster_server {
             tonic::Response<super::GetTraceResponse>,
             tonic::Status,
         >;
+        /// The cluster's feature level. Nodes from before feature levels return UNIMPLEMENTED: try another node.
+        async fn get_features(
+            &self,
+            request: tonic::Request<super::GetFeaturesRequest>,
+        ) -> std::result::Result<tonic::Response<super::Features>, tonic::Status>;
+        /// Holds or finalizes an upgrade. Idempotent.
+        async fn update_features(
+            &self,
+            request: tonic::Request<super::UpdateFeaturesRequest>,
+        ) -> std::result::Result<tonic::Response<super::Features>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct ClusterServer<T> {
@@ -3733,6 +3924,96 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetTraceSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/GetFeatures" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetFeaturesSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::GetFeaturesRequest>
+                    for GetFeaturesSvc<T> {
+                        type Response = super::Features;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetFeaturesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::get_features(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetFeaturesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/UpdateFeatures" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateFeaturesSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::UpdateFeaturesRequest>
+                    for UpdateFeaturesSvc<T> {
+                        type Response = super::Features;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateFeaturesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::update_features(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateFeaturesSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

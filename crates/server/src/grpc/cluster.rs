@@ -2,7 +2,7 @@
 
 use crate::grpc::admin::partition_to_wire;
 use crate::grpc::call::Changes;
-use crate::grpc::{Api, count, spans, status};
+use crate::grpc::{Api, count, features, spans, status};
 use crate::shutdown::Phase;
 use flotilla_broker::admin;
 use flotilla_broker::health::{self, Health};
@@ -147,6 +147,24 @@ impl Cluster for Api {
         let ring = self.spans.ring();
         let trace = self.calls.checked("GetTrace", &context, spans::find(ring, request.get_ref()))?;
         Ok(Response::new(spans::kept(ring, trace, self.broker.node().get(), &self.service_name)))
+    }
+
+    async fn get_features(
+        &self,
+        request: Request<v1::GetFeaturesRequest>,
+    ) -> Result<Response<v1::Features>, Status> {
+        let context = self.calls.context(&request);
+        let work = async { self.broker.get_features(&context).await.map(features::to_wire) };
+        self.calls.unary("GetFeatures", &context, Changes::Nothing, work).await
+    }
+
+    async fn update_features(
+        &self,
+        request: Request<v1::UpdateFeaturesRequest>,
+    ) -> Result<Response<v1::Features>, Status> {
+        let (context, update) = self.calls.accept("UpdateFeatures", request, features::update_from_wire)?;
+        let work = async { self.broker.update_features(&context, update).await.map(features::to_wire) };
+        self.calls.unary("UpdateFeatures", &context, Changes::State, work).await
     }
 
     type WatchEventsStream = BoxStream<'static, Result<v1::Event, Status>>;

@@ -13,13 +13,13 @@ use crate::permissions;
 use crate::shutdown::{Phase, Phases};
 use crate::telemetry::export;
 use crate::telemetry::traces::Collected;
-use flotilla_broker::store::{Expected, OpenMode, Opened, RocksStore, Store};
+use flotilla_broker::store::{Expected, NodeLevel, OpenMode, Opened, RocksStore, Store};
 use flotilla_broker::{Broker, BrokerObserver, NodeInfo, Parts, Serving};
 use flotilla_raft::{Host, Inbound, Transport};
 use flotilla_tls::{NodeTls, Port, Require};
 use flotilla_types::random::Seeded;
 use flotilla_types::time::SystemClock;
-use flotilla_types::{Clock, Random, StoreId};
+use flotilla_types::{Clock, FeatureLevel, LevelRange, Random, StoreId};
 use prometheus_client::registry::Registry;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -111,8 +111,12 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
         Some(_) => KnownStores::open(&config.data_dir.join("peers")),
         None => Ok(KnownStores::default()),
     };
+    let level = match &store {
+        Some(store) => Arc::clone(store.level()),
+        None => NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE),
+    };
     let transport = PeerTransport::new(
-        PeerRegistry::new(me, stores.map_err(StartError::System)?),
+        PeerRegistry::new(me, stores.map_err(StartError::System)?, level),
         config.peer.clone(),
         tls.clone(),
         metrics.clone(),

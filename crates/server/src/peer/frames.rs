@@ -4,7 +4,7 @@ use bytes::Bytes;
 use flotilla_proto::peer::v1 as wire;
 use flotilla_raft::{EntryTrace, Frame, Lane};
 use flotilla_types::trace::{SpanId, TraceContext, TraceId};
-use flotilla_types::{LogIndex, ShardId};
+use flotilla_types::{FeatureLevel, LogIndex, ShardId};
 
 /// Payloads are shared, not copied.
 pub(super) fn to_wire(frame: Frame) -> wire::Frame {
@@ -12,6 +12,7 @@ pub(super) fn to_wire(frame: Frame) -> wire::Frame {
         shard: frame.shard.get(),
         call: frame.call,
         kind: u32::from(frame.kind),
+        level: frame.level.get(),
         header: frame.header,
         payloads: frame.payloads,
         traces: frame.traces.iter().map(trace_to_wire).collect(),
@@ -27,6 +28,7 @@ pub(super) fn from_wire(frame: wire::Frame, lane: Lane) -> Option<Frame> {
         call: frame.call,
         kind: u8::try_from(frame.kind).ok()?,
         lane,
+        level: FeatureLevel(frame.level),
         header: Bytes::copy_from_slice(&frame.header),
         payloads: frame.payloads.iter().map(|payload| Bytes::copy_from_slice(payload)).collect(),
         traces: frame.traces.iter().filter_map(trace_from_wire).collect(),
@@ -58,7 +60,7 @@ mod tests {
     fn a_frame_does_not_keep_the_buffer_of_its_packet() {
         let packet = Bytes::from(vec![7; 1000]);
         let (header, payloads) = (packet.slice(..10), vec![packet.slice(10..20), packet.slice(20..30)]);
-        let wire = wire::Frame { shard: 9, call: 3, kind: 1, header, payloads, traces: Vec::new() };
+        let wire = wire::Frame { shard: 9, call: 3, kind: 1, level: 0, header, payloads, traces: Vec::new() };
         let frame = from_wire(wire, Lane::Data).unwrap();
         assert!(packet.is_unique());
         assert_eq!((frame.header.len(), frame.payloads[1].len()), (10, 10));
@@ -76,7 +78,16 @@ mod tests {
             EntryTrace { index: LogIndex(u64::MAX), parent: context(1, 2) },
         ];
         let (header, payloads) = (Bytes::from_static(b"head"), vec![Bytes::from_static(b"body")]);
-        let frame = Frame { shard: ShardId(9), call: 3, kind: 1, lane: Lane::Data, header, payloads, traces };
+        let frame = Frame {
+            shard: ShardId(9),
+            call: 3,
+            kind: 1,
+            lane: Lane::Data,
+            level: FeatureLevel(2),
+            header,
+            payloads,
+            traces,
+        };
         let mut wire = to_wire(frame.clone());
         assert_eq!(from_wire(wire.clone(), Lane::Data), Some(frame.clone()));
         // As an older node sends it, and as no node should.

@@ -341,12 +341,18 @@ impl Keeper {
         tracing::debug!(peer = %self.peer, lane = labels.lane, %address, "connected");
         link.log_connected(&address);
         link.report(&self.shared);
-        let why = loop {
-            match receipts.message().await {
-                Ok(Some(_)) => {}
-                Ok(None) => break "the peer ended the stream".to_owned(),
-                Err(status) => break status.message().to_owned(),
+        let ended = async {
+            loop {
+                match receipts.message().await {
+                    Ok(Some(_)) => {}
+                    Ok(None) => break "the peer ended the stream".to_owned(),
+                    Err(status) => break status.message().to_owned(),
+                }
             }
+        };
+        let why = tokio::select! {
+            why = ended => why,
+            refused = self.shared.registry.levels().outdated(self.peer) => refused.to_string(),
         };
         drop(stands);
         Ok(why)

@@ -140,6 +140,7 @@ mod tests {
             call,
             kind: 1,
             lane: Lane::Data,
+            level: flotilla_types::FeatureLevel::BASE,
             header: Bytes::new(),
             payloads,
             traces: Vec::new(),

@@ -111,7 +111,12 @@ impl Peer for PeerService {
                         inbound.room(from).await;
                     }
                     match packets.message().await {
-                        Ok(Some(packet)) => deliver(&shared, from, lane, packet),
+                        Ok(Some(packet)) => match shared.registry.levels().check(from) {
+                            Ok(()) => deliver(&shared, from, lane, packet),
+                            Err(refused) => {
+                                return Some((Err(Status::failed_precondition(refused.to_string())), None));
+                            }
+                        },
                         Ok(None) => return None,
                         Err(status) => return Some((Err(status), None)),
                     }

@@ -4,11 +4,12 @@ use super::*;
 use crate::identity::{Identity, KnownStores};
 use crate::listener;
 use crate::shutdown::{Phase, Phases};
+use flotilla_broker::store::NodeLevel;
 use flotilla_tls::Port;
 use flotilla_types::random::Seeded;
 use flotilla_types::time::SystemClock;
 use flotilla_types::trace::Carried;
-use flotilla_types::{ClusterId, ShardId, StoreId};
+use flotilla_types::{ClusterId, FeatureLevel, ShardId, StoreId};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +18,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use uuid::Uuid;
 
+mod levels;
 mod tls;
 
 /// Keeps what arrives.
@@ -64,6 +66,16 @@ fn end_with(node: u32, cluster: u128, settings: Settings) -> End {
 }
 
 fn end_over(node: u32, cluster: u128, settings: Settings, tls: Option<Arc<NodeTls>>) -> End {
+    end_at(node, cluster, settings, tls, NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE))
+}
+
+fn end_at(
+    node: u32,
+    cluster: u128,
+    settings: Settings,
+    tls: Option<Arc<NodeTls>>,
+    level: Arc<NodeLevel>,
+) -> End {
     let me = Identity {
         cluster: ClusterId(Uuid::from_u128(cluster)),
         node: NodeId(node),
@@ -74,7 +86,7 @@ fn end_over(node: u32, cluster: u128, settings: Settings, tls: Option<Arc<NodeTl
     let runtime = tokio::runtime::Handle::current();
     let random = Arc::new(Seeded::new(7));
     let transport = PeerTransport::new(
-        PeerRegistry::new(me, KnownStores::default()),
+        PeerRegistry::new(me, KnownStores::default(), level),
         settings,
         tls,
         metrics.clone(),
@@ -140,6 +152,7 @@ fn frame(call: u64, lane: Lane, bytes: usize) -> Frame {
         call,
         kind: 3,
         lane,
+        level: FeatureLevel::BASE,
         header: Bytes::from_static(b"head"),
         payloads,
         traces: Vec::new(),

@@ -2,8 +2,8 @@
 //! old one.
 
 use super::*;
-use crate::Defect;
-use flotilla_types::TimestampMs;
+use crate::{Defect, Identity};
+use flotilla_types::{FeatureLevel, TimestampMs};
 use std::os::unix::fs::PermissionsExt;
 
 #[test]
@@ -51,6 +51,37 @@ fn a_store_whose_marker_has_the_first_format_opens_and_goes_on() {
         assert_eq!(std::fs::metadata(&path).unwrap().len(), 4096, "a program of that time reads it too");
         assert!(crate::marker::read(&path, of).unwrap().number > number);
     }
+}
+
+#[test]
+fn the_format_rises_only_with_the_feature_level() {
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("identity");
+    let format = || Identity::decode(&std::fs::read(&file).unwrap()).unwrap().format;
+    let store = create(home.path());
+    write(&store, append(SHARD, 0..=9, 10)).unwrap();
+    drop(store);
+    let store = reopen(home.path());
+    assert_eq!((format(), store.level().current()), (3, FeatureLevel::BASE), "an older build can open it");
+
+    store.level().raise(FeatureLevel::ENFORCED).unwrap();
+    assert_eq!(format(), 4);
+    drop(store);
+    let store = reopen(home.path());
+    assert_eq!((format(), store.level().current()), (4, FeatureLevel::ENFORCED));
+    assert_eq!(store.shard_marks(SHARD).unwrap().last, Some(id(1, 9)));
+}
+
+#[test]
+fn the_format_of_a_higher_feature_level_is_refused() {
+    let home = tempfile::tempdir().unwrap();
+    let identity = *create(home.path()).identity();
+    let newer = Identity { format: Identity::format_of(FeatureLevel::LATEST.next()), ..identity }.encode();
+    let file = home.path().join("identity");
+    std::fs::write(&file, newer).unwrap();
+    let error = try_open(home.path(), OpenMode::Existing, "", &Fatal::default()).unwrap_err();
+    assert!(error.to_string().contains("start a newer build"), "{error}");
+    assert_eq!(std::fs::read(&file).unwrap(), newer);
 }
 
 #[test]

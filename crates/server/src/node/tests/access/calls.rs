@@ -146,9 +146,12 @@ fn cluster() -> Vec<Row> {
     let trace = v1::get_trace_request::Of::TraceId("4bf92f3577b34da6a3ce929d0e0e4736".to_owned());
     let metadata = || v1::GetMetadataRequest { topics: vec![t()] };
     let transfer = v1::TransferLeadershipRequest { topic: no(), ..Default::default() };
+    let action = v1::update_features_request::Action::Finalize.into();
+    let finalize = v1::UpdateFeaturesRequest { action, without_node_ids: vec![9] };
     vec![
         later("Cluster/AddNode"),
         later("Cluster/DrainNode"),
+        row("Cluster/GetFeatures", v1::GetFeaturesRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/GetHealth", v1::GetHealthRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/GetMetadata", metadata(), &[("describe", "topic:t")], Code::Ok),
         row(
@@ -161,6 +164,7 @@ fn cluster() -> Vec<Row> {
         later("Cluster/MoveReplicas"),
         later("Cluster/RemoveNode"),
         row("Cluster/TransferLeadership", transfer, &[("alter", "cluster")], Code::NotFound),
+        row("Cluster/UpdateFeatures", finalize, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/WatchEvents", v1::WatchEventsRequest::default(), &[("describe", "cluster")], Code::Ok),
         row("Cluster/WatchMetadata", metadata(), &[("describe", "topic:t")], Code::Ok),
     ]

@@ -1,0 +1,68 @@
+//! The feature level of each kind of command and state row.
+//!
+//! A kind that is missing here has [`FeatureLevel::UNASSIGNED`], so it is refused in every test that uses it. The
+//! kinds of a released level never change: a new kind, or a new version of one, gets a new arm with a new level.
+
+use flotilla_types::{ChangeSet, FeatureLevel};
+
+/// The level that a cluster must have before this encoded command may be proposed.
+pub fn of_command(header: &[u8]) -> FeatureLevel {
+    // Version, then kind.
+    match header {
+        [1, 1..=7 | 32..=49 | 64..=78 | 96..=102 | 112..=114, ..] => FeatureLevel::BASE,
+        _ => FeatureLevel::UNASSIGNED,
+    }
+}
+
+/// The level that a cluster must have before these rows may be written. Deletions need none.
+pub fn of_changes(changes: &ChangeSet) -> FeatureLevel {
+    let written = changes.state.iter().filter_map(|row| Some(of_row(&row.key, row.value.as_ref()?)));
+    written.max().unwrap_or(FeatureLevel::BASE)
+}
+
+fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
+    // Version, then kind.
+    match (value.first(), key.first()) {
+        (Some(1), Some(1..=2 | 16..=27 | 32..=41 | 64..=73 | 96..=98)) => FeatureLevel::BASE,
+        _ => FeatureLevel::UNASSIGNED,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::row::Row;
+    use crate::{Command, Malformed};
+    use bytes::Bytes;
+    use flotilla_types::StateWrite;
+
+    #[test]
+    fn exactly_the_commands_of_this_build_have_a_level() {
+        for header in (0..=u16::MAX).map(u16::to_le_bytes) {
+            let is_known = !matches!(Command::decode(&header), Err(Malformed::Unknown { .. }));
+            assert_eq!(of_command(&header) <= FeatureLevel::LATEST, is_known, "version and kind {header:?}");
+        }
+    }
+
+    #[test]
+    fn exactly_the_rows_of_this_build_have_a_level() {
+        for kind in 0..=u8::MAX {
+            let is_known = Row::read(&[kind], &[]).is_ok();
+            assert_eq!(of_row(&[kind], &[1]) <= FeatureLevel::LATEST, is_known, "kind {kind}");
+        }
+    }
+
+    #[test]
+    fn the_highest_written_row_decides() {
+        let level = |rows: &[(u8, Option<u8>)]| {
+            let state = rows.iter().map(|(kind, version)| StateWrite {
+                key: Bytes::from(vec![*kind]),
+                value: version.map(|version| Bytes::from(vec![version])),
+            });
+            of_changes(&ChangeSet { state: state.collect(), ..ChangeSet::default() })
+        };
+        assert_eq!(level(&[(1, Some(1)), (255, None)]), FeatureLevel::BASE);
+        assert_eq!(level(&[(1, Some(1)), (255, Some(1))]), FeatureLevel::UNASSIGNED);
+        assert_eq!(level(&[(1, Some(255))]), FeatureLevel::UNASSIGNED);
+    }
+}

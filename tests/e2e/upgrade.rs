@@ -1,0 +1,124 @@
+//! A rolling upgrade from the previous release, under load.
+
+use flotilla_proto::v1::TopicConfig;
+use flotilla_tests::binaries::{self, Binaries};
+use flotilla_tests::cluster::Cluster;
+use flotilla_tests::command::{Ended, ended, run};
+use flotilla_tests::provided;
+use flotilla_tests::wait::{PROGRESS, until};
+use flotilla_tests::wire::Wire;
+use flotilla_tests::workload::{Load, Running, judge, scan, scan_replicas};
+use flotilla_types::FeatureLevel;
+use serde_json::Value;
+use std::time::Duration;
+
+const TOPIC: &str = "orders";
+const PARTITIONS: u32 = 6;
+/// Records that must be acknowledged in each state of the cluster.
+const RECORDS: usize = 2000;
+
+fn flotilla(cluster: &Cluster, line: &str) -> Ended {
+    run(cluster, &line.split(' ').collect::<Vec<_>>(), "")
+}
+
+fn upgrade(cluster: &Cluster, command: &str) -> Value {
+    flotilla(cluster, &format!("cluster upgrade {command} -o json")).json()
+}
+
+async fn stop(cluster: &mut Cluster, id: u32) {
+    cluster.node(id).terminate();
+    assert!(cluster.node(id).wait_exit(PROGRESS).await.is_some_and(|status| status.success()));
+}
+
+fn start(cluster: &mut Cluster, id: u32, build: &Binaries) {
+    cluster.node(id).use_build(build, &[]);
+    cluster.node(id).start();
+}
+
+/// One step of the documented procedure.
+async fn replace(cluster: &mut Cluster, load: &Running, id: u32, build: &Binaries) {
+    if cluster.node(id).runs() {
+        stop(cluster, id).await;
+    }
+    start(cluster, id, build);
+    cluster.node(id).wait_ready(PROGRESS).await;
+    flotilla(cluster, "cluster health --exit-when-healthy --timeout 2m").succeeded();
+    load.acknowledges(RECORDS, PROGRESS).await;
+}
+
+async fn logged(cluster: &mut Cluster, id: u32, text: &str) {
+    let log = cluster.node(id).log();
+    until(text, async || {
+        std::fs::read_to_string(&log).unwrap_or_default().contains(text).then_some(()).ok_or("not in the log")
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the previous release: scripts/soak"]
+async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
+    let Some(old) = provided::previous_release() else { return };
+    let new = binaries::plain();
+    let latest = FeatureLevel::LATEST.get();
+    let mut cluster = Cluster::new(3, "");
+    cluster.nodes.iter_mut().for_each(|node| node.use_build(&old, &[]));
+    cluster.start_all().await;
+    Wire::to(&cluster.nodes[0].client())
+        .create_topic(TOPIC, PARTITIONS as i32, 3, TopicConfig::default())
+        .await;
+    let paced = Load { pause: Duration::from_millis(1), ..Load::to(TOPIC, PARTITIONS) };
+    let load = Running::start(&cluster, paced).await;
+    load.acknowledges(RECORDS, PROGRESS).await;
+    let unknown = flotilla(&cluster, "cluster upgrade");
+    assert!(unknown.errors.contains("upgrade one node first"), "{unknown:?}");
+
+    // The first node. An old node leads the controller, because the restarted one has handed its leadership over.
+    replace(&mut cluster, &load, 1, new).await;
+    assert_eq!(upgrade(&cluster, "status")["state"], "WAITING");
+    let refused = flotilla(&cluster, "cluster upgrade finalize");
+    assert!(
+        refused.errors.contains("node 2 supports only level 0, node 3 supports only level 0"),
+        "{refused:?}"
+    );
+    assert_eq!(upgrade(&cluster, "hold")["state"], "HELD");
+
+    // All nodes, then a rollback of the one that wrote the hold.
+    replace(&mut cluster, &load, 2, new).await;
+    replace(&mut cluster, &load, 3, new).await;
+    let held = upgrade(&cluster, "status");
+    assert_eq!((&held["state"], &held["level"]), (&"HELD".into(), &0.into()));
+    replace(&mut cluster, &load, 1, &old).await;
+    assert_eq!(upgrade(&cluster, "status")["nodes"][0]["max_level"], 0);
+
+    // The level rises without that node. Its directory still has the old format, so its peers must refuse it.
+    stop(&mut cluster, 1).await;
+    let refused = flotilla(&cluster, "cluster upgrade finalize");
+    assert!(refused.errors.contains("node 1 is offline"), "{refused:?}");
+    assert_eq!(upgrade(&cluster, "finalize --without 1")["level"], latest);
+    start(&mut cluster, 1, &old);
+    logged(&mut cluster, 1, &format!("the cluster is at feature level {latest}: upgrade node 1")).await;
+    load.acknowledges(RECORDS, PROGRESS).await;
+    let status = flotilla(&cluster, "cluster upgrade status").succeeded();
+    assert!(status.out.contains("node 1 is refused until it is upgraded"), "{status:?}");
+    replace(&mut cluster, &load, 1, new).await;
+    assert_eq!(upgrade(&cluster, "finalize")["state"], "FINALIZED");
+
+    // Now the old build refuses every directory.
+    for id in 1..=3 {
+        stop(&mut cluster, id).await;
+        start(&mut cluster, id, &old);
+        let status = cluster.node(id).wait_exit(PROGRESS).await;
+        assert_eq!(status.and_then(|status| status.code()), Some(1));
+        logged(&mut cluster, id, "this program reads up to 3").await;
+        replace(&mut cluster, &load, id, new).await;
+    }
+    let arguments = ["cluster", "health", "--endpoints", &cluster.nodes[0].client()];
+    ended(binaries::command(&old.cli).args(arguments), &arguments, "").succeeded();
+
+    let history = load.stop().await;
+    println!("figure: {} records acknowledged during the upgrade", history.acknowledged());
+    scan(&cluster, TOPIC, PARTITIONS, &history).await;
+    scan_replicas(&cluster, TOPIC, PARTITIONS, &[1, 2, 3], &history).await;
+    judge(&cluster, &history);
+    cluster.assert_healthy();
+}
