@@ -134,6 +134,11 @@ impl Core {
         self.info.id
     }
 
+    /// The cluster that this node is configured for.
+    pub fn cluster(&self) -> ClusterId {
+        self.info.cluster
+    }
+
     /// Its metrics, to be registered.
     pub fn metrics(&self) -> &Metrics {
         &self.metrics

@@ -1,6 +1,7 @@
 //! Calls that any node answers: tried at one node after the other until one answers or the time is up.
 
 use crate::client::Inner;
+use crate::cluster_id::Closed;
 use crate::connection::Lane;
 use crate::error::{Class, Error, Result};
 use crate::retry::{Backoff, RETRIES};
@@ -139,18 +140,31 @@ where
     if let Some(stamp) = stamp {
         stamp.goes_to(endpoint);
     }
-    let connection = client.pool.connect(endpoint, lane).await?;
-    let channel = TracedChannel { channel: connection.channel.clone(), stamp: stamp.cloned() };
-    let error = match tokio::time::timeout(timeout, call(channel)).await {
-        Ok(Ok(answer)) => return Ok(answer.into_inner()),
-        Ok(Err(status)) => {
-            let error = Error::from_status(&status);
-            if !error.is_outcome_unknown() || error.action() != Action::Retry {
-                return Err(error);
+    let mut may_reconnect = true;
+    let (connection, error) = loop {
+        let connection = tokio::time::timeout(timeout, client.pool.connect(endpoint, lane)).await;
+        let connection = connection.map_err(|_| {
+            let message = format!("cannot connect to node at {endpoint}: no answer within {timeout:.1?}");
+            Error::retriable(Reason::LeaderNotAvailable, message)
+        })??;
+        let channel = TracedChannel { channel: connection.channel.clone(), stamp: stamp.cloned() };
+        let error = match tokio::time::timeout(timeout, call(channel)).await {
+            Ok(Ok(answer)) => return Ok(answer.into_inner()),
+            // Nothing was sent: the node had closed the connection, for example an idle one.
+            Ok(Err(status)) if Closed::caused(&status) && may_reconnect => {
+                may_reconnect = false;
+                continue;
             }
-            error
-        }
-        Err(_) => Error::outcome_unknown(format!("no answer within {timeout:.1?}")),
+            Ok(Err(status)) => {
+                let error = Error::from_status(&status);
+                if !error.is_outcome_unknown() || error.action() != Action::Retry {
+                    return Err(error);
+                }
+                error
+            }
+            Err(_) => Error::outcome_unknown(format!("no answer within {timeout:.1?}")),
+        };
+        break (connection, error);
     };
     // The node gave no reason: the connection may be half dead, so the next call makes another.
     client.pool.discard(endpoint, lane, &connection).await;

@@ -51,6 +51,9 @@ impl Client {
     /// once one of them has named the partitions' leaders. Fails at once for what is no such address and where the
     /// cluster refuses the token, TLS or a certificate, and else after [`Options::call_timeout`].
     ///
+    /// The client stays with the cluster that it reaches first. If an endpoint or an advertised address leads to
+    /// another one, now or later, the call fails with [`Error::is_wrong_cluster`] before anything is sent there.
+    ///
     /// ```no_run
     /// # async fn example() -> flotilla_client::Result<()> {
     /// use flotilla_client::{Client, Options};
@@ -88,7 +91,7 @@ impl Client {
         let mut last = Error::retriable(Reason::LeaderNotAvailable, "no node answered yet");
         let asked = async {
             while let Err(error) = metadata.ask().await {
-                if error.is_about_access() || error.is_about_tls() {
+                if error.is_about_access() || error.is_about_tls() || error.is_wrong_cluster() {
                     return Err(error);
                 }
                 let pause = backoff.pause(&*options.random, error.retry_after());
@@ -105,13 +108,14 @@ impl Client {
                 return Err(Error::retriable(Reason::LeaderNotAvailable, message));
             }
         }
+        metadata.check_endpoints().await?;
         let keeper = Owned::spawn(Arc::clone(&metadata).keep());
         Ok(Self { inner: Arc::new(Inner { options, pool, metadata, tracing, _keeper: keeper }) })
     }
 
     /// The cluster's id.
     pub fn cluster_id(&self) -> String {
-        self.inner.metadata.routes().cluster_id.clone()
+        self.inner.pool.cluster.id().unwrap_or_default().to_owned()
     }
 
     /// A producer. It has its own buffer and streams; one per process is usually right.

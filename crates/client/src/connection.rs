@@ -1,15 +1,18 @@
 //! Connections to nodes, made when needed and kept: one per node and lane, so that bulk reads cannot
 //! delay the answers to appends, nor either of them a metadata request.
 
+use crate::cluster_id::{ClusterPin, ConnectOnce};
 use crate::config::Options;
 use crate::error::{Error, Result};
 use crate::retry::Backoff;
 use crate::token::{Authorization, AuthorizedChannel};
 use flotilla_tls::{ClientTls, ConnectError, Ended, Trouble};
 use flotilla_types::{Clock, Monotonic, Reason};
+use hyper_util::client::legacy::connect::HttpConnector;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tonic::transport::Endpoint;
 
@@ -41,6 +44,8 @@ pub(crate) struct Connection {
     number: u64,
     /// Told by TLS, if there is any.
     ended: Option<Ended>,
+    /// Set once a call has found the connection closed.
+    is_closed: Arc<AtomicBool>,
 }
 
 impl Connection {
@@ -48,11 +53,16 @@ impl Connection {
     pub(crate) fn trouble(&self) -> Option<Trouble> {
         self.ended.as_ref().and_then(Ended::why)
     }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
 }
 
 /// All connections of a client.
 #[derive(Debug)]
 pub(crate) struct Pool {
+    pub(crate) cluster: ClusterPin,
     options: Options,
     tls: Option<Arc<ClientTls>>,
     authorization: Option<Arc<Authorization>>,
@@ -77,7 +87,13 @@ impl Pool {
         tls: Option<Arc<ClientTls>>,
         authorization: Option<Arc<Authorization>>,
     ) -> Self {
-        Self { options, tls, authorization, slots: Mutex::new(HashMap::new()) }
+        Self {
+            cluster: ClusterPin::default(),
+            options,
+            tls,
+            authorization,
+            slots: Mutex::new(HashMap::new()),
+        }
     }
 
     /// The client's clock.
@@ -100,6 +116,7 @@ impl Pool {
     pub(crate) async fn connect(&self, endpoint: &str, lane: Lane) -> Result<Connection> {
         let shared = self.slot(endpoint, lane);
         let mut slot = shared.lock().await;
+        slot.connection.take_if(|connection| connection.is_closed());
         if let Some(connection) = &slot.connection {
             return Ok(connection.clone());
         }
@@ -108,43 +125,60 @@ impl Pool {
             let message = format!("node at {endpoint} does not accept connections, next try in {wait:.0?}");
             return Err(Error::retriable(Reason::LeaderNotAvailable, message));
         }
-        let made = self.endpoint(endpoint, lane)?;
+        let limit = self.options.connect_timeout;
+        let opened = tokio::time::timeout(limit, Box::pin(self.open(endpoint, lane, slot.made + 1))).await;
+        let opened = opened.unwrap_or_else(|_| {
+            let message = format!("cannot connect to node at {endpoint}: no answer within {limit:?}");
+            Err(Error::retriable(Reason::LeaderNotAvailable, message))
+        });
+        match &opened {
+            Ok(connection) => {
+                *slot =
+                    Slot { connection: Some(connection.clone()), made: connection.number, ..Slot::default() };
+            }
+            // The node is reachable, and the next caller must get the same error instead of a retriable one.
+            Err(error) if error.is_wrong_cluster() || error.is_about_access() => {}
+            Err(_) => {
+                let backoff = slot.backoff.pause(&*self.options.random, None);
+                slot.not_before = Some(self.options.clock.monotonic().plus(backoff));
+            }
+        }
+        opened
+    }
+
+    /// Connects, and checks that the node belongs to the client's cluster.
+    async fn open(&self, endpoint: &str, lane: Lane, number: u64) -> Result<Connection> {
+        let settings = self.endpoint(endpoint, lane)?;
         let tls = self.tls.as_ref().map(|tls| tls.connector(endpoint));
-        let connecting = async {
-            match &tls {
-                None => made.connect().await,
-                Some(tls) => made.connect_with_connector(tls.clone()).await,
+        let is_closed = Arc::new(AtomicBool::new(false));
+        let connected = match &tls {
+            None => {
+                let mut tcp = HttpConnector::new();
+                tcp.set_nodelay(true);
+                tcp.set_connect_timeout(Some(self.options.connect_timeout));
+                settings.connect_with_connector(ConnectOnce::new(tcp, &is_closed)).await
             }
+            Some(tls) => settings.connect_with_connector(ConnectOnce::new(tls.clone(), &is_closed)).await,
         };
-        let connected = tokio::time::timeout(self.options.connect_timeout, connecting).await;
-        let mut trouble = None;
-        let failed = match connected {
-            Ok(Ok(channel)) => {
-                slot.made += 1;
-                if let Some(authorization) = self.authorization.as_ref().filter(|_| tls.is_none()) {
-                    authorization.goes_in_plain_text(endpoint);
-                }
-                let channel = AuthorizedChannel::new(channel, self.authorization.clone());
-                let ended = tls.map(|tls| tls.ended().clone());
-                let connection = Connection { channel, number: slot.made, ended };
-                slot.connection = Some(connection.clone());
-                slot.backoff.reset();
-                slot.not_before = None;
-                return Ok(connection);
-            }
-            Ok(Err(error)) => {
-                trouble = ConnectError::trouble(&error).cloned();
-                source_of(&error)
-            }
-            Err(_) => format!("no answer within {:?}", self.options.connect_timeout),
-        };
-        let pause = slot.backoff.pause(&*self.options.random, None);
-        slot.not_before = Some(self.options.clock.monotonic().plus(pause));
         let what = format!("cannot connect to node at {endpoint}");
-        Err(match trouble {
-            Some(trouble) => Error::of_tls(&trouble, what),
-            None => Error::retriable(Reason::LeaderNotAvailable, format!("{what}: {failed}")),
-        })
+        let channel = connected.map_err(|error| match ConnectError::trouble(&error) {
+            Some(trouble) => Error::of_tls(trouble, &what),
+            None => Error::retriable(Reason::LeaderNotAvailable, format!("{what}: {}", source_of(&error))),
+        })?;
+        if let Some(authorization) = self.authorization.as_ref().filter(|_| tls.is_none()) {
+            authorization.goes_in_plain_text(endpoint);
+        }
+        let ended = tls.map(|tls| tls.ended().clone());
+        let channel = AuthorizedChannel::new(channel, self.authorization.clone());
+        match self.cluster.handshake(endpoint, channel).await {
+            Ok(channel) => Ok(Connection { channel, number, ended, is_closed }),
+            Err(error) => Err(match ended.as_ref().and_then(Ended::why) {
+                Some(trouble) => {
+                    Error::of_tls(&trouble, format!("metadata from {endpoint}: connection ended"))
+                }
+                None => error,
+            }),
+        }
     }
 
     /// Forgets a connection that failed; clones of it stay valid.
@@ -168,7 +202,6 @@ impl Pool {
         }
         Ok(made
             .connect_timeout(self.options.connect_timeout)
-            .tcp_nodelay(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES)

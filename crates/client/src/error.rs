@@ -1,5 +1,6 @@
 //! What a failed call means for its caller: retry, do not retry, or the outcome is unknown.
 
+use crate::cluster_id::Closed;
 use flotilla_proto::convert::errors::{self as wire, RemoteError};
 use flotilla_proto::v1;
 use flotilla_tls::{Cause, Trouble};
@@ -109,6 +110,12 @@ impl Error {
         self.remote.metadata.contains_key(Cause::KEY)
     }
 
+    /// Whether an address led to another cluster than the one that the client reached first. The metadata has
+    /// `address`, `cluster_id` and `expected_cluster_id`.
+    pub fn is_wrong_cluster(&self) -> bool {
+        self.remote.metadata.contains_key(flotilla_proto::cluster_id::EXPECTED)
+    }
+
     /// The trace of what failed, if it was sampled: what to look for in the collector, or with
     /// `Cluster.GetTrace` at the nodes.
     pub fn trace_id(&self) -> Option<TraceId> {
@@ -128,6 +135,9 @@ impl Error {
     /// As the status of a call said it. Statuses that no server of ours made (transport, proxies) leave
     /// the outcome unknown: the request may have been on its way.
     pub(crate) fn from_status(status: &tonic::Status) -> Self {
+        if Closed::caused(status) {
+            return Self::retriable(Reason::LeaderNotAvailable, Closed.to_string());
+        }
         let details = status.get_error_details();
         if let Some(info) = details.error_info().filter(|info| info.domain == wire::DOMAIN) {
             let pause = details.retry_info().and_then(|retry| retry.retry_delay);

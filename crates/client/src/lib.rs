@@ -43,6 +43,7 @@ mod batch_reader;
 mod batcher;
 mod call;
 pub mod client;
+mod cluster_id;
 pub mod config;
 mod connection;
 pub mod consumer;

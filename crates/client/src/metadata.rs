@@ -34,6 +34,9 @@ pub(crate) const LEADER_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A topic that no node knows may have been made a moment ago.
 const TOPIC_WAIT: Duration = Duration::from_secs(2);
 
+/// How long a new client waits for the cluster ids of all nodes. A slower node is checked before its first call.
+const CHECK_WAIT: Duration = Duration::from_millis(500);
+
 /// The client's view of the cluster.
 #[derive(Debug)]
 pub(crate) struct Metadata {
@@ -106,6 +109,32 @@ impl Metadata {
         endpoints
     }
 
+    /// Fails if a seed or an advertised address leads to another cluster, whichever node later calls would use.
+    pub(crate) async fn check_endpoints(&self) -> Result<()> {
+        let endpoints = self.endpoints();
+        if endpoints.len() < 2 {
+            return Ok(());
+        }
+        let checks = endpoints.into_iter().map(|endpoint| self.check_endpoint(endpoint));
+        let checks = futures::future::try_join_all(checks);
+        tokio::time::timeout(CHECK_WAIT, checks).await.map_or(Ok(()), |checked| checked.map(drop))
+    }
+
+    async fn check_endpoint(&self, endpoint: String) -> Result<()> {
+        match self.pool.connect(&endpoint, Lane::Control).await {
+            Err(error) if error.is_wrong_cluster() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks the cluster id of a response. Behind a proxy, it may come from another node than the handshake did.
+    fn check_cluster(&self, endpoint: &str, metadata: &v1::Metadata) -> Result<()> {
+        match metadata.cluster_id.as_str() {
+            "" => Ok(()),
+            id => self.pool.cluster.check(endpoint, id),
+        }
+    }
+
     /// Asks one node after the other, the next one also when one is slow, until one answers.
     pub(crate) async fn ask(&self) -> Result<()> {
         let mut failed: Option<Error> = None;
@@ -151,7 +180,7 @@ impl Metadata {
         let connection = self.pool.connect(endpoint, Lane::Metadata).await?;
         let answer = client(&connection).get_metadata(v1::GetMetadataRequest::default()).await;
         match answer {
-            Ok(news) => Ok(news.into_inner()),
+            Ok(news) => self.check_cluster(endpoint, news.get_ref()).map(|()| news.into_inner()),
             Err(status) => {
                 self.pool.discard(endpoint, Lane::Metadata, &connection).await;
                 let trouble = connection.trouble().map(|trouble| Error::of_tls(&trouble, "connection ended"));
@@ -184,15 +213,20 @@ impl Metadata {
     async fn missing(&self, topic: &str) -> Error {
         let asked = async {
             for endpoint in self.endpoints() {
-                if let Ok(connection) = self.pool.connect(&endpoint, Lane::Metadata).await {
-                    let request = v1::GetMetadataRequest { topics: vec![topic.to_owned()] };
-                    return client(&connection).get_metadata(request).await.err();
+                match self.pool.connect(&endpoint, Lane::Metadata).await {
+                    Ok(connection) => {
+                        let request = v1::GetMetadataRequest { topics: vec![topic.to_owned()] };
+                        let status = client(&connection).get_metadata(request).await.err();
+                        return status.map(|status| Error::from_status(&status));
+                    }
+                    Err(error) if error.is_wrong_cluster() => return Some(error),
+                    Err(_) => {}
                 }
             }
             None
         };
         let refused = tokio::time::timeout(ASK_TIMEOUT, asked).await.ok().flatten();
-        let refused = refused.map(|status| Error::from_status(&status)).filter(Error::is_about_access);
+        let refused = refused.filter(|error| error.is_about_access() || error.is_wrong_cluster());
         refused.unwrap_or_else(|| {
             Error::fatal(Reason::UnknownTopicOrPartition, format!("topic {topic:?} does not exist"))
                 .with("topic", topic)
@@ -255,7 +289,12 @@ impl Metadata {
         loop {
             match watch.message().await {
                 Ok(Some(news)) => {
+                    self.check_cluster(endpoint, &news)?;
                     let has_controller = names_controller(&news);
+                    // A quarantined node has no metadata, and its watch would never report any.
+                    if !has_controller && news.metadata_epoch == 0 {
+                        return Err(Error::retriable(Reason::LeaderNotAvailable, "the node has no metadata"));
+                    }
                     self.merge(news, std::mem::take(&mut first));
                     if had_controller && !has_controller {
                         return Ok(());

@@ -410,6 +410,15 @@ impl Pipeline {
 
     /// Schedules a retry of the pending batches, which could not be sent.
     fn retry_unsent(&mut self, error: Error) {
+        if error.is_wrong_cluster() {
+            // Recovery fails the batches, as it does after a node's refusal.
+            for sent in self.window.iter_mut().filter(|sent| sent.is_pending()) {
+                sent.state = State::Answered(Err(error.clone().into()));
+            }
+            self.recovering = true;
+            self.queue.wake.notify_one();
+            return;
+        }
         for sent in self.window.iter_mut().filter(|sent| sent.is_pending()) {
             if let Some(trace) = &mut sent.trace {
                 trace.retried(&self.shared.client.tracing, &error);

@@ -1,6 +1,7 @@
 //! One stream of batches to one node, shared by all partitions that the node leads.
 
 use crate::batcher::Stored;
+use crate::cluster_id::Closed;
 use crate::connection::{Connection, DECODE_MAX_BYTES, Lane, Pool};
 use crate::error::{Error, Result};
 use crate::task::Owned;
@@ -199,7 +200,8 @@ fn stream_error(status: &tonic::Status, any_answered: bool) -> Error {
         status.code(),
         tonic::Code::Unimplemented | tonic::Code::Unauthenticated | tonic::Code::PermissionDenied
     );
-    if refused_as_such && !any_answered { error } else { error.with_outcome_unknown() }
+    let was_not_read = refused_as_such || error.is_wrong_cluster() || Closed::caused(status);
+    if was_not_read && !any_answered { error } else { error.with_outcome_unknown() }
 }
 
 impl Answers {

@@ -27,7 +27,6 @@ pub(crate) struct TopicRoute {
 /// One view of the cluster. Swapped whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Routes {
-    pub(crate) cluster_id: String,
     /// Client endpoints of the nodes.
     pub(crate) nodes: BTreeMap<NodeId, String>,
     pub(crate) topics: HashMap<TopicName, Arc<TopicRoute>>,
@@ -52,7 +51,6 @@ impl Routes {
         let current = news.metadata_epoch >= self.epoch;
         if current {
             self.epoch = news.metadata_epoch;
-            self.cluster_id = news.cluster_id;
             if whole || !news.nodes.is_empty() {
                 self.nodes = news
                     .nodes

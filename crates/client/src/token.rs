@@ -114,11 +114,17 @@ fn bearer(token: &str) -> Result<HeaderValue, String> {
 pub(crate) struct AuthorizedChannel {
     channel: Channel,
     authorization: Option<Arc<Authorization>>,
+    /// The cluster id that each call carries.
+    cluster: Option<HeaderValue>,
 }
 
 impl AuthorizedChannel {
     pub(crate) fn new(channel: Channel, authorization: Option<Arc<Authorization>>) -> Self {
-        Self { channel, authorization }
+        Self { channel, authorization, cluster: None }
+    }
+
+    pub(crate) fn for_cluster(self, id: HeaderValue) -> Self {
+        Self { cluster: Some(id), ..self }
     }
 }
 
@@ -134,6 +140,9 @@ impl Service<http::Request<Body>> for AuthorizedChannel {
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         if let Some(authorization) = &self.authorization {
             request.headers_mut().insert(header::AUTHORIZATION, authorization.header.lock().clone());
+        }
+        if let Some(id) = &self.cluster {
+            request.headers_mut().insert(flotilla_proto::cluster_id::HEADER, id.clone());
         }
         self.channel.call(request)
     }

@@ -36,6 +36,7 @@ pub mod peer {
     }
 }
 
+pub mod cluster_id;
 pub mod codec;
 pub mod convert;
 

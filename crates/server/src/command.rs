@@ -7,7 +7,8 @@ use crate::reload;
 use crate::shutdown::Signals;
 use crate::telemetry::Levels;
 use clap::Parser;
-use flotilla_broker::store::OpenMode;
+use flotilla_broker::store::{Identity, OpenMode};
+use flotilla_types::ClusterId;
 use flotilla_types::bytesize::ByteSize;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -114,9 +115,22 @@ fn settings(arguments: &Arguments) -> Result<(Config, Option<PathBuf>), LoadErro
             temporary = Some(directory.clone());
         }
         config = config.dev(directory);
+        config.cluster_id = dev_cluster_id(&config.data_dir, config.cluster_id);
     }
     config.check()?;
     Ok((config, temporary))
+}
+
+/// Each development directory has its own cluster id, so that clients can distinguish two of them. The ids share their
+/// first half with `base`; a directory of any other cluster is still refused.
+fn dev_cluster_id(directory: &Path, base: ClusterId) -> ClusterId {
+    let prefix = base.0.as_u64_pair().0;
+    let read = |name| Identity::decode(&std::fs::read(directory.join(name)).ok()?).ok();
+    match read("identity").or_else(|| read("identity.unfinished")) {
+        Some(found) if found.cluster.0.as_u64_pair().0 == prefix => found.cluster,
+        Some(_) => base,
+        None => ClusterId(uuid::Uuid::from_u64_pair(prefix, uuid::Uuid::new_v4().as_u64_pair().1)),
+    }
 }
 
 /// Removes what was only for this run.
@@ -199,4 +213,24 @@ fn announce(node: &Node, scheme: &str, data: &std::path::Path) {
 fn refused(why: &str, code: u8) -> u8 {
     eprintln!("flotilla-server: {why}");
     code
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flotilla_types::NodeId;
+
+    #[test]
+    fn each_development_directory_has_its_own_cluster_id() {
+        let directory = tempfile::tempdir().unwrap();
+        let base = Config::default().dev(PathBuf::new()).cluster_id;
+        let new = dev_cluster_id(directory.path(), base);
+        assert_ne!(new, dev_cluster_id(directory.path(), base));
+        let production = ClusterId(uuid::Uuid::from_u128(u128::MAX));
+        for (stored, expected) in [(new, new), (base, base), (production, base)] {
+            std::fs::write(directory.path().join("identity"), Identity::new(stored, NodeId(1)).encode())
+                .unwrap();
+            assert_eq!(dev_cluster_id(directory.path(), base), expected);
+        }
+    }
 }

@@ -9,6 +9,7 @@ pub mod admin;
 pub mod authentication;
 pub mod call;
 pub mod cluster;
+mod cluster_id;
 mod features;
 pub mod groups;
 pub mod later;
@@ -78,6 +79,7 @@ impl Api {
 pub fn routes(api: Api, health: HealthReporter) -> Result<Routes, tonic_reflection::server::Error> {
     let decode = api.limits.decode_bytes();
     let authenticator = api.authenticator.clone();
+    let cluster: Arc<str> = api.broker.cluster().to_string().into();
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
@@ -97,13 +99,14 @@ pub fn routes(api: Api, health: HealthReporter) -> Result<Routes, tonic_reflecti
         ))
         .add_service(reflection().build_v1()?)
         .add_service(reflection().build_v1alpha()?);
-    Ok(match authenticator {
-        None => routes,
+    let router = match authenticator {
+        None => routes.into_axum_router(),
         Some(authenticator) => {
             let ask = axum::middleware::from_fn_with_state(authenticator, authentication::authenticate);
-            routes.into_axum_router().layer(ask).into()
+            routes.into_axum_router().layer(ask)
         }
-    })
+    };
+    Ok(router.layer(axum::middleware::from_fn_with_state(cluster, cluster_id::check)).into())
 }
 
 /// Converts a signed field of the contract to an unsigned number, and refuses a negative one.

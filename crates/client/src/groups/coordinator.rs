@@ -92,6 +92,7 @@ impl Coordinator {
         let answer = call::at(&self.client, &endpoint, Lane::Control, timeout, stamp, call).await;
         let next = match &answer {
             Ok(_) => Some(endpoint),
+            Err(error) if error.is_wrong_cluster() => None,
             Err(error) if matches!(error.action(), Action::Rejoin | Action::RefreshMember | Action::Fail) => {
                 Some(endpoint) // the coordinator itself has spoken
             }

@@ -88,7 +88,10 @@ pub struct KeptSpan {
 
 #[derive(Debug)]
 pub struct Cluster {
+    pub id: Mutex<String>,
     pub endpoints: Vec<String>,
+    /// The addresses in metadata and leader hints, if they are not `endpoints`.
+    pub advertised: Mutex<Vec<String>>,
     pub traces: Mutex<Vec<KeptSpan>>,
     pub partitions: Mutex<Vec<Partition>>,
     pub faults: Mutex<VecDeque<Fault>>,
@@ -133,7 +136,9 @@ impl Mock {
             .map(|p| Partition { leader: Some(p % nodes), term: 1, ..Partition::default() })
             .collect();
         let cluster = Arc::new(Cluster {
+            id: Mutex::new("mock".to_owned()),
             endpoints,
+            advertised: Mutex::default(),
             traces: Mutex::default(),
             partitions: Mutex::new(partitions),
             faults: Mutex::default(),
@@ -297,10 +302,14 @@ impl Cluster {
         self.heard.lock().push((call, traceparent.unwrap_or_default()));
     }
 
+    fn address(&self, node: usize) -> String {
+        self.advertised.lock().get(node).unwrap_or(&self.endpoints[node]).clone()
+    }
+
     pub fn hint(&self, partition: &Partition) -> Option<LeaderHint> {
         partition.leader.map(|node| LeaderHint {
             node: NodeId(node as u32 + 1),
-            endpoint: self.endpoints[node].clone(),
+            endpoint: self.address(node),
             term: Term(partition.term),
         })
     }
@@ -408,15 +417,12 @@ impl Cluster {
             self.hint(p).as_ref().map_or_else(|| none(p), flotilla_proto::convert::errors::leader_to_wire)
         };
         v1::Metadata {
-            cluster_id: "mock".to_owned(),
+            cluster_id: self.id.lock().clone(),
             controller_node_id: i32::from(!self.isolated.lock().contains(&node)),
-            nodes: self
-                .endpoints
-                .iter()
-                .enumerate()
-                .map(|(node, endpoint)| v1::Node {
+            nodes: (0..self.endpoints.len())
+                .map(|node| v1::Node {
                     node_id: node as i32 + 1,
-                    endpoint: endpoint.clone(),
+                    endpoint: self.address(node),
                     online: true,
                     ..Default::default()
                 })

@@ -15,6 +15,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic_types::StatusExt;
 
 mod access;
+mod cluster_id;
 mod exposed;
 mod groups;
 mod queue;
