@@ -202,6 +202,21 @@ tests:
               summary: "The certificate of a node expires within a week."
               runbook: docs/operating/alerts.md#flotillacertificateexpires
 
+  - name: damage that was found before a restart
+    interval: 15s
+    input_series:
+      - { series: 'flotilla_corrupt_reads_total{node="2"}', values: '0x200' }
+      - { series: 'flotilla_server_damaged_shards{node="1"}', values: '0x200' }
+      - { series: 'flotilla_server_damaged_shards{node="2"}', values: '1x200' }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: FlotillaDamage
+        exp_alerts:
+          - exp_labels: { severity: critical, node: '2' }
+            exp_annotations:
+              summary: "What was read from a disk is not what was written."
+              runbook: docs/operating/alerts.md#flotilladamage
+
   - name: a sound cluster, a group that reads late and catches up, and a leader that moved
     interval: 15s
     input_series:

@@ -43,7 +43,7 @@ groups:
           summary: "A node serves no data: its store may have lost some."
           runbook: docs/operating/alerts.md#flotillaquarantined
       - alert: FlotillaDamage
-        expr: 'increase(flotilla_store_corrupt_rows_total[10m]) > 0 or increase(flotilla_corrupt_reads_total[10m]) > 0'
+        expr: 'increase(flotilla_store_corrupt_rows_total[10m]) > 0 or increase(flotilla_corrupt_reads_total[10m]) > 0 or flotilla_server_damaged_shards > 0'
         for: 0s
         labels:
           severity: critical

@@ -26,6 +26,7 @@ mod groups_rolling;
 mod groups_scale;
 mod groups_seek;
 mod groups_topics;
+mod identity;
 mod input;
 mod interop;
 mod jaeger;

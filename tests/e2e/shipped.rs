@@ -49,7 +49,7 @@ fn of_unit(config: &Path, arguments: Option<&str>) -> Command {
 async fn the_service_unit_starts_a_node() {
     let cluster = Cluster::new(1, "");
     let node = &cluster.nodes[0];
-    for arguments in [Some("--init"), None] {
+    for arguments in [Some("--init=all"), None] {
         let mut command = of_unit(&node.config(), arguments);
         let running = child::start(command.envs(KUBERNETES).stdin(Stdio::null()));
         until("a node that is ready", async || node.ready().then_some(()).ok_or("it is not")).await;

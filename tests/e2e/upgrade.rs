@@ -61,7 +61,10 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     let new = binaries::plain();
     let latest = FeatureLevel::LATEST.get();
     let mut cluster = Cluster::new(3, "");
-    cluster.nodes.iter_mut().for_each(|node| node.use_build(&old, &[]));
+    for node in &mut cluster.nodes {
+        node.use_build(&old, &[]);
+        node.init = "--init";
+    }
     cluster.start_all().await;
     Wire::to(&cluster.nodes[0].client())
         .create_topic(TOPIC, PARTITIONS as i32, 3, TopicConfig::default())

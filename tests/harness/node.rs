@@ -21,6 +21,8 @@ pub struct Node {
     pub directory: PathBuf,
     /// The server's data directory.
     pub data: PathBuf,
+    /// The argument for a start without a store. The previous release knows only `--init`.
+    pub init: &'static str,
     binaries: Binaries,
     environment: Vec<(String, String)>,
     within: Vec<String>,
@@ -45,7 +47,17 @@ impl Node {
         let mutant = std::env::var(VARIABLE).ok().filter(|name| !name.is_empty());
         let binaries = if mutant.is_some() { binaries::faulty() } else { binaries::plain() }.clone();
         let environment = mutant.into_iter().map(|name| (VARIABLE.to_owned(), name)).collect();
-        Self { id, ip, directory, data, binaries, environment, within: Vec::new(), child: None }
+        Self {
+            id,
+            ip,
+            directory,
+            data,
+            init: "--init=all",
+            binaries,
+            environment,
+            within: Vec::new(),
+            child: None,
+        }
     }
 
     /// From the next start on, runs another build, with these in its environment.
@@ -96,12 +108,11 @@ impl Node {
         self.directory.join("node.toml")
     }
 
-    /// Starts the process; with `--init` where there is no data yet.
+    /// Starts the process; with [`Node::init`] where there is no store yet.
     pub fn start(&mut self) {
         assert!(self.child.is_none(), "node {} runs already", self.id);
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log()).expect("log file");
-        let fresh = std::fs::read_dir(&self.data)
-            .map_or(true, |mut entries| !entries.any(|e| e.is_ok_and(|e| e.file_name() != "lost+found")));
+        let fresh = !["identity", "db"].iter().any(|name| self.data.join(name).exists());
         let mut command = match self.within.split_first() {
             Some((program, arguments)) => {
                 let mut command = binaries::command(Path::new(program));
@@ -113,7 +124,7 @@ impl Node {
         command
             .arg("--config")
             .arg(self.config())
-            .args(fresh.then_some("--init"))
+            .args(fresh.then_some(self.init))
             .envs(self.environment.iter().map(|(k, v)| (k, v)))
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a file handle can be doubled"))

@@ -3,6 +3,7 @@
 //! Each part above the core (reading, writing, administration, groups, transactions, queues) has its own state and uses
 //! the core. The core uses none of them.
 
+mod condition;
 mod confirm;
 mod disk;
 mod leaders;
@@ -154,10 +155,11 @@ impl Core {
         self.serving.as_ref().err().map(String::as_str)
     }
 
-    /// Whether clients may be sent here: not draining, not quarantined, and the controller is known.
+    /// Whether clients may be sent here: not draining, not quarantined, and the controller is known and runs here.
     pub fn is_ready(&self) -> bool {
         let routes = self.routes.load();
-        !self.is_draining() && self.serving.is_ok() && routes.cluster.is_some() && routes.controller.is_some()
+        let has_controller = routes.controller.is_some() && self.controller_error().is_none();
+        !self.is_draining() && self.serving.is_ok() && routes.cluster.is_some() && has_controller
     }
 
     /// Refuses a call that requires a higher feature level than the cluster has, and names the nodes that keep the

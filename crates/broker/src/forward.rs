@@ -14,6 +14,7 @@ use flotilla_types::{Failure, NodeId, Reason};
 use futures::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +31,13 @@ pub trait Forward: Send + Sync + std::fmt::Debug + 'static {
         request: Bytes,
         trace: Option<TraceContext>,
     ) -> BoxFuture<'_, Result<Bytes, ForwardError>>;
+
+    /// The reason that a running node gives for staying out of consensus. Needs no accepted connection, and has its own
+    /// timeout.
+    fn why_out_of_service(&self, node: NodeId) -> BoxFuture<'_, Option<String>> {
+        let _ = node;
+        Box::pin(std::future::ready(None))
+    }
 }
 
 /// Why there is no answer.
@@ -76,6 +84,13 @@ pub(crate) struct Peers {
 impl Peers {
     pub fn new(forward: Arc<dyn Forward>, timeout: Duration, metrics: Metrics) -> Self {
         Self { forward, timeout, metrics }
+    }
+
+    /// The reasons of those nodes that run but stay out of consensus.
+    pub async fn out_of_service(&self, nodes: Vec<NodeId>) -> BTreeMap<NodeId, String> {
+        let probes: Vec<_> = nodes.iter().map(|node| self.forward.why_out_of_service(*node)).collect();
+        let reasons = futures::future::join_all(probes).await;
+        nodes.into_iter().zip(reasons).filter_map(|(node, why)| Some((node, why?))).collect()
     }
 
     /// Asks another node.

@@ -6,7 +6,7 @@ use crate::admin::reports::NodeReport;
 use crate::config::DiskConfig;
 use crate::core::Core;
 use crate::disk::DiskState;
-use crate::routes::{PartitionRoute, Routes};
+use crate::routes::PartitionRoute;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{NodeId, PartitionId, ShardId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,10 +72,12 @@ pub(crate) async fn health(admin: &Admin) -> Health {
     }
     let routes = admin.routes();
     let online: Vec<NodeId> = routes.nodes.iter().filter(|(_, n)| n.online).map(|(id, _)| *id).collect();
-    let reports = admin.gather(online, None).await;
+    let offline: Vec<NodeId> = routes.nodes.keys().copied().filter(|id| !online.contains(id)).collect();
+    let (reports, out_of_service) =
+        tokio::join!(admin.gather(online, None), admin.peers.out_of_service(offline));
     let states = admin.states(&routes, routes.partitions().collect()).await;
     Health::of(vec![
-        check_nodes(&routes, &reports),
+        check_nodes(&routes.nodes.keys().copied().collect::<Vec<_>>(), &reports, &out_of_service),
         check_controller(admin),
         check_coordinators(admin, &reports),
         check_leaders(&states),
@@ -84,7 +86,7 @@ pub(crate) async fn health(admin: &Admin) -> Health {
         check_backlog(&reports, admin.config.produce_in_flight_bytes.0),
         check_broken(&reports),
         check_orphans(&reports),
-        check_quarantine(&reports),
+        check_quarantine(&reports, &out_of_service),
         check_access(&reports),
         check_upgrade(admin),
     ])
@@ -97,14 +99,32 @@ fn listed(all: &[String], separator: &str) -> String {
     if more.is_empty() { shown } else { format!("{shown}{separator}and {} more", more.len()) }
 }
 
-fn check_nodes(routes: &Routes, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
-    let silent: Vec<String> =
-        routes.nodes.keys().filter(|id| !reports.contains_key(id)).map(ToString::to_string).collect();
-    if silent.is_empty() {
-        return check("nodes", Status::Healthy, format!("all {} answer", routes.nodes.len()));
+fn check_nodes(
+    members: &[NodeId],
+    reports: &BTreeMap<NodeId, NodeReport>,
+    out_of_service: &BTreeMap<NodeId, String>,
+) -> Check {
+    let missing = members.iter().copied().filter(|id| !reports.contains_key(id));
+    let (running, silent): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
+        missing.partition(|id| out_of_service.contains_key(id));
+    let is_majority_lost = (running.len() + silent.len()) * 2 >= members.len();
+    let non_members = reports.values().flat_map(|report| report.non_members.iter().copied()).collect();
+    let problems: Vec<String> = [
+        ("no answer from", silent),
+        ("out of service (see quarantine)", running),
+        ("in initial_nodes but not a member (nodes cannot be added)", non_members),
+    ]
+    .into_iter()
+    .filter(|(_, nodes)| !nodes.is_empty())
+    .map(|(what, nodes)| {
+        format!("{what}: {}", nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+    })
+    .collect();
+    if problems.is_empty() {
+        return check("nodes", Status::Healthy, format!("all {} answer", members.len()));
     }
-    let status = if silent.len() * 2 >= routes.nodes.len() { Status::Unhealthy } else { Status::Degraded };
-    check("nodes", status, format!("of {} nodes, no answer from: {}", routes.nodes.len(), silent.join(", ")))
+    let status = if is_majority_lost { Status::Unhealthy } else { Status::Degraded };
+    check("nodes", status, format!("of {} nodes, {}", members.len(), problems.join("; ")))
 }
 
 fn check_controller(core: &Core) -> Check {
@@ -277,8 +297,12 @@ fn check_orphans(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     }
 }
 
-fn check_quarantine(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
+fn check_quarantine(
+    reports: &BTreeMap<NodeId, NodeReport>,
+    out_of_service: &BTreeMap<NodeId, String>,
+) -> Check {
     let with = reports.values().filter_map(|report| Some((report.node, report.quarantine.as_ref()?)));
+    let with = with.chain(out_of_service.iter().map(|(node, why)| (*node, why)));
     let lines: Vec<String> = with.map(|(node, why)| format!("node {node}: {why}")).collect();
     match lines.is_empty() {
         true => check("quarantine", Status::Healthy, "none".to_owned()),
@@ -331,6 +355,7 @@ mod tests {
             quarantine: None,
             in_flight_bytes: 0,
             is_open: false,
+            non_members: Vec::new(),
         };
         BTreeMap::from([(report.node, report)])
     }
@@ -366,6 +391,20 @@ mod tests {
         let mut older = report(DiskState::Normal, 0);
         older.values_mut().for_each(|report| report.disk_total = 0);
         assert_eq!(check_disks(&older, &DiskConfig::default()).detail, "node 2: free space is unknown");
+    }
+
+    #[test]
+    fn nodes_that_are_out_of_service_or_not_members_are_named() {
+        let mut reports = report(DiskState::Normal, 0);
+        let out = BTreeMap::from([(NodeId(3), "an old copy".to_owned())]);
+        let nodes = check_nodes(&[1, 2, 3].map(NodeId), &reports, &out);
+        assert_eq!(nodes.status, Status::Unhealthy);
+        assert_eq!(nodes.detail, "of 3 nodes, no answer from: 1; out of service (see quarantine): 3");
+        assert_eq!(check_quarantine(&reports, &out).detail, "node 3: an old copy");
+        reports.values_mut().for_each(|report| report.non_members = vec![NodeId(4)]);
+        let nodes = check_nodes(&[NodeId(2)], &reports, &BTreeMap::new());
+        assert_eq!(nodes.status, Status::Degraded);
+        assert!(nodes.detail.ends_with("not a member (nodes cannot be added): 4"), "{nodes:?}");
     }
 
     #[test]

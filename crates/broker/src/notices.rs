@@ -14,6 +14,8 @@ pub(crate) struct Notices {
     pub leaders_changed: Notify,
     /// Shards that stopped here, and why.
     pub broken: Mutex<BTreeMap<ShardId, String>>,
+    /// Shards in which corrupt data was found before this start, and why.
+    pub earlier_damage: Mutex<BTreeMap<ShardId, String>>,
     /// Replicas that lost what they had acknowledged, and why.
     pub reverted: Mutex<BTreeMap<(ShardId, NodeId), String>>,
 }

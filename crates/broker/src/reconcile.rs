@@ -182,6 +182,7 @@ impl Reconciler {
         drop(broken);
         self.notices.reverted.lock().retain(|(of, _), _| *of != shard);
         self.suspects.lock().remove(&shard);
+        self.notices.earlier_damage.lock().remove(&shard);
         self.groups.watermarks.forget(shard);
     }
 

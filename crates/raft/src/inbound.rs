@@ -153,6 +153,8 @@ impl Host {
             tracing::warn!(%from, shard = %shard.id(), %error, "an append frame is refused");
             Refusal::Malformed
         })?;
+        let entries = request.entries.iter().map(|entry| entry.log_id);
+        self.check_divergence(shard, &request.vote, request.prev_log_id.into_iter().chain(entries))?;
         if !request.entries.is_empty() {
             shard.resume("entries from the leader");
         }
@@ -340,6 +342,7 @@ impl Host {
         if checkpoint.at != to_raft(from_raft(&at)) {
             return Err(Refusal::Malformed);
         }
+        self.check_divergence(&shard, &vote, [at])?;
         let meta = SnapshotMeta { last_log_id: Some(at), last_membership: checkpoint.membership };
         shard.resume("a snapshot from the leader");
         let links = self.links.clone();

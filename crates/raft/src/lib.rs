@@ -38,6 +38,7 @@ mod campaign;
 pub mod config;
 #[cfg(test)]
 mod conformance;
+mod divergence;
 mod encoding;
 pub mod error;
 mod fast_election;

@@ -51,6 +51,8 @@ struct State {
     vote: Option<Vote>,
     /// In memory only: after a restart the leader reports it again.
     committed: Option<LogId>,
+    /// The last entry that was applied before the start or installed from a snapshot.
+    restored: Option<u64>,
     /// Index rows below this offset point to entries up to this index.
     index_floor: Option<(u64, Offset)>,
 }
@@ -87,6 +89,7 @@ impl LogStore {
             purged,
             vote,
             committed: None,
+            restored: marks.applied.map(|applied| applied.id.index.0),
             index_floor: None,
         };
         let read_max_bytes = limits.read_max_bytes;
@@ -104,6 +107,7 @@ impl LogStore {
     pub fn installed(&self, at: LogId) {
         let mut state = self.inner.state.lock();
         state.recent.purge(at.index);
+        state.restored = Some(at.index);
         state.purged = state.purged.max(Some(at));
         if state.last.is_none_or(|last| last.index < at.index) {
             state.last = Some(at);
@@ -413,6 +417,15 @@ impl RaftLogStorage<Types> for LogStore {
         let from = last.map_or(0, |last| last.index + 1);
         {
             let mut state = self.inner.state.lock();
+            let committed = state.committed.map(|id| id.index).max(state.restored);
+            if let Some(committed) = committed.filter(|committed| *committed >= from) {
+                let why = format!(
+                    "the leader truncates the log from entry {from}, but entry {committed} is committed: this replica \
+                     has stopped and keeps its data"
+                );
+                self.inner.health.break_down(why.clone());
+                return Err(io::Error::other(why));
+            }
             if !planted(Mutant::OffsetReuseAfterTruncate) {
                 state.recent.truncate(from);
             }

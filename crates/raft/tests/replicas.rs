@@ -169,6 +169,53 @@ async fn a_replica_that_lost_its_log_does_not_take_the_leader_with_it() {
     assert!(cluster.nodes[&leader].witness.fatal.lock().unwrap().is_empty());
 }
 
+/// Two nodes lose their stores, and continue with a shorter or a longer log.
+#[tokio::test(start_paused = true)]
+async fn a_replica_keeps_applied_entries_that_the_majority_has_lost() {
+    for new_records in [1, 40] {
+        let mut cluster = Cluster::start(3, config()).await;
+        cluster.start_shard(SHARD, &[1, 2, 3]).await;
+        for _ in 0..20 {
+            cluster.append(SHARD, b"acknowledged").await;
+        }
+        cluster.converge(SHARD).await;
+        let (keeper, others) = (NodeId(1), [NodeId(2), NodeId(3)]);
+        let applied = cluster.shard(keeper, SHARD).progress().applied.unwrap();
+        // The applied position is synced with a later entry.
+        cluster.append(SHARD, b"acknowledged").await;
+        cluster.converge(SHARD).await;
+        cluster.kill(keeper);
+        for id in others {
+            cluster.kill(id);
+            cluster.stores.insert(id, MemoryStore::new(identity(id)));
+        }
+        for id in others {
+            cluster.revive(id).await;
+        }
+        cluster.start_shard(SHARD, &[1, 2, 3]).await;
+        // Their term must pass the one that the third node knows.
+        for _ in 0..=applied.term.0 {
+            let leader = cluster.leader(SHARD).await;
+            cluster.append(SHARD, b"new").await;
+            cluster.kill(leader);
+            cluster.revive(leader).await;
+            cluster.host(leader).start_shard(SHARD, Kind::Partition, None).await.unwrap();
+        }
+        for _ in 0..new_records {
+            cluster.append(SHARD, b"new").await;
+        }
+        cluster.revive(keeper).await;
+        cluster.host(keeper).start_shard(SHARD, Kind::Partition, None).await.unwrap();
+        let node = &cluster.nodes[&keeper];
+        let (_, why) =
+            eventually("a stopped replica", || node.witness.broken.lock().unwrap().first().cloned()).await;
+        assert!(why.contains("keeps its data"), "{why}");
+        assert!(node.witness.fatal.lock().unwrap().is_empty());
+        let kept = node.store.log_row(SHARD, applied.index).unwrap().unwrap();
+        assert_eq!(kept.id, applied);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_broken_shard_stops_alone() {
     let cluster = Cluster::start(3, config()).await;

@@ -2,12 +2,12 @@
 
 use crate::config::{Config, LoadError, Overrides, ignored_variables, load};
 use crate::exit;
-use crate::node::{Node, StartError};
+use crate::node::{Node, StartError, Startup};
 use crate::reload;
 use crate::shutdown::Signals;
 use crate::telemetry::Levels;
 use clap::Parser;
-use flotilla_broker::store::{Identity, OpenMode};
+use flotilla_broker::store::Identity;
 use flotilla_types::ClusterId;
 use flotilla_types::bytesize::ByteSize;
 use std::io::Write as _;
@@ -21,10 +21,10 @@ pub struct Arguments {
     #[arg(long, value_name = "FILE", env = "FLOTILLA_CONFIG")]
     pub config: Option<PathBuf>,
 
-    /// Make a new store in an empty data directory. Without it an empty directory is refused: it may be
-    /// a disk that was lost, or not mounted
-    #[arg(long)]
-    pub init: bool,
+    /// Create a store in an empty data directory, for the first start of a new cluster; use --init=all. Without it an
+    /// empty directory is refused: it may be a disk that was lost, or not mounted
+    #[arg(long, value_name = "NODES", num_args = 0..=1, require_equals = true, default_missing_value = "majority")]
+    pub init: Option<Init>,
 
     /// Print the effective settings as TOML, secrets masked, and end
     #[arg(long)]
@@ -42,6 +42,15 @@ pub struct Arguments {
     /// Any setting, as in the file: --set limits.connections=100 (repeatable)
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
     pub settings: Vec<(String, String)>,
+}
+
+/// Which initial nodes must confirm that the cluster is new.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Init {
+    /// Wait for all initial nodes
+    All,
+    /// Accept a majority after 30 s, at the risk of creating a second cluster; the same as a bare --init
+    Majority,
 }
 
 fn setting(text: &str) -> Result<(String, String), String> {
@@ -164,24 +173,37 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
     if let Err(error) = reload::on_hangup(config.clone(), levels, move || Ok(settings(&again)?.0)) {
         return refused(&format!("cannot take signals: {error}"), exit::FAILED);
     }
-    let mode = if arguments.init || arguments.dev { OpenMode::Init } else { OpenMode::Existing };
-    let data = config.data_dir.clone();
-    let scheme = if config.tls.is_on() { "https" } else { "http" };
-    let node = tokio::select! {
-        started = Node::start(config, mode) => match started {
-            Ok(node) => node,
-            Err(error) => {
-                tracing::error!("{error}");
-                let is_setting = matches!(error, StartError::Exposed { .. });
-                return refused(&error.to_string(), if is_setting { exit::USAGE } else { exit::FAILED });
-            }
-        },
-        name = signals.next() => return refused(&format!("{name} during start"), exit::FAILED),
+    let mut startup = match arguments.init {
+        Some(Init::All) => Startup::InitAll,
+        Some(Init::Majority) => Startup::InitMajority,
+        None if arguments.dev => Startup::InitAll,
+        None => Startup::Existing,
     };
-    if arguments.dev {
-        announce(&node, scheme, &data);
-    }
-    let name = signals.next().await;
+    let scheme = if config.tls.is_on() { "https" } else { "http" };
+    let (node, name) = loop {
+        let node = tokio::select! {
+            started = Node::start(config.clone(), startup) => match started {
+                Ok(node) => node,
+                Err(error) => {
+                    tracing::error!("{error}");
+                    let is_setting = matches!(error, StartError::Exposed { .. });
+                    return refused(&error.to_string(), if is_setting { exit::USAGE } else { exit::FAILED });
+                }
+            },
+            name = signals.next() => return refused(&format!("{name} during start"), exit::FAILED),
+        };
+        if arguments.dev {
+            announce(&node, scheme, &config.data_dir);
+        }
+        let ended = tokio::select! {
+            name = signals.next() => Ok(name),
+            exclusion = node.excluded() => Err(exclusion),
+        };
+        match ended {
+            Ok(name) => break (node, name),
+            Err(exclusion) => startup = node.quarantine(exclusion).await,
+        }
+    };
     tracing::info!("{name}: stopping; once more ends the process at once");
     tokio::select! {
         () = node.stop() => {
@@ -219,6 +241,16 @@ fn refused(why: &str, code: u8) -> u8 {
 mod tests {
     use super::*;
     use flotilla_types::NodeId;
+
+    #[test]
+    fn init_takes_an_optional_value() {
+        let init =
+            |flag: &str| Arguments::try_parse_from(["flotilla-server", flag]).ok().map(|parsed| parsed.init);
+        assert_eq!(init("--init"), Some(Some(Init::Majority)));
+        assert_eq!(init("--init=all"), Some(Some(Init::All)));
+        assert_eq!(init("--dev"), Some(None));
+        assert_eq!(init("--init=some"), None);
+    }
 
     #[test]
     fn each_development_directory_has_its_own_cluster_id() {

@@ -44,6 +44,8 @@ use tonic_health::server::HealthReporter;
 pub struct Api {
     /// Does what is asked.
     pub broker: Arc<Broker>,
+    /// Reaches the other nodes, also while this one is quarantined.
+    pub transport: Arc<crate::peer::PeerTransport>,
     /// Contexts and answers.
     pub calls: call::Calls,
     /// Bounds.

@@ -143,6 +143,8 @@ flotilla_types::metrics! {
         register("flotilla_metrics_exports", "Times all metrics were sent to the collector, by result");
     peer_received: Counter =
         register_with_unit("flotilla_server_peer_received", "Bytes of frames from other nodes", Unit::Bytes);
+    damaged_shards: Gauge =
+        register("flotilla_server_damaged_shards", "Shards with corrupt data on this disk, including those found before a restart");
     peer_refused: Counter = register("flotilla_server_peer_refused", "Hellos of other nodes that were refused");
 }
 

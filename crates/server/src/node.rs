@@ -1,5 +1,7 @@
 //! One node: its parts, in the order they start and, reversed, stop.
 
+mod admission;
+mod records;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -7,12 +9,14 @@ mod watch;
 
 use crate::config::{Config, InitialNode};
 use crate::http::Pages;
+use crate::identity::Exclusion;
 use crate::peer::PeerTransport;
 use crate::shutdown::{Phase, Phases};
 use flotilla_broker::Broker;
 use flotilla_broker::store::{OpenMode, Store};
 use flotilla_types::NodeId;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -26,6 +30,7 @@ pub struct Node {
     pub addresses: Addresses,
     /// Why it serves no data, if so.
     pub quarantined: Option<String>,
+    data_dir: PathBuf,
     phases: Phases,
     pages: Pages,
     store: Option<Arc<dyn Store>>,
@@ -36,6 +41,28 @@ pub struct Node {
     probes: JoinSet<()>,
     /// Raft and its traffic. `None` only while stopping.
     peer_runtime: Option<tokio::runtime::Runtime>,
+}
+
+/// What a node does with its data directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Startup {
+    /// Opens its store, and refuses an empty directory.
+    Existing,
+    /// In an empty directory, creates a store once all initial nodes have confirmed that this is safe.
+    InitAll,
+    /// The same, but a majority is enough when the other nodes have been unreachable for 30 s.
+    InitMajority,
+    /// Leaves the directory alone, for this reason.
+    Quarantined(String),
+}
+
+impl From<OpenMode> for Startup {
+    fn from(mode: OpenMode) -> Self {
+        match mode {
+            OpenMode::Existing => Self::Existing,
+            OpenMode::Init => Self::InitAll,
+        }
+    }
 }
 
 /// Where a node listens: as bound, so with real ports.
@@ -90,8 +117,23 @@ pub enum StartError {
 
 impl Node {
     /// Starts everything. Returns when the node serves what it can; it is ready when the cluster is.
-    pub async fn start(config: Config, mode: OpenMode) -> Result<Self, StartError> {
-        start::start(config, mode).await
+    /// With an empty or copied directory it first waits for the other initial nodes.
+    pub async fn start(config: Config, startup: impl Into<Startup>) -> Result<Self, StartError> {
+        Box::pin(start::start(config, startup.into())).await
+    }
+
+    /// Waits until a peer that was unreachable at the start shows that this node has lost data.
+    pub async fn excluded(&self) -> Exclusion {
+        self.transport.registry().excluded().await
+    }
+
+    /// Leaves consensus at once, records why, and stops. Returns how to start the node again.
+    pub async fn quarantine(self, exclusion: Exclusion) -> Startup {
+        self.transport.stop();
+        let (data_dir, store) = (self.data_dir.clone(), self.transport.registry().me().store);
+        let why = blocking(move || exclusion.record(&data_dir, store)).await;
+        self.stop().await;
+        Startup::Quarantined(why)
     }
 
     /// Returns once clients may be sent here, or `limit` has passed: whether it is ready.
@@ -144,9 +186,9 @@ impl Drop for Node {
     }
 }
 
-/// Work that blocks, at start and stop only; the rest is the broker's pool's.
+/// Blocking work of the node itself; the broker has its own pool.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    #[expect(clippy::disallowed_methods, reason = "opening and closing the store happen once each")]
+    #[expect(clippy::disallowed_methods, reason = "at most one such call runs per task")]
     let done = tokio::task::spawn_blocking(work).await;
     match done {
         Ok(value) => value,

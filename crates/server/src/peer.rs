@@ -6,6 +6,7 @@
 //! when the connection is lost: Raft sends again what still matters.
 
 mod connection_log;
+pub(crate) mod discovery;
 mod frames;
 mod link;
 mod queue;
@@ -129,6 +130,10 @@ impl PeerTransport {
         self.links.read().get(&peer).map(|link| link.arrive(&self.shared))
     }
 
+    pub(crate) fn registry(&self) -> &PeerRegistry {
+        &self.shared.registry
+    }
+
     pub(crate) fn knows(&self, peer: NodeId) -> bool {
         self.links.read().contains_key(&peer)
     }
@@ -180,6 +185,10 @@ impl Forward for PeerTransport {
             let link = self.link(to).map_err(|e| ForwardError::Unreachable { node: to, why: e.why })?;
             link.forward(&self.shared, request, trace).await
         })
+    }
+
+    fn why_out_of_service(&self, node: NodeId) -> BoxFuture<'_, Option<String>> {
+        Box::pin(self.probe_reason(node))
     }
 }
 

@@ -8,7 +8,7 @@
 //! | `marker` | how far the write-ahead log must reach, see [`marker`](crate::marker) |
 //! | `db/` | the database |
 //! | `segments/` | payloads of the log, see [`segments`](crate::segments) |
-//! | `peers` | the stores of the other nodes; the server writes it |
+//! | `peers`, `peer-batches`, `origin`, `quarantine`, `damaged` | written by the server |
 //! | `ballast` | space reserved for the operator, see [`ballast`](crate::ballast) |
 //! | `damaged-log-*/` | copy of the last write-ahead log that was truncated at a hole |
 
@@ -171,7 +171,7 @@ fn holds_nothing_foreign(root: &Path) -> Result<bool, OpenError> {
 
 fn foreign_file(root: &Path) -> Result<Option<String>, OpenError> {
     // A fresh file system has a lost+found.
-    const OURS: [&str; 9] = [
+    const OURS: [&str; 13] = [
         "lock",
         "identity",
         "identity.unfinished",
@@ -179,6 +179,10 @@ fn foreign_file(root: &Path) -> Result<Option<String>, OpenError> {
         "db",
         "segments",
         "peers",
+        "peer-batches",
+        "origin",
+        "quarantine",
+        "damaged",
         "ballast",
         "lost+found",
     ];

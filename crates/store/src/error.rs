@@ -48,7 +48,10 @@ pub enum OpenError {
     )]
     Processor(&'static str),
     /// There is no store, and creating one was not requested.
-    #[error("{} holds no store; start once with --init to make one", .0.display())]
+    #[error(
+        "{} holds no store; mount or restore it, or, for the first start of a new cluster, start once with --init=all",
+        .0.display()
+    )]
     Empty(PathBuf),
     /// The directory for a new store holds other files.
     #[error("{} is not empty and holds no store of ours ({found}); choose another directory", path.display())]

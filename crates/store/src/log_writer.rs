@@ -29,6 +29,7 @@ use flotilla_types::{Clock, LogId, LogIndex, Mutant, ShardId, Term, planted};
 use rocksdb::{DB, WriteBatch, WriteOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Called once, with the reason, when a write, a sync or the marker fails, or a sync hangs. The process
 /// should end.
@@ -72,6 +73,8 @@ pub(crate) struct LogWriter {
     pub tails: Tails,
     /// Number of the last batch that was written.
     pub number: u64,
+    /// Number of the last batch that this process has synced. Set before any `done` of the batch.
+    pub synced_batch: Arc<AtomicU64>,
     pub marker: Arc<MarkerWriter>,
     pub reclaimer: Arc<Reclaimer>,
     pub commit_max_bytes: usize,
@@ -150,6 +153,7 @@ impl LogWriter {
         if sync {
             self.presence.check()?;
             self.marker.synced(self.number);
+            self.synced_batch.store(self.number, Ordering::Release);
             self.metrics.syncs.inc();
             self.metrics.sync_seconds.observe(synced.since(started).as_secs_f64());
         }

@@ -18,7 +18,7 @@ use crate::reader::{Reader, family};
 use crate::rocks::{Parts, RocksStore};
 use crate::rows::{IDENTITY_KEY, batch_number, family};
 use crate::watchdog::Watchdog;
-use flotilla_types::{Clock, ClusterId, FeatureLevel, LevelRange, NodeId};
+use flotilla_types::{Clock, ClusterId, FeatureLevel, LevelRange, NodeId, StoreId};
 use rocksdb::{DB, WriteBatch, WriteOptions};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -49,6 +49,17 @@ impl Expected {
     /// Whether opening makes a store, because there is none.
     pub fn makes_store(&self) -> bool {
         self.mode == OpenMode::Init && directory::has_store(&self.path).is_ok_and(|has_store| !has_store)
+    }
+
+    /// Chooses the id of the store that [`OpenMode::Init`] will create, durably, so that peers can record it first.
+    /// `None` if the directory is damaged or already has a store.
+    pub fn reserve_store_id(&self) -> Result<Option<StoreId>, OpenError> {
+        let directory = Directory::open(&self.path, true)?;
+        match find(&directory)? {
+            Found::Nothing => Ok(Some(begin(&directory, self)?.store)),
+            Found::Unfinished(identity) => check_identity(&identity, self).map(|()| Some(identity.store)),
+            Found::Finished(_) | Found::Broken(_) => Ok(None),
+        }
     }
 }
 
@@ -123,14 +134,7 @@ fn check_and_open(
             check_identity(&identity, expected)?;
             finish(&directory, config, identity, &*clock)?
         }
-        Found::Nothing if init => {
-            if let Some(found) = directory.foreign_file()? {
-                return Err(OpenError::NotOurs { path: expected.path.clone(), found });
-            }
-            let identity = Identity::new(expected.cluster, expected.node);
-            directory::write_durably(&directory.unfinished_identity(), &identity.encode())?;
-            finish(&directory, config, identity, &*clock)?
-        }
+        Found::Nothing if init => finish(&directory, config, begin(&directory, expected)?, &*clock)?,
         Found::Unfinished(_) | Found::Nothing => return Err(OpenError::Empty(expected.path.clone())),
     };
     let metrics = Metrics::default();
@@ -215,6 +219,16 @@ pub(crate) fn stored_level(directory: &Directory, identity: Identity) -> Arc<Nod
         directory::write_durably(&path, &raised.encode()).map_err(|error| error.to_string())
     };
     NodeLevel::new(LevelRange::SUPPORTED, identity.level(), Box::new(save))
+}
+
+/// Writes the identity of a new store into an empty directory.
+fn begin(directory: &Directory, expected: &Expected) -> Result<Identity, OpenError> {
+    if let Some(found) = directory.foreign_file()? {
+        return Err(OpenError::NotOurs { path: expected.path.clone(), found });
+    }
+    let identity = Identity::new(expected.cluster, expected.node);
+    directory::write_durably(&directory.unfinished_identity(), &identity.encode())?;
+    Ok(identity)
 }
 
 /// Creates the parts of a new store. A crash at any point is harmless: until the last rename the store is

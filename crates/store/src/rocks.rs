@@ -37,12 +37,15 @@ use rocksdb::DB;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::thread::JoinHandle;
 use tokio::sync::Semaphore;
 
 #[derive(Debug)]
 pub struct RocksStore {
     identity: Identity,
+    start_batch: u64,
+    synced_batch: Arc<AtomicU64>,
     level: Arc<NodeLevel>,
     reader: Reader,
     log: Arc<LogRows>,
@@ -131,6 +134,7 @@ impl RocksStore {
         let log = Arc::new(LogRows::new(reader.clone(), segments));
         let reclaimer = Arc::new(Reclaimer::default());
         let watchdog = Arc::new(Watchdog::new(config.sync_timeout));
+        let synced_batch = Arc::new(AtomicU64::new(0));
         let writer = LogWriter {
             db: Arc::clone(&db),
             log: Arc::clone(&log),
@@ -140,6 +144,7 @@ impl RocksStore {
             queue: Arc::clone(&queue),
             tails,
             number,
+            synced_batch: Arc::clone(&synced_batch),
             marker: Arc::clone(&marker),
             reclaimer: Arc::clone(&reclaimer),
             commit_max_bytes: config.commit_max_bytes.get(),
@@ -181,6 +186,8 @@ impl RocksStore {
         };
         Ok(Self {
             identity,
+            start_batch: number,
+            synced_batch,
             level: opening::stored_level(&directory, identity),
             reader,
             log,
@@ -201,6 +208,16 @@ impl RocksStore {
 
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
+    }
+
+    /// The last batch that the store had when it was opened, at least 1.
+    pub fn start_batch(&self) -> u64 {
+        self.start_batch
+    }
+
+    /// The last batch that this process has synced; 0 before the first. No later start finds a lower number.
+    pub fn synced_batch(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.synced_batch)
     }
 
     /// Runs a read under the watchdog, and records an I/O error.

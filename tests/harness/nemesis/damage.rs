@@ -112,6 +112,7 @@ impl Arena {
             if path.exists() {
                 flip(&path, at, bit);
             }
+            std::fs::remove_file(data.join("damaged")).ok();
         }
     }
 

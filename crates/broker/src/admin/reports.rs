@@ -42,6 +42,9 @@ pub(crate) struct NodeReport {
     /// Whoever reaches it may do everything. Absent from older nodes.
     #[serde(default)]
     pub is_open: bool,
+    /// Nodes in its `initial_nodes` that are not members of the cluster. Absent from older nodes.
+    #[serde(default)]
+    pub non_members: Vec<NodeId>,
 }
 
 impl Admin {
@@ -54,6 +57,7 @@ impl Admin {
         };
         let wanted = |id: ShardId| id != ShardId::CONTROLLER;
         let reverted = self.notices.reverted.lock().clone();
+        let (suspect, non_members) = (self.suspect_shards(), self.non_members());
         NodeReport {
             node: self.info.id,
             led: led.iter().filter(|shard| wanted(shard.id())).filter_map(|s| self.led_state(s)).collect(),
@@ -62,12 +66,13 @@ impl Admin {
             disk_total: usage.total,
             disk_error: self.disk_error(),
             broken: self.notices.broken.lock().clone(),
-            suspect: self.suspects.lock().clone(),
+            suspect,
             reverted: reverted.into_iter().map(|((shard, node), why)| (shard, node, why)).collect(),
             orphans: self.orphans.lock().clone(),
             quarantine: self.quarantined().map(str::to_owned),
             in_flight_bytes: self.admission.in_flight(),
             is_open: self.is_open,
+            non_members,
         }
     }
 

@@ -187,6 +187,14 @@ impl Broker {
         Ok(health::health(&self.admin).await)
     }
 
+    /// The cluster's health for a quarantined node, which has authorized its own caller. `None` if this node stops.
+    pub async fn health_for_peer(&self) -> Option<Health> {
+        // On the broker's threads: the calling thread may be needed for consensus.
+        let (mut task, admin) = (tokio::task::JoinSet::new(), std::sync::Arc::clone(&self.admin));
+        task.spawn_on(async move { health::health(&admin).await }, &self.runtime);
+        task.join_next().await?.ok()
+    }
+
     /// Refuses a call about nodes, events and traces to those who may not see the cluster.
     pub fn permit_cluster(&self, context: &Context) -> Result<(), Denied> {
         self.permit(context, [cluster(Operation::Describe)])

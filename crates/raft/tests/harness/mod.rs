@@ -72,7 +72,7 @@ pub struct Node {
     pub host: Arc<Host>,
     pub witness: Arc<Witness>,
     /// The store as this process of the node has it.
-    store: MemoryStore,
+    pub store: MemoryStore,
 }
 
 /// Tokio's clock, which tests pause.

@@ -77,7 +77,13 @@ impl Cluster for Api {
         request: Request<v1::GetHealthRequest>,
     ) -> Result<Response<v1::Health>, Status> {
         let context = self.calls.context(&request);
-        let work = async { self.broker.health(&context).await.map(health_to_wire) };
+        let work = async {
+            let own = health_to_wire(self.broker.health(&context).await?);
+            let Some(why) = self.broker.quarantined() else { return Ok::<_, admin::Error>(own) };
+            // A quarantined node knows nothing about the cluster.
+            let line = format!("node {}: {why}", self.broker.node());
+            Ok(self.transport.peer_health().await.map_or(own, |health| with_quarantine(health, line)))
+        };
         self.calls.unary("GetHealth", &context, Changes::Nothing, work).await
     }
 
@@ -323,7 +329,22 @@ fn gone(topic: &TopicRoute) -> v1::metadata::TopicRoute {
     })
 }
 
-fn health_to_wire(health: Health) -> v1::Health {
+/// Adds this node's quarantine to a peer's report, which lacks it if this node is not a member.
+fn with_quarantine(mut health: v1::Health, line: String) -> v1::Health {
+    let degraded = v1::health::Status::Degraded;
+    let check = health.checks.iter_mut().find(|check| check.name == "quarantine");
+    if let Some(check) = check.filter(|check| !check.detail.contains(&line)) {
+        let is_first = check.status() == v1::health::Status::Healthy;
+        check.detail = if is_first { line } else { format!("{}; {line}", check.detail) };
+        check.set_status(degraded);
+    }
+    if health.status() == v1::health::Status::Healthy {
+        health.set_status(degraded);
+    }
+    health
+}
+
+pub(crate) fn health_to_wire(health: Health) -> v1::Health {
     let status = |status: health::Status| match status {
         health::Status::Healthy => v1::health::Status::Healthy,
         health::Status::Degraded => v1::health::Status::Degraded,

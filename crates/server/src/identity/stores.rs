@@ -6,12 +6,10 @@
 //!
 //! The file is text, a line `node store` for each peer, replaced as a whole.
 
+use super::files;
 use flotilla_types::{Mutant, NodeId, StoreId, planted};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::fs::File;
-use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
@@ -27,14 +25,20 @@ impl KnownStores {
     /// Reads what was kept at `path`; nothing where there is no such file. `Err` where it is damaged:
     /// without it a peer that lost its records would be believed.
     pub fn open(path: &Path) -> Result<Self, String> {
-        let text = match std::fs::read_to_string(path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-            Err(error) => return Err(format!("cannot read {}: {error}", path.display())),
-        };
+        let text = files::read(path)?.unwrap_or_default();
         let stores = text.lines().map(parse).collect::<Option<BTreeMap<_, _>>>();
         let stores = stores.ok_or_else(|| format!("{} is damaged", path.display()))?;
         Ok(Self { path: Some(path.to_owned()), stores: Mutex::new(stores) })
+    }
+
+    /// Writes the file of a new node, with the other founders of its cluster.
+    pub(crate) fn create(path: &Path, founders: &BTreeMap<NodeId, StoreId>) -> Result<(), String> {
+        write(path, founders)
+    }
+
+    /// The recorded store of `node`.
+    pub(crate) fn of(&self, node: NodeId) -> Option<StoreId> {
+        self.stores.lock().get(&node).copied().filter(|_| !planted(Mutant::NodeIdReuse))
     }
 
     /// The store that `node` is known with; `store` is remembered if none is, unless that cannot be written.
@@ -49,7 +53,7 @@ impl KnownStores {
             && let Err(error) = write(path, &stores)
         {
             stores.remove(&node);
-            return Err(format!("cannot write {}: {error}", path.display()));
+            return Err(error);
         }
         Ok(None)
     }
@@ -60,18 +64,12 @@ fn parse(line: &str) -> Option<(NodeId, StoreId)> {
     Some((NodeId(node.parse().ok()?), StoreId(Uuid::parse_str(store).ok()?)))
 }
 
-/// Beside it, synced, renamed, directory synced: the old file or the new one, never half of one.
-fn write(path: &Path, stores: &BTreeMap<NodeId, StoreId>) -> std::io::Result<()> {
+fn write(path: &Path, stores: &BTreeMap<NodeId, StoreId>) -> Result<(), String> {
     let mut text = String::new();
     for (node, store) in stores {
-        writeln!(text, "{node} {store}").map_err(std::io::Error::other)?;
+        text += &format!("{node} {store}\n");
     }
-    let fresh = path.with_extension("new");
-    let mut file = File::create(&fresh)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&fresh, path)?;
-    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+    files::write(path, &text)
 }
 
 #[cfg(test)]

@@ -1,13 +1,15 @@
-//! The start, in order: listeners, store, transport, Raft, broker, services.
+//! The start, in order: listeners, store, transport, admission, Raft, broker, services.
 
-use super::{Addresses, Node, StartError, blocking, own_entry, spec, watch};
+use super::admission::Admission;
+use super::{Addresses, Node, StartError, Startup, blocking, own_entry, records, spec, watch};
 use crate::certificates;
 use crate::config::{AuthMode, Config, InitialNode};
 use crate::grpc::{self, authentication};
 use crate::http::{self, Pages, Readiness};
-use crate::identity::{Identity, KnownStores, PeerRegistry};
+use crate::identity::{Identity, KnownBatches, KnownStores, PeerRegistry};
 use crate::listener::{self, Settings};
 use crate::metrics::{Metrics, Process};
+use crate::peer::discovery::{DiscoveryService, NodeState};
 use crate::peer::{PeerService, PeerTransport};
 use crate::permissions;
 use crate::shutdown::{Phase, Phases};
@@ -15,19 +17,21 @@ use crate::telemetry::export;
 use crate::telemetry::traces::Collected;
 use flotilla_broker::store::{Expected, NodeLevel, OpenMode, Opened, RocksStore, Store};
 use flotilla_broker::{Broker, BrokerObserver, NodeInfo, Parts, Serving};
+use flotilla_proto::peer::v1::discovery_server::DiscoveryServer;
 use flotilla_raft::{Host, Inbound, Transport};
 use flotilla_tls::{NodeTls, Port, Require};
 use flotilla_types::random::Seeded;
 use flotilla_types::time::SystemClock;
 use flotilla_types::{Clock, FeatureLevel, LevelRange, Random, StoreId};
 use prometheus_client::registry::Registry;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, StartError> {
+pub(super) async fn start(mut config: Config, startup: Startup) -> Result<Node, StartError> {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     let random: Arc<dyn Random> = Arc::new(Seeded::from_entropy());
     let phases = Phases::default();
@@ -55,6 +59,10 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
     let (http, http_at) = bind("listen.http", &config.listen.http)?;
     let addresses = Addresses { client: client_at, peer: peer_at, http: http_at };
     let exposed = why_exposed(&config, &addresses);
+    let mode = match startup {
+        Startup::InitAll | Startup::InitMajority => OpenMode::Init,
+        Startup::Existing | Startup::Quarantined(_) => OpenMode::Existing,
+    };
     let expected =
         Expected { path: config.data_dir.clone(), cluster: config.cluster_id, node: config.node_id, mode };
     if let Some(why) = exposed {
@@ -71,27 +79,45 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
     let mut probes = JoinSet::new();
     probes.spawn(http::serve(http, door(Port::Http), http_connections, pages.clone(), phases.clone()));
 
-    let opened = open(&config, expected, Arc::clone(&clock)).await?;
+    // Peers can probe this node from here on. Their streams are refused until it takes part in consensus.
+    let mut guard = RuntimeGuard(None);
+    let peer_runtime = &*guard.0.insert(peer_runtime(&config)?);
+    let service = PeerService::default();
+    let discovery = DiscoveryService::new(config.cluster_id, config.node_id);
+    let routes = tonic::service::Routes::new(service.clone().into_server())
+        .add_service(DiscoveryServer::new(discovery.clone()));
+    let settings = Settings { door: door(Port::Peer), ..Settings::peer(&config.peer, &config.limits) };
+    serve_peers(peer, settings, routes, &phases, &metrics, &clock, peer_runtime);
+
+    let client = TcpListener::from_std(client).map_err(|error| StartError::System(error.to_string()))?;
+    let admission = Admission {
+        config: &config,
+        tls: tls.as_ref(),
+        discovery: &discovery,
+        pages: &pages,
+        clock: &*clock,
+        clients: &client,
+    };
+    let needs_all = startup == Startup::InitAll;
+    let mut quarantined = match startup {
+        Startup::Quarantined(why) => Some(why),
+        _ if expected.makes_store() => admission.before_creating(&expected, needs_all).await?,
+        _ => None,
+    };
+    let mut store = None;
+    if quarantined.is_none() {
+        match open(&config, expected, Arc::clone(&clock)).await? {
+            Opened::Sound(sound) => store = Some(Arc::new(sound)),
+            Opened::Quarantined(quarantine) => quarantined = Some(quarantine.to_string()),
+        }
+    }
     for path in [&config.data_dir, &config.tls.key, &config.auth.admin_token_file] {
         permissions::check(path);
     }
     for path in [&config.tls.ca, Path::new(&config.auth.openid.keys), &config.auth.openid.ca] {
         permissions::check_trusted(path);
     }
-    let (store, quarantined, store_id) = match opened {
-        Opened::Sound(store) => {
-            store.metrics().register(&mut registry);
-            let id = store.identity().store;
-            (Some(Arc::new(store) as Arc<dyn Store>), None, id)
-        }
-        Opened::Quarantined(quarantine) => {
-            let id = quarantine.identity.map_or(StoreId(uuid::Uuid::nil()), |identity| identity.store);
-            (None, Some(quarantine.to_string()), id)
-        }
-    };
 
-    let mut guard = RuntimeGuard(None);
-    let peer_runtime = &*guard.0.insert(peer_runtime(&config)?);
     let own = own_entry(&config, &addresses);
     if config.initial_nodes.is_empty() && addresses.client.ip().is_unspecified() {
         tracing::warn!(
@@ -104,19 +130,11 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
     let me = Identity {
         cluster: config.cluster_id,
         node: config.node_id,
-        store: store_id,
+        store: store.as_ref().map_or(StoreId(uuid::Uuid::nil()), |store| store.identity().store),
         incarnation: random.bits(),
     };
-    let stores = match &store {
-        Some(_) => KnownStores::open(&config.data_dir.join("peers")),
-        None => Ok(KnownStores::default()),
-    };
-    let level = match &store {
-        Some(store) => Arc::clone(store.level()),
-        None => NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE),
-    };
     let transport = PeerTransport::new(
-        PeerRegistry::new(me, stores.map_err(StartError::System)?, level),
+        peer_registry(me, store.as_deref(), &config.data_dir).map_err(StartError::System)?,
         config.peer.clone(),
         tls.clone(),
         metrics.clone(),
@@ -124,6 +142,22 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
         peer_runtime.handle().clone(),
     );
     listed.iter().for_each(|node| transport.configure(node.node_id, &node.peer));
+    if store.is_some() {
+        quarantined = admission.before_consensus(&transport).await?;
+    }
+    if let Some(why) = &quarantined {
+        discovery.set(NodeState::Quarantined);
+        discovery.set_reason(why);
+        if let Some(store) = store.take() {
+            blocking(move || store.close()).await.map_err(|error| StartError::System(error.to_string()))?;
+        }
+    }
+    let mut damage = BTreeMap::new();
+    if let Some(store) = &store {
+        store.metrics().register(&mut registry);
+        damage = records::load_damage(&config.data_dir).map_err(StartError::System)?;
+    }
+    let store = store.map(|store| store as Arc<dyn Store>);
 
     let on_fatal = || Box::new(|why: &str| -> () { crate::exit::fatal(why) }) as flotilla_broker::OnFatal;
     let observer = BrokerObserver::new(&config.broker, broker_metrics, on_fatal()).traced(tracer.clone());
@@ -150,11 +184,9 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
     let registry = Arc::new(registry);
     pages.show(Arc::clone(&registry));
 
-    let service = PeerService::new(Arc::clone(&transport));
     if let Ok(serving) = &serving {
         transport.start(&(Arc::clone(&serving.host) as Arc<dyn Inbound>));
-        let settings = Settings { door: door(Port::Peer), ..Settings::peer(&config.peer, &config.limits) };
-        serve_peers(peer, settings, &service, &phases, &metrics, &clock, peer_runtime);
+        service.attach(Arc::clone(&transport));
     }
     let broker = Broker::start(
         config.broker.clone(),
@@ -173,6 +205,20 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
     )
     .await?;
     service.answer_with(Arc::clone(&broker) as Arc<dyn crate::peer::Answer>);
+    let mut tasks = JoinSet::new();
+    if store.is_some() {
+        broker.restore_damage(damage.clone());
+        discovery.set(NodeState::Serving(Arc::clone(&transport), Arc::clone(&broker)));
+        let (broker, transport) = (Arc::clone(&broker), Arc::clone(&transport));
+        tasks.spawn(records::run(
+            config.data_dir.clone(),
+            damage,
+            broker,
+            transport,
+            metrics.clone(),
+            phases.clone(),
+        ));
+    }
 
     let (health, _) = tonic_health::server::health_reporter();
     grpc::report_health(&health, false).await;
@@ -182,6 +228,7 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
     });
     let api = grpc::Api {
         broker: Arc::clone(&broker),
+        transport: Arc::clone(&transport),
         calls: grpc::call::Calls::new(Arc::clone(&clock), config.limits.deadline, metrics.clone(), tracer),
         limits: Arc::new(config.limits.clone()),
         phases: phases.clone(),
@@ -191,8 +238,6 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
         authenticator,
     };
     let routes = grpc::routes(api, health.clone()).map_err(|error| StartError::System(error.to_string()))?;
-    let client = TcpListener::from_std(client).map_err(|error| StartError::System(error.to_string()))?;
-    let mut tasks = JoinSet::new();
     let who = export::service(traces, config.node_id.get(), &config.cluster_id.to_string());
     if let Some(outgoing) = outgoing {
         let (endpoint, phases) = (traces.endpoint.clone(), phases.clone());
@@ -231,7 +276,20 @@ pub(super) async fn start(mut config: Config, mode: OpenMode) -> Result<Node, St
         data = %config.data_dir.display(), "started"
     );
     let peer_runtime = guard.0.take();
-    Ok(Node { broker, addresses, quarantined, phases, pages, store, transport, tasks, probes, peer_runtime })
+    let data_dir = config.data_dir.clone();
+    Ok(Node {
+        broker,
+        addresses,
+        quarantined,
+        data_dir,
+        phases,
+        pages,
+        store,
+        transport,
+        tasks,
+        probes,
+        peer_runtime,
+    })
 }
 
 /// Whether clients must say who they are, with a certificate at least.
@@ -268,6 +326,17 @@ async fn open(config: &Config, expected: Expected, clock: Arc<dyn Clock>) -> Res
     Ok(blocking(move || RocksStore::open(&settings, &expected, on_fatal, clock)).await?)
 }
 
+/// This node's identity, with the records that it keeps beside its store.
+fn peer_registry(me: Identity, store: Option<&RocksStore>, data_dir: &Path) -> Result<PeerRegistry, String> {
+    let Some(store) = store else {
+        let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
+        return Ok(PeerRegistry::new(me, KnownStores::default(), level));
+    };
+    let registry =
+        PeerRegistry::new(me, KnownStores::open(&data_dir.join("peers"))?, Arc::clone(store.level()));
+    Ok(registry.with_batches(KnownBatches::open(data_dir)?, store.start_batch(), store.synced_batch()))
+}
+
 /// Shuts a runtime down if the start fails. Dropping it inside another runtime would panic and hide the error.
 struct RuntimeGuard(Option<tokio::runtime::Runtime>);
 
@@ -300,13 +369,12 @@ fn peer_threads(set: u32) -> usize {
 fn serve_peers(
     listener: std::net::TcpListener,
     settings: Settings,
-    service: &PeerService,
+    routes: tonic::service::Routes,
     phases: &Phases,
     metrics: &Metrics,
     clock: &Arc<dyn Clock>,
     runtime: &tokio::runtime::Runtime,
 ) {
-    let routes = tonic::service::Routes::new(service.clone().into_server());
     let (phases, metrics, clock) = (phases.clone(), metrics.clone(), Arc::clone(clock));
     runtime.spawn(async move {
         let listener = TcpListener::from_std(listener).expect("a bound socket can be watched");

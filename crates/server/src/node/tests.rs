@@ -18,6 +18,7 @@ mod access;
 mod cluster_id;
 mod exposed;
 mod groups;
+mod identity;
 mod queue;
 mod tls;
 mod transactions;

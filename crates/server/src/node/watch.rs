@@ -24,9 +24,10 @@ pub(super) async fn readiness(broker: Arc<Broker>, pages: Pages, health: HealthR
                 (Some(why), _) => Readiness::ReadyBut(format!("disk: {why}")),
                 (None, Some(why)) => Readiness::ReadyBut(format!("coordinators: {why}")),
             },
-            None => {
-                Readiness::Not("the cluster's controller has no leader that this node can reach".to_owned())
-            }
+            None => Readiness::Not(match broker.controller_error() {
+                Some(why) => format!("this node's replica of the controller has stopped: {why}"),
+                None => "the cluster's controller has no leader that this node can reach".to_owned(),
+            }),
         };
         if pages.set(readiness.clone()) {
             report_health(&health, ready).await;

@@ -105,7 +105,7 @@ impl Link {
     }
 
     /// Where to look for it, the likeliest place first.
-    fn places(&self) -> Vec<String> {
+    pub(super) fn places(&self) -> Vec<String> {
         let known = self.endpoint.lock().clone();
         let configured = self.configured.clone().filter(|configured| *configured != known);
         let mut places: Vec<String> = std::iter::once(known).chain(configured).collect();
@@ -250,7 +250,7 @@ fn is_refused(error: &dyn std::error::Error) -> bool {
     false
 }
 
-fn endpoint(address: &str, settings: &Settings) -> Result<Endpoint, String> {
+pub(super) fn endpoint(address: &str, settings: &Settings) -> Result<Endpoint, String> {
     Ok(Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| format!("address {address:?}: {error}"))?
         .connect_timeout(settings.connect_timeout)
@@ -421,9 +421,10 @@ impl Keeper {
             let (queue, shared, labels) = (Arc::clone(&queue), Arc::clone(&shared), labels.clone());
             async move {
                 if hello.is_some() {
-                    return Some((wire::Packet { hello, frames: Vec::new() }, None));
+                    return Some((wire::Packet { hello, ..wire::Packet::default() }, None));
                 }
-                let packet = queue.pop(shared.settings.packet_bytes.get()).await;
+                let mut packet = queue.pop(shared.settings.packet_bytes.get()).await;
+                packet.wire.synced_batch = shared.registry.synced_batch();
                 let metrics = &shared.metrics;
                 metrics.link_packets.get_or_create(&labels).inc();
                 metrics.link_frames.get_or_create(&labels).inc_by(packet.wire.frames.len() as u64);

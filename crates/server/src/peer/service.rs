@@ -1,6 +1,6 @@
 //! The answering side: takes other nodes' packets and forwarded calls.
 
-use crate::identity::Refused;
+use crate::identity::{Refused, Synced};
 use crate::peer::link::PACKET_MAX_BYTES;
 use crate::peer::{PeerTransport, frames};
 use bytes::Bytes;
@@ -28,9 +28,10 @@ impl Answer for Broker {
 }
 
 /// Serves `flotilla.peer.v1.Peer`.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct PeerService {
-    transport: Arc<PeerTransport>,
+    /// Set once the node takes part in consensus. Until then all calls are refused.
+    transport: Arc<OnceLock<Arc<PeerTransport>>>,
     /// Carries out forwarded calls; set once the broker runs.
     answer: Arc<OnceLock<Arc<dyn Answer>>>,
 }
@@ -44,7 +45,18 @@ impl std::fmt::Debug for PeerService {
 impl PeerService {
     /// For the peer listener.
     pub fn new(transport: Arc<PeerTransport>) -> Self {
-        Self { transport, answer: Arc::default() }
+        let service = Self::default();
+        service.attach(transport);
+        service
+    }
+
+    /// Starts to accept peers. Once.
+    pub fn attach(&self, transport: Arc<PeerTransport>) {
+        assert!(self.transport.set(transport).is_ok(), "a service has one transport");
+    }
+
+    fn transport(&self) -> Result<&Arc<PeerTransport>, Status> {
+        self.transport.get().ok_or_else(|| Status::failed_precondition("the node is starting or quarantined"))
     }
 
     /// Forwarded calls go here. Once.
@@ -60,10 +72,11 @@ impl PeerService {
     }
 
     fn greet(&self, hello: Option<&wire::Hello>) -> Result<NodeId, Status> {
-        let shared = &self.transport.shared;
+        let transport = self.transport()?;
+        let shared = &transport.shared;
         let checked = hello
             .ok_or(Refused::Missing)
-            .and_then(|hello| shared.registry.check(hello, |node| self.transport.knows(node)));
+            .and_then(|hello| shared.registry.check(hello, |node| transport.knows(node)));
         checked.map_err(|refused| {
             shared.metrics.peer_refused.inc();
             tracing::warn!("refused a node: {refused}");
@@ -80,7 +93,8 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<wire::Packet>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
-        let shared = Arc::clone(&self.transport.shared);
+        let transport = self.transport()?;
+        let shared = Arc::clone(&transport.shared);
         let mut packets = request.into_inner();
         let first = tokio::time::timeout(shared.settings.connect_timeout, packets.message())
             .await
@@ -95,7 +109,8 @@ impl Peer for PeerService {
         let greeting = wire::Receipt {
             hello: Some(shared.registry.hello(from, hello.map_or(wire::Lane::Control, wire::Hello::lane))),
         };
-        let arrived = self.transport.arrive(from);
+        let incarnation = hello.map_or(0, |hello| hello.incarnation);
+        let arrived = transport.arrive(from);
         // The answer's stream reads the packets: it is dropped with its connection, and nothing is left behind.
         let receipts = futures::stream::unfold(Some((packets, Some(greeting), arrived)), move |state| {
             let shared = Arc::clone(&shared);
@@ -112,7 +127,11 @@ impl Peer for PeerService {
                     }
                     match packets.message().await {
                         Ok(Some(packet)) => match shared.registry.levels().check(from) {
-                            Ok(()) => deliver(&shared, from, lane, packet),
+                            Ok(()) => {
+                                let synced = Synced { incarnation, batch: packet.synced_batch };
+                                shared.registry.batches().record(from, synced);
+                                deliver(&shared, from, lane, packet);
+                            }
                             Err(refused) => {
                                 return Some((Err(Status::failed_precondition(refused.to_string())), None));
                             }

@@ -1,0 +1,264 @@
+//! Probes the other initial nodes before a store is created and before consensus starts, so that a node that has lost
+//! data neither votes nor creates a second cluster.
+
+mod decision;
+
+use super::{StartError, blocking};
+use crate::config::{Config, InitialNode};
+use crate::http::{Pages, Readiness};
+use crate::identity::{Exclusion, Identity, KnownStores, PeerRegistry, origin};
+use crate::peer::PeerTransport;
+use crate::peer::discovery::{DiscoveryService, NodeState, Prober};
+use decision::{Decision, Directory, MAJORITY_AFTER, Reply, decide};
+use flotilla_broker::store::{Expected, NodeLevel};
+use flotilla_proto::peer::v1 as wire;
+use flotilla_tls::NodeTls;
+use flotilla_types::{Clock, FeatureLevel, LevelRange, Mutant, NodeId, StoreId, planted};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tonic::Code;
+
+/// Interval between two rounds of probes.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// Client connections wait this long for an ordinary start. Later ones are closed, so that clients use other nodes.
+const CLIENT_WAIT: Duration = Duration::from_secs(2);
+
+/// The parts of a starting node that admission uses. Its methods return why the node is quarantined, if it is.
+pub(super) struct Admission<'a> {
+    pub config: &'a Config,
+    pub tls: Option<&'a Arc<NodeTls>>,
+    pub discovery: &'a DiscoveryService,
+    pub pages: &'a Pages,
+    pub clock: &'a dyn Clock,
+    pub clients: &'a TcpListener,
+}
+
+impl Admission<'_> {
+    /// Waits until a store may be created in the empty directory.
+    pub async fn before_creating(
+        &self,
+        expected: &Expected,
+        needs_all: bool,
+    ) -> Result<Option<String>, StartError> {
+        if self.peers().is_empty() || planted(Mutant::NodeIdReuse) {
+            return Ok(None);
+        }
+        let (data_dir, expected) = (&self.config.data_dir, expected.clone());
+        let Some(store) = blocking(move || expected.reserve_store_id()).await? else { return Ok(None) };
+        if let Some(why) = Exclusion::recorded(data_dir, store).map_err(StartError::System)? {
+            return Ok(Some(why));
+        }
+        let initial = self.config.initial_nodes.iter().map(|node| node.node_id).collect();
+        self.discovery.set(NodeState::Empty { store, initial });
+        let me =
+            Identity { cluster: self.config.cluster_id, node: self.config.node_id, store, incarnation: 0 };
+        let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
+        let registry = PeerRegistry::new(me, KnownStores::default(), level);
+        let directory = if needs_all { Directory::Empty } else { Directory::EmptyWithMajority };
+        let replies = match self.wait(directory, &registry).await {
+            Ok(replies) => replies,
+            Err(exclusion) => return Ok(Some(exclusion.record(data_dir, store))),
+        };
+        self.discovery.set(NodeState::Opening);
+        // Once a peer has a store, another empty node may be a founder that has lost its directory.
+        let is_first =
+            replies.iter().all(|(_, reply)| matches!(reply, Reply::Empty(_) | Reply::Unreachable(_)));
+        let founders = replies.into_iter().filter_map(|(node, reply)| match reply {
+            Reply::Empty(store) if is_first => Some((node, store)),
+            _ => None,
+        });
+        KnownStores::create(&data_dir.join("peers"), &founders.collect()).map_err(StartError::System)?;
+        Ok(None)
+    }
+
+    /// Waits until the open store may be used for consensus.
+    pub async fn before_consensus(
+        &self,
+        transport: &Arc<PeerTransport>,
+    ) -> Result<Option<String>, StartError> {
+        let (data_dir, store) = (&self.config.data_dir, transport.registry().me().store);
+        if let Some(why) = Exclusion::recorded(data_dir, store).map_err(StartError::System)? {
+            return Ok(Some(why));
+        }
+        self.discovery.set(NodeState::Starting(Arc::clone(transport)));
+        if self.peers().is_empty() {
+            return Ok(None);
+        }
+        let is_copy = origin::is_copy(data_dir).map_err(StartError::System)?;
+        let directory = if is_copy == Some(true) { Directory::Copied } else { Directory::Original };
+        if let Err(exclusion) = self.wait(directory, transport.registry()).await {
+            return Ok(Some(exclusion.record(data_dir, store)));
+        }
+        // A node must start on a full disk too.
+        if is_copy != Some(false)
+            && let Err(error) = origin::mark(data_dir)
+        {
+            tracing::warn!("{error}");
+        }
+        Ok(None)
+    }
+
+    fn peers(&self) -> Vec<&InitialNode> {
+        self.config.initial_nodes.iter().filter(|node| node.node_id != self.config.node_id).collect()
+    }
+
+    /// Probes until there is a decision, and returns the last replies.
+    async fn wait(
+        &self,
+        directory: Directory,
+        registry: &PeerRegistry,
+    ) -> Result<Vec<(NodeId, Reply)>, Exclusion> {
+        let decided = tokio::select! {
+            decided = self.probe_until_decided(directory, registry) => decided,
+            never = close_connections(self.clients) => match never {},
+        };
+        self.discovery.set_reason("");
+        self.pages.set(Readiness::Not("starting".to_owned()));
+        decided
+    }
+
+    async fn probe_until_decided(
+        &self,
+        directory: Directory,
+        registry: &PeerRegistry,
+    ) -> Result<Vec<(NodeId, Reply)>, Exclusion> {
+        let prober = Prober { registry, settings: &self.config.peer, tls: self.tls };
+        let (mut since, mut unreachable) = (self.clock.monotonic(), Vec::new());
+        loop {
+            let mut probes = Vec::new();
+            for peer in self.peers() {
+                probes.push(probe(prober, peer, directory));
+            }
+            let replies = futures::future::join_all(probes).await;
+            let before = std::mem::replace(&mut unreachable, unreachable_nodes(&replies));
+            if directory == Directory::EmptyWithMajority
+                && unreachable.iter().any(|node| !before.contains(node))
+            {
+                since = self.clock.monotonic();
+            }
+            match decide(directory, &replies, self.clock.monotonic().since(since)) {
+                Decision::Proceed => return Ok(replies),
+                Decision::ProceedWithout(nodes) => {
+                    tracing::warn!(
+                        "creating a store without {nodes}, unreachable for {MAJORITY_AFTER:?}: if the cluster already \
+                         exists there, this creates a second, empty one; --init=all waits for all initial nodes"
+                    );
+                    return Ok(replies);
+                }
+                Decision::Wait(nodes) => self.report_wait(directory, &nodes),
+                Decision::StayOut(exclusion) => return Err(exclusion),
+            }
+            tokio::time::sleep(PROBE_INTERVAL).await;
+        }
+    }
+
+    fn report_wait(&self, directory: Directory, nodes: &str) {
+        let why = match directory {
+            Directory::Original => return,
+            Directory::Empty | Directory::EmptyWithMajority => format!(
+                "the data directory is empty; waiting for {nodes} to confirm that the cluster is new: start all initial nodes"
+            ),
+            Directory::Copied => format!(
+                "the data directory is a copy; waiting for {nodes} to confirm that it is current: start all nodes, or, if \
+                 this node has not run since the copy was taken, delete {} and start it again",
+                origin::path(&self.config.data_dir).display()
+            ),
+        };
+        if self.discovery.set_reason(&why) {
+            tracing::info!("{why}");
+            self.pages.set(Readiness::Not(why));
+        }
+    }
+}
+
+fn unreachable_nodes(replies: &[(NodeId, Reply)]) -> Vec<NodeId> {
+    let unreachable = replies.iter().filter(|(_, reply)| matches!(reply, Reply::Unreachable(_)));
+    unreachable.map(|(node, _)| *node).collect()
+}
+
+async fn close_connections(listener: &TcpListener) -> Infallible {
+    tokio::time::sleep(CLIENT_WAIT).await;
+    loop {
+        if listener.accept().await.is_err() {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+        }
+    }
+}
+
+async fn probe(prober: Prober<'_>, peer: &InitialNode, directory: Directory) -> (NodeId, Reply) {
+    let (node, limit) = (peer.node_id, prober.settings.connect_timeout);
+    let is_empty = matches!(directory, Directory::Empty | Directory::EmptyWithMajority);
+    let reply = async {
+        match prober.probe(node, &peer.peer, false).await {
+            Ok(response) => interpret(prober.registry, node, &response, is_empty),
+            Err(status) if status.code() != Code::Unimplemented => {
+                Reply::Unreachable(status.message().to_owned())
+            }
+            // An older build, which listens only while it has a store.
+            Err(_) if is_empty => interpret_greeting(node, prober.greet(node, &peer.peer).await),
+            Err(_) => Reply::NoRecord,
+        }
+    };
+    let reply = tokio::time::timeout(limit, reply).await;
+    (node, reply.unwrap_or_else(|_| Reply::Unreachable(format!("no response within {limit:?}"))))
+}
+
+fn interpret(registry: &PeerRegistry, peer: NodeId, response: &wire::ProbeResponse, is_empty: bool) -> Reply {
+    let is_member = response.members.contains(&registry.me().node.get());
+    match response.state() {
+        wire::NodeState::Unspecified | wire::NodeState::Opening => Reply::Opening,
+        wire::NodeState::Quarantined => Reply::Unusable("it is quarantined"),
+        wire::NodeState::Empty => match uuid::Uuid::parse_str(&response.store_id) {
+            Ok(store) if is_member => Reply::Empty(StoreId(store)),
+            _ => Reply::Unusable("its initial_nodes do not list this node"),
+        },
+        wire::NodeState::Starting | wire::NodeState::Serving => {
+            // The records of a replaced store may be those of another cluster with the same id.
+            if registry.record_of(peer).is_some_and(|known| known.store_id != response.store_id) {
+                return Reply::Unusable("its data directory was replaced");
+            }
+            match &response.caller {
+                Some(record) => {
+                    registry.check_own(peer, record).map_or_else(Reply::Excludes, |()| Reply::Accepts)
+                }
+                None if is_member || !is_empty => Reply::NoRecord,
+                None if response.members.is_empty() => Reply::Opening,
+                None => Reply::Excludes(Exclusion::NotMember { peer }),
+            }
+        }
+    }
+}
+
+/// Older builds give the reason of a refusal as text only.
+fn interpret_greeting(peer: NodeId, greeted: Result<(), tonic::Status>) -> Reply {
+    match greeted {
+        Ok(()) => Reply::NoRecord,
+        Err(status) if status.message().contains("it is known with store") => {
+            Reply::Excludes(Exclusion::Replaced { peer })
+        }
+        Err(status) if status.message().contains("is not among the nodes") => {
+            Reply::Excludes(Exclusion::NotMember { peer })
+        }
+        Err(_) => Reply::Unusable("it runs an older build and has not accepted this node"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusals_of_older_builds_are_recognized() {
+        let peer = NodeId(1);
+        let refused = |text| interpret_greeting(peer, Err(tonic::Status::failed_precondition(text)));
+        let replaced =
+            "node 2 comes with store a, it is known with store b: a lost disk comes back under a new node id";
+        assert_eq!(refused(replaced), Reply::Excludes(Exclusion::Replaced { peer }));
+        let unknown = "node 4 is not among the nodes of this cluster";
+        assert_eq!(refused(unknown), Reply::Excludes(Exclusion::NotMember { peer }));
+        assert!(matches!(refused("this node is still starting"), Reply::Unusable(_)));
+        assert_eq!(interpret_greeting(peer, Ok(())), Reply::NoRecord);
+    }
+}
