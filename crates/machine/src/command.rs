@@ -23,6 +23,16 @@ pub enum Command {
         log_start: Offset,
         now: TimestampMs,
     },
+    /// Partition: a trim that also counts, per queue group, the unsettled records that it deletes.
+    Discard {
+        /// First offset to keep.
+        log_start: Offset,
+        now: TimestampMs,
+    },
+    /// Partition or coordinator: move the log time back to `now`, after a wrong clock has advanced it.
+    ResetTime {
+        now: TimestampMs,
+    },
     /// Partition: make a checkpoint now, on quiet partitions where bytes alone would not.
     Checkpoint {
         now: TimestampMs,
@@ -115,6 +125,8 @@ mod kind {
     /// An append that joins a transaction: the transactional id, then the fields of an append.
     pub const APPEND_JOINING: u8 = 6;
     pub const END_TRANSACTION: u8 = 7;
+    pub const RESET_TIME: u8 = 8;
+    pub const DISCARD: u8 = 9;
 }
 
 impl Command {
@@ -141,6 +153,15 @@ impl Command {
             Self::Trim { log_start, now } => {
                 out.push(kind::TRIM);
                 log_start.put(out);
+                now.put(out);
+            }
+            Self::Discard { log_start, now } => {
+                out.push(kind::DISCARD);
+                log_start.put(out);
+                now.put(out);
+            }
+            Self::ResetTime { now } => {
+                out.push(kind::RESET_TIME);
                 now.put(out);
             }
             Self::Checkpoint { now } => {
@@ -182,6 +203,10 @@ impl Command {
             }
             kind::END_TRANSACTION => Self::EndTransaction(Field::take(&mut reader)?),
             kind::TRIM => Self::Trim { log_start: Field::take(&mut reader)?, now: Field::take(&mut reader)? },
+            kind::DISCARD => {
+                Self::Discard { log_start: Field::take(&mut reader)?, now: Field::take(&mut reader)? }
+            }
+            kind::RESET_TIME => Self::ResetTime { now: Field::take(&mut reader)? },
             kind::CHECKPOINT => Self::Checkpoint { now: Field::take(&mut reader)? },
             kind::AUDIT => Self::Audit { at: Field::take(&mut reader)?, chain: Field::take(&mut reader)? },
             kind::CONFIGURE => Self::Configure(Field::take(&mut reader)?),

@@ -23,7 +23,7 @@ pub struct Coordinator {
 /// The part that every command changes.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Head {
-    /// The latest time of any command. Never decreases.
+    /// The latest time of any command. Only `ResetTime` decreases it.
     log_time: TimestampMs,
     /// Commands since the last checkpoint.
     commands: u32,
@@ -58,6 +58,11 @@ impl Coordinator {
         let outcome = match command {
             Command::Group(command) => self.apply_to_groups(at, command, &mut changes),
             Command::Transaction(command) => self.apply_to_transactions(command, &mut changes),
+            // Groups and transactional ids keep their later times, which only delays their expiry.
+            Command::ResetTime { now } => {
+                self.head.log_time = self.head.log_time.min(*now);
+                Outcome::Noop
+            }
             _ => return Ruled::unchanged(Outcome::Misdirected),
         };
         self.head.commands = self.head.commands.saturating_add(1);

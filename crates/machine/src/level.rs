@@ -10,6 +10,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
     // Version, then kind.
     match header {
         [1, 1..=7 | 32..=49 | 64..=78 | 96..=102 | 112..=114, ..] => FeatureLevel::BASE,
+        [1, 8..=9, ..] => FeatureLevel::RETENTION,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -24,6 +25,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
     // Version, then kind.
     match (value.first(), key.first()) {
         (Some(1), Some(1..=2 | 16..=27 | 32..=41 | 64..=73 | 96..=98)) => FeatureLevel::BASE,
+        (Some(1), Some(28..=29)) => FeatureLevel::RETENTION,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

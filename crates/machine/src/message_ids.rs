@@ -243,6 +243,17 @@ impl MessageIds {
         }
     }
 
+    /// Windows that began later than `now` begin now.
+    pub(crate) fn reset_time(&mut self, now: TimestampMs, changes: &mut ChangeSet) {
+        for (base_offset, Kept { batch, .. }) in &mut self.by_offset {
+            if batch.append_time > now {
+                batch.until = now.saturating_add(batch.until.saturating_sub(batch.append_time));
+                batch.append_time = now;
+                row::put(changes, RowKind::MessageIds, &base_offset.get().to_be_bytes(), &*batch);
+            }
+        }
+    }
+
     pub(crate) fn rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
         let row = |(base_offset, kept): (&Offset, &Kept)| {
             row::row(RowKind::MessageIds, &base_offset.get().to_be_bytes(), &kept.batch)

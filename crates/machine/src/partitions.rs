@@ -8,11 +8,13 @@
 mod checkpoints;
 mod refusal;
 mod settings;
+mod time_resets;
 mod transactions;
 
 pub use checkpoints::Checkpoint;
 pub use refusal::{KnownMessageId, Refusal};
 pub use settings::Settings;
+pub use time_resets::TimeResets;
 pub use transactions::{Aborted, Fate, Marker, Open, TRANSACTIONS_MAX, Transactions};
 
 use crate::command::{Append, Command};
@@ -42,6 +44,7 @@ pub struct Partition {
     message_ids: MessageIds,
     transactions: Transactions,
     queues: Queues,
+    time_resets: TimeResets,
 }
 
 /// The part that every timed command changes.
@@ -128,6 +131,11 @@ impl Partition {
         self.head.log_time
     }
 
+    /// Corrections of append times that lie in the future.
+    pub fn time_resets(&self) -> &TimeResets {
+        &self.time_resets
+    }
+
     /// Bytes of bodies in the log from the last purge point on, refused and repeated ones included.
     pub fn bytes(&self) -> u64 {
         self.head.bytes_logged.saturating_sub(self.checkpoints.purged().map_or(0, |purged| purged.bytes))
@@ -169,6 +177,8 @@ impl Partition {
         match command {
             Command::Append(append) => self.append(at, append),
             Command::Trim { log_start, now } => Ok(self.trim(*log_start, *now)),
+            Command::Discard { log_start, now } => Ok(self.discard(*log_start, *now)),
+            Command::ResetTime { now } => Ok(self.reset_time(*now)),
             Command::Checkpoint { now } => Ok(self.checkpoint(at, *now)),
             Command::Configure(settings) => Ok(self.configure(settings)),
             Command::EndTransaction(marker) => Ok(self.end_transaction(marker)),
@@ -363,6 +373,40 @@ impl Partition {
         ruled
     }
 
+    fn discard(&mut self, log_start: Offset, now: TimestampMs) -> Ruled {
+        let mut counts = ChangeSet::default();
+        if log_start <= self.head.next_offset {
+            self.queues.count_dropped(log_start, &mut counts);
+        }
+        let mut ruled = self.trim(log_start, now);
+        ruled.changes.state.append(&mut counts.state);
+        ruled
+    }
+
+    /// Moves the log time back, and with it every time from which an expiry or a delay is counted.
+    fn reset_time(&mut self, now: TimestampMs) -> Ruled {
+        let mut ruled = Ruled::unchanged(Outcome::Noop);
+        let Head { log_time, log_start, next_offset, last_append_time, .. } = self.head;
+        if log_time <= now {
+            return ruled;
+        }
+        let changes = &mut ruled.changes;
+        if last_append_time > now {
+            self.head.last_append_time = now;
+            self.time_resets.add(log_start, next_offset, now, changes);
+        }
+        self.head.log_time = now;
+        self.checkpoints.reset_time(now, changes);
+        self.producers.reset_time(now, changes);
+        self.message_ids.reset_time(now, changes);
+        self.queues.reset_time(log_time.saturating_sub(now), now, changes);
+        if self.head == Head::default() {
+            row::delete(changes, RowKind::Partition, &[]);
+        }
+        self.put_head(changes);
+        ruled
+    }
+
     fn checkpoint(&mut self, at: LogId, now: TimestampMs) -> Ruled {
         let mut ruled = Ruled::unchanged(Outcome::Noop);
         self.pass_time(now, &mut ruled.changes);
@@ -410,7 +454,7 @@ impl Partition {
         self.checkpoints.add(checkpoint, &mut ruled.changes);
     }
 
-    /// No value of this row ever decreases, so the row is never deleted.
+    /// Only a reset of the log time can return this row to its default, and deletes it then.
     fn put_head(&self, changes: &mut ChangeSet) {
         if self.head != Head::default() {
             row::put(changes, RowKind::Partition, &[], &self.head);
@@ -437,6 +481,7 @@ impl Partition {
         self.transactions.rows(out);
         self.message_ids.undecided_rows(out);
         self.queues.rows(out);
+        self.time_resets.rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -451,9 +496,12 @@ impl Partition {
             RowKind::OpenTransaction => self.transactions.load_open(row),
             RowKind::AbortedTransaction => self.transactions.load_aborted(row),
             RowKind::UndecidedIds => self.message_ids.load_undecided(row),
-            RowKind::Queue | RowKind::QueuePolicy | RowKind::QueueSettled | RowKind::QueueRecord => {
-                self.queues.load(row)
-            }
+            RowKind::Queue
+            | RowKind::QueuePolicy
+            | RowKind::QueueSettled
+            | RowKind::QueueRecord
+            | RowKind::QueueDropped => self.queues.load(row),
+            RowKind::TimeResets => self.time_resets.load(row),
             _ => Err(row.misplaced()),
         }
     }

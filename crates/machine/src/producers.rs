@@ -227,6 +227,17 @@ impl Producers {
         forgotten
     }
 
+    /// Moves times that are later than `now` back to it.
+    pub(crate) fn reset_time(&mut self, now: TimestampMs, changes: &mut ChangeSet) {
+        for (id, producer) in self.by_id.iter_mut().filter(|(_, producer)| producer.last_append > now) {
+            if self.by_last_append.remove(&(producer.last_append, *id)) {
+                self.by_last_append.insert((now, *id));
+            }
+            producer.last_append = now;
+            row::put(changes, RowKind::Producer, &id.get().to_be_bytes(), &*producer);
+        }
+    }
+
     pub(crate) fn rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
         if planted(Mutant::DedupNotInSnapshot) {
             return;

@@ -128,6 +128,9 @@ impl Queues {
         if queue.policy != Policy::default() {
             row::delete(step.changes, RowKind::QueuePolicy, group.as_str().as_bytes());
         }
+        if queue.dropped > 0 {
+            row::delete(step.changes, RowKind::QueueDropped, group.as_str().as_bytes());
+        }
         row::delete(step.changes, RowKind::Queue, group.as_str().as_bytes());
         Outcome::Deleted { existed: true }
     }
@@ -142,6 +145,30 @@ impl Queues {
         }
     }
 
+    /// Counts the unsettled records below `log_start`, which are about to be deleted.
+    pub(crate) fn count_dropped(&mut self, log_start: Offset, changes: &mut ChangeSet) {
+        for (group, queue) in &mut self.0 {
+            let unsettled = queue.open(log_start);
+            if unsettled > 0 {
+                queue.dropped = queue.dropped.saturating_add(unsettled);
+                row::put(changes, RowKind::QueueDropped, group.as_str().as_bytes(), &queue.dropped);
+            }
+        }
+    }
+
+    /// The log time moves back by `shift`, to `now`. Delays keep their remaining length.
+    pub(crate) fn reset_time(&mut self, shift: i64, now: TimestampMs, changes: &mut ChangeSet) {
+        for (group, queue) in &mut self.0 {
+            for (offset, record) in &mut queue.returned {
+                record.ready_at = record.ready_at.saturating_sub(shift);
+                if let Some(death) = &mut record.dead {
+                    death.at = death.at.min(now);
+                }
+                row::put(changes, RowKind::QueueRecord, &offset_key(group, *offset), &*record);
+            }
+        }
+    }
+
     pub(crate) fn rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
         let all = || self.0.iter().map(|(group, queue)| (group, group.as_str().as_bytes(), queue));
         out.extend(all().map(|(_, name, queue)| row::row(RowKind::Queue, name, &queue.head)));
@@ -149,6 +176,8 @@ impl Queues {
         out.extend(own.map(|(_, name, queue)| row::row(RowKind::QueuePolicy, name, &queue.policy)));
         all().for_each(|(group, _, queue)| queue.settled_rows(group, out));
         all().for_each(|(group, _, queue)| queue.record_rows(group, out));
+        let dropped = all().filter(|(_, _, queue)| queue.dropped > 0);
+        out.extend(dropped.map(|(_, name, queue)| row::row(RowKind::QueueDropped, name, &queue.dropped)));
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -159,6 +188,10 @@ impl Queues {
             RowKind::QueuePolicy => {
                 let group = group_id(&row, row.id)?;
                 self.loaded(&group)?.policy = row.value()?;
+            }
+            RowKind::QueueDropped => {
+                let group = group_id(&row, row.id)?;
+                self.loaded(&group)?.dropped = row.value()?;
             }
             RowKind::QueueSettled => {
                 let (group, from) = record_id(&row)?;

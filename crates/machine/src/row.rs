@@ -18,6 +18,8 @@
 //! | 25 queue policy | name | leases, retries, order, dead letters | when set |
 //! | 26 settled records | group, 0, first offset | end | by settlements above the first offset not settled |
 //! | 27 returned record | group, 0, offset | failures, delay, why it becomes a dead letter | when it comes back, until it is settled |
+//! | 28 dropped records | group | number of records deleted before the group settled them | by `Discard` |
+//! | 29 time resets | | end offset and time of each reset of the log time | by `ResetTime` |
 //! | 32 controller | | cluster, counters, version | by every command |
 //! | 33 node | node id | endpoints, rack, store | by that node's changes |
 //! | 34 topic | topic id | name, configuration, labels | by that topic's changes |
@@ -65,6 +67,8 @@ pub enum RowKind {
     QueuePolicy = 25,
     QueueSettled = 26,
     QueueRecord = 27,
+    QueueDropped = 28,
+    TimeResets = 29,
     Controller = 32,
     Node = 33,
     Topic = 34,
@@ -91,7 +95,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 37] = [
+    const ALL: [Self; 39] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -106,6 +110,8 @@ impl RowKind {
         Self::QueuePolicy,
         Self::QueueSettled,
         Self::QueueRecord,
+        Self::QueueDropped,
+        Self::TimeResets,
         Self::Controller,
         Self::Node,
         Self::Topic,

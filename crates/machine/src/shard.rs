@@ -8,7 +8,7 @@ use crate::outcome::{Applied, Broken, Outcome, PurgeTo};
 use crate::partitions::Partition;
 use crate::row::{Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, LogId, ShardId};
+use flotilla_types::{ChangeSet, LogId, ShardId, TimestampMs};
 use xxhash_rust::xxh3::Xxh3;
 
 /// What a shard is for.
@@ -200,6 +200,11 @@ impl Shard {
             Rules::Partition(_) => Kind::Partition,
             Rules::Coordinator(_) => Kind::Coordinator,
         }
+    }
+
+    /// The latest time of any command. The controller has none.
+    pub fn log_time(&self) -> Option<TimestampMs> {
+        self.partition().map(Partition::log_time).or_else(|| self.coordinator().map(Coordinator::log_time))
     }
 
     /// The partition's state, if it is one.

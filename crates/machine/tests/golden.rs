@@ -420,7 +420,7 @@ fn commands_have_the_bytes_they_always_had() {
 #[test]
 fn commands_of_later_builds_are_unknown_and_nothing_else_is() {
     let unknown = |version, kind| Err(Malformed::Unknown { version, kind });
-    assert_eq!(Command::decode(&[1, 8]), unknown(1, 8));
+    assert_eq!(Command::decode(&[1, 31]), unknown(1, 31));
     assert_eq!(Command::decode(&[1, 200, 1, 2, 3]), unknown(1, 200));
     assert_eq!(Command::decode(&[2, 1, 0, 0]), unknown(2, 1));
     for bytes in [&[][..], &[1], &[1, 1], &[1, 6], &[1, 32, 0]] {

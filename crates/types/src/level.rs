@@ -17,8 +17,10 @@ impl FeatureLevel {
     pub const BASE: Self = Self(0);
     /// Nodes enforce feature levels, and the disk format follows the level.
     pub const ENFORCED: Self = Self(1);
+    /// Log time can be reset, and queue groups count the records that were removed before they were settled.
+    pub const RETENTION: Self = Self(2);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::ENFORCED;
+    pub const LATEST: Self = Self::RETENTION;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

@@ -95,6 +95,17 @@ impl Checkpoints {
         Some(newest.purge_to())
     }
 
+    /// Moves times that are later than `now` back to it.
+    pub fn reset_time(&mut self, now: TimestampMs, changes: &mut ChangeSet) {
+        let later: Vec<Checkpoint> =
+            self.iter().filter(|checkpoint| checkpoint.time > now).copied().collect();
+        for checkpoint in later {
+            let checkpoint = Checkpoint { time: now, ..checkpoint };
+            self.by_index.insert(checkpoint.index, checkpoint);
+            self.put(&checkpoint, changes);
+        }
+    }
+
     fn put(&self, checkpoint: &Checkpoint, changes: &mut ChangeSet) {
         let (key, stored) = self.stored(checkpoint);
         row::put(changes, RowKind::Checkpoint, &key, &stored);

@@ -31,6 +31,8 @@ pub struct Queue {
     pub(super) returned: BTreeMap<Offset, Record>,
     /// Of these, the dead ones.
     dead: BTreeSet<Offset>,
+    /// Records that were deleted before they were settled.
+    pub(super) dropped: u64,
 }
 
 /// What most commands change.
@@ -58,7 +60,7 @@ pub(super) struct Touched {
 impl Queue {
     pub(super) fn new(head: Head) -> Self {
         let (settled, returned, dead) = (Ranges::default(), BTreeMap::new(), BTreeSet::new());
-        Self { head, policy: Policy::default(), settled, returned, dead }
+        Self { head, policy: Policy::default(), settled, returned, dead, dropped: 0 }
     }
 
     /// The entry that made the group here.
@@ -84,6 +86,18 @@ impl Queue {
     /// Records of the partition that became dead letters.
     pub fn dead_letters(&self) -> u64 {
         self.head.dead_letters
+    }
+
+    /// Records that were deleted from the partition before this group settled them.
+    pub fn dropped(&self) -> u64 {
+        self.dropped
+    }
+
+    /// Replayed records below `end` that are waiting for a worker or leased to one.
+    pub fn replayed(&self, end: Offset) -> impl Iterator<Item = (Offset, &Record)> {
+        let returned = self.returned.range(self.head.start..).take_while(move |(offset, _)| **offset < end);
+        let replayed = returned.filter(|(_, record)| record.is_replayed && record.dead.is_none());
+        replayed.map(|(offset, record)| (*offset, record))
     }
 
     /// Whether nothing is left to do with a record.

@@ -7,5 +7,6 @@ mod harness;
 mod bounds;
 mod formats;
 mod model;
+mod retention;
 mod stories;
 mod world;

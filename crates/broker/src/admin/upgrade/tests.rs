@@ -100,7 +100,11 @@ async fn the_level_rises_after_the_delay_whichever_node_leads_and_whatever_the_w
     sleep(DELAY / 2).await;
     let scheduled = status(&cluster, NODES[0]).await;
     assert_eq!((scheduled.state(), scheduled.level), (UpgradeState::Scheduled, BASE));
-    assert!(scheduled.detail().starts_with("feature level 0, rises to 1 in "), "{}", scheduled.detail());
+    assert!(
+        scheduled.detail().starts_with(&format!("feature level 0, rises to {LATEST} in ")),
+        "{}",
+        scheduled.detail()
+    );
 
     let leader = controller_leader(&cluster).await;
     move_controller(&cluster, NODES[leader.get() as usize % 3]).await;
@@ -216,7 +220,7 @@ async fn an_excluded_node_returns_only_with_a_newer_build() {
     let health = cluster.broker(NODES[0]).health(&context()).await.unwrap();
     let check = health.checks.iter().find(|check| check.name == "upgrade").unwrap();
     assert_eq!(check.status, Status::Degraded);
-    assert_eq!(check.detail, "feature level 1; node 3 is refused until it is upgraded");
+    assert_eq!(check.detail, format!("feature level {LATEST}; node 3 is refused until it is upgraded"));
     assert_eq!(cluster.broker(NODES[0]).metrics().outdated_nodes.get(), 1);
 
     cluster.restart(NODES[2], NEW).await;
