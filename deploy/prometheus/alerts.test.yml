@@ -282,3 +282,28 @@ tests:
               runbook: docs/operating/alerts.md#flotillanodeoutdated
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25h15m, exp_samples: [] }
+
+  - name: a clock that is wrong for ten minutes, and log time that is reset after twenty
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_clock_in_sync{node="1"}', values: '1x30' }
+      - { series: 'flotilla_clock_in_sync{node="2"}', values: '0x10 1x20' }
+      - { series: 'flotilla_log_time_ahead_seconds{node="1"}', values: '86400x20 0x10' }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: FlotillaClockNotInSync
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "2" }
+            exp_annotations:
+              summary: "The clock of a node does not agree with the cluster time."
+              runbook: docs/operating/alerts.md#flotillaclocknotinsync
+      - { eval_time: 3m, alertname: FlotillaLogTimeAhead, exp_alerts: [] }
+      - eval_time: 15m
+        alertname: FlotillaLogTimeAhead
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "The time of a log is ahead of the clocks."
+              runbook: docs/operating/alerts.md#flotillalogtimeahead
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }

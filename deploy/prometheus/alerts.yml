@@ -203,3 +203,19 @@ groups:
         annotations:
           summary: "A node is refused because its build is too old."
           runbook: docs/operating/alerts.md#flotillanodeoutdated
+      - alert: FlotillaClockNotInSync
+        expr: 'flotilla_clock_in_sync == 0'
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clock of a node does not agree with the cluster time."
+          runbook: docs/operating/alerts.md#flotillaclocknotinsync
+      - alert: FlotillaLogTimeAhead
+        expr: 'max(flotilla_log_time_ahead_seconds) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The time of a log is ahead of the clocks."
+          runbook: docs/operating/alerts.md#flotillalogtimeahead

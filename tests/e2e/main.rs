@@ -6,6 +6,7 @@
 mod access;
 mod admin;
 mod catch_up;
+mod clocks;
 mod commands;
 mod compose;
 mod connections;

@@ -3,8 +3,10 @@
 
 mod access;
 mod ask;
+mod clocks;
 mod controller;
 mod error;
+pub(crate) mod log_time;
 mod mask;
 pub mod partitions;
 pub(crate) mod placement;
@@ -16,6 +18,7 @@ mod wire;
 
 pub use access::{AccessPage, ListAccess, NewToken, Rule, TokenInfo};
 pub use error::Error;
+pub use log_time::LogTimeReset;
 pub use request::{CreateTopic, ListTopics, Topic, TopicPage, Trim, TrimFailed, UpdateTopic};
 pub use upgrade::{FeatureUpdate, Features, UpgradeState};
 

@@ -8,6 +8,7 @@ mod needs;
 
 use crate::admin::Admin;
 use crate::admission::Admission;
+use crate::clock::ClusterClock;
 use crate::config::Config;
 use crate::core::{Core, NodeInfo, Serving};
 use crate::disk::Disk;
@@ -116,10 +117,12 @@ impl Broker {
             tasks.spawn_on(broker.core.clone().keep_watching_disk(), on);
             tasks.spawn_on(broker.admin.clone().catch_up(), on);
             tasks.spawn_on(broker.admin.clone().run_upgrades(), on);
-            tasks.spawn_on(broker.groups.clone().keep_groups(), on);
-            tasks.spawn_on(broker.groups.clone().keep_coordinators_informed(), on);
+            tasks.spawn_on(broker.admin.clone().run_clock_comparisons(serving.host.clone()), on);
+            let clock = || broker.cluster_clock.clone();
+            tasks.spawn_on(once_compared(clock(), broker.groups.clone().keep_groups()), on);
+            tasks.spawn_on(once_compared(clock(), broker.groups.clone().keep_coordinators_informed()), on);
             tasks.spawn_on(broker.groups.clone().run_housekeeping(), on);
-            tasks.spawn_on(broker.transactions.clone().keep_transactions(), on);
+            tasks.spawn_on(once_compared(clock(), broker.transactions.clone().keep_transactions()), on);
             tasks.spawn_on(broker.queues.clone().keep_queues(), on);
         } else {
             broker.metrics.quarantined.set(1);
@@ -162,6 +165,8 @@ impl Broker {
             Pool::threads(config.pool_threads as usize, config.pool_queue as usize, metrics.clone())
         };
         let peers = Peers::new(forward, config.forward_timeout, metrics.clone());
+        let cluster_clock =
+            Arc::new(ClusterClock::new(clock, config.max_clock_skew, info.initial.len() == 1));
         let core = Arc::new(Core {
             admission: Admission::new(&config, metrics.clone()),
             disk: Disk::new(config.disk.clone(), metrics.clone()),
@@ -171,7 +176,8 @@ impl Broker {
             info,
             transport,
             peers,
-            clock,
+            clock: cluster_clock.clone(),
+            cluster_clock,
             random,
             metrics,
             pool,
@@ -227,4 +233,10 @@ impl Broker {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     }
+}
+
+/// Delays a task that takes shards over until this node may act as their leader.
+async fn once_compared(clock: Arc<ClusterClock>, task: impl Future<Output = ()>) {
+    clock.compared().await;
+    task.await;
 }

@@ -91,6 +91,10 @@ pub struct Config {
     /// long. Default 1h: the time in which an upgrade can be rolled back.
     #[serde(with = "flotilla_types::duration")]
     pub finalize_delay: Duration,
+    /// Clocks that differ by at most this much agree. A node whose clock differs more from the majority's ignores it.
+    /// Default 5s.
+    #[serde(with = "flotilla_types::duration")]
+    pub max_clock_skew: Duration,
     /// When the disk counts as full.
     pub disk: DiskConfig,
     /// Consumer groups.
@@ -199,6 +203,7 @@ impl Default for Config {
             default_partitions: 1,
             default_replication: 3,
             finalize_delay: Duration::from_secs(3600),
+            max_clock_skew: Duration::from_secs(5),
             disk: DiskConfig::default(),
             groups: GroupsConfig::default(),
             queues: QueuesConfig::default(),
@@ -307,6 +312,10 @@ impl Config {
                 let value = flotilla_types::duration::format(value);
                 return Err(InvalidConfig { key, value, expected: "at least 10ms" });
             }
+        }
+        if !(Duration::from_secs(1)..=Duration::from_secs(3600)).contains(&self.max_clock_skew) {
+            let value = flotilla_types::duration::format(self.max_clock_skew);
+            return Err(InvalidConfig { key: "max_clock_skew", value, expected: "1s to 1h" });
         }
         let reconnect = self.groups.reconnect_timeout;
         if !reconnect.is_zero() && reconnect < Duration::from_millis(10) {

@@ -13,6 +13,7 @@ mod routing;
 mod spans;
 
 use crate::admission::Admission;
+use crate::clock::ClusterClock;
 use crate::config::Config;
 use crate::disk::Disk;
 use crate::events::Event;
@@ -66,7 +67,9 @@ pub struct Core {
     pub(crate) info: NodeInfo,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) peers: Peers,
+    /// `cluster_clock`, for those who only read it.
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) cluster_clock: Arc<ClusterClock>,
     pub(crate) random: Arc<dyn Random>,
     pub(crate) metrics: Metrics,
     pub(crate) tracer: Tracer,
@@ -116,7 +119,7 @@ impl Core {
 
     /// A shard that this node leads and may serve for. A response from its state needs [`Core::confirmed_shard`].
     pub(crate) fn led(&self, shard: ShardId) -> Option<Arc<Shard>> {
-        self.shard(shard).filter(|shard| shard.leadership().can_serve())
+        self.shard(shard).filter(|shard| shard.leadership().can_serve() && self.cluster_clock.is_compared())
     }
 
     /// The current table.
@@ -155,11 +158,16 @@ impl Core {
         self.serving.as_ref().err().map(String::as_str)
     }
 
-    /// Whether clients may be sent here: not draining, not quarantined, and the controller is known and runs here.
+    /// Whether clients may be sent here: not draining, not quarantined, its clock is compared, and the controller is
+    /// known and runs here.
     pub fn is_ready(&self) -> bool {
         let routes = self.routes.load();
         let has_controller = routes.controller.is_some() && self.controller_error().is_none();
-        !self.is_draining() && self.serving.is_ok() && routes.cluster.is_some() && has_controller
+        !self.is_draining()
+            && self.serving.is_ok()
+            && self.cluster_clock.is_compared()
+            && routes.cluster.is_some()
+            && has_controller
     }
 
     /// Refuses a call that requires a higher feature level than the cluster has, and names the nodes that keep the

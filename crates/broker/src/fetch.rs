@@ -10,6 +10,7 @@ mod error;
 pub mod offsets;
 mod read;
 mod request;
+mod times;
 
 pub use crate::tail::FetchedBatch;
 pub use error::Error;

@@ -106,6 +106,16 @@ impl Peers {
         limit: Duration,
     ) -> Result<A, Error> {
         self.metrics.forwarded.inc();
+        self.exchange(node, call, limit).await
+    }
+
+    /// The same for a node's own periodic requests, which do not count as forwarded.
+    pub async fn exchange<C: Serialize, A: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        call: &C,
+        limit: Duration,
+    ) -> Result<A, Error> {
         let trace = current().map(|call| call.context());
         let sent = self.forward.call(node, encode(call), trace);
         match tokio::time::timeout(limit, sent).await {

@@ -1,5 +1,7 @@
 //! Whether the cluster is well, check by check, as this node sees it.
 
+mod clock;
+
 use crate::admin::Admin;
 use crate::admin::partitions::PartitionState;
 use crate::admin::reports::NodeReport;
@@ -29,7 +31,7 @@ pub enum Status {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `fsync_latency`, `raft_backlog`,
-    /// `broken_shards`, `orphans`, `quarantine`, `access`, `upgrade`.
+    /// `broken_shards`, `orphans`, `quarantine`, `access`, `upgrade`, `clock`.
     pub name: &'static str,
     /// How well.
     pub status: Status,
@@ -89,6 +91,7 @@ pub(crate) async fn health(admin: &Admin) -> Health {
         check_quarantine(&reports, &out_of_service),
         check_access(&reports),
         check_upgrade(admin),
+        clock::check_clocks(&routes, &reports),
     ])
 }
 
@@ -356,6 +359,8 @@ mod tests {
             in_flight_bytes: 0,
             is_open: false,
             non_members: Vec::new(),
+            clock: None,
+            logs_ahead: Vec::new(),
         };
         BTreeMap::from([(report.node, report)])
     }

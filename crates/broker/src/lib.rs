@@ -26,6 +26,7 @@ pub mod access;
 pub mod admin;
 pub mod admission;
 pub mod broker;
+mod clock;
 pub mod config;
 pub mod context;
 mod core;

@@ -170,6 +170,11 @@ flotilla_types::metrics! {
     feature_level_held: Gauge = register("flotilla_feature_level_held", "1 if the feature level rises only on request");
     outdated_nodes: Gauge =
         register("flotilla_outdated_nodes", "Peers that are refused because their build does not support the feature level");
+    clock_in_sync: Gauge = register("flotilla_clock_in_sync", "1 if this node's clock agrees with the cluster time");
+    clock_offset_seconds: Fraction =
+        register_with_unit("flotilla_clock_offset", "This node's clock minus the cluster time", Unit::Seconds);
+    log_time_ahead_seconds: Gauge =
+        register_with_unit("flotilla_log_time_ahead", "Furthest that the log time of a shard led here is ahead of the cluster time", Unit::Seconds);
     disk_state: Gauge = register("flotilla_disk_state", "0 normal, 1 nearly full, 2 full");
     disk_measurement_failed: Gauge =
         register("flotilla_disk_measurement_failed", "1 if the last measurement of the disk failed");

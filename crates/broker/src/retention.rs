@@ -8,7 +8,7 @@ use flotilla_machine::Command;
 use flotilla_raft::Shard;
 use flotilla_store::Store;
 use flotilla_types::topic::Resolved;
-use flotilla_types::{Offset, ShardId, TimestampMs};
+use flotilla_types::{Monotonic, Offset, ShardId, TimestampMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,6 +41,22 @@ struct Kept {
     bytes: u64,
 }
 
+/// Measures the age of records whose append time lies in the future: those below `end` existed at `at`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Observed {
+    end: Offset,
+    at: Monotonic,
+    /// Records below this offset are known to be older than the retention.
+    expired: Offset,
+}
+
+/// What a leader remembers of a partition from round to round.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Memory {
+    kept: Kept,
+    observed: Option<Observed>,
+}
+
 pub(crate) async fn keep_retention(reader: Arc<Reader>) {
     let mut kept = BTreeMap::new();
     loop {
@@ -56,7 +72,7 @@ pub(crate) async fn retain_once(reader: &Reader) {
 }
 
 /// One round over the partitions that this node leads.
-async fn retain_all(reader: &Reader, kept: &mut BTreeMap<ShardId, Kept>) {
+async fn retain_all(reader: &Reader, kept: &mut BTreeMap<ShardId, Memory>) {
     // What is left in it after the round is of partitions that are led elsewhere or are gone.
     let mut before = std::mem::take(kept);
     let routes = reader.routes();
@@ -70,7 +86,7 @@ async fn retain_all(reader: &Reader, kept: &mut BTreeMap<ShardId, Kept>) {
         if let Err(error) = retain(reader, &shard, &topic.resolved, &mut sum).await {
             tracing::warn!(shard = %placed.shard, %error, "retention waits for another round");
         }
-        if sum != Kept::default() {
+        if sum != Memory::default() {
             kept.insert(placed.shard, sum);
         }
     }
@@ -81,12 +97,14 @@ async fn retain(
     reader: &Reader,
     shard: &Shard,
     config: &Resolved,
-    kept: &mut Kept,
+    memory: &mut Memory,
 ) -> Result<(), fetch::Error> {
-    let now = reader.clock.wall();
+    // Without a verified time nothing is old, and the log time stays as it is.
+    let now = reader.cluster_clock.deletion_time().unwrap_or(0);
     let standing = shard.read(standing);
     let by_time = start_by_time(reader, shard.id(), &standing, config, now).await?;
-    let by_size = start_by_size(reader, shard.id(), &standing, config, kept).await?;
+    let by_time = by_time.max(start_by_observation(reader, &standing, config, now, &mut memory.observed));
+    let by_size = start_by_size(reader, shard.id(), &standing, config, &mut memory.kept).await?;
     let log_start = by_time.max(by_size).min(shard.progress().high_watermark);
     if log_start > standing.log_start {
         // Every partition that is written to comes here in every round.
@@ -116,6 +134,26 @@ async fn start_by_time(
         return Ok(standing.next_offset);
     }
     Ok(reader.offset_at(shard, since).await?.map_or(Offset(0), |(offset, _)| offset))
+}
+
+/// The same by the monotonic clock, while append times lie in the future.
+fn start_by_observation(
+    reader: &Reader,
+    standing: &Standing,
+    config: &Resolved,
+    now: TimestampMs,
+    observed: &mut Option<Observed>,
+) -> Offset {
+    let Some(keep) = config.retention.filter(|_| now > 0 && standing.last_append > now) else {
+        *observed = None;
+        return Offset(0);
+    };
+    let current = Observed { end: standing.next_offset, at: reader.clock.monotonic(), expired: Offset(0) };
+    let observed = observed.get_or_insert(current);
+    if current.at.since(observed.at) >= keep {
+        *observed = Observed { expired: observed.end, ..current };
+    }
+    observed.expired
 }
 
 /// What is beyond the bytes that the topic keeps goes, oldest batches first.

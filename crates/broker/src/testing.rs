@@ -160,6 +160,12 @@ impl Node {
         Self { broker, store, clock }
     }
 
+    /// Moves the wall clock ahead as if that much time had passed, so that retention follows at once.
+    pub fn skip(&self, time: Duration) {
+        self.clock.advance(time);
+        self.broker.cluster_clock.accept_jump();
+    }
+
     pub async fn topic(&self, name: &str, partition_count: u32, config: TopicConfig) -> TopicName {
         let create = CreateTopic { partition_count, config, ..create(name) };
         self.broker.create_topic(&context(), create).await.unwrap().name

@@ -366,6 +366,7 @@ mod tests {
             "flotilla trace orders/0@42 -o json --jaeger=",
             "flotilla cluster health --watch --exit-when-healthy --timeout 60s",
             "flotilla cluster partitions --under-replicated -o wide",
+            "flotilla cluster reset-time --dry-run -o json",
             "flotilla cluster upgrade -o json",
             "flotilla cluster upgrade finalize --without 3,4 --without 5 -o json",
             "flotilla bench e2e load --rate 1000 --duration 5s --warm-up 1s -o json",

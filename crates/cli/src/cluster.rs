@@ -54,6 +54,8 @@ pub enum Command {
     },
     /// Show, hold or finalize the feature level during a rolling upgrade
     Upgrade(crate::upgrade::Arguments),
+    /// Move log time that a wrong clock has advanced back to the cluster time
+    ResetTime(crate::reset_time::Arguments),
 }
 
 /// `flotilla cluster health`.
@@ -77,6 +79,7 @@ impl Command {
     pub fn output(&self) -> Output {
         match self {
             Self::Health(arguments) => arguments.output.output,
+            Self::ResetTime(arguments) => arguments.output.output,
             Self::Upgrade(arguments) => arguments.output,
             Self::Nodes { output }
             | Self::Partitions { output, .. }
@@ -117,6 +120,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     let output = command.output();
     match command {
         Command::Health(arguments) => health(session, &arguments).await,
+        Command::ResetTime(arguments) => crate::reset_time::run(session, &arguments).await,
         Command::Upgrade(arguments) => crate::upgrade::run(session, arguments).await,
         Command::Nodes { .. } => {
             if helped(output, &NODE)? {

@@ -43,6 +43,7 @@ pub mod profile;
 pub mod progress;
 pub mod queue;
 pub mod quota;
+pub mod reset_time;
 mod retries;
 pub mod session;
 mod signals;

@@ -21,11 +21,13 @@ use std::sync::Arc;
 
 mod access;
 mod features;
+mod log_time;
 mod traces;
 mod view;
 
 pub use access::{AccessRule, NewToken, TokenInfo};
 pub use features::{Features, UpgradeState};
+pub use log_time::LogTimeReset;
 pub use traces::{KeptTrace, NodeKept, NodeTrace, TraceEvent, TraceSpan};
 pub use view::{Check, Cluster, Health, HealthStatus, Node, PartitionState, Replica, ReplicaRole, Topic};
 

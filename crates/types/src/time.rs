@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Milliseconds since the Unix epoch, by some node's wall clock. Never used for safety.
+/// Milliseconds since the Unix epoch, by some node's wall clock. Never used for replication.
 pub type TimestampMs = i64;
 
 /// Time since an arbitrary start, which never goes back. For timers and durations.

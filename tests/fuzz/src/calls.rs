@@ -57,6 +57,7 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Admin/ListQuotas", false),
     ("/flotilla.v1.Cluster/GetFeatures", false),
     ("/flotilla.v1.Cluster/UpdateFeatures", false),
+    ("/flotilla.v1.Cluster/ResetLogTime", false),
 ];
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.

@@ -54,6 +54,8 @@ impl Admin {
             Call::Access(change) => self.change_access_here(*change).await,
             Call::Reach { version } => self.reach(version).await,
             Call::UpdateFeatures(update) => self.update_features_here(update).await,
+            Call::Clock => Ok(Answer::Clock(self.cluster_clock.reading())),
+            Call::ResetLogTime { validate_only } => self.reset_log_time_here(validate_only).await,
         }
     }
 

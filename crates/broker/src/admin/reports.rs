@@ -3,6 +3,7 @@
 use super::partitions::Role;
 use super::wire::{ReplicaDto, StateDto};
 use super::{Admin, Answer, Call};
+use crate::clock::ClockState;
 use crate::disk::DiskState;
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::{Progress, ReplicaStatus, Shard};
@@ -45,6 +46,12 @@ pub(crate) struct NodeReport {
     /// Nodes in its `initial_nodes` that are not members of the cluster. Absent from older nodes.
     #[serde(default)]
     pub non_members: Vec<NodeId>,
+    /// Absent from older nodes.
+    #[serde(default)]
+    pub clock: Option<ClockState>,
+    /// Shards led there whose log time is ahead, in milliseconds. Only in a report on all shards.
+    #[serde(default)]
+    pub logs_ahead: Vec<(ShardId, i64)>,
 }
 
 impl Admin {
@@ -73,6 +80,8 @@ impl Admin {
             in_flight_bytes: self.admission.in_flight(),
             is_open: self.is_open,
             non_members,
+            clock: self.serving.is_ok().then(|| self.cluster_clock.state()),
+            logs_ahead: if shards.is_none() { self.logs_ahead() } else { Vec::new() },
         }
     }
 

@@ -182,7 +182,7 @@ async fn retention_by_time_and_by_size_removes_the_oldest() {
     let kilobyte = "x".repeat(1000);
     for round in 0..4 {
         if round == 2 {
-            node.clock.advance(Duration::from_secs(1800));
+            node.skip(Duration::from_secs(1800));
         }
         node.produce(batch(&by_time, &["x"], None)).await.unwrap();
         node.produce(batch(&by_size, &[&kilobyte], None)).await.unwrap();
@@ -195,10 +195,10 @@ async fn retention_by_time_and_by_size_removes_the_oldest() {
     retain_once(&node.broker.reader).await;
     wait_for(|| start(&by_size) == Offset(2)).await;
     assert_eq!(start(&by_time), Offset(0));
-    node.clock.advance(Duration::from_secs(1801));
+    node.skip(Duration::from_secs(1801));
     retain_once(&node.broker.reader).await;
     wait_for(|| start(&by_time) == Offset(2)).await;
-    node.clock.advance(Duration::from_secs(3600));
+    node.skip(Duration::from_secs(3600));
     retain_once(&node.broker.reader).await;
     wait_for(|| start(&by_time) == Offset(4)).await;
     assert_eq!(node.produce(batch(&by_time, &["x"], None)).await.unwrap().base_offset, Offset(4));

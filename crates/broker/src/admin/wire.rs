@@ -4,6 +4,7 @@ use super::access::{Change, Changed};
 use super::partitions::{PartitionState, Replica, Role};
 use super::reports::NodeReport;
 use super::{CreateTopic, FeatureUpdate, Topic, UpdateTopic};
+use crate::clock::Reading;
 use flotilla_machine::controller::NodeSpec;
 use flotilla_types::topic::{Retention, TopicConfig};
 use flotilla_types::{
@@ -68,6 +69,12 @@ pub(crate) enum Call {
     },
     /// Holds or finalizes an upgrade. Sent at any cluster level, but only to a node that supports level 1.
     UpdateFeatures(FeatureUpdate),
+    /// The node's clocks. Sent at any cluster level, but only to a node that supports level 2.
+    Clock,
+    /// Resets the log time of the shards that the node leads. Requires level 2.
+    ResetLogTime {
+        validate_only: bool,
+    },
 }
 
 /// What comes back.
@@ -80,6 +87,8 @@ pub(crate) enum Answer {
     Version { version: LogIndex },
     Report(Box<NodeReport>),
     Access(Box<Changed>),
+    Clock(Reading),
+    LogsAhead(Vec<(ShardId, i64)>),
 }
 
 impl Call {

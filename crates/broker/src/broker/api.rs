@@ -12,8 +12,8 @@ use super::needs::{
 use crate::access::Denied;
 use crate::admin::partitions::{ListPartitions, PartitionPage, PartitionState};
 use crate::admin::{
-    self, AccessPage, CreateTopic, FeatureUpdate, Features, ListAccess, ListTopics, NewToken, Rule,
-    TokenInfo, Topic, TopicPage, Trim, TrimFailed, UpdateTopic,
+    self, AccessPage, CreateTopic, FeatureUpdate, Features, ListAccess, ListTopics, LogTimeReset, NewToken,
+    Rule, TokenInfo, Topic, TopicPage, Trim, TrimFailed, UpdateTopic,
 };
 use crate::context::Context;
 use crate::fetch::{self, FetchedPartition, offsets};
@@ -165,6 +165,9 @@ impl Broker {
         /// Holds or finalizes an upgrade, and returns the state afterwards.
         update_features(update: FeatureUpdate) -> Result<Features, admin::Error>,
             needs [cluster(Operation::Alter)], about &update;
+        /// Moves log time that is ahead back to the cluster time. With `validate_only` it only lists those logs.
+        reset_log_time(validate_only: bool) -> Result<LogTimeReset, admin::Error>,
+            needs [cluster(Operation::Alter)], about if validate_only { "dry run" } else { "reset" };
     }
 
     answered_by! { admin:

@@ -1,11 +1,13 @@
 //! Where a partition begins and ends, and where it was at a time.
 
-use super::{Error, Isolation, Reader};
+use super::{Error, Isolation, Reader, times};
 use crate::context::Context;
 use crate::routes::RouteError;
+use flotilla_machine::partitions::TimeResets;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, Offset, PartitionId, ShardId, Term, TimestampMs, TopicName};
 use futures::future::join_all;
+use std::ops::Range;
 
 /// Questions that are answered side by side: each may wait for the end of an election, or read from the disk.
 const AT_ONCE: usize = 16;
@@ -120,6 +122,9 @@ impl Reader {
         shard: ShardId,
         time: TimestampMs,
     ) -> Result<Option<(Offset, TimestampMs)>, Error> {
+        if let Some(resets) = self.time_resets(shard) {
+            return self.offset_after_resets(shard, resets, time).await;
+        }
         let in_memory = self.tail.at_time(shard, time);
         let store = self.serving().map_err(RouteError::Quarantined)?.store.clone();
         let stored = self
@@ -129,6 +134,25 @@ impl Reader {
             .map_err(|full| Error::Overloaded(full.0))??;
         let stored = stored.map(|row| (row.base_offset, row.append_time));
         Ok(stored.into_iter().chain(in_memory).min_by_key(|(offset, _)| *offset))
+    }
+
+    /// The same in a partition whose log time was reset.
+    async fn offset_after_resets(
+        &self,
+        shard: ShardId,
+        resets: (TimeResets, Range<Offset>),
+        time: TimestampMs,
+    ) -> Result<Option<(Offset, TimestampMs)>, Error> {
+        // Read before the store, because a batch leaves memory once it is stored.
+        let stored_to = self.shard(shard).map_or(resets.1.end, |shard| shard.stored_to()).max(resets.1.start);
+        let recent = self.tail.read(shard, stored_to, resets.1.end, usize::MAX, true);
+        let recent = recent.iter().flat_map(|hit| &hit.batches);
+        let in_memory = recent
+            .map(|batch| (batch.base_offset, resets.0.append_time(batch.base_offset, batch.append_time)))
+            .find(|(_, appended)| *appended >= time);
+        let store = self.serving().map_err(RouteError::Quarantined)?.store.clone();
+        let stored = self.pool.run(move || times::search(&*store, shard, &resets, time)).await;
+        Ok(stored.map_err(|full| Error::Overloaded(full.0))??.or(in_memory))
     }
 
     /// When the batch was appended that holds an offset. `bound` is above the offset.
@@ -143,7 +167,7 @@ impl Reader {
         }
         let store = self.serving().ok()?.store.clone();
         let row = self.pool.run(move || store.index_floor(shard, offset)).await.ok()?.ok()??;
-        Some(row.append_time)
+        Some(self.effective_time(shard, offset, row.append_time))
     }
 
     /// The same where the batch is in memory.
@@ -154,6 +178,6 @@ impl Reader {
         bound: Offset,
     ) -> Option<TimestampMs> {
         let hit = self.tail.read(shard, offset, bound, 1, true)?;
-        hit.batches.first().map(|batch| batch.append_time)
+        hit.batches.first().map(|batch| self.effective_time(shard, offset, batch.append_time))
     }
 }

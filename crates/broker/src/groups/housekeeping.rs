@@ -4,6 +4,7 @@
 use super::describe::{Timed, Total, by_id, stands};
 use super::lead::look;
 use super::{GroupCoordinator, Position};
+use crate::clock::retention_from_log_time;
 use crate::metrics::{GroupLabel, GroupPartitionLabels, Metrics, StateLabel};
 use flotilla_machine::groups::{Answer, Command};
 use flotilla_raft::Shard;
@@ -36,12 +37,12 @@ impl GroupCoordinator {
 
     /// Groups that were empty for longer than offsets are kept go, and offsets of topics that no member of their group
     /// has subscribed to for as long.
-    pub(super) async fn expire_offsets(&self) {
+    pub(crate) async fn expire_offsets(&self) {
         let retention_ms = self.config.groups.offsets_expiry.as_millis() as u64;
         for id in self.local.memory.led() {
             let Some(shard) = self.led_coordinator(id) else { continue };
-            let now = self.clock.wall();
-            let is_due = |since: i64| now.saturating_sub(since) as u64 > retention_ms;
+            let Some(now) = self.cluster_clock.deletion_time() else { return };
+            let is_due = |since: i64| since < now.saturating_sub_unsigned(retention_ms);
             let due = look(&shard, |groups| {
                 let empty = groups.iter().any(|(_, group)| group.empty_since().is_some_and(is_due));
                 // Groups come and go with patterns of their own, also where no topic changes.
@@ -49,6 +50,8 @@ impl GroupCoordinator {
                 (empty, groups.has_topics_to_expire(now, retention_ms))
             });
             let (empty, unsubscribed) = due.unwrap_or_default();
+            let log_time = shard.read(flotilla_machine::Shard::log_time);
+            let retention_ms = retention_from_log_time(retention_ms, log_time, now);
             if empty {
                 self.expire_all(&shard, Command::ExpireOffsets { retention_ms, now }).await;
             }

@@ -3,7 +3,7 @@
 
 use super::QueueManager;
 use super::error::Error;
-use super::partition::QueuePartition;
+use super::partition::{QueuePartition, in_cluster_time};
 use super::recent::{Recent, Records};
 use super::request::Delivery;
 use super::table::{Acquire, HandOut, Holder, RecordFields};
@@ -285,11 +285,12 @@ impl QueuePartition {
             let as_now = |(offset, fields, _)| Some((offset, fields, open_record(state, offset)?));
             records.into_iter().filter_map(as_now).collect::<Vec<Found>>()
         })?;
+        let ahead = self.log_time_ahead(now);
         for (offset, mut fields, record) in records {
             if record.is_replayed {
                 (fields.deliver_at, fields.expire_at) = (None, None);
             }
-            table.learn(offset, fields, &record, now);
+            table.learn(offset, fields, &in_cluster_time(record, ahead), now);
         }
         table.looked_to(end);
         Ok(())

@@ -58,6 +58,10 @@ impl QueueManager {
         if let Ok(mut recent) = queue.turn.try_lock() {
             recent.rest();
         }
+        if queue.take_clock_set_back() {
+            let queue = Arc::clone(queue);
+            self.runtime.spawn(async move { queue.adopt().await });
+        }
         queue.forget_removed();
         if queue.look(|state| state.dead().next().is_some()).unwrap_or(false) {
             self.store_soon((queue.id(), queue.group.clone()));

@@ -16,12 +16,11 @@ use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Clock, GroupId, LogIndex, Monotonic, Offset, PartitionId, Random, ShardId, Term, TimestampMs, TopicId,
-    TopicName,
+    Clock, GroupId, LogIndex, Offset, PartitionId, Random, ShardId, Term, TimestampMs, TopicId, TopicName,
 };
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -29,6 +28,8 @@ use tokio::sync::Notify;
 /// How far ahead of its hand-outs a leader tells the partition that it will hand out. Of so many records a new leader
 /// cannot know whether a worker has them.
 const REACH_AHEAD: u64 = 1_024;
+/// A smaller step back of the clock only lengthens the backoffs that are running.
+const SET_BACK_MIN_MS: i64 = 10_000;
 
 /// What the partition says to settlements: one answer for each, or why it decided nothing.
 type Decided = Result<Vec<Result<Settled, Refusal>>, Error>;
@@ -88,8 +89,8 @@ pub(crate) struct QueuePartition {
     handed_to: AtomicU64,
     /// The partition knows that records below it may be handed out.
     reached: AtomicU64,
-    /// The log time that the clock was found behind, and when that was.
-    behind: Mutex<(TimestampMs, Monotonic)>,
+    /// The highest difference between wall and monotonic time that the table has seen.
+    clock_anchor: AtomicI64,
     pub(super) waiters: Waiters,
     pub(super) is_over: AtomicBool,
 }
@@ -124,7 +125,7 @@ impl QueuePartition {
             outbox: Mutex::default(),
             handed_to: AtomicU64::new(0),
             reached: AtomicU64::new(reached.get()),
-            behind: Mutex::default(),
+            clock_anchor: AtomicI64::new(i64::MIN),
             waiters: Waiters::default(),
             is_over: AtomicBool::new(false),
         }))
@@ -162,22 +163,27 @@ impl QueuePartition {
         self.notify_all();
     }
 
-    /// Now, and never before the log's time: delays are counted by that. Where the clock was set back behind it, time
-    /// goes on at half its speed until the clock is there again, so that delays end.
+    /// The cluster time. The table keeps all its times by this clock, not by log time.
     pub(super) fn now(&self) -> TimestampMs {
+        let now = self.env.clock.wall();
+        self.clock_anchor.fetch_max(self.anchor(now), Ordering::Relaxed);
+        now
+    }
+
+    fn anchor(&self, now: TimestampMs) -> i64 {
+        now.saturating_sub(self.env.clock.monotonic().0.as_millis() as i64)
+    }
+
+    /// Whether the clock has been set back since the last call, so that backoffs in the table would last too long.
+    pub(super) fn take_clock_set_back(&self) -> bool {
+        let anchor = self.anchor(self.env.clock.wall());
+        self.clock_anchor.swap(anchor, Ordering::Relaxed) > anchor.saturating_add(SET_BACK_MIN_MS)
+    }
+
+    /// How far the log time is ahead of `now`. A record's `ready_at` is a log time, so this is subtracted for the table.
+    pub(super) fn log_time_ahead(&self, now: TimestampMs) -> i64 {
         let log_time = self.shard.read(|state| state.partition().map_or(0, Partition::log_time));
-        let wall = self.env.clock.wall();
-        if wall >= log_time {
-            return wall;
-        }
-        let now = self.env.clock.monotonic();
-        let mut behind = self.behind.lock();
-        let (since, at) = *behind;
-        let slow = since.saturating_add_unsigned(now.since(at).as_millis() as u64 / 2);
-        if slow < log_time {
-            *behind = (log_time, now);
-        }
-        slow.max(log_time)
+        log_time.saturating_sub(now).max(0)
     }
 
     /// Looks at what is replicated.
@@ -235,12 +241,13 @@ impl QueuePartition {
             return;
         }
         let now = self.now();
+        let ahead = self.log_time_ahead(now);
         let mut behind = Vec::new();
         let mut table = self.table.lock();
         for (settlement, settled) in settlements.iter().zip(settled) {
             match (settlement, settled) {
                 (Settlement::End { offset, .. }, Ok(Settled::Available(record))) => {
-                    table.returned(*offset, record, now);
+                    table.returned(*offset, &in_cluster_time(record.clone(), ahead), now);
                 }
                 // Not one that was opened again since.
                 (
@@ -268,7 +275,7 @@ impl QueuePartition {
         // A decision whose outcome did not come in time.
         for offset in behind {
             if let Ok(Some(record)) = self.look(|queue| queue.record(offset).cloned()) {
-                self.table.lock().returned(offset, &record, now);
+                self.table.lock().returned(offset, &in_cluster_time(record, ahead), now);
             }
         }
         if self.table.lock().may_have_records(self.version().end) {
@@ -305,8 +312,14 @@ impl QueuePartition {
             let is_held = !queue.is_settled(offset) && record.dead.is_none() && offset < queue.reach();
             (is_held && record.since == since).then_some(record)
         })?;
-        Ok(record.is_some_and(|record: Record| table.restore(offset, &record, lease)))
+        // It was delivered, so its backoff is over by any clock.
+        Ok(record.is_some_and(|record| table.restore(offset, &Record { ready_at: 0, ..record }, lease)))
     }
+}
+
+/// A record whose backoff is counted by the cluster time, when the log time is `ahead` of that.
+pub(super) fn in_cluster_time(record: Record, ahead: i64) -> Record {
+    Record { ready_at: record.ready_at.saturating_sub(ahead), ..record }
 }
 
 /// The offset after the last one that a settlement is about.

@@ -165,7 +165,7 @@ impl QueueManager {
         let now = self.clock.wall();
         let (start, open, archiving, delayed) = shard.read(|state| {
             let queue = state.partition()?.queues().get(group)?;
-            let delayed = queue.delayed(now) as u64;
+            let delayed = queue.delayed(now.max(state.log_time()?)) as u64;
             Some((queue.next_open(queue.start()), queue.open(end), queue.dead().count() as u64, delayed))
         })?;
         let served = self.local.find(&(shard.id(), group.clone())).filter(|queue| queue.is_current());

@@ -50,7 +50,7 @@ impl Forward for Calls {
             let unreachable = || ForwardError::Unreachable { node: to, why: "not connected".to_owned() };
             let broker = broker.ok_or_else(unreachable)?;
             assert!(
-                crate::forward::name(&request) != "UpdateFeatures"
+                !["UpdateFeatures", "Clock", "ResetLogTime"].contains(&crate::forward::name(&request))
                     || broker
                         .serving()
                         .is_ok_and(|serving| serving.store.level().supported() != LevelRange::BASE),
@@ -59,7 +59,8 @@ impl Forward for Calls {
             if self.net.raft.is_silent(self.from, to) {
                 return std::future::pending().await;
             }
-            let lost = self.net.lose_answer.swap(false, Ordering::SeqCst);
+            let is_periodic = crate::forward::name(&request) == "Clock";
+            let lost = !is_periodic && self.net.lose_answer.swap(false, Ordering::SeqCst);
             let answer = broker
                 .answer_forward(self.from, request, trace.map_or(Carried::Absent, Carried::Context))
                 .await;
@@ -76,7 +77,6 @@ struct Running {
     host: Arc<Host>,
     process: Process,
     store: MemoryStore,
-    clock: Arc<TestClock>,
 }
 
 /// A new cluster, set up.
@@ -87,6 +87,8 @@ pub(crate) struct Cluster {
     raft: flotilla_raft::Config,
     /// The stores of all nodes, also of those that do not run.
     stores: BTreeMap<NodeId, MemoryStore>,
+    /// Their clocks, which also outlast a restart.
+    clocks: BTreeMap<NodeId, Arc<TestClock>>,
 }
 
 const LIVENESS_TIMEOUT_MS: u64 = 700;
@@ -130,7 +132,8 @@ impl Cluster {
         let store =
             |id: &NodeId| (*id, MemoryStore::new(Identity::new(ClusterId(uuid::Uuid::from_u128(7)), *id)));
         let stores = ids.iter().map(store).collect();
-        let mut cluster = Self { net: Arc::default(), nodes: BTreeMap::new(), config, raft, stores };
+        let clocks = ids.iter().map(|id| (*id, Arc::new(TestClock::new()))).collect();
+        let mut cluster = Self { net: Arc::default(), nodes: BTreeMap::new(), config, raft, stores, clocks };
         for (id, build) in ids.iter().zip(builds) {
             if let Some(build) = build {
                 cluster.restart(*id, *build).await;
@@ -140,6 +143,7 @@ impl Cluster {
             let routes = broker.routes();
             let leads = |c: &crate::routes::PartitionRoute| c.leader.is_some();
             routes.nodes.len() == ids.len()
+                && broker.cluster_clock.is_compared()
                 && !routes.coordinators.is_empty()
                 && routes.coordinators.iter().all(leads)
         };
@@ -156,14 +160,22 @@ impl Cluster {
         let store = self.stores[&id].reopen().with_level(NodeLevel::in_memory(build, level));
         self.stores.insert(id, store.clone());
         let ids: Vec<NodeId> = self.stores.keys().copied().collect();
-        let running = start_node(store, &ids, self.config.clone(), self.raft.clone(), self.net.clone()).await;
+        let running = start_node(
+            store,
+            self.clocks[&id].clone(),
+            &ids,
+            self.config.clone(),
+            self.raft.clone(),
+            self.net.clone(),
+        )
+        .await;
         self.net.brokers.lock().insert(id, Arc::downgrade(&running.broker));
         self.net.raft.connect(id, &running.host);
         self.nodes.insert(id, running);
     }
 
     pub fn clock(&self, id: NodeId) -> &TestClock {
-        &self.nodes[&id].clock
+        &self.clocks[&id]
     }
 
     pub fn brokers(&self) -> impl Iterator<Item = &Arc<Broker>> {
@@ -248,6 +260,7 @@ impl Cluster {
 
 async fn start_node(
     memory: MemoryStore,
+    clock: Arc<TestClock>,
     ids: &[NodeId],
     config: Config,
     raft: flotilla_raft::Config,
@@ -264,7 +277,6 @@ async fn start_node(
         rack: None,
     };
     let info = NodeInfo { id, cluster, initial: ids.iter().map(spec).collect(), own: spec(&id) };
-    let clock = Arc::new(TestClock::new());
     let random = Arc::new(Seeded::new(u64::from(id.get())));
     let ending = process.clone();
     let fatal = Box::new(move |why: &str| assert!(ending.has_ended(), "fatal: {why}"));
@@ -278,12 +290,12 @@ async fn start_node(
         observer,
         transport,
         forward: Arc::new(Calls { net, from: id, process: process.clone() }),
-        clock: clock.clone(),
+        clock,
         random,
         work_in_place: true,
         wants_principal: false,
         is_open: false,
     };
     let broker = Broker::start(config, parts).await.unwrap();
-    Running { broker, host, process, store: memory, clock }
+    Running { broker, host, process, store: memory }
 }

@@ -2,6 +2,7 @@
 
 use super::TransactionCoordinator;
 use super::lead::look;
+use crate::clock::retention_from_log_time;
 use flotilla_machine::transactions::{Answer as Decided, Command};
 use flotilla_types::{ShardId, TransactionalId};
 use std::time::Duration;
@@ -16,11 +17,13 @@ impl TransactionCoordinator {
         let led: Vec<ShardId> = self.local.state.lock().led.keys().copied().collect();
         for shard in led {
             let Some(coordinator) = self.led(shard) else { continue };
-            let now = self.clock.wall();
+            let Some(now) = self.cluster_clock.deletion_time() else { return };
             let oldest = look(&coordinator, |transactions| transactions.next_idle()).ok().flatten();
-            if oldest.is_none_or(|since| (now.saturating_sub(since) as u64) <= retention_ms) {
+            if oldest.is_none_or(|since| since >= now.saturating_sub_unsigned(retention_ms)) {
                 continue;
             }
+            let log_time = coordinator.read(flotilla_machine::Shard::log_time);
+            let retention_ms = retention_from_log_time(retention_ms, log_time, now);
             let nobody = TransactionalId::new("idle").expect("it follows the rule of names");
             loop {
                 match self.rule(&nobody, &coordinator, Command::Forget { retention_ms, now }).await {
@@ -63,7 +66,7 @@ impl TransactionCoordinator {
         self.metrics.transaction_oldest_age_seconds.set(age);
         let Ok(serving) = self.serving() else { return };
         let led = serving.host.shards().into_iter().filter(|s| s.id().is_partition());
-        let distance = led.filter(|shard| shard.leadership().is_leader).map(|shard| {
+        let distance = led.filter(|shard| shard.leadership().can_serve()).map(|shard| {
             let now = shard.progress();
             now.high_watermark.get().saturating_sub(now.last_stable.get())
         });

@@ -188,6 +188,9 @@ impl ClusterService for Node {
         }
         Ok(Response::new(v1::Features { detail: format!("from node {}", self.node), ..Default::default() }))
     }
+    async fn reset_log_time(&self, _: Request<v1::ResetLogTimeRequest>) -> Answer<v1::ResetLogTimeResponse> {
+        Err(Status::unimplemented("not here"))
+    }
     async fn update_features(&self, _: Request<v1::UpdateFeaturesRequest>) -> Answer<v1::Features> {
         Err(Status::unimplemented("not here"))
     }

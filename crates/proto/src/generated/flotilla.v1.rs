@@ -2861,6 +2861,31 @@ pub mod features {
         }
     }
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResetLogTimeRequest {
+    /// only list the logs that are ahead
+    #[prost(bool, tag = "1")]
+    pub validate_only: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ResetLogTimeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub cluster_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// those that were ahead
+    #[prost(message, repeated, tag = "2")]
+    pub logs: ::prost::alloc::vec::Vec<reset_log_time_response::Log>,
+}
+/// Nested message and enum types in `ResetLogTimeResponse`.
+pub mod reset_log_time_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Log {
+        /// `orders/3` or `coordinator 2`
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(message, optional, tag = "2")]
+        pub ahead: ::core::option::Option<::prost_types::Duration>,
+    }
+}
 /// Generated client implementations.
 pub mod cluster_client {
     #![allow(
@@ -3251,6 +3276,31 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "UpdateFeatures"));
             self.inner.unary(req, path, codec).await
         }
+        /// Moves log time that a wrong clock has advanced back to the cluster time. Idempotent. Requires feature level 2.
+        pub async fn reset_log_time(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResetLogTimeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResetLogTimeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/ResetLogTime",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "ResetLogTime"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3368,6 +3418,14 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::UpdateFeaturesRequest>,
         ) -> std::result::Result<tonic::Response<super::Features>, tonic::Status>;
+        /// Moves log time that a wrong clock has advanced back to the cluster time. Idempotent. Requires feature level 2.
+        async fn reset_log_time(
+            &self,
+            request: tonic::Request<super::ResetLogTimeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ResetLogTimeResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct ClusterServer<T> {
@@ -4014,6 +4072,51 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = UpdateFeaturesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/ResetLogTime" => {
+                    #[allow(non_camel_case_types)]
+                    struct ResetLogTimeSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::ResetLogTimeRequest>
+                    for ResetLogTimeSvc<T> {
+                        type Response = super::ResetLogTimeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ResetLogTimeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::reset_log_time(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ResetLogTimeSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -173,6 +173,15 @@ impl Cluster for Api {
         self.calls.unary("UpdateFeatures", &context, Changes::State, work).await
     }
 
+    async fn reset_log_time(
+        &self,
+        request: Request<v1::ResetLogTimeRequest>,
+    ) -> Result<Response<v1::ResetLogTimeResponse>, Status> {
+        let (context, validate_only) = (self.calls.context(&request), request.get_ref().validate_only);
+        let work = async { self.broker.reset_log_time(&context, validate_only).await.map(reset_to_wire) };
+        self.calls.unary("ResetLogTime", &context, Changes::State, work).await
+    }
+
     type WatchEventsStream = BoxStream<'static, Result<v1::Event, Status>>;
 
     async fn watch_events(
@@ -201,6 +210,17 @@ impl Cluster for Api {
 
 /// Events of the past that a watch may begin with.
 const RECENT_MAX: i32 = 1024;
+
+fn reset_to_wire(reset: admin::LogTimeReset) -> v1::ResetLogTimeResponse {
+    let log = |(name, ahead)| v1::reset_log_time_response::Log {
+        name,
+        ahead: Some(convert::duration_to_wire(ahead)),
+    };
+    v1::ResetLogTimeResponse {
+        cluster_time: Some(convert::timestamp_to_wire(reset.cluster_time)),
+        logs: reset.logs.into_iter().map(log).collect(),
+    }
+}
 
 /// Which events are wanted; empty = all. Losses are always told.
 fn kinds(wire: &v1::WatchEventsRequest) -> Result<BTreeSet<String>, Invalid> {

@@ -143,7 +143,7 @@ async fn offsets_of_a_topic_that_no_member_subscribes_to_expire() {
     let node = with_unsubscribed().await;
     let expiry = node.broker.config.groups.offsets_expiry;
     for (days, left) in [(0, 2), (6, 2), (2, 1)] {
-        node.clock.advance(Duration::from_secs(days * 24 * 3600));
+        node.skip(Duration::from_secs(days * 24 * 3600));
         node.broker.groups.expire_offsets().await;
         assert_eq!(stored(&node).await.len(), left, "{days} days on, of {expiry:?}");
     }

@@ -200,7 +200,7 @@ async fn retention_and_snapshots_keep_what_tells_aborted_records_apart() {
         holder = end(&node, &holder, number % 2 == 1).await;
         if number % 5 == 4 {
             // Housekeeping makes a checkpoint of what is there, which is where the log can be purged to.
-            node.clock.advance(Duration::from_secs(24 * 3600));
+            node.skip(Duration::from_secs(24 * 3600));
             retain_once(&node.broker.reader).await;
         }
     }

@@ -1,0 +1,106 @@
+//! Finds shards whose log time is ahead of the cluster time, and resets it on request.
+//!
+//! A reset is never automatic: if the clocks were behind instead, it would age every record.
+
+use super::{Admin, Answer, Call, Error};
+use crate::context::Context;
+use crate::routes::Routes;
+use flotilla_machine::Command;
+use flotilla_types::{FeatureLevel, NodeId, ShardId, TimestampMs};
+use futures::future::join_all;
+use std::time::Duration;
+
+/// Resets that a node proposes concurrently.
+const CONCURRENCY: usize = 64;
+
+/// The result of a reset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogTimeReset {
+    /// The cluster time, to which the logs were reset.
+    pub cluster_time: TimestampMs,
+    /// The name of each log that was ahead, and by how much.
+    pub logs: Vec<(String, Duration)>,
+}
+
+impl Admin {
+    pub async fn reset_log_time(
+        &self,
+        _context: &Context,
+        validate_only: bool,
+    ) -> Result<LogTimeReset, Error> {
+        self.counted(self.reset_all(validate_only).await)
+    }
+
+    async fn reset_all(&self, validate_only: bool) -> Result<LogTimeReset, Error> {
+        self.freshen().await?;
+        self.require_level(FeatureLevel::RETENTION).map_err(|failure| Error::Remote(Box::new(failure)))?;
+        let routes = self.routes();
+        let nodes: Vec<NodeId> = routes.nodes.keys().copied().filter(|node| self.is_online(*node)).collect();
+        let mut requests = Vec::with_capacity(nodes.len());
+        for node in nodes {
+            requests.push(self.ask(node, Call::ResetLogTime { validate_only }));
+        }
+        let mut logs = Vec::new();
+        for response in join_all(requests).await {
+            match response? {
+                Answer::LogsAhead(ahead) => logs.extend(ahead),
+                other => return Err(Error::OutcomeUnknown(format!("a node returned {other:?}"))),
+            }
+        }
+        logs.sort_unstable();
+        let named = |(shard, ms): (ShardId, i64)| {
+            (log_name(&routes, shard), Duration::from_millis(ms.unsigned_abs()))
+        };
+        Ok(LogTimeReset { cluster_time: self.clock.wall(), logs: logs.into_iter().map(named).collect() })
+    }
+
+    /// Resets the shards that this node leads.
+    pub(super) async fn reset_log_time_here(&self, validate_only: bool) -> Result<Answer, Error> {
+        if self.cluster_clock.verified().is_none() {
+            return Err(Error::Refused(format!(
+                "node {} has no verified time, because no majority of the clocks agrees: synchronize them first",
+                self.info.id
+            )));
+        }
+        let ahead = self.logs_ahead();
+        for chunk in ahead.chunks(CONCURRENCY).filter(|_| !validate_only) {
+            let mut resets = Vec::with_capacity(chunk.len());
+            for (shard, ms) in chunk {
+                resets.push(self.reset_shard(*shard, *ms));
+            }
+            join_all(resets).await.into_iter().collect::<Result<(), Error>>()?;
+        }
+        Ok(Answer::LogsAhead(ahead))
+    }
+
+    async fn reset_shard(&self, id: ShardId, ahead_ms: i64) -> Result<(), Error> {
+        let shard = self.led(id).ok_or_else(|| Error::NoLeader("it moved".to_owned()))?;
+        self.outcome(&shard, Command::ResetTime { now: self.clock.wall() }).await?;
+        tracing::info!(shard = %id, ahead_ms, "log time reset");
+        Ok(())
+    }
+
+    /// The shards led here whose log time is further ahead than two clocks in sync can explain, with the difference in
+    /// milliseconds.
+    pub(super) fn logs_ahead(&self) -> Vec<(ShardId, i64)> {
+        let (Ok(serving), Some(now)) = (self.serving(), self.cluster_clock.verified()) else {
+            return Vec::new();
+        };
+        let limit = now.saturating_add_unsigned(2 * self.cluster_clock.tolerance_ms());
+        let led = serving.host.shards().into_iter().filter(|shard| shard.leadership().can_serve());
+        let ahead = led.filter_map(|shard| {
+            let log_time = shard.read(flotilla_machine::Shard::log_time).filter(|time| *time > limit)?;
+            Some((shard.id(), log_time.saturating_sub(now)))
+        });
+        ahead.collect()
+    }
+}
+
+/// `orders/3` for a partition, `coordinator 2` otherwise.
+pub(crate) fn log_name(routes: &Routes, shard: ShardId) -> String {
+    match routes.of_shard(shard) {
+        Some((topic, partition, _)) => format!("{}/{partition}", topic.name),
+        None if shard.is_partition() => format!("shard {shard}"),
+        None => format!("coordinator {shard}"),
+    }
+}

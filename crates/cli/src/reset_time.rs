@@ -1,0 +1,57 @@
+//! `flotilla cluster reset-time`.
+
+use crate::args::OutputArgument;
+use crate::confirm::confirm;
+use crate::exit::Failed;
+use crate::output::{Column, Shape, helped, print};
+use crate::session::Session;
+use clap::Args;
+use flotilla_types::duration;
+use serde_json::json;
+use std::time::Duration;
+
+/// `flotilla cluster reset-time`.
+#[derive(Debug, Args)]
+pub struct Arguments {
+    /// List the logs that are ahead, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not prompt for confirmation
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    pub(crate) output: OutputArgument,
+}
+
+const LOG: Shape = Shape {
+    what: "a log whose time was ahead",
+    columns: &[
+        Column::new("log", "a partition or a coordinator"),
+        Column::new("ahead", "how far its time was ahead of the cluster time"),
+    ],
+};
+
+/// Runs the command.
+pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
+    let output = arguments.output.output;
+    if helped(output, &LOG)? {
+        return Ok(());
+    }
+    let admin = session.client().await?.admin();
+    let mut reset = admin.reset_log_time(true).await?;
+    if reset.logs.is_empty() {
+        eprintln!("no log is ahead of the cluster time");
+    } else if !arguments.dry_run {
+        let time = jiff::Timestamp::from_second(reset.cluster_time / 1000).unwrap_or_default();
+        let action = format!(
+            "set the time of {} logs back to {time}, which must be the correct time",
+            reset.logs.len()
+        );
+        confirm(&action, arguments.yes)?;
+        reset = admin.reset_log_time(false).await?;
+    }
+    let rows = reset.logs.iter().map(
+        |(log, ahead)| json!({ "log": log, "ahead": duration::format(Duration::from_secs(ahead.as_secs())) }),
+    );
+    print(output, &LOG, rows.collect())
+}

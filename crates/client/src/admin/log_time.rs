@@ -1,0 +1,38 @@
+//! Resets log time that a wrong clock has advanced. The call is a method of [`Admin`].
+
+use super::{Admin, cluster};
+use crate::call::{Repeat, anywhere};
+use crate::error::Result;
+use flotilla_proto::convert::timestamp_from_wire;
+use flotilla_proto::v1;
+use flotilla_types::TimestampMs;
+use std::time::Duration;
+
+/// The result of [`Admin::reset_log_time`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LogTimeReset {
+    /// The cluster time, to which the logs were reset.
+    pub cluster_time: TimestampMs,
+    /// The name of each log that was ahead (`orders/3`, `coordinator 2`), and by how much.
+    pub logs: Vec<(String, Duration)>,
+}
+
+impl Admin {
+    /// Moves the log time of partitions and coordinators back to the cluster time, where it is ahead. Call it only if
+    /// the clocks are right: newer records count as appended now. With `validate_only` it only lists those logs.
+    pub async fn reset_log_time(&self, validate_only: bool) -> Result<LogTimeReset> {
+        let response = anywhere(&self.client, Repeat::Freely, |channel| async move {
+            cluster(channel).reset_log_time(v1::ResetLogTimeRequest { validate_only }).await
+        });
+        let response = response.await?;
+        let time = response.cluster_time.and_then(|time| timestamp_from_wire("cluster_time", time).ok());
+        let log = |log: v1::reset_log_time_response::Log| {
+            (log.name, log.ahead.and_then(|ahead| Duration::try_from(ahead).ok()).unwrap_or_default())
+        };
+        Ok(LogTimeReset {
+            cluster_time: time.unwrap_or(0),
+            logs: response.logs.into_iter().map(log).collect(),
+        })
+    }
+}
