@@ -307,3 +307,28 @@ tests:
               runbook: docs/operating/alerts.md#flotillalogtimeahead
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }
+
+  - name: a group that delays retention for twenty minutes, a trim, and a size limit that drops records
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_queue_past_retention_records{node="1",group="g",topic="t",partition="0"}', values: '5x20 stale' }
+      - { series: 'flotilla_queue_dropped_records_total{node="1",cause="trim"}', values: '0x2 9x58' }
+      - { series: 'flotilla_queue_dropped_records_total{node="1",cause="size"}', values: '0x30 900x30' }
+    alert_rule_test:
+      - eval_time: 17m
+        alertname: FlotillaQueueDelaysRetention
+        exp_alerts:
+          - exp_labels: { severity: warning, group: g, topic: t }
+            exp_annotations:
+              summary: "A queue group keeps records past their retention time."
+              runbook: docs/operating/alerts.md#flotillaqueuedelaysretention
+      - eval_time: 33m
+        alertname: FlotillaQueueRecordsDropped
+        exp_alerts:
+          - exp_labels: { severity: critical, node: "1", cause: size }
+            exp_annotations:
+              summary: "Retention by size has deleted queue records that were not settled."
+              runbook: docs/operating/alerts.md#flotillaqueuerecordsdropped
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 55m, exp_samples: [] }

@@ -219,3 +219,18 @@ groups:
         annotations:
           summary: "The time of a log is ahead of the clocks."
           runbook: docs/operating/alerts.md#flotillalogtimeahead
+      - alert: FlotillaQueueDelaysRetention
+        expr: 'sum by (group, topic) (flotilla_queue_past_retention_records) > 0'
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A queue group keeps records past their retention time."
+          runbook: docs/operating/alerts.md#flotillaqueuedelaysretention
+      - alert: FlotillaQueueRecordsDropped
+        expr: 'increase(flotilla_queue_dropped_records_total{cause="size"}[15m]) > 0'
+        labels:
+          severity: critical
+        annotations:
+          summary: "Retention by size has deleted queue records that were not settled."
+          runbook: docs/operating/alerts.md#flotillaqueuerecordsdropped

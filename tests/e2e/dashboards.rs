@@ -85,6 +85,10 @@ async fn what_is_asked_for_and_documented_is_what_a_cluster_shows() {
         &["queue", "receive", TOPIC, "--group", "workers", "--reject", "spoilt", "-n", "1"],
         "",
     );
+    // A queue group that keeps a record past its retention.
+    command(&cluster, &["topic", "create", "jobs", "--retention", "1s"], "");
+    command(&cluster, &["queue", "create", "jobs", "--group", "absent"], "");
+    command(&cluster, &["produce", "jobs"], "job\n");
 
     let asked = queries();
     assert!(asked.len() > 50, "queries were found: {}", asked.len());

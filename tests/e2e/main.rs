@@ -44,6 +44,7 @@ mod queue_commands;
 mod queue_deposed;
 mod queue_killed;
 mod queue_poison;
+mod queue_retention;
 mod restart;
 mod shipped;
 mod stop;

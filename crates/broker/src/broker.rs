@@ -113,7 +113,7 @@ impl Broker {
             tasks.spawn_on(broker.core.clone().keep_routes(), on);
             tasks.spawn_on(reconciler.keep_reconciled(), on);
             tasks.spawn_on(keep_planning(broker.admin.clone()), on);
-            tasks.spawn_on(keep_retention(broker.reader.clone()), on);
+            tasks.spawn_on(keep_retention(broker.queues.clone()), on);
             tasks.spawn_on(broker.core.clone().keep_watching_disk(), on);
             tasks.spawn_on(broker.admin.clone().catch_up(), on);
             tasks.spawn_on(broker.admin.clone().run_upgrades(), on);
@@ -188,6 +188,7 @@ impl Broker {
             topics_changed: Notify::new(),
             orphans: Mutex::default(),
             suspects: Mutex::default(),
+            expired: Mutex::default(),
             wants_principal,
             is_open,
             quotas: Quotas::default(),

@@ -11,6 +11,9 @@ mod locate;
 mod permit;
 mod routing;
 mod spans;
+mod trim;
+
+pub(crate) use trim::DropCause;
 
 use crate::admission::Admission;
 use crate::clock::ClusterClock;
@@ -30,7 +33,7 @@ use flotilla_raft::{Host, PeerState, Shard, Transport};
 use flotilla_store::Store;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::Tracer;
-use flotilla_types::{Clock, ClusterId, Failure, FeatureLevel, NodeId, Random, Reason, ShardId};
+use flotilla_types::{Clock, ClusterId, Failure, FeatureLevel, NodeId, Offset, Random, Reason, ShardId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -88,6 +91,8 @@ pub struct Core {
     pub(crate) orphans: Mutex<Vec<ShardId>>,
     /// Shards whose bytes on this disk are wrong, and how it showed.
     pub(crate) suspects: Mutex<BTreeMap<ShardId, String>>,
+    /// Partitions led here that still have records past their retention time, and where those end.
+    pub(crate) expired: Mutex<BTreeMap<ShardId, Offset>>,
     /// Whether callers must say who they are.
     pub(crate) wants_principal: bool,
     /// Whether others than programs on this machine reach it without saying who they are.

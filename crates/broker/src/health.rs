@@ -1,6 +1,7 @@
 //! Whether the cluster is well, check by check, as this node sees it.
 
 mod clock;
+mod queues;
 
 use crate::admin::Admin;
 use crate::admin::partitions::PartitionState;
@@ -31,7 +32,7 @@ pub enum Status {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `fsync_latency`, `raft_backlog`,
-    /// `broken_shards`, `orphans`, `quarantine`, `access`, `upgrade`, `clock`.
+    /// `broken_shards`, `orphans`, `quarantine`, `access`, `upgrade`, `clock`, `queues`.
     pub name: &'static str,
     /// How well.
     pub status: Status,
@@ -92,6 +93,7 @@ pub(crate) async fn health(admin: &Admin) -> Health {
         check_access(&reports),
         check_upgrade(admin),
         clock::check_clocks(&routes, &reports),
+        queues::check_queues(&routes, &reports),
     ])
 }
 
@@ -361,6 +363,7 @@ mod tests {
             non_members: Vec::new(),
             clock: None,
             logs_ahead: Vec::new(),
+            past_retention: Vec::new(),
         };
         BTreeMap::from([(report.node, report)])
     }

@@ -247,6 +247,10 @@ flotilla_types::metrics! {
         register("flotilla_queue_dead_letters", "Dead letters stored, by cause");
     queue_dead_letters_failed: Counter =
         register("flotilla_queue_dead_letter_failures", "Tries to store dead letters that failed and are repeated");
+    queue_dropped: Family<CauseLabel, Counter> =
+        register("flotilla_queue_dropped_records", "Records deleted before a queue group settled them, by cause: size or trim");
+    queue_past_retention: Newest<GroupPartitionLabels, Gauge> =
+        register("flotilla_queue_past_retention_records", "Records that a queue group keeps past the retention time, of partitions led here");
     queue_waiting: Gauge = register("flotilla_queue_waiting", "Workers that wait for a record");
     queue_depth: Newest<QueueDepthLabels, Gauge> =
         register("flotilla_queue_depth_records", "Records of a queue group that are not settled, by state, of partitions led here");
@@ -266,6 +270,9 @@ impl Metrics {
         }
         for cause in flotilla_machine::queue::Cause::ALL {
             drop(self.queue_dead_letters.get_or_create(&CauseLabel { cause: cause.name() }));
+        }
+        for cause in ["size", "trim"] {
+            drop(self.queue_dropped.get_or_create(&CauseLabel { cause }));
         }
         self.0.register(registry);
     }

@@ -7,7 +7,7 @@
 //!
 //! Start with `partition`, one group in one partition, then `hand_out` and `settle`. Workers reach leaders by a stream
 //! (`receive`) or by way of any node (`pull`, `call`). `dead_letter` stores what failed for good; `letters` lists it and
-//! `replay` sends it again or purges it. `keep` does what time brings.
+//! `replay` sends it again or purges it. `keep` does what time brings, and `retention` protects unsettled records.
 
 mod append_once;
 mod call;
@@ -27,9 +27,11 @@ mod receive;
 mod recent;
 mod replay;
 mod request;
+mod retention;
 mod settle;
 mod stats;
 mod table;
+mod warnings;
 mod watch;
 
 pub use error::Error;
@@ -42,8 +44,10 @@ pub use receive::{Event, Receiver, Room};
 pub use replay::{LetterRun, LetterSelection, Progress, ReplayTo};
 pub use request::{Delivery, Open, Outcome, Pull, REASON_MAX, Settlement};
 pub use stats::{Depth, PartitionStats, QueueSummary};
+pub use warnings::Warning;
 
 pub(crate) use call::{Answer, PeerCall};
+pub(crate) use letters::LETTERS_GROUP;
 
 use crate::admin::Admin;
 use crate::context::Context;
@@ -98,6 +102,8 @@ pub(crate) struct Local {
     taking_over: tokio::sync::Mutex<()>,
     /// Groups whose dead letters are being stored.
     storing: Mutex<BTreeSet<Key>>,
+    /// Partitions in which records are being reopened, once per request.
+    trims_suspended: Mutex<Vec<ShardId>>,
     /// Streams and calls for records that there were.
     numbers: AtomicU64,
     /// Something is there for the task behind all queues.

@@ -3,7 +3,9 @@
 
 use crate::fetch::{self, Reader};
 use crate::followers::Followers;
-use crate::routes::RouteError;
+use crate::metrics::GroupPartitionLabels;
+use crate::queue::{self, QueueManager};
+use crate::routes::{RouteError, TopicRoute};
 use flotilla_machine::Command;
 use flotilla_raft::Shard;
 use flotilla_store::Store;
@@ -20,6 +22,12 @@ const ROWS_MAX: usize = 64 * 1024;
 const CHECKPOINTS_PER_RETENTION: i64 = 10;
 /// The same where records are kept for ever.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(24 * 3600);
+/// Interval between two checks that a partition has all queue groups of its topic.
+const GROUPS_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Longest time that retention by time waits for a partition's first such check.
+const GROUPS_CHECK_TIMEOUT: Duration = Duration::from_secs(3600);
+/// Pairs of group and partition in the metric of records past their retention.
+const SHOWN_MAX: usize = 1_000;
 
 /// What retention needs to know of a partition's state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,66 +63,131 @@ struct Observed {
 struct Memory {
     kept: Kept,
     observed: Option<Observed>,
+    groups: GroupsCheck,
 }
 
-pub(crate) async fn keep_retention(reader: Arc<Reader>) {
-    let mut kept = BTreeMap::new();
+/// Whether a partition has all queue groups of its topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum GroupsCheck {
+    #[default]
+    Pending,
+    /// No check has succeeded since then.
+    Failing(Monotonic),
+    /// Some were missing in the last round. They are added only if they still are, because a deletion may be in flight.
+    Missing,
+    /// None was missing then.
+    Complete(Monotonic),
+}
+
+pub(crate) async fn keep_retention(queues: Arc<QueueManager>) {
+    let mut memories = BTreeMap::new();
     loop {
-        tokio::time::sleep(reader.config.retention_interval).await;
-        retain_all(&reader, &mut kept).await;
+        tokio::time::sleep(queues.config.retention_interval).await;
+        retain_all(&queues, &mut memories).await;
     }
 }
 
 /// One round that knows of none before.
 #[cfg(test)]
-pub(crate) async fn retain_once(reader: &Reader) {
-    retain_all(reader, &mut BTreeMap::new()).await;
+pub(crate) async fn retain_once(queues: &QueueManager) {
+    retain_all(queues, &mut BTreeMap::new()).await;
 }
 
 /// One round over the partitions that this node leads.
-async fn retain_all(reader: &Reader, kept: &mut BTreeMap<ShardId, Memory>) {
+async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memory>) {
     // What is left in it after the round is of partitions that are led elsewhere or are gone.
-    let mut before = std::mem::take(kept);
-    let routes = reader.routes();
-    let mut followers = Followers::default();
-    for (topic, _, placed) in routes.partitions() {
-        let Some(shard) = reader.led(placed.shard) else { continue };
+    let mut before = std::mem::take(memories);
+    let routes = queues.routes();
+    let (mut followers, mut past_retention) = (Followers::default(), Vec::new());
+    for (topic, partition, placed) in routes.partitions() {
+        let Some(shard) = queues.led(placed.shard) else { continue };
         let replicas = shard.replicas();
-        let lags = reader.lags.note(placed.shard, &replicas, reader.clock.monotonic());
-        followers.note(reader.info.id, replicas.iter().zip(lags));
-        let mut sum = before.remove(&placed.shard).unwrap_or_default();
-        if let Err(error) = retain(reader, &shard, &topic.resolved, &mut sum).await {
+        let lags = queues.lags.note(placed.shard, &replicas, queues.clock.monotonic());
+        followers.note(queues.info.id, replicas.iter().zip(lags));
+        let mut memory = before.remove(&placed.shard).unwrap_or_default();
+        if let Err(error) = retain(queues, &shard, topic, &mut memory).await {
             tracing::warn!(shard = %placed.shard, %error, "retention waits for another round");
         }
-        if sum != Memory::default() {
-            kept.insert(placed.shard, sum);
+        memories.insert(placed.shard, memory);
+        for (group, records) in queues.past_retention(&shard) {
+            let (group, topic, partition) = (group.to_string(), topic.name.to_string(), partition.get());
+            past_retention.push((GroupPartitionLabels { group, topic, partition }, records as i64));
         }
     }
-    followers.show(&reader.metrics);
+    queues.expired.lock().retain(|shard, _| memories.contains_key(shard));
+    queues.metrics.queue_past_retention.show(past_retention.into_iter().take(SHOWN_MAX));
+    followers.show(&queues.metrics);
 }
 
 async fn retain(
-    reader: &Reader,
-    shard: &Shard,
-    config: &Resolved,
+    queues: &QueueManager,
+    shard: &Arc<Shard>,
+    topic: &TopicRoute,
     memory: &mut Memory,
 ) -> Result<(), fetch::Error> {
+    let (reader, config, id) = (&*queues.reader, &topic.resolved, shard.id());
     // Without a verified time nothing is old, and the log time stays as it is.
     let now = reader.cluster_clock.deletion_time().unwrap_or(0);
     let standing = shard.read(standing);
-    let by_time = start_by_time(reader, shard.id(), &standing, config, now).await?;
-    let by_time = by_time.max(start_by_observation(reader, &standing, config, now, &mut memory.observed));
-    let by_size = start_by_size(reader, shard.id(), &standing, config, &mut memory.kept).await?;
-    let log_start = by_time.max(by_size).min(shard.progress().high_watermark);
-    if log_start > standing.log_start {
-        // Every partition that is written to comes here in every round.
-        tracing::debug!(shard = %shard.id(), from = %standing.log_start, to = %log_start, "retention moves the log start");
-        reader.metrics.trims.inc();
-        propose_quietly(reader, shard, Command::Trim { log_start, now });
-    } else if checkpoint_due(&standing, config, now) {
+    let by_time = start_by_time(reader, id, &standing, config, now).await?;
+    let mut by_time = by_time.max(start_by_observation(reader, &standing, config, now, &mut memory.observed));
+    let by_size = start_by_size(reader, id, &standing, config, &mut memory.kept).await?;
+    if by_time > standing.log_start {
+        reader.expired.lock().insert(id, by_time);
+    } else {
+        reader.expired.lock().remove(&id);
+    }
+    if by_time.max(by_size) > standing.log_start {
+        memory.groups = check_groups(queues, shard, topic, memory.groups).await;
+        match memory.groups {
+            GroupsCheck::Missing => return Ok(()),
+            GroupsCheck::Failing(since) if reader.clock.monotonic().since(since) < GROUPS_CHECK_TIMEOUT => {
+                by_time = Offset(0);
+            }
+            _ => {}
+        }
+        let skipped = queues.skip_to_first_letter(shard, by_time).await;
+        if let Err(error) = skipped.and(queues.save_dead_letters(shard, by_size).await) {
+            tracing::warn!(shard = %id, %error, "cannot prepare queue groups for retention");
+        }
+        if queues.propose_trim(shard, by_time, by_size, now) {
+            reader.metrics.trims.inc();
+            return Ok(());
+        }
+    }
+    if checkpoint_due(&standing, config, now) {
         propose_quietly(reader, shard, Command::Checkpoint { now });
     }
     Ok(())
+}
+
+/// Gives a partition the queue groups of its topic before it loses records.
+async fn check_groups(
+    queues: &QueueManager,
+    shard: &Shard,
+    topic: &TopicRoute,
+    last: GroupsCheck,
+) -> GroupsCheck {
+    let now = queues.clock.monotonic();
+    if matches!(last, GroupsCheck::Complete(at) if now.since(at) < GROUPS_CHECK_INTERVAL) {
+        return last;
+    }
+    let checked = async {
+        let missing = queues.missing_groups(topic, shard).await?;
+        if !missing.is_empty() && last != GroupsCheck::Missing {
+            return Ok(GroupsCheck::Missing);
+        }
+        queues.add_groups(shard.id(), &missing).await?;
+        Ok::<_, queue::Error>(GroupsCheck::Complete(now))
+    };
+    checked.await.unwrap_or_else(|error| {
+        tracing::debug!(shard = %shard.id(), %error, "the topic's queue groups are not known");
+        match last {
+            GroupsCheck::Complete(_) => GroupsCheck::Complete(now),
+            GroupsCheck::Failing(since) => GroupsCheck::Failing(since),
+            GroupsCheck::Pending | GroupsCheck::Missing => GroupsCheck::Failing(now),
+        }
+    })
 }
 
 /// What is older than the topic keeps goes, batch by batch.

@@ -52,6 +52,7 @@ pub mod topics;
 pub mod trace;
 pub mod transactions;
 pub mod upgrade;
+mod warnings;
 
 use clap::Parser;
 use exit::Failed;

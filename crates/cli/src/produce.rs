@@ -187,6 +187,9 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
         ..ProducerOptions::default()
     };
     let client = session.client().await?;
+    if let Some(delay) = arguments.deliver_after {
+        crate::warnings::of_delay(&client.admin(), &arguments.topic, delay, arguments.expire_after).await;
+    }
     let mut sending = Sending {
         clock: Arc::clone(&session.clock),
         partition: arguments.partition.map(PartitionId),

@@ -6,6 +6,7 @@ use crate::exit::Failed;
 use crate::offset::Point;
 use crate::output::{Column, Output, Shape, helped, print, print_one};
 use crate::session::Session;
+use crate::warnings;
 use clap::{Args, Subcommand};
 use flotilla_client::admin::{PartitionState, Topic};
 use flotilla_client::{Admin, Isolation, NewTopic, OffsetQuery, TopicUpdate};
@@ -377,6 +378,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             }
             let admin = session.client().await?.admin();
             let trims = trims(session, &admin, &topic, &before, &partitions).await?;
+            warnings::of_trim(&admin, &topic).await;
             if !dry_run {
                 confirm(&format!("remove the records of {topic} before {before}"), yes)?;
             }
@@ -402,6 +404,7 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
         }
         made => made?,
     };
+    warnings::of_topic(&admin, &made, made.config.retention_bytes.is_some()).await;
     print_one(output, &TOPIC, topic_row(&made))
 }
 
@@ -428,6 +431,9 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
     };
     let admin = session.client().await?.admin();
     let updated = admin.update_topic(&arguments.topic, &update, arguments.dry_run).await?;
+    let affects_queues =
+        !arguments.dry_run && update.mask.iter().any(|field| field.starts_with("config.retention"));
+    warnings::of_topic(&admin, &updated, affects_queues).await;
     print_one(output, &TOPIC, topic_row(&updated))
 }
 

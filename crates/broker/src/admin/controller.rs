@@ -2,6 +2,7 @@
 
 use super::placement::{self, Candidate};
 use super::{Admin, Answer, Call, Error, Topic, UpdateTopic, mask, validate};
+use crate::core::DropCause;
 use crate::disk::DiskState;
 use flotilla_machine::controller::{Command, Controller, NodeSpec, Outcome, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
@@ -162,9 +163,12 @@ impl Admin {
         if log_start > end {
             return Err(Error::OffsetOutOfRange { asked: log_start.get(), end: end.get() });
         }
-        let trim = Entry::Trim { log_start, now: self.clock.wall() };
-        match self.outcome(&shard, trim).await? {
-            Applied::Trimmed { log_start } => Ok(Answer::Trimmed { log_start }),
+        let trim = self.plan_trim(&shard, log_start, self.clock.wall());
+        match self.outcome(&shard, trim.command.clone()).await? {
+            Applied::Trimmed { log_start } => {
+                self.report_dropped(&shard, &trim, DropCause::Trim);
+                Ok(Answer::Trimmed { log_start })
+            }
             Applied::TrimRefused { next_offset } => {
                 Err(Error::OffsetOutOfRange { asked: log_start.get(), end: next_offset.get() })
             }

@@ -7,7 +7,7 @@ use crate::clock::ClockState;
 use crate::disk::DiskState;
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::{Progress, ReplicaStatus, Shard};
-use flotilla_types::{NodeId, ShardId};
+use flotilla_types::{GroupId, NodeId, ShardId};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,6 +52,9 @@ pub(crate) struct NodeReport {
     /// Shards led there whose log time is ahead, in milliseconds. Only in a report on all shards.
     #[serde(default)]
     pub logs_ahead: Vec<(ShardId, i64)>,
+    /// Records that queue groups keep past their retention time, in the partitions that were requested.
+    #[serde(default)]
+    pub past_retention: Vec<(ShardId, GroupId, u64)>,
 }
 
 impl Admin {
@@ -65,7 +68,12 @@ impl Admin {
         let wanted = |id: ShardId| id != ShardId::CONTROLLER;
         let reverted = self.notices.reverted.lock().clone();
         let (suspect, non_members) = (self.suspect_shards(), self.non_members());
+        let serving = led.iter().filter(|shard| shard.leadership().can_serve());
+        let past_retention = serving.flat_map(|shard| {
+            self.past_retention(shard).into_iter().map(|(group, records)| (shard.id(), group, records))
+        });
         NodeReport {
+            past_retention: past_retention.collect(),
             node: self.info.id,
             led: led.iter().filter(|shard| wanted(shard.id())).filter_map(|s| self.led_state(s)).collect(),
             disk: self.disk.state(),

@@ -192,14 +192,14 @@ async fn retention_by_time_and_by_size_removes_the_oldest() {
         node.broker.shard(shard).unwrap().progress().log_start
     };
     wait_until_stored(&node).await;
-    retain_once(&node.broker.reader).await;
+    retain_once(&node.broker.queues).await;
     wait_for(|| start(&by_size) == Offset(2)).await;
     assert_eq!(start(&by_time), Offset(0));
     node.skip(Duration::from_secs(1801));
-    retain_once(&node.broker.reader).await;
+    retain_once(&node.broker.queues).await;
     wait_for(|| start(&by_time) == Offset(2)).await;
     node.skip(Duration::from_secs(3600));
-    retain_once(&node.broker.reader).await;
+    retain_once(&node.broker.queues).await;
     wait_for(|| start(&by_time) == Offset(4)).await;
     assert_eq!(node.produce(batch(&by_time, &["x"], None)).await.unwrap().base_offset, Offset(4));
     assert_eq!(start(&by_size), Offset(2));

@@ -49,6 +49,9 @@ pub(crate) enum Call {
     List {
         after: Option<GroupId>,
         limit: u32,
+        /// Only this partition, which the node must lead. Older nodes ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shard: Option<ShardId>,
     },
     Configure {
         group: GroupId,
@@ -141,7 +144,8 @@ impl QueueManager {
                 Ok(Answer::Settled(answers.into_iter().map(told).collect()))
             }
             Call::Stats { group, shards } => Ok(Answer::Stats(self.stats_here(&group, &shards).await)),
-            Call::List { after, limit } => {
+            Call::List { shard: Some(shard), .. } => self.list_partition(shard).await.map(Answer::Listed),
+            Call::List { after, limit, shard: None } => {
                 Ok(Answer::Listed(self.list_here(after.as_ref(), limit as usize).await))
             }
             Call::Configure { group, shard, policy } => {

@@ -6,6 +6,7 @@ use super::append_once::UniqueRecord;
 use super::call::{Answer, Call, unexpected};
 use super::error::Error;
 use super::letter::{self, Source};
+use super::letters::letters_group;
 use super::partition::QueuePartition;
 use super::recent::Recent;
 use super::{Key, QueueManager};
@@ -22,6 +23,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
 
+/// The label of a dead-letter topic that the cluster created.
+pub(super) const LABEL: &str = "dead-letters-of";
 /// Dead letters that are stored in one go.
 const TOGETHER_MAX: usize = 100;
 /// Bytes of them. The first one goes also if it is larger.
@@ -80,6 +83,9 @@ impl QueueManager {
             return Ok(0);
         }
         let shard = self.dead_letter_shard(queue, &policy).await?;
+        // Creates the group that keeps retention by time from removing the letters.
+        self.ask_leader_of(shard, Call::Finish { group: letters_group()?, shard, offsets: Vec::new() })
+            .await?;
         let mut recent = Recent::default();
         let (mut letters, mut bytes) = (Vec::with_capacity(dead.len()), 0);
         for (offset, state) in &dead {
@@ -122,7 +128,7 @@ impl QueueManager {
             replication_factor: replicas.map_or(0, |placed| placed.replicas.len() as u32),
             // They wait for an operator.
             config: TopicConfig { retention: Some(Retention::Unlimited), ..TopicConfig::default() },
-            labels: BTreeMap::from([("dead-letters-of".to_owned(), queue.place.topic.to_string())]),
+            labels: BTreeMap::from([(LABEL.to_owned(), queue.place.topic.to_string())]),
             validate_only: false,
         };
         match self.admin.create_topic(&Context::internal(), create).await {

@@ -5,6 +5,7 @@ use super::error::Error;
 use super::letters::check_group;
 use super::partition::QueuePartition;
 use super::stats::PartitionStats;
+use super::warnings::{Warning, warnings};
 use super::{NAME_CHECK_MAX, QueueManager};
 use crate::context::Context;
 use crate::routes::RouteError;
@@ -27,6 +28,8 @@ pub struct QueueGroup {
     pub policy: Policy,
     /// How it stands in the partitions of its topics.
     pub partitions: Vec<PartitionStats>,
+    /// Its settings and those of its topics that contradict each other.
+    pub warnings: Vec<Warning>,
 }
 
 /// A change of a queue group.
@@ -100,7 +103,10 @@ impl QueueManager {
             partitions.iter().find_map(|p| p.summary.as_ref().ok().filter(|summary| summary.is_there));
         let Some(shard) = known.map(|summary| summary.shard) else { return Ok(None) };
         let policy = self.policy_of(group, shard).await?.unwrap_or_default();
-        Ok(Some(QueueGroup { group: group.clone(), policy, partitions }))
+        let topics: BTreeSet<&TopicName> = partitions.iter().map(|partition| &partition.topic).collect();
+        let mut warnings = warnings(&self.routes(), group, &policy, topics);
+        warnings.retain(|of| self.may(context, Operation::Describe, &Resource::topic(of.topic.as_str())));
+        Ok(Some(QueueGroup { group: group.clone(), policy, partitions, warnings }))
     }
 
     pub async fn update_queue_group(

@@ -1,13 +1,12 @@
 //! What time brings for the queue groups that a node serves: leases end, dead letters are stored, depths are measured.
 
+use super::dead_letter::LABEL;
 use super::hand_out::released;
 use super::letters::LETTERS_GROUP;
 use super::partition::QueuePartition;
 use super::table::Lease;
 use super::{Key, QueueManager, stats};
 use crate::metrics::{GroupPartitionLabels, QueueDepthLabels};
-use bytes::Bytes;
-use flotilla_machine::Command;
 use flotilla_machine::queue::{End, Settlement};
 use flotilla_types::{GroupId, LogIndex, Offset};
 use std::sync::Arc;
@@ -67,13 +66,24 @@ impl QueueManager {
             self.store_soon((queue.id(), queue.group.clone()));
         }
         if queue.group.as_str() == LETTERS_GROUP {
-            queue.trim_handled();
+            self.trim_handled(queue);
         }
         let now = self.clock.monotonic();
         let overdue = queue.table.lock().overdue(now, now.plus(AGAIN_AFTER), TOGETHER_MAX);
         if !overdue.is_empty() {
             let queue = Arc::clone(queue);
             self.runtime.spawn(async move { queue.end_leases(overdue).await });
+        }
+    }
+
+    /// Removes replayed and purged dead letters from the start of a topic that the cluster created for them. A topic
+    /// that a user created follows its own retention.
+    fn trim_handled(&self, queue: &QueuePartition) {
+        let routes = self.routes();
+        let is_own =
+            routes.topics.get(&queue.place.topic).is_some_and(|topic| topic.labels.contains_key(LABEL));
+        if is_own && let Ok(handled) = queue.look(|state| state.start()) {
+            self.propose_trim(&queue.shard, handled, Offset(0), self.clock.wall());
         }
     }
 
@@ -138,16 +148,6 @@ impl QueuePartition {
     pub(super) fn wake_for(&self, lease: Duration) {
         if lease < MEASURE_EVERY {
             self.env.work.notify_one();
-        }
-    }
-
-    /// Removes dead letters from the beginning of their topic that were replayed or purged.
-    fn trim_handled(&self) {
-        let Ok(log_start) = self.look(|state| state.start()) else { return };
-        if log_start > self.shard.progress().log_start {
-            let trim = Command::Trim { log_start, now: self.env.clock.wall() };
-            // What is lost is proposed again in the next round.
-            drop(self.shard.propose(trim, Bytes::new()));
         }
     }
 

@@ -20,7 +20,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// The group whose open records are the dead letters of a dead-letter topic.
-pub(super) const LETTERS_GROUP: &str = "__dead_letters";
+pub(crate) const LETTERS_GROUP: &str = "__dead_letters";
 
 /// Letters of a page where the request says nothing, and at most.
 const PAGE_DEFAULT: usize = 100;

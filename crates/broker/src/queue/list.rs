@@ -51,7 +51,7 @@ impl QueueManager {
         let routes = self.routes();
         let nodes = routes.nodes.keys().copied().filter(|node| self.is_online(*node));
         let asked = nodes.map(|node| {
-            let call = Call::List { after: after.clone(), limit };
+            let call = Call::List { after: after.clone(), limit, shard: None };
             self.ask_queue(node, call, self.config.forward_timeout)
         });
         let mut found: BTreeMap<GroupId, ListedQueue> = BTreeMap::new();
@@ -95,6 +95,19 @@ impl QueueManager {
             lag = lag.zip(stats::total(&partitions)).map(|(sum, more)| sum + more);
         }
         Ok(lag)
+    }
+
+    /// The groups of one partition that this node leads.
+    pub(super) async fn list_partition(&self, id: ShardId) -> Result<Vec<ListedQueue>, Error> {
+        let (place, shard) = self.confirmed_place(id).await?;
+        let listed = |group: &GroupId| {
+            let topics = BTreeSet::from([place.topic.clone()]);
+            ListedQueue { group: group.clone(), topics, is_used: false, lag: None }
+        };
+        Ok(shard.read(|state| {
+            let queues = state.partition().into_iter().flat_map(|partition| partition.queues().iter());
+            queues.map(|(name, _)| name).filter(|name| name.as_str() != LETTERS_GROUP).map(listed).collect()
+        }))
     }
 
     /// The first groups after a name in the partitions that this node leads, and one more than `limit`.

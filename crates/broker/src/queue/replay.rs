@@ -14,7 +14,7 @@ use bytes::Bytes;
 use flotilla_machine::queue::{Refusal, Settled, Settlement};
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, Monotonic, Offset, Reason, ShardId, TopicName};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
@@ -29,6 +29,9 @@ const PAUSE: Duration = Duration::from_millis(20);
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
 /// Letters that can be chosen one by one.
 const SELECTED_MAX: usize = 10_000;
+/// Distinct causes of failure that a run reports.
+const CAUSES_MAX: usize = 20;
+const NO_COPY: &str = "the record is no longer in the topic, and its dead letter has no copy";
 
 /// Which dead letters are meant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +89,8 @@ pub struct LetterRun {
     /// No page is left.
     is_listed: bool,
     progress: Progress,
+    /// The number of failed letters by cause.
+    failures: BTreeMap<String, u64>,
     begun: Monotonic,
 }
 
@@ -152,6 +157,7 @@ impl QueueManager {
             waiting: Vec::new(),
             is_listed: false,
             progress: Progress::default(),
+            failures: BTreeMap::new(),
             begun: self.clock.monotonic(),
         })
     }
@@ -179,6 +185,7 @@ impl QueueManager {
         offsets: &[Offset],
     ) -> Result<Vec<Offset>, Error> {
         let queue = self.queue_partition(shard, group, false).await?;
+        let _suspended = self.suspend_trims(shard);
         let reopen = |offset: &Offset| Settlement::Reopen { offset: *offset };
         let begun = self.clock.monotonic();
         let (mut open, mut left) = (Vec::with_capacity(offsets.len()), offsets.to_vec());
@@ -223,6 +230,30 @@ impl LetterRun {
         let stepped = self.step().await;
         self.progress.is_finished |= stepped.is_err();
         Some(stepped.map(|()| self.progress))
+    }
+
+    /// The causes of the failures so far, each with its number of dead letters.
+    pub fn failures(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.failures.iter().map(|(cause, count)| (cause.as_str(), *count))
+    }
+
+    fn fail(&mut self, cause: String, letters: usize) {
+        let has_room = self.failures.len() < CAUSES_MAX || self.failures.contains_key(&cause);
+        *self.failures.entry(if has_room { cause } else { "other causes".to_owned() }).or_default() +=
+            letters as u64;
+    }
+
+    /// Why a letter's record cannot be reopened where it was.
+    fn why_gone(&self, letter: &DeadLetter) -> String {
+        let name = &letter.topic;
+        match self.manager.routes().topics.get(name) {
+            _ if !letter.is_copy => NO_COPY.to_owned(),
+            None => format!("topic {name} does not exist: create it, then republish"),
+            Some(topic) if topic.id != letter.topic_id => {
+                format!("topic {name} was deleted and created again: republish instead")
+            }
+            Some(_) => "the record is no longer in the topic: republish instead".to_owned(),
+        }
     }
 
     async fn step(&mut self) -> Result<(), Error> {
@@ -288,6 +319,8 @@ impl LetterRun {
         for letter in letters {
             if let Some(shard) = self.source(&letter) {
                 by_source.entry((shard, letter.group.clone())).or_default().push(letter);
+            } else {
+                self.fail(self.why_gone(&letter), 1);
             }
         }
         let (mut handled, mut ended) = (Vec::new(), Ok(()));
@@ -300,48 +333,77 @@ impl LetterRun {
                     let (opened, left): (Vec<_>, Vec<_>) = letters.into_iter().partition(is_open);
                     handled.extend(opened.iter().map(|letter| letter.stored_offset));
                     // Where some were opened, the next try says what keeps the others.
-                    if !opened.is_empty() {
+                    if opened.is_empty() {
+                        left.iter().for_each(|letter| self.fail(self.why_gone(letter), 1));
+                    } else {
                         self.waiting.extend(left);
                     }
                 }
                 Err(error) if is_full(&error) => self.waiting.extend(letters),
                 Err(error) if error.describe().reason == Reason::NotFound => ended = Err(error),
-                other => tracing::warn!(%group, ?other, "dead letters cannot be redelivered"),
+                other => {
+                    let error = other.map_or_else(|error| error, |response| unexpected(&response));
+                    tracing::warn!(%group, %error, "dead letters cannot be redelivered");
+                    self.fail(error.to_string(), letters.len());
+                }
             }
         }
         (handled, ended)
     }
 
-    /// Appends the records to their partitions.
-    async fn republish(&self, letters: &[DeadLetter]) -> Vec<Offset> {
+    /// The partition with the letter's number in the topic of its name. In a topic that was created again with fewer
+    /// partitions, the number wraps around.
+    fn destination(&self, letter: &DeadLetter) -> Option<ShardId> {
+        let routes = self.manager.routes();
+        let partitions = &routes.topics.get(&letter.topic)?.partitions;
+        Some(partitions[(letter.partition.get() as usize).checked_rem(partitions.len())?].shard)
+    }
+
+    /// Appends the records to their topic.
+    async fn republish(&mut self, letters: &[DeadLetter]) -> Vec<Offset> {
         let mut handled = Vec::new();
         // Of a page, one letter waits for a partition that does not answer, not each of them.
-        let mut silent = BTreeSet::new();
+        let mut silent: BTreeMap<ShardId, String> = BTreeMap::new();
         for letter in letters {
-            let Some(shard) = self.source(letter).filter(|shard| !silent.contains(shard)) else { continue };
-            let appended = match self.record_of(letter, shard).await {
+            let Some(shard) = self.destination(letter) else {
+                self.fail(self.why_gone(letter), 1);
+                continue;
+            };
+            if let Some(cause) = silent.get(&shard) {
+                self.fail(cause.clone(), 1);
+                continue;
+            }
+            let appended = match self.record_of(letter).await {
                 Ok(Some(record)) => self.manager.ask_leader_of(shard, append(letter, shard, record)).await,
-                Ok(None) => continue,
+                Ok(None) => {
+                    self.fail(NO_COPY.to_owned(), 1);
+                    continue;
+                }
                 Err(error) => Err(error),
             };
-            match appended {
-                Ok(Answer::Done) => handled.push(letter.stored_offset),
-                other => {
-                    tracing::warn!(topic = %letter.topic, ?other, "a dead letter cannot be republished");
-                    if other.is_err_and(|error| error.is_elsewhere() || error.describe().outcome_unknown) {
-                        silent.insert(shard);
-                    }
+            let error = match appended {
+                Ok(Answer::Done) => {
+                    handled.push(letter.stored_offset);
+                    continue;
                 }
+                Ok(other) => unexpected(&other),
+                Err(error) => error,
+            };
+            tracing::warn!(topic = %letter.topic, %error, "a dead letter cannot be republished");
+            if error.is_elsewhere() || error.describe().outcome_unknown {
+                silent.insert(shard, error.to_string());
             }
+            self.fail(error.to_string(), 1);
         }
         handled
     }
 
     /// The record of a letter; `None` where the letter has no copy, and retention has removed the record.
-    async fn record_of(&self, letter: &DeadLetter, shard: ShardId) -> Result<Option<Bytes>, Error> {
+    async fn record_of(&self, letter: &DeadLetter) -> Result<Option<Bytes>, Error> {
         if letter.is_copy {
             return Ok(Some(letter.record.clone()));
         }
+        let Some(shard) = self.source(letter) else { return Ok(None) };
         let call = Call::Read { shard, offsets: vec![letter.offset] };
         match self.manager.ask_leader_of(shard, call).await? {
             Answer::Read(mut found) => {

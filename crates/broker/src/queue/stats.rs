@@ -71,6 +71,12 @@ pub struct QueueSummary {
     /// Workers that have a stream there. 0 from nodes that do not tell.
     #[serde(default)]
     pub workers: u64,
+    /// Records that it keeps past the topic's retention time.
+    #[serde(default)]
+    pub past_retention: u64,
+    /// Records that were deleted before it settled them.
+    #[serde(default)]
+    pub dropped: u64,
 }
 
 impl QueueManager {
@@ -138,9 +144,11 @@ impl QueueManager {
             let end = progress.last_stable.min(progress.high_watermark);
             let found = shard.read(|state| {
                 let queue = state.partition()?.queues().get(group)?;
-                Some((queue.start(), queue.dead_letters()))
+                Some((queue.start(), queue.dead_letters(), queue.dropped()))
             });
-            let (start, dead_letters) = found.unwrap_or((progress.log_start, 0));
+            let (start, dead_letters, dropped) = found.unwrap_or((progress.log_start, 0, 0));
+            let held = self.past_retention(shard).into_iter().find(|(holder, _)| holder == group);
+            let past_retention = held.map_or(0, |(_, records)| records);
             let is_there = found.is_some();
             let depth = match self.depth_here(shard, group).await {
                 Some(depth) => depth,
@@ -153,7 +161,17 @@ impl QueueManager {
             };
             let served = self.local.find(&(*id, group.clone()));
             let workers = served.map_or(0, |queue| queue.table.lock().workers() as u64);
-            summaries.push(QueueSummary { shard: *id, is_there, depth, start, end, dead_letters, workers });
+            summaries.push(QueueSummary {
+                shard: *id,
+                is_there,
+                depth,
+                start,
+                end,
+                dead_letters,
+                workers,
+                past_retention,
+                dropped,
+            });
         }
         summaries
     }

@@ -6,6 +6,7 @@ mod input;
 mod leaders;
 mod leases;
 mod order;
+mod retention;
 mod waiting;
 
 use super::*;

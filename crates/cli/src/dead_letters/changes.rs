@@ -106,12 +106,12 @@ pub(super) async fn replay(session: &Session, arguments: &ReplayArguments) -> Re
     let rate = arguments.rate.unwrap_or(0);
     let (group, topic) = (&which.of.group, &which.of.topic);
     let admin = session.client().await?.admin();
-    let run = admin.replay_dead_letters(group, topic, &which.chosen(), to, rate, which.dry_run).await?;
-    let progress = follow(session, run, tells_more(session, output), "sent again").await?;
+    let mut run = admin.replay_dead_letters(group, topic, &which.chosen(), to, rate, which.dry_run).await?;
+    let progress = follow(session, &mut run, tells_more(session, output), "sent again").await?;
     which.check_matched(&admin, progress).await?;
     print_one(output, &PROGRESS, row(progress))?;
-    let hint = "records that retention has removed are only sent again with --republish";
-    verdict(progress, "sent again")
+    let hint = "--republish appends the copies in the dead letters to the topic";
+    verdict(progress, "sent again", run.failures())
         .map_err(|failed| if arguments.republish { failed } else { failed.hinted(hint.to_owned()) })
 }
 
@@ -136,11 +136,11 @@ pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Resu
             }
             chosen => chosen,
         };
-        let run = admin.purge_dead_letters(group, topic, &chosen, false).await?;
-        progress = follow(session, run, tells_more(session, output), "deleted").await?;
+        let mut run = admin.purge_dead_letters(group, topic, &chosen, false).await?;
+        progress = follow(session, &mut run, tells_more(session, output), "deleted").await?;
     }
     print_one(output, &PROGRESS, row(progress))?;
-    verdict(progress, "deleted")
+    verdict(progress, "deleted", &[])
 }
 
 /// The filter without what was given up within this time: nobody was asked about that.
@@ -154,7 +154,7 @@ fn older(filter: String, time: Duration) -> String {
 /// Says now and then how far it is, until it is finished.
 async fn follow(
     session: &Session,
-    mut run: DeadLetterRun,
+    run: &mut DeadLetterRun,
     shown: bool,
     done: &str,
 ) -> Result<Progress, Failed> {
@@ -185,13 +185,14 @@ fn row(progress: Progress) -> serde_json::Value {
     json!({ "matched": progress.matched, "done": progress.done, "failed": progress.failed })
 }
 
-fn verdict(progress: Progress, done: &str) -> Result<(), Failed> {
-    match progress.failed {
-        0 => Ok(()),
-        failed => {
-            Err(Failed::Other(format!("{failed} of {} dead letters were not {done}", progress.matched)))
-        }
+fn verdict(progress: Progress, done: &str, causes: &[(String, u64)]) -> Result<(), Failed> {
+    let Progress { matched, failed, .. } = progress;
+    if failed == 0 {
+        return Ok(());
     }
+    let mut parts = vec![format!("{failed} of {matched} dead letters were not {done}")];
+    parts.extend(causes.iter().map(|(cause, count)| format!("{count} because {cause}")));
+    Err(Failed::Other(parts.join("; ")))
 }
 
 #[cfg(test)]
@@ -216,9 +217,9 @@ mod tests {
     fn what_was_left_behind_is_a_failure() {
         let progress = Progress { matched: 10, done: 7, failed: 3 };
         assert_eq!(
-            verdict(progress, "deleted").unwrap_err().to_string(),
-            "3 of 10 dead letters were not deleted"
+            verdict(progress, "deleted", &[("it failed".to_owned(), 3)]).unwrap_err().to_string(),
+            "3 of 10 dead letters were not deleted; 3 because it failed"
         );
-        assert!(verdict(Progress { failed: 0, ..progress }, "deleted").is_ok());
+        assert!(verdict(Progress { failed: 0, ..progress }, "deleted", &[]).is_ok());
     }
 }

@@ -80,6 +80,7 @@ pub(super) async fn run(
         () = say_why_idle(session, arguments, &handle, &admin, &work) => Ok(()),
     };
     let closed = tokio::time::timeout(CLOSE_TIMEOUT, consumer.close()).await;
+    crate::warnings::of_dropped(&admin, &arguments.group, &arguments.topics).await;
     let counts = work.counts();
     if session.shows_progress() && (counts.begun > 0 || !has_failed(&ended)) {
         let Counts { done, again, dead, .. } = *counts;

@@ -4,6 +4,7 @@ use crate::args::{OutputArgument, duration};
 use crate::exit::Failed;
 use crate::output::{Column, Shape, helped, print_one};
 use crate::session::Session;
+use crate::warnings;
 use clap::{Args, ValueEnum};
 use flotilla_client::queue::admin::{QueueGroup, QueuePolicy};
 use flotilla_types::{Reason, duration as durations, limits};
@@ -214,7 +215,9 @@ pub(super) async fn describe(session: &Session, arguments: &DescribeArguments) -
     if helped(output, &POLICY)? {
         return Ok(());
     }
-    let group = session.client().await?.admin().queue_group(&arguments.group).await?;
+    let admin = session.client().await?.admin();
+    let group = admin.queue_group(&arguments.group).await?;
+    warnings::of_queue_group(&admin, &group.group_id).await;
     print_one(output, &POLICY, row(&group))
 }
 
@@ -232,6 +235,7 @@ pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Re
         }
         made => made?,
     };
+    warnings::of_queue_group(&admin, &made.group_id).await;
     print_one(output, &POLICY, row(&made))
 }
 
@@ -250,6 +254,7 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     let mut policy = admin.queue_group(group).await?.policy;
     unset.iter().for_each(|setting| setting.unset(&mut policy));
     let updated = admin.update_queue_group(group, topics, &settings.over(policy)?).await?;
+    warnings::of_queue_group(&admin, group).await;
     print_one(output, &POLICY, row(&updated))
 }
 

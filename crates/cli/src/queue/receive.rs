@@ -141,6 +141,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         let how = if matches!(ended, Err(Failed::Interrupted)) { ", then interrupted" } else { "" };
         eprintln!("received {count} records{what}{how}");
     }
+    crate::warnings::of_dropped(&admin, &arguments.group, &arguments.topics).await;
     ended.and(closed.map_err(Failed::from))
 }
 
@@ -280,7 +281,9 @@ impl Hints {
             .collect();
         let asked = if hints.is_empty() { self.topics.len().min(3) } else { 0 };
         for topic in &self.topics[..asked] {
-            let asked = tokio::time::timeout(LOOK_EVERY, admin.queue_stats(&self.group, Some(topic))).await;
+            let asked =
+                tokio::time::timeout(LOOK_EVERY, admin.queue_stats_with_retention(&self.group, Some(topic)))
+                    .await;
             let idle = asked.ok().and_then(Result::ok).and_then(|stats| stats::why_idle(&stats));
             hints.extend(idle.map(|why| format!("nothing to receive from {topic}: {why}")));
         }

@@ -6,7 +6,7 @@ use crate::exit::Failed;
 use crate::output::{Column, Shape, helped, print};
 use crate::session::Session;
 use clap::{Args, ValueEnum};
-use flotilla_client::queue::admin::{Depth, QueueStats};
+use flotilla_client::queue::admin::{Depth, QueueRetention, QueueStats};
 use flotilla_types::duration as durations;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -47,6 +47,11 @@ const STATS: Shape = Shape {
         Column::new("total", "all of these, absent = the leader of a partition cannot be asked"),
         Column::new("oldest_age", "how long ago the oldest of them was appended, absent = there is none"),
         Column::wide("error", "why there are no figures"),
+        Column::new("past_retention", "records that the group keeps past the topic's retention time"),
+        Column::new(
+            "dropped",
+            "records that retention_bytes or a trim deleted before they were settled, in total",
+        ),
     ],
 };
 
@@ -57,7 +62,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         return Ok(());
     }
     let admin = session.client().await?.admin();
-    let stats = admin.queue_stats(&arguments.group, arguments.topic.as_deref()).await?;
+    let stats = admin.queue_stats_with_retention(&arguments.group, arguments.topic.as_deref()).await?;
     if stats.is_empty() {
         // Fails if there is no such group, as other commands do.
         admin.queue_group(&arguments.group).await?;
@@ -65,22 +70,28 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     print(output, &STATS, rows(&arguments.group, &stats, arguments.by))
 }
 
-fn rows(group: &str, stats: &[QueueStats], by: By) -> Vec<Value> {
+/// The statistics of a partition.
+type Stats = (QueueStats, QueueRetention);
+
+fn rows(group: &str, stats: &[Stats], by: By) -> Vec<Value> {
     if by == By::Partition {
-        return stats
-            .iter()
-            .map(|one| row(group, &one.topic, Some(one.partition.get()), &one.depth))
-            .collect();
+        let partition = |(one, retention): &Stats| {
+            row(group, &one.topic, Some(one.partition.get()), &one.depth, *retention)
+        };
+        return stats.iter().map(partition).collect();
     }
-    let mut topics: BTreeMap<&str, flotilla_client::Result<Depth>> = BTreeMap::new();
-    for one in stats {
-        let sum = topics.entry(&one.topic).or_insert_with(|| Ok(Depth::default()));
+    let mut topics: BTreeMap<&str, (flotilla_client::Result<Depth>, QueueRetention)> = BTreeMap::new();
+    for (one, retention) in stats {
+        let (sum, total) =
+            topics.entry(&one.topic).or_insert_with(|| (Ok(Depth::default()), QueueRetention::default()));
         *sum = match (&*sum, &one.depth) {
             (Ok(sum), Ok(more)) => Ok(add(*sum, *more)),
             (Err(error), _) | (_, Err(error)) => Err(error.clone()),
         };
+        total.past_retention += retention.past_retention;
+        total.dropped += retention.dropped;
     }
-    topics.into_iter().map(|(topic, depth)| row(group, topic, None, &depth)).collect()
+    topics.into_iter().map(|(topic, (depth, retention))| row(group, topic, None, &depth, retention)).collect()
 }
 
 fn add(sum: Depth, more: Depth) -> Depth {
@@ -94,7 +105,13 @@ fn add(sum: Depth, more: Depth) -> Depth {
     }
 }
 
-fn row(group: &str, topic: &str, partition: Option<u32>, depth: &flotilla_client::Result<Depth>) -> Value {
+fn row(
+    group: &str,
+    topic: &str,
+    partition: Option<u32>,
+    depth: &flotilla_client::Result<Depth>,
+    retention: QueueRetention,
+) -> Value {
     let known = depth.as_ref().ok();
     json!({
         "group_id": group,
@@ -108,12 +125,14 @@ fn row(group: &str, topic: &str, partition: Option<u32>, depth: &flotilla_client
         "total": known.map(Depth::total),
         "oldest_age": known.and_then(|depth| depth.oldest_age).map(durations::format),
         "error": depth.as_ref().err().map(ToString::to_string),
+        "past_retention": known.map(|_| retention.past_retention),
+        "dropped": known.map(|_| retention.dropped),
     })
 }
 
 /// What keeps records from a worker, for people; nothing if there are some for it.
-pub(super) fn why_idle(stats: &[QueueStats]) -> Option<String> {
-    let known = stats.iter().filter_map(|one| one.depth.as_ref().ok());
+pub(super) fn why_idle(stats: &[Stats]) -> Option<String> {
+    let known = stats.iter().filter_map(|(one, _)| one.depth.as_ref().ok());
     let all = known.fold(Depth::default(), |sum, depth| add(sum, *depth));
     if all.available > 0 {
         return None;
@@ -122,6 +141,7 @@ pub(super) fn why_idle(stats: &[QueueStats]) -> Option<String> {
         (all.acquired, "leased to workers"),
         (all.delayed, "wait for their time"),
         (all.blocked, "wait for an earlier one of their key"),
+        (stats.iter().map(|(_, retention)| retention.dropped).sum(), "were dropped before they were settled"),
     ];
     let states: Vec<String> = states
         .into_iter()
@@ -137,8 +157,11 @@ mod tests {
     use flotilla_types::PartitionId;
     use std::time::Duration;
 
-    fn stats(topic: &str, partition: u32, depth: flotilla_client::Result<Depth>) -> QueueStats {
-        QueueStats { topic: topic.to_owned(), partition: PartitionId(partition), depth }
+    fn stats(topic: &str, partition: u32, depth: flotilla_client::Result<Depth>) -> Stats {
+        (
+            QueueStats { topic: topic.to_owned(), partition: PartitionId(partition), depth },
+            QueueRetention::default(),
+        )
     }
 
     fn depth(available: u64, acquired: u64, age: u64) -> Depth {
@@ -175,5 +198,8 @@ mod tests {
             "4 leased to workers, 2 wait for their time"
         );
         assert_eq!(idle(Depth::default()).unwrap(), "every record is done");
+        let mut after_drop = stats("orders", 0, Ok(Depth::default()));
+        after_drop.1.dropped = 9;
+        assert_eq!(why_idle(&[after_drop]).unwrap(), "9 were dropped before they were settled");
     }
 }

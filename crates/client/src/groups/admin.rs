@@ -41,6 +41,15 @@ impl Admin {
     /// All groups of both types, by name, without members and positions. `filter` is the contract's:
     /// `state=STABLE lag>1000 topic=orders`; empty = all.
     pub async fn groups(&self, filter: &str) -> Result<Vec<Group>> {
+        self.list_groups(filter, &[v1::GroupType::Consumer as i32, v1::GroupType::Queue as i32]).await
+    }
+
+    /// All queue groups with their topics, by name.
+    pub async fn queue_groups(&self) -> Result<Vec<Group>> {
+        self.list_groups("", &[v1::GroupType::Queue as i32]).await
+    }
+
+    async fn list_groups(&self, filter: &str, group_types: &[i32]) -> Result<Vec<Group>> {
         let mut found = Vec::new();
         let mut page_token = String::new();
         loop {
@@ -48,7 +57,7 @@ impl Admin {
                 page_size: PAGE_SIZE,
                 page_token,
                 filter: filter.to_owned(),
-                group_types: vec![v1::GroupType::Consumer as i32, v1::GroupType::Queue as i32],
+                group_types: group_types.to_vec(),
             };
             let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
                 let request = request.clone();

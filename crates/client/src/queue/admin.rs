@@ -7,5 +7,5 @@ mod policy;
 mod stats;
 
 pub use dead_letters::{Cause, Chosen, DeadLetter, DeadLetterRun, DeadLetters, Progress, ReplayTo};
-pub use policy::{QueueGroup, QueuePolicy};
-pub use stats::{Depth, QueueStats};
+pub use policy::{QueueGroup, QueuePolicy, QueueWarning};
+pub use stats::{Depth, QueueRetention, QueueStats};

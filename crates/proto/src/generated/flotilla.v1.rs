@@ -5423,7 +5423,7 @@ pub struct PurgeDeadLettersRequest {
     #[prost(bool, tag = "5")]
     pub validate_only: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeadLetterProgress {
     #[prost(int64, tag = "1")]
     pub matched: i64,
@@ -5433,6 +5433,20 @@ pub struct DeadLetterProgress {
     pub failed: i64,
     #[prost(bool, tag = "4")]
     pub finished: bool,
+    /// `failed` by cause
+    #[prost(message, repeated, tag = "5")]
+    pub failures: ::prost::alloc::vec::Vec<dead_letter_progress::Failure>,
+}
+/// Nested message and enum types in `DeadLetterProgress`.
+pub mod dead_letter_progress {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Failure {
+        /// human-readable
+        #[prost(string, tag = "1")]
+        pub cause: ::prost::alloc::string::String,
+        #[prost(int64, tag = "2")]
+        pub count: i64,
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatsRequest {
@@ -5477,6 +5491,12 @@ pub mod stats_response {
         /// since the append of the first unsettled record; absent = none
         #[prost(message, optional, tag = "9")]
         pub oldest_age: ::core::option::Option<::prost_types::Duration>,
+        /// records that the group keeps past the topic's retention time
+        #[prost(int64, tag = "10")]
+        pub past_retention: i64,
+        /// deleted unsettled, by retention_bytes or a trim, since the group's creation
+        #[prost(int64, tag = "11")]
+        pub dropped: i64,
     }
 }
 /// Generated client implementations.
@@ -6457,9 +6477,21 @@ pub struct Group {
     /// subscribed by any member
     #[prost(string, repeated, tag = "15")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// queue groups, not in a list: settings that contradict each other
+    #[prost(message, repeated, tag = "16")]
+    pub warnings: ::prost::alloc::vec::Vec<group::Warning>,
 }
 /// Nested message and enum types in `Group`.
 pub mod group {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Warning {
+        /// the topic whose settings are involved
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        /// human-readable
+        #[prost(string, tag = "2")]
+        pub message: ::prost::alloc::string::String,
+    }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Member {
         #[prost(string, tag = "1")]

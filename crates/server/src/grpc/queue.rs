@@ -165,7 +165,7 @@ impl Api {
                 let progress = progress.transpose();
                 let progress =
                     progress.map_err(|error| api.calls.refuse(call, &context, &error.describe()))?;
-                Ok(progress.map(|progress| (wire::progress_to_wire(progress), (run, closing))))
+                Ok(progress.map(|progress| (wire::progress_to_wire(progress, &run), (run, closing))))
             }
         });
         Ok(Response::new(told.boxed()))

@@ -201,7 +201,7 @@ async fn retention_and_snapshots_keep_what_tells_aborted_records_apart() {
         if number % 5 == 4 {
             // Housekeeping makes a checkpoint of what is there, which is where the log can be purged to.
             node.skip(Duration::from_secs(24 * 3600));
-            retain_once(&node.broker.reader).await;
+            retain_once(&node.broker.queues).await;
         }
     }
     // In the midst of an aborted one.

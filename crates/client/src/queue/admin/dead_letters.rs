@@ -179,6 +179,7 @@ pub struct Progress {
 pub struct DeadLetterRun {
     answers: Streaming<v1::DeadLetterProgress>,
     is_finished: bool,
+    failures: Vec<(String, u64)>,
 }
 
 impl DeadLetterRun {
@@ -193,7 +194,13 @@ impl DeadLetterRun {
         self.is_finished = answer.finished;
         let count = |number: i64| u64::try_from(number).unwrap_or(0);
         let (matched, done, failed) = (count(answer.matched), count(answer.done), count(answer.failed));
+        self.failures = answer.failures.into_iter().map(|of| (of.cause, count(of.count))).collect();
         Ok(Some(Progress { matched, done, failed }))
+    }
+
+    /// The causes of the failures so far, each with its number of dead letters. Older nodes report none.
+    pub fn failures(&self) -> &[(String, u64)] {
+        &self.failures
     }
 
     /// Waits until it is finished, and says how far it came.
@@ -294,7 +301,7 @@ impl Admin {
             let request = request.clone();
             async move { queue(channel).replay_dead_letters(request).await }
         });
-        Ok(DeadLetterRun { answers: answer.await?, is_finished: false })
+        Ok(DeadLetterRun { answers: answer.await?, is_finished: false, failures: Vec::new() })
     }
 
     /// Deletes dead letters for good. With `validate_only` it only counts them.
@@ -318,6 +325,6 @@ impl Admin {
             let request = request.clone();
             async move { queue(channel).purge_dead_letters(request).await }
         });
-        Ok(DeadLetterRun { answers: answer.await?, is_finished: false })
+        Ok(DeadLetterRun { answers: answer.await?, is_finished: false, failures: Vec::new() })
     }
 }

@@ -108,6 +108,16 @@ impl QueuePolicy {
     }
 }
 
+/// Settings that contradict each other.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueWarning {
+    /// The topic whose settings are involved.
+    pub topic: String,
+    /// The consequence and the remedy.
+    pub message: String,
+}
+
 impl QueueGroup {
     fn from_wire(wire: v1::Group) -> Result<Self> {
         let group = wire.group_id;
@@ -123,12 +133,22 @@ impl QueueGroup {
 impl Admin {
     /// A queue group with its policy, in which nothing is absent but the name of a dead-letter topic.
     pub async fn queue_group(&self, group: &str) -> Result<QueueGroup> {
+        QueueGroup::from_wire(self.get_queue_group(group).await?)
+    }
+
+    /// The settings of a queue group and of its topics that contradict each other.
+    pub async fn queue_warnings(&self, group: &str) -> Result<Vec<QueueWarning>> {
+        let warnings = self.get_queue_group(group).await?.warnings.into_iter();
+        Ok(warnings.map(|wire| QueueWarning { topic: wire.topic, message: wire.message }).collect())
+    }
+
+    async fn get_queue_group(&self, group: &str) -> Result<v1::Group> {
         let request = v1::GetGroupRequest { group_id: group.to_owned() };
         let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
             let request = request.clone();
             async move { groups(channel).get_group(request).await }
         });
-        QueueGroup::from_wire(answer.await?)
+        answer.await
     }
 
     /// Makes a queue group in these topics, where it begins with the first record that is kept. Fails if there is a

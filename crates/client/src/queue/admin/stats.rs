@@ -44,6 +44,16 @@ impl Depth {
     }
 }
 
+/// How retention affects a queue group in one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueRetention {
+    /// Records that the group keeps past the topic's retention time.
+    pub past_retention: u64,
+    /// Records that `retention_bytes` or a trim deleted before they were settled, since the group was created.
+    pub dropped: u64,
+}
+
 impl QueueStats {
     fn from_wire(wire: v1::stats_response::PartitionStats) -> Result<Self> {
         let partition = partition_id(wire.partition);
@@ -68,12 +78,25 @@ impl Admin {
     /// How many records of each partition a queue group has not settled; `None` = of every topic that it has taken
     /// records of.
     pub async fn queue_stats(&self, group: &str, topic: Option<&str>) -> Result<Vec<QueueStats>> {
+        Ok(self.queue_stats_with_retention(group, topic).await?.into_iter().map(|(stats, _)| stats).collect())
+    }
+
+    /// The same with the effects of retention. They are zero where [`QueueStats::depth`] is an error.
+    pub async fn queue_stats_with_retention(
+        &self,
+        group: &str,
+        topic: Option<&str>,
+    ) -> Result<Vec<(QueueStats, QueueRetention)>> {
         let request =
             v1::StatsRequest { group_id: group.to_owned(), topic: topic.unwrap_or_default().to_owned() };
         let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
             let request = request.clone();
             async move { queue(channel).stats(request).await }
         });
-        answer.await?.partitions.into_iter().map(QueueStats::from_wire).collect()
+        let partition = |wire: v1::stats_response::PartitionStats| {
+            let (past_retention, dropped) = (wire.past_retention.unsigned_abs(), wire.dropped.unsigned_abs());
+            Ok((QueueStats::from_wire(wire)?, QueueRetention { past_retention, dropped }))
+        };
+        answer.await?.partitions.into_iter().map(partition).collect()
     }
 }

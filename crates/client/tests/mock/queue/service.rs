@@ -238,6 +238,6 @@ fn progress(matched: usize, only_counted: bool) -> Stream<v1::DeadLetterProgress
     let matched = matched as i64;
     let done = if only_counted { 0 } else { matched };
     let begins = v1::DeadLetterProgress { matched, ..Default::default() };
-    let ends = v1::DeadLetterProgress { matched, done, failed: 0, finished: true };
+    let ends = v1::DeadLetterProgress { matched, done, finished: true, ..Default::default() };
     Box::pin(futures::stream::iter([Ok(begins), Ok(ends)]))
 }

@@ -163,6 +163,11 @@ fn group_to_wire(group: QueueGroup) -> v1::Group {
         topics: topics.into_iter().collect(),
         positions: group.partitions.iter().map(position_to_wire).collect(),
         queue_policy: Some(policy_to_wire(&group.policy)),
+        warnings: group
+            .warnings
+            .iter()
+            .map(|of| v1::group::Warning { topic: of.topic.to_string(), message: of.message.clone() })
+            .collect(),
         ..v1::Group::default()
     }
 }

@@ -8,8 +8,8 @@ pub(super) use policy::{policy_from_wire, policy_to_wire};
 use crate::grpc::count;
 use crate::grpc::groups::wire::named;
 use flotilla_broker::queue::{
-    DeadLetter, Delivery, LetterSelection, ListLetters, Open, Outcome, PartitionStats, Progress, Pull,
-    ReplayTo, Settlement,
+    DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open, Outcome, PartitionStats, Progress,
+    Pull, ReplayTo, Settlement,
 };
 use flotilla_proto::convert::log::offset_from_wire;
 use flotilla_proto::convert::{
@@ -153,8 +153,13 @@ pub fn purge(wire: v1::PurgeDeadLettersRequest) -> Result<(LetterSelection, bool
     Ok((selection, wire.validate_only))
 }
 
-pub fn progress_to_wire(progress: Progress) -> v1::DeadLetterProgress {
+pub fn progress_to_wire(progress: Progress, run: &LetterRun) -> v1::DeadLetterProgress {
+    let failure = |(cause, count): (&str, u64)| v1::dead_letter_progress::Failure {
+        cause: cause.to_owned(),
+        count: count as i64,
+    };
     v1::DeadLetterProgress {
+        failures: run.failures().map(failure).collect(),
         matched: progress.matched as i64,
         done: progress.done as i64,
         failed: progress.failed as i64,
@@ -169,6 +174,8 @@ pub fn stats(wire: &v1::StatsRequest) -> Result<(GroupId, Option<TopicName>), In
 
 pub fn stats_to_wire(stats: PartitionStats) -> v1::stats_response::PartitionStats {
     let error = stats.summary.as_ref().err().map(errors::to_wire);
+    let (past_retention, dropped) =
+        stats.summary.as_ref().map_or((0, 0), |of| (of.past_retention, of.dropped));
     let depth = stats.summary.map(|summary| summary.depth).unwrap_or_default();
     v1::stats_response::PartitionStats {
         topic: stats.topic.as_str().to_owned(),
@@ -180,5 +187,7 @@ pub fn stats_to_wire(stats: PartitionStats) -> v1::stats_response::PartitionStat
         blocked: depth.blocked as i64,
         archiving: depth.archiving as i64,
         oldest_age: depth.oldest_age.map(duration_to_wire),
+        past_retention: past_retention as i64,
+        dropped: dropped as i64,
     }
 }

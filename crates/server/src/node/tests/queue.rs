@@ -123,7 +123,7 @@ async fn a_queue_group_lives_over_the_contract() {
     while let Some(progress) = told.message().await.unwrap() {
         last = progress;
     }
-    assert_eq!(last, v1::DeadLetterProgress { matched: 1, done: 1, failed: 0, finished: true });
+    assert_eq!(last, v1::DeadLetterProgress { matched: 1, done: 1, finished: true, ..Default::default() });
     let again = queue.pull(pull(1)).await.unwrap().into_inner().deliveries.remove(0);
     assert_eq!(again.offset, 2);
     let stats = v1::StatsRequest { group_id: g(), topic: String::new() };

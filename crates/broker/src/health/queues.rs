@@ -1,0 +1,33 @@
+//! The health check `queues`: queue groups that keep records beyond their topic's retention time.
+
+use super::{Check, Status, check, listed};
+use crate::admin::reports::NodeReport;
+use crate::queue::LETTERS_GROUP;
+use crate::routes::Routes;
+use flotilla_types::NodeId;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) fn check_queues(routes: &Routes, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
+    let (mut held, mut partitions) = (BTreeMap::new(), BTreeSet::new());
+    for (shard, group, records) in reports.values().flat_map(|report| &report.past_retention) {
+        let Some((topic, partition, _)) = routes.of_shard(*shard) else { continue };
+        *held.entry((&topic.name, group)).or_insert(0) += *records;
+        partitions.insert((topic.name.clone(), partition));
+    }
+    if held.is_empty() {
+        return check("queues", Status::Healthy, "no queue group delays retention".to_owned());
+    }
+    let lines = held.iter().map(|((topic, group), records)| {
+        if group.as_str() == LETTERS_GROUP {
+            format!("dead letters keep {records} records of {topic}")
+        } else {
+            format!("group {group} keeps {records} records of {topic}")
+        }
+    });
+    let detail = format!(
+        "past their retention, {}: settle or purge them, delete the group, or raise the retention",
+        listed(&lines.collect::<Vec<_>>(), ", ")
+    );
+    let partitions = partitions.into_iter().take(Check::PARTITIONS_MAX).collect();
+    Check { partitions, ..check("queues", Status::Degraded, detail) }
+}

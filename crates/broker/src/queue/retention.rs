@@ -1,0 +1,183 @@
+//! Retention in a partition with queue groups. Retention by time waits for the first unsettled record of every group.
+//! Retention by size does not, but first returns replayed records to the dead letters.
+
+use super::QueueManager;
+use super::append_once::LogRecord;
+use super::call::{Answer, Call, unexpected};
+use super::error::Error;
+use super::letter;
+use super::letters::letters_group;
+use crate::core::DropCause;
+use crate::routes::TopicRoute;
+use bytes::Bytes;
+use flotilla_machine::queue::{Cause, End, GROUPS_MAX, Queue, Settlement};
+use flotilla_raft::Shard;
+use flotilla_types::{GroupId, Offset, ShardId, TimestampMs};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Longest time that retention by size waits for dead letters to be stored.
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+const STORE_POLL: Duration = Duration::from_millis(20);
+/// Bytes of a dead-letter topic that one round searches for its first dead letter, in steps.
+const SEARCH_STEP_BYTES: usize = 1 << 20;
+const SEARCH_STEPS: usize = 64;
+
+/// Suspends the trims of a partition while records are reopened: a trim that is planned before a record is open again,
+/// and applied afterwards, would delete it.
+#[derive(Debug)]
+pub(super) struct TrimsSuspended<'a> {
+    manager: &'a QueueManager,
+    shard: ShardId,
+}
+
+impl Drop for TrimsSuspended<'_> {
+    fn drop(&mut self) {
+        let mut suspended = self.manager.local.trims_suspended.lock();
+        if let Some(position) = suspended.iter().position(|shard| *shard == self.shard) {
+            suspended.swap_remove(position);
+        }
+    }
+}
+
+impl QueueManager {
+    pub(super) fn suspend_trims(&self, shard: ShardId) -> TrimsSuspended<'_> {
+        self.local.trims_suspended.lock().push(shard);
+        TrimsSuspended { manager: self, shard }
+    }
+
+    /// Proposes to delete the settled records below `if_settled` and all records below `by_size`. Returns whether the
+    /// log start moves. The outcome is not awaited: the caller's next round repeats a lost proposal.
+    pub(crate) fn propose_trim(
+        &self,
+        shard: &Arc<Shard>,
+        if_settled: Offset,
+        by_size: Offset,
+        now: TimestampMs,
+    ) -> bool {
+        // Held until the proposal has its place in the log.
+        let suspended = self.local.trims_suspended.lock();
+        let first_unsettled =
+            of_queues(shard, |queue| Some(queue.start())).into_iter().map(|(_, at)| at).min();
+        let progress = shard.progress();
+        let log_start = if_settled.min(first_unsettled.unwrap_or(if_settled)).max(by_size);
+        let log_start = log_start.min(progress.high_watermark);
+        if log_start <= progress.log_start || suspended.contains(&shard.id()) {
+            return false;
+        }
+        tracing::debug!(shard = %shard.id(), from = %progress.log_start, to = %log_start, "retention moves the log start");
+        let trim = self.plan_trim(shard, log_start, now);
+        let proposal = shard.propose(trim.command.clone(), Bytes::new());
+        drop(suspended);
+        let (core, shard) = (self.core.clone(), shard.clone());
+        self.runtime.spawn(async move {
+            match proposal.await {
+                Ok(_) => core.report_dropped(&shard, &trim, DropCause::Size),
+                Err(error) => tracing::debug!(shard = %shard.id(), %error, "a trim waits for the next round"),
+            }
+        });
+        true
+    }
+
+    /// The groups of the topic's first partition that this partition lacks. A partition that was added later gets a
+    /// group only with the group's next worker, but its records must wait for that group too.
+    pub(crate) async fn missing_groups(
+        &self,
+        topic: &TopicRoute,
+        shard: &Shard,
+    ) -> Result<Vec<GroupId>, Error> {
+        let first = topic.partitions.first().map(|placed| placed.shard).filter(|first| *first != shard.id());
+        let Some(first) = first else { return Ok(Vec::new()) };
+        // One attempt, so that a partition without a leader does not delay the round.
+        let leader = self.leader_of(first)?.filter(|node| self.is_online(*node));
+        let leader = leader.ok_or_else(|| Error::Unavailable("partition 0 has no leader".to_owned()))?;
+        let call = Call::List { after: None, limit: GROUPS_MAX as u32, shard: Some(first) };
+        let listed = match self.ask_queue(leader, call, self.config.forward_timeout).await? {
+            Answer::Listed(listed) => listed,
+            other => return Err(unexpected(&other)),
+        };
+        let groups = listed.into_iter().filter(|listed| listed.topics.contains(&topic.name));
+        let is_missing = |group: &GroupId| {
+            shard.read(|state| {
+                state.partition().is_some_and(|partition| partition.queues().get(group).is_none())
+            })
+        };
+        Ok(groups.map(|listed| listed.group).filter(is_missing).collect())
+    }
+
+    /// Creates these groups in a partition, with the policy that they have elsewhere.
+    pub(crate) async fn add_groups(&self, shard: ShardId, groups: &[GroupId]) -> Result<(), Error> {
+        for group in groups {
+            self.queue_partition(shard, group, true).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets retention remove ordinary records at the start of a dead-letter topic, below `end`. They are never replayed or
+    /// purged.
+    pub(crate) async fn skip_to_first_letter(&self, shard: &Arc<Shard>, end: Offset) -> Result<(), Error> {
+        let group = letters_group()?;
+        let start = shard.read(|state| Some(state.partition()?.queues().get(&group)?.start()));
+        let Some(from) = start.filter(|start| *start < end) else { return Ok(()) };
+        let queue = self.queue_partition(shard.id(), &group, false).await?;
+        let mut to = from;
+        for step in 0..SEARCH_STEPS {
+            // Usually the first record is a dead letter.
+            let bytes = if step == 0 { 1 } else { SEARCH_STEP_BYTES };
+            let (batches, read_to) = self.read_records(shard, to, bytes).await?;
+            let first_letter = batches.iter().find_map(|batch| {
+                batch.offsets(to).find(|offset| {
+                    let stored_in = (queue.place.topic.clone(), queue.place.partition);
+                    let record = batch.record(*offset).map(|record| LogRecord { timestamp: 0, record });
+                    record.and_then(|record| letter::read(&record, stored_in, *offset)).is_some()
+                })
+            });
+            let is_done = first_letter.is_some() || read_to <= to || read_to >= end;
+            to = first_letter.unwrap_or(read_to).max(to);
+            if is_done {
+                break;
+            }
+        }
+        if to > from {
+            queue.settle_all(vec![Settlement::Finish { from, to }]).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs before retention by size deletes the records below `end`. A replayed record has given up its dead letter,
+    /// so it becomes one again. Waits briefly until the dead letters below `end` are stored.
+    pub(crate) async fn save_dead_letters(&self, shard: &Shard, end: Offset) -> Result<(), Error> {
+        let replayed = of_queues(shard, |queue| {
+            let expire = |(offset, record): (Offset, &flotilla_machine::queue::Record)| {
+                let reason = "replayed, but not settled before the topic reached retention_bytes".to_owned();
+                let how = End::Rejected { cause: Cause::Expired, reason, delivered_at: None };
+                Settlement::End { offset, since: record.since, how }
+            };
+            Some(queue.replayed(end).map(expire).collect::<Vec<_>>()).filter(|all| !all.is_empty())
+        });
+        for (group, settlements) in replayed {
+            self.queue_partition(shard.id(), &group, false).await?.settle_all(settlements).await?;
+        }
+        let dead_below = |end: Offset| {
+            let last =
+                |queue: &Queue| queue.dead().map(|(offset, _)| offset).take_while(|at| *at < end).last();
+            of_queues(shard, last).into_iter().map(|(_, offset)| offset).max()
+        };
+        let Some(last) = dead_below(end) else { return Ok(()) };
+        let stored = async {
+            while dead_below(last.next()).is_some() {
+                tokio::time::sleep(STORE_POLL).await;
+            }
+        };
+        let timed_out = |_| Error::Unavailable("its dead letters were not stored in time".to_owned());
+        tokio::time::timeout(STORE_TIMEOUT, stored).await.map_err(timed_out)
+    }
+}
+
+/// What `read` finds in each queue group of a partition.
+fn of_queues<T>(shard: &Shard, read: impl Fn(&Queue) -> Option<T>) -> Vec<(GroupId, T)> {
+    shard.read(|state| {
+        let queues = state.partition().into_iter().flat_map(|partition| partition.queues().iter());
+        queues.filter_map(|(group, queue)| read(queue).map(|found| (group.clone(), found))).collect()
+    })
+}

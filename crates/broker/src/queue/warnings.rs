@@ -1,0 +1,96 @@
+//! Settings of a queue group and of its topics that contradict each other. They are allowed, because each can be
+//! changed on its own, and reported with the group.
+
+use super::dead_letter::topic_of;
+use crate::routes::{Routes, TopicRoute};
+use flotilla_machine::queue::Policy;
+use flotilla_types::bytesize::ByteSize;
+use flotilla_types::{GroupId, TopicName, duration};
+
+/// A contradiction.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Warning {
+    /// The topic whose settings are involved.
+    pub topic: TopicName,
+    /// The consequence and the remedy.
+    pub message: String,
+}
+
+/// The contradictions of a group that reads these topics.
+pub(super) fn warnings<'a>(
+    routes: &Routes,
+    group: &GroupId,
+    policy: &Policy,
+    topics: impl IntoIterator<Item = &'a TopicName>,
+) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    for source in topics.into_iter().filter_map(|name| routes.topics.get(name)) {
+        let about = |topic: &TopicName, message| Warning { topic: topic.clone(), message };
+        warnings.extend(of_source(group, policy, source).into_iter().map(|text| about(&source.name, text)));
+        if let Some(letters) = routes.topics.get(&topic_of(policy, &source.name, group)) {
+            warnings.extend(of_letters(source, letters).into_iter().map(|text| about(&letters.name, text)));
+        }
+    }
+    warnings.sort();
+    warnings.dedup();
+    warnings
+}
+
+fn of_source(group: &GroupId, policy: &Policy, source: &TopicRoute) -> Vec<String> {
+    let (name, config) = (&source.name, &source.resolved);
+    let mut found = Vec::new();
+    if let Some(bytes) = config.retention_bytes {
+        found.push(format!(
+            "topic {name} has retention_bytes {}: beyond that, records are dropped even if group {group} has not settled \
+             them; to keep them, set it to unlimited",
+            ByteSize(bytes)
+        ));
+    }
+    if !policy.copy_value && (config.retention.is_some() || config.retention_bytes.is_some()) {
+        found.push(format!(
+            "dead letters of group {group} have no copy, so they cannot be replayed once retention has removed their \
+             records from topic {name}; set dead_letter_copy_value, or make the retention unlimited"
+        ));
+    }
+    if policy.dead_letter_topic.as_ref() == Some(name) {
+        found.push(format!(
+            "group {group} reads its dead-letter topic {name}, so dead letters of that topic go to {}",
+            topic_of(policy, name, group)
+        ));
+    }
+    found
+}
+
+/// How an existing dead-letter topic differs from one that the cluster creates.
+fn of_letters(source: &TopicRoute, letters: &TopicRoute) -> Vec<String> {
+    let name = &letters.name;
+    let mut found = Vec::new();
+    if let Some(retention) = letters.resolved.retention {
+        found.push(format!(
+            "dead-letter topic {name} has retention {}, but dead letters stay until they are replayed or purged, and \
+             health reports older ones; set the retention to unlimited",
+            duration::format(retention)
+        ));
+    }
+    if let Some(bytes) = letters.resolved.retention_bytes {
+        found.push(format!(
+            "dead-letter topic {name} has retention_bytes {}: beyond that, dead letters are dropped; to keep them, set \
+             it to unlimited",
+            ByteSize(bytes)
+        ));
+    }
+    if letters.partitions.len() > 1 {
+        let count = letters.partitions.len();
+        found.push(format!("dead-letter topic {name} has {count} partitions, but only partition 0 is used"));
+    }
+    let replicas = |topic: &TopicRoute| topic.partitions.first().map_or(0, |placed| placed.replicas.len());
+    if replicas(letters) < replicas(source) {
+        found.push(format!(
+            "dead-letter topic {name} has replication factor {}, less than the {} of topic {}; choose another topic",
+            replicas(letters),
+            replicas(source),
+            source.name
+        ));
+    }
+    found
+}
