@@ -113,6 +113,7 @@ impl Worker {
                         .iter()
                         .map(|place| self.deliveries.lock()[*place].id.clone())
                         .collect(),
+                    options: queue::StreamOptions::default(),
                 };
                 self.state.stream.next(&self.caller, (&self.topic, partition), open).await
             }

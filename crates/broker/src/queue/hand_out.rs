@@ -5,7 +5,7 @@ use super::QueueManager;
 use super::error::Error;
 use super::partition::{QueuePartition, in_cluster_time};
 use super::recent::{Recent, Records};
-use super::request::Delivery;
+use super::request::{Delivery, StreamOptions};
 use super::table::{Acquire, HandOut, Holder, RecordFields};
 use super::watch::Version;
 use crate::fetch::Isolation;
@@ -37,6 +37,7 @@ pub(super) struct AcquireRequest {
     pub stream: Option<u64>,
     /// Absent = as the group's policy says.
     pub lease: Option<Duration>,
+    pub options: StreamOptions,
 }
 
 /// Hand-outs that have not left the node. What is still here at the end goes back.
@@ -127,9 +128,9 @@ impl QueueManager {
         let by_policy = Duration::from_millis(queue.table.lock().policy().lease_ms);
         let lease = request.lease.unwrap_or(by_policy);
         let lease_until = self.clock.monotonic().plus(lease);
-        let AcquireRequest { holder, records, is_idle, stream, .. } = *request;
+        let AcquireRequest { holder, records, is_idle, stream, options, .. } = *request;
         let expires = self.clock.wall().saturating_add_unsigned(lease.as_millis() as u64);
-        (Acquire { holder, records, is_idle, is_stream: stream.is_some(), lease_until }, expires)
+        (Acquire { holder, records, is_idle, is_stream: stream.is_some(), lease_until, options }, expires)
     }
 
     /// Looks at records until enough of them are ready, or none is left.
@@ -178,7 +179,7 @@ impl QueueManager {
     ) -> Result<Vec<Delivery>, Error> {
         let mut deliveries = Vec::with_capacity(records.len());
         let mut bytes = 0;
-        for HandOut { offset, since, failures, returns, .. } in records.iter().copied() {
+        for HandOut { offset, since, failures, returns, confirm_start, .. } in records.iter().copied() {
             let batch = self.batch_of(&queue.shard, recent, offset).await?;
             let record = batch.as_ref().and_then(|batch| batch.record(offset));
             let (Some(batch), Some(record)) = (batch, record) else {
@@ -203,6 +204,7 @@ impl QueueManager {
                 timestamp: batch.base_timestamp.saturating_add(delta),
                 record,
                 schema_id: batch.schema_id,
+                confirm_start,
             });
         }
         Ok(deliveries)

@@ -164,6 +164,10 @@ impl QueuePartition {
     /// Workers have not settled these in time: the attempts failed, and others get the records at once.
     async fn end_leases(self: Arc<Self>, overdue: Vec<(Offset, LogIndex, Lease)>) {
         let end = |(offset, since, lease): &(Offset, LogIndex, Lease)| {
+            if lease.is_unconfirmed {
+                // The record only waited at its worker.
+                return released((*offset, *since));
+            }
             let (reason, delivered_at) = ("lease expired".to_owned(), lease.delivered_at);
             let how = End::Failed { delay_ms: 0, reason, delivered_at };
             Settlement::End { offset: *offset, since: *since, how }

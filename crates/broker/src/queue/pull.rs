@@ -11,7 +11,7 @@ use super::error::Error;
 use super::hand_out::AcquireRequest;
 use super::letters::check_group;
 use super::partition::QueuePartition;
-use super::request::{Delivery, Pull, Settlement};
+use super::request::{Delivery, Pull, Settlement, StreamOptions};
 use super::settle::checked_lease;
 use super::watch::Watch;
 use crate::context::Context;
@@ -164,7 +164,8 @@ impl QueueManager {
                 }
             };
             let (records, bytes, is_idle) = (records - taken.len(), bytes - size, taken.is_empty());
-            let request = AcquireRequest { holder, records, bytes, is_idle, stream: None, lease };
+            let options = StreamOptions::default();
+            let request = AcquireRequest { holder, records, bytes, is_idle, stream: None, lease, options };
             match self.hand_out(&queue, &request).await {
                 Ok(deliveries) => {
                     asked += 1;

@@ -7,7 +7,7 @@ use super::hand_out::{AcquireRequest, released};
 use super::letters::check_group;
 use super::partition::QueuePartition;
 use super::pull::{ANSWER_BYTES, RECORDS_MAX};
-use super::request::{Delivery, Open};
+use super::request::{Delivery, Open, StreamOptions};
 use super::table::{Holder, Lease};
 use super::watch::Watch;
 use crate::context::Context;
@@ -53,6 +53,7 @@ pub struct Receiver {
     holder: Holder,
     /// Which stream this is.
     number: u64,
+    options: StreamOptions,
     queues: Vec<Arc<QueuePartition>>,
     /// The partition that is asked first.
     next: AtomicUsize,
@@ -80,6 +81,7 @@ impl QueueManager {
             group: open.group,
             holder: open.member.map_or(number, |member| xxh3_64(member.as_str().as_bytes())),
             number,
+            options: open.options,
             queues,
             next: AtomicUsize::new(0),
             refused: Mutex::default(),
@@ -123,7 +125,7 @@ impl Receiver {
         let lease = Duration::from_millis(queue.table.lock().policy().lease_ms);
         let clock = &self.manager.clock;
         let until = clock.monotonic().plus(lease);
-        let lease = Lease { holder: self.holder, until, delivered_at: clock.wall() };
+        let lease = Lease { holder: self.holder, until, delivered_at: clock.wall(), is_unconfirmed: false };
         let is_its = queue.restore((id.offset, id.since), lease).unwrap_or(false);
         is_its.then_some(id.offset)
     }
@@ -189,6 +191,7 @@ impl Receiver {
             is_idle: held == 0,
             stream: Some(self.number),
             lease: None,
+            options: self.options,
         };
         let first = self.next.fetch_add(1, Ordering::Relaxed) % self.queues.len();
         let (before, from) = self.queues.split_at(first);

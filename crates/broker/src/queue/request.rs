@@ -32,6 +32,15 @@ pub struct Open {
     /// Delivery ids of records that the worker has not settled yet. Other records of these partitions that were handed
     /// to it go to other workers at once.
     pub held: Vec<Bytes>,
+    /// Optional behaviour that the worker requests.
+    pub options: StreamOptions,
+}
+
+/// Optional behaviour of a worker's stream.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StreamOptions {
+    /// The worker honours [`Delivery::confirm_start`].
+    pub confirms_start: bool,
 }
 
 /// A record that is handed to a worker.
@@ -59,6 +68,9 @@ pub struct Delivery {
     pub record: Bytes,
     /// The schema that its batch names.
     pub schema_id: Option<i32>,
+    /// The worker must extend the lease before it processes the record. Until then, lease expiry counts no attempt.
+    #[serde(default)]
+    pub confirm_start: bool,
 }
 
 /// What a worker says of a record that it was given.

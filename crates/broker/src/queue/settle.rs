@@ -160,7 +160,8 @@ impl QueuePartition {
         if self.table.lock().extend(offset, since, until) {
             return Ok(());
         }
-        let claimed = Lease { holder: NO_STREAM, until, delivered_at: self.env.clock.wall() };
+        let delivered_at = self.env.clock.wall();
+        let claimed = Lease { holder: NO_STREAM, until, delivered_at, is_unconfirmed: false };
         if self.restore((offset, since), claimed)? {
             return Ok(());
         }

@@ -6,6 +6,7 @@
 //! 2. Ready records are handed out ([`Table::pick`]), each with a lease.
 //! 3. What the partition decides about a record comes back as [`Table::settled`] or [`Table::returned`].
 
+use super::request::StreamOptions;
 use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
@@ -48,6 +49,8 @@ pub(super) struct Lease {
     pub until: Monotonic,
     /// When it was handed out, by the leader's clock.
     pub delivered_at: TimestampMs,
+    /// The worker has yet to confirm, with an extension, that it starts processing the record.
+    pub is_unconfirmed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +98,7 @@ pub(super) struct Acquire {
     /// It asks again, so that it can settle first what it has.
     pub is_stream: bool,
     pub lease_until: Monotonic,
+    pub options: StreamOptions,
 }
 
 /// A record that is handed out.
@@ -105,6 +109,7 @@ pub(super) struct HandOut {
     pub failures: u32,
     pub returns: u32,
     pub trace: Option<TraceContext>,
+    pub confirm_start: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -394,6 +399,7 @@ impl Table {
     /// Hands out what the worker wants, as far as it is ready.
     pub fn pick(&mut self, acquire: &Acquire, now: TimestampMs) -> Picked {
         let mut picked = Picked::default();
+        let has_one_attempt = self.policy.max_deliveries == 1;
         let room = (self.policy.max_in_flight as usize).saturating_sub(self.leases.len());
         if self.alone.is_empty() {
             self.reserved = None;
@@ -407,6 +413,10 @@ impl Table {
             Vec::new()
         } else {
             let mut places = room.min(acquire.records);
+            if has_one_attempt && !acquire.options.confirms_start {
+                // A record that only waited at this worker would be dead-lettered if the worker died.
+                places = places.min(usize::from(acquire.is_idle));
+            }
             // Those whose time is over are picked too, and take no place.
             let is_picked = |offset: &Offset| {
                 let expire_at = self.entries.get(offset).and_then(|entry| entry.fields.expire_at);
@@ -428,9 +438,23 @@ impl Table {
                 picked.expired.push((offset, since));
                 continue;
             }
-            let lease = Lease { holder: acquire.holder, until: acquire.lease_until, delivered_at: now };
+            // Confirmation costs a round trip, so a first attempt requires it only if it is also the last.
+            let confirm_start = acquire.options.confirms_start && (failures > 0 || has_one_attempt);
+            let lease = Lease {
+                holder: acquire.holder,
+                until: acquire.lease_until,
+                delivered_at: now,
+                is_unconfirmed: confirm_start,
+            };
             self.set(offset, State::Leased(lease));
-            picked.records.push(HandOut { offset, since, failures, returns, trace: fields.trace });
+            picked.records.push(HandOut {
+                offset,
+                since,
+                failures,
+                returns,
+                trace: fields.trace,
+                confirm_start,
+            });
         }
         picked
     }
@@ -513,7 +537,9 @@ impl Table {
     /// A worker wants to hold a record for longer. `false` = it does not have it.
     pub fn extend(&mut self, offset: Offset, since: LogIndex, until: Monotonic) -> bool {
         match self.lease(offset).filter(|(_, of)| *of == since) {
-            Some((lease, _)) => self.set(offset, State::Leased(Lease { until, ..lease })),
+            Some((lease, _)) => {
+                self.set(offset, State::Leased(Lease { until, is_unconfirmed: false, ..lease }));
+            }
             None => return false,
         }
         true

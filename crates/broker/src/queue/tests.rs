@@ -1,5 +1,6 @@
 //! Queue groups on a whole node, and on several.
 
+mod attempts;
 mod dead_letters;
 mod deposed;
 mod input;
@@ -56,7 +57,13 @@ fn pull(max_records: u32) -> Pull {
 /// A worker opens a stream, and says which records it has.
 fn open(member: &str, held: Vec<bytes::Bytes>) -> Open {
     let member = MemberId::new(member).ok();
-    Open { group: group(), member, partitions: vec![(topic(), PartitionId(0))], held }
+    Open {
+        group: group(),
+        member,
+        partitions: vec![(topic(), PartitionId(0))],
+        held,
+        options: StreamOptions::default(),
+    }
 }
 
 /// Waits for `look` to find something, two minutes of the test's clock at most.

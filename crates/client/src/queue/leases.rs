@@ -1,7 +1,8 @@
 //! What a worker has of all partitions: records that wait, records in work, settlements on their way. Neither clock
 //! nor network, so that its rules are tested without them.
 //!
-//! 1. A record comes and waits for a place. One that waits for long goes back, and another worker gets it.
+//! 1. A record comes and waits for a place. One that waits for long goes back, and another worker gets it. If the
+//!    leader requires it, the start is confirmed first ([`Start`]).
 //! 2. It is in work: its lease is extended until it is settled, or too old.
 //! 3. It is being settled. Only the leader's answer ends that; until then it counts as held.
 
@@ -35,6 +36,17 @@ pub(crate) struct Arrival {
     pub(crate) hand_outs: u32,
     /// When its first lease must be extended, from its arrival.
     pub(crate) extend_in: Duration,
+    pub(crate) start: Start,
+}
+
+/// Whether a waiting record may start. The leader can require a lease extension first, so that it counts no attempt for
+/// a record that only waited in a worker that died.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Start {
+    Allowed,
+    Unconfirmed,
+    /// The extension is in flight.
+    Confirming,
 }
 
 /// A record that an application gets.
@@ -124,6 +136,12 @@ impl Leases {
     pub(crate) fn close_stream(&mut self, key: &Key, now: Monotonic) {
         self.credit.close(key);
         self.outbox(key).close();
+        for (_, arrival) in &mut self.waiting {
+            let is_here = (&arrival.record.topic, &arrival.record.partition) == (&key.0, &key.1);
+            if is_here && arrival.start == Start::Confirming {
+                arrival.start = Start::Unconfirmed;
+            }
+        }
         for held in self.held.values_mut().filter(|held| held.key == *key) {
             if let Stage::InWork { lease, extend_at, .. } = &mut held.stage
                 && extend_at.is_none()
@@ -178,7 +196,12 @@ impl Leases {
             self.credit.catch_up();
             self.refill();
         }
-        let count = count.min(self.waiting.len());
+        let wanted = count.min(self.waiting.len());
+        let next = self.waiting.iter().take(wanted);
+        let count = next.take_while(|(_, arrival)| arrival.start == Start::Allowed).count();
+        if count < wanted {
+            self.confirm_starts(now);
+        }
         let mut begun = Vec::with_capacity(count);
         for (came, arrival) in self.waiting.drain(..count) {
             let key = (arrival.record.topic.clone(), arrival.record.partition);
@@ -191,6 +214,23 @@ impl Leases {
         }
         self.in_work += begun.len();
         begun
+    }
+
+    /// Requests confirmation for the waiting records that have a free place.
+    fn confirm_starts(&mut self, now: Monotonic) {
+        let free = self.credit.places().saturating_sub(self.in_work);
+        let mut unconfirmed = Vec::new();
+        for (_, arrival) in self.waiting.iter_mut().take(free) {
+            if arrival.start == Start::Unconfirmed {
+                arrival.start = Start::Confirming;
+                let key = (arrival.record.topic.clone(), arrival.record.partition);
+                unconfirmed.push((arrival.id.clone(), key));
+            }
+        }
+        for (id, key) in unconfirmed {
+            let settlement = self.settlement(&id, &key, Ending::new(Outcome::Extend), now);
+            self.outbox(&key).push(settlement);
+        }
     }
 
     /// The application is done with a record. Gives the settlement back if its partition is gone.
@@ -304,6 +344,15 @@ impl Leases {
     }
 
     fn extended(&mut self, id: &Bytes, is_extended: bool, now: Monotonic) {
+        if self.held.get(id).is_some_and(|held| matches!(held.stage, Stage::Waiting)) {
+            if !is_extended {
+                self.lost(std::slice::from_ref(id));
+            } else if let Some((_, arrival)) = self.waiting.iter_mut().find(|(_, arrival)| arrival.id == *id)
+            {
+                arrival.start = Start::Allowed;
+            }
+            return;
+        }
         let Some(Held { stage: Stage::InWork { lease, extend_at, .. }, .. }) = self.held.get_mut(id) else {
             return;
         };

@@ -190,6 +190,7 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
         held,
         credit: inside.leases.outbox(key).take_credit(),
         filter: None,
+        confirms_start: true,
     });
     let first = v1::ReceiveRequest { request: Some(Request::Open(open)) };
     requests.try_send(first).map_err(|_| Error::outcome_unknown("the stream's queue is full"))?;

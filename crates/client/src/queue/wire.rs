@@ -1,7 +1,7 @@
 //! Queue records between the contract and this library.
 
 use super::Key;
-use super::leases::Arrival;
+use super::leases::{Arrival, Start};
 use crate::connection::DECODE_MAX_BYTES;
 use crate::record::{ConsumedRecord, Header};
 use crate::traces::TracedChannel;
@@ -46,6 +46,7 @@ pub(super) fn arrival(key: &Key, delivery: v1::Delivery, now: TimestampMs) -> Op
         attempt: delivery.delivery_count.unsigned_abs(),
         hand_outs: delivery.acquire_count.unsigned_abs(),
         extend_in: half.clamp(FIRST_EXTENSION_MIN, FIRST_EXTENSION_MAX),
+        start: if delivery.confirm_start { Start::Unconfirmed } else { Start::Allowed },
     })
 }
 

@@ -5075,6 +5075,9 @@ pub mod receive_request {
         /// partitions go to other workers at once, and no attempt is counted.
         #[prost(bytes = "bytes", repeated, tag = "7")]
         pub held: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+        /// The worker honours Delivery.confirm_start. Without it, a group with max_deliveries 1 delivers one record at a time.
+        #[prost(bool, tag = "8")]
+        pub confirms_start: bool,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Request {
@@ -5134,6 +5137,10 @@ pub struct Delivery {
     pub record: ::core::option::Option<Record>,
     #[prost(int32, optional, tag = "10")]
     pub schema_id: ::core::option::Option<i32>,
+    /// Extend the lease and wait for the response before processing the record. If the lease expires without an
+    /// extension, no attempt is counted. Only set on streams with Open.confirms_start.
+    #[prost(bool, tag = "11")]
+    pub confirm_start: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseLost {

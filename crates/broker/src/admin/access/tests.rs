@@ -197,6 +197,7 @@ async fn a_worker_gets_records_for_as_long_as_it_may_read_them() {
             member: None,
             partitions: vec![(topic.clone(), PartitionId(0))],
             held: Vec::new(),
+            options: crate::queue::StreamOptions::default(),
         };
         let worker = broker.receive(&billing(), open).await.unwrap();
         node.produce(batch(&topic, &["a"], None)).await.unwrap();

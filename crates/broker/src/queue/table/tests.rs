@@ -23,7 +23,14 @@ fn plain(records: u64) -> Table {
 }
 
 fn acquire(holder: Holder, records: usize, is_idle: bool) -> Acquire {
-    Acquire { holder, records, is_idle, is_stream: true, lease_until: at(30) }
+    Acquire {
+        holder,
+        records,
+        is_idle,
+        is_stream: true,
+        lease_until: at(30),
+        options: StreamOptions::default(),
+    }
 }
 
 fn take(table: &mut Table, acquire: Acquire) -> Vec<u64> {
@@ -150,7 +157,7 @@ fn what_failed_often_goes_out_alone_and_other_workers_go_on() {
 fn records_of_an_earlier_leader_wait_for_their_workers() {
     let takeover = Takeover { at: LogIndex(20), reach: Offset(3), grace_until: at(2) };
     let mut table = Table::new(Policy::default(), takeover, Offset(0));
-    let held = Lease { holder: 1, until: at(30), delivered_at: NOW };
+    let held = Lease { holder: 1, until: at(30), delivered_at: NOW, is_unconfirmed: false };
     assert!(table.restore(Offset(0), &Record::default(), held), "before the leader has looked at it");
     for offset in 0..5 {
         table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW);

@@ -30,7 +30,7 @@ fn arrival(number: u64) -> Arrival {
         received: Default::default(),
     };
     let id = number.to_string().into();
-    Arrival { record, id, attempt: 1, hand_outs: 1, extend_in: Duration::from_secs(1) }
+    Arrival { record, id, attempt: 1, hand_outs: 1, extend_in: Duration::from_secs(1), start: Start::Allowed }
 }
 
 /// A worker with these places and an open stream.
@@ -245,4 +245,26 @@ fn a_partition_that_is_gone_ends_its_settlements_and_its_work() {
     assert_eq!((leases.counts(), leases.held()), ((0, 0), 0));
     let late = leases.settlement(&begun[1].lease.id, &key(), Ending::new(Outcome::Ack), at(1));
     assert!(leases.settle(late, at(1)).is_some(), "it comes back");
+}
+
+#[test]
+fn a_start_is_confirmed_only_for_records_with_a_place_and_before_they_start() {
+    let mut leases = worker(1);
+    let unconfirmed = |number| Arrival { start: Start::Unconfirmed, ..arrival(number) };
+    leases.arrive(&key(), (0..3).map(unconfirmed).collect(), at(0));
+    assert!(leases.begin(9, at(0)).is_empty() && leases.begin(9, at(0)).is_empty());
+    assert_eq!(told(&mut leases, at(0)).0, [(Outcome::Extend, 0)]);
+
+    leases.close_stream(&key(), at(0));
+    leases.open(&key());
+    assert!(leases.begin(9, at(0)).is_empty());
+    assert_eq!(told(&mut leases, at(0)).0, [(Outcome::Extend, 0)], "repeated on the next stream");
+
+    answer(&mut leases, 0, lease_expired(), at(0));
+    assert!(leases.begin(9, at(0)).is_empty(), "a refused record never starts");
+    assert_eq!(told(&mut leases, at(0)).0, [(Outcome::Extend, 1)]);
+    answer(&mut leases, 1, None, at(0));
+    assert_eq!(leases.begin(9, at(0))[0].lease.offset, Offset(1));
+    assert!(leases.begin(9, at(0)).is_empty());
+    assert!(told(&mut leases, at(0)).0.is_empty(), "record 2 has no place");
 }

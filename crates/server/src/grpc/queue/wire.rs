@@ -9,7 +9,7 @@ use crate::grpc::count;
 use crate::grpc::groups::wire::named;
 use flotilla_broker::queue::{
     DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open, Outcome, PartitionStats, Progress,
-    Pull, ReplayTo, Settlement,
+    Pull, ReplayTo, Settlement, StreamOptions,
 };
 use flotilla_proto::convert::log::offset_from_wire;
 use flotilla_proto::convert::{
@@ -44,6 +44,7 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
         member: member.transpose()?,
         partitions: wire.partitions.into_iter().map(partition).collect::<Result<_, Invalid>>()?,
         held: wire.held,
+        options: StreamOptions { confirms_start: wire.confirms_start },
     })
 }
 
@@ -74,6 +75,7 @@ pub fn delivery_to_wire(delivery: Delivery) -> v1::Delivery {
         // What cannot be read became a dead letter.
         record: v1::Record::decode(delivery.record).ok(),
         schema_id: delivery.schema_id,
+        confirm_start: delivery.confirm_start,
     }
 }
 
