@@ -24,6 +24,7 @@ fn receive(mock: &Mock, more: &[&str]) -> Ended {
 #[tokio::test(flavor = "multi_thread")]
 async fn records_that_were_looked_at_stay_in_the_queue_and_acknowledged_ones_do_not() {
     let mock = queue(&["a", "b", "c"]);
+    run(&mock, &["queue", "create", TOPIC, "-g", "billing"], "").succeeded();
     let looked = receive(&mock, &["-n", "2", "-f", "%o %v\n"]).succeeded();
     assert_eq!(looked.out, "0 a\n1 b\n");
     assert!(looked.errors.contains("received 2 records, given back"), "{looked:?}");
@@ -127,4 +128,18 @@ async fn a_load_test_sends_the_next_record_once_a_worker_has_done_the_one_before
         (&RECORDS.into(), &0.into(), &0.into())
     );
     assert_eq!(mock.with_queue(|q| q.with(Outcome::Ack)), (0..RECORDS).collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_worker_that_settles_records_creates_its_group_and_reports_it() {
+    let cases: [(&[&str], bool); 4] =
+        [(&[], false), (&["--ack"], true), (&["--reject", "spoilt"], true), (&["--exec", "cat"], true)];
+    for (flags, creates) in cases {
+        let mock = queue(&["a"]);
+        let ended = receive(&mock, &[flags, &["-n", "1"]].concat()).succeeded();
+        assert_eq!(ended.out.trim(), "a", "{ended:?}");
+        assert_eq!(mock.with_queue(|q| q.group("billing").is_some()), creates, "{flags:?}");
+        assert_eq!(ended.errors.contains("queue group billing: created in topic"), creates, "{ended:?}");
+        assert_eq!(ended.errors.contains("queue group billing does not exist"), !creates, "{ended:?}");
+    }
 }

@@ -129,7 +129,7 @@ impl Worker {
                 self.caller.cluster.trace.sometimes("a worker was told of lost records", lost.len() as u64);
                 self.let_go(&lost);
             }
-            None => {}
+            Some(Event::Group { .. }) | None => {}
         }
     }
 

@@ -54,7 +54,7 @@ use crate::context::Context;
 use crate::core::Core;
 use crate::fetch::Reader;
 use crate::groups::{Call as GroupCall, GroupCoordinator, NAME_CHECK_MAX};
-use flotilla_machine::queue::Command;
+use flotilla_machine::queue::{Command, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_types::{GroupId, ShardId};
 use parking_lot::Mutex;
@@ -149,17 +149,8 @@ impl QueueManager {
             return Ok(found);
         }
         let (place, led) = self.led_place(shard)?;
-        let is_there =
-            || led.read(|state| state.partition().is_some_and(|p| p.queues().get(group).is_some()));
-        if makes && !is_there() {
-            let is_own = group.as_str() == letters::LETTERS_GROUP;
-            let policy = if is_own { None } else { self.policy_elsewhere(group).await? };
-            // A policy that was set here meanwhile is the newer one.
-            let policy = policy.filter(|_| !is_there());
-            self.forget_deleted(&key).await;
-            let command = Command::Configure { group: group.clone(), policy, now: self.clock.wall() };
-            self.configure_queue(&led, command).await?;
-            tracing::info!(%group, topic = %place.topic, partition = %place.partition, "queue group made");
+        if makes {
+            self.ensure_group(shard, group, false).await?;
         }
         let _taking_over = self.local.taking_over.lock().await;
         if let Some(found) = self.local.find(&key) {
@@ -172,6 +163,33 @@ impl QueueManager {
         self.local.served.lock().insert(key, Arc::clone(&queue));
         self.local.work.notify_one();
         Ok(queue)
+    }
+
+    /// Adds the group to a partition that lacks it, with the policy that it has elsewhere. Returns whether the group
+    /// existed nowhere and was created with the default policy, which `must_exist` refuses.
+    async fn ensure_group(&self, shard: ShardId, group: &GroupId, must_exist: bool) -> Result<bool, Error> {
+        let (place, led) = self.led_place(shard)?;
+        let is_there =
+            || led.read(|state| state.partition().is_some_and(|p| p.queues().get(group).is_some()));
+        if is_there() {
+            return Ok(false);
+        }
+        let is_own = group.as_str() == letters::LETTERS_GROUP;
+        let policy = if is_own { None } else { self.policy_elsewhere(group).await? };
+        // A policy that was set here meanwhile is the newer one.
+        if is_there() {
+            return Ok(false);
+        }
+        let is_new = policy.is_none();
+        if is_new && must_exist {
+            self.confirmed_place(shard).await?;
+            return Err(Refusal::UnknownGroup(group.clone()).into());
+        }
+        self.forget_deleted(&(shard, group.clone())).await;
+        let command = Command::Configure { group: group.clone(), policy, now: self.clock.wall() };
+        self.configure_queue(&led, command).await?;
+        tracing::info!(%group, topic = %place.topic, partition = %place.partition, "queue group made");
+        Ok(is_new)
     }
 
     /// Refuses the name of a consumer group for a new queue group.

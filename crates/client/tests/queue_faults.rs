@@ -3,8 +3,9 @@
 use crate::mock::queue::QueueFault;
 use crate::mock::{Mock, TOPIC};
 use crate::queue::{connect, fill, next, number, until};
-use flotilla_client::queue::{BreakerOptions, BreakerState, HandlerError, LeasedRecord};
-use flotilla_client::types::Offset;
+use flotilla_client::queue::admin::QueuePolicy;
+use flotilla_client::queue::{BreakerOptions, BreakerState, HandlerError, LeasedRecord, Notice};
+use flotilla_client::types::{Offset, TopicName};
 use flotilla_proto::v1::settle_request::Outcome;
 use flotilla_proto::v1::{ErrorAction, ErrorReason};
 use std::sync::Arc;
@@ -185,4 +186,37 @@ async fn handlers_that_keep_failing_get_a_rest_and_go_on_once_they_work() {
     until("all records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == 20).await;
     until("the breaker is closed", || handle.breaker() == BreakerState::Closed).await;
     running.abort();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_worker_reports_that_it_creates_its_group_and_restores_a_deleted_policy() {
+    let topic = TopicName::new(TOPIC).unwrap();
+    let (created, restored) =
+        (Notice::GroupCreated { topic: topic.clone() }, Notice::GroupRestored { topic });
+    // The group's max_deliveries, the notices at the start, and those after the group was deleted.
+    for (max_deliveries, at_start, afterwards) in
+        [(None, vec![created.clone()], vec![created]), (Some(50), vec![], vec![restored])]
+    {
+        let mock = Mock::start(2, 1);
+        let client = connect(&mock).await;
+        let admin = client.admin();
+        if max_deliveries.is_some() {
+            let policy = QueuePolicy { max_deliveries, ..QueuePolicy::default() };
+            admin.create_queue_group("billing", &[TOPIC.to_owned()], &policy).await.unwrap();
+        }
+        fill(&mock, &client, 0..1).await;
+        let mut worker = client.queue("billing").topics([TOPIC]).start().unwrap();
+        next(&mut worker).await.ack().await.unwrap();
+        assert_eq!(worker.take_notices(), at_start);
+
+        mock.with_queue(|q| {
+            q.policies.clear();
+            q.opened.clear();
+        });
+        mock.lead(0, Some(1));
+        fill(&mock, &client, 1..2).await;
+        next(&mut worker).await.ack().await.unwrap();
+        assert_eq!(worker.take_notices(), afterwards);
+        assert_eq!(admin.queue_group("billing").await.unwrap().policy.max_deliveries, max_deliveries);
+    }
 }

@@ -13,6 +13,7 @@ use super::watch::Watch;
 use crate::context::Context;
 use crate::routes::RouteError;
 use bytes::Bytes;
+use flotilla_machine::queue::Policy;
 use flotilla_types::{GroupId, Offset, Operation, Resource};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,12 +36,19 @@ pub struct Room {
 }
 
 /// Something for the worker.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Event {
     /// Records that are its own until it settles them.
     Records(Vec<Delivery>),
     /// Delivery ids of records that are not its own any more.
     Lost(Vec<Bytes>),
+    /// The group's state, if [`StreamOptions::report_group`] requests it.
+    Group {
+        /// This stream created the group.
+        created: bool,
+        /// Its current policy.
+        policy: Policy,
+    },
 }
 
 /// A worker's stream. When it is dropped, the worker's leases go on: it may open another one and keep its records.
@@ -59,6 +67,10 @@ pub struct Receiver {
     next: AtomicUsize,
     /// Records that the worker wanted to keep and that are not its own.
     refused: Mutex<Vec<Bytes>>,
+    /// Opening this stream created the group.
+    created_group: bool,
+    /// The policy that was last reported to the worker.
+    reported: Mutex<Option<Policy>>,
 }
 
 impl QueueManager {
@@ -69,10 +81,13 @@ impl QueueManager {
             return Err(Error::invalid("partitions", open.partitions.len(), format!("1 to {most}")));
         }
         let mut queues = Vec::with_capacity(open.partitions.len());
+        let mut created_group = false;
         for (topic, partition) in &open.partitions {
             let routes = self.routes();
             let located = self.locate_soon(&routes, topic, *partition, None).await?;
-            queues.push(self.queue_partition(located.shard.id(), &open.group, true).await?);
+            let shard = located.shard.id();
+            created_group |= self.ensure_group(shard, &open.group, open.options.require_group).await?;
+            queues.push(self.queue_partition(shard, &open.group, false).await?);
         }
         let number = self.local.next_number();
         let receiver = Receiver {
@@ -85,6 +100,8 @@ impl QueueManager {
             queues,
             next: AtomicUsize::new(0),
             refused: Mutex::default(),
+            created_group,
+            reported: Mutex::default(),
         };
         let mut kept = BTreeSet::new();
         for queue in &receiver.queues {
@@ -150,6 +167,9 @@ impl Receiver {
                 |queue: &Arc<QueuePartition>| queue.table.lock().is_latest(self.holder, self.number);
             if !self.queues.iter().all(is_latest) {
                 return Err(Error::Replaced);
+            }
+            if let Some(event) = self.group_change() {
+                return Ok(event);
             }
             let lost = self.take_lost();
             if !lost.is_empty() {
@@ -222,6 +242,19 @@ impl Receiver {
             Some(Ok(handed_out)) => handed_out.map(Awaited::arrive),
             _ => Err(Error::Unavailable("the node is stopping".to_owned())),
         }
+    }
+
+    /// The group's state, if the worker requested it and does not have the current policy.
+    fn group_change(&self) -> Option<Event> {
+        let queue = self.queues.first().filter(|_| self.options.report_group)?;
+        let mut reported = self.reported.lock();
+        let table = queue.table.lock();
+        if reported.as_ref() == Some(table.policy()) {
+            return None;
+        }
+        let policy = table.policy().clone();
+        let is_first = reported.replace(policy.clone()).is_none();
+        Some(Event::Group { created: is_first && self.created_group, policy })
     }
 
     fn take_lost(&self) -> Vec<Bytes> {

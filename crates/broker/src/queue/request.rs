@@ -41,6 +41,10 @@ pub struct Open {
 pub struct StreamOptions {
     /// The worker honours [`Delivery::confirm_start`].
     pub confirms_start: bool,
+    /// The stream reports the group's state first, and whenever its policy changes.
+    pub report_group: bool,
+    /// The stream fails instead of creating the group with the default policy.
+    pub require_group: bool,
 }
 
 /// A record that is handed to a worker.

@@ -105,10 +105,10 @@ impl QueueManager {
         Ok(groups.map(|listed| listed.group).filter(is_missing).collect())
     }
 
-    /// Creates these groups in a partition, with the policy that they have elsewhere.
+    /// Creates these groups in a partition, with the policy that they have elsewhere. Fails if one was deleted.
     pub(crate) async fn add_groups(&self, shard: ShardId, groups: &[GroupId]) -> Result<(), Error> {
         for group in groups {
-            self.queue_partition(shard, group, true).await?;
+            self.ensure_group(shard, group, true).await?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Queue groups on a whole node, and on several.
 
 mod attempts;
+mod creation;
 mod dead_letters;
 mod deposed;
 mod input;

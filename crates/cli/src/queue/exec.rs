@@ -10,7 +10,7 @@
 //!
 //! The first signal lets running commands end, a second one kills them.
 
-use super::receive::{Arguments, CLOSE_TIMEOUT, Hints, LOOK_EVERY, has_failed, start, write};
+use super::receive::{Arguments, CLOSE_TIMEOUT, Hints, LOOK_EVERY, has_failed, print_notices, start, write};
 use crate::consume::Writer;
 use crate::exit::Failed;
 use crate::session::Session;
@@ -40,7 +40,7 @@ pub(super) async fn run(
     let concurrency = usize::from(arguments.concurrency);
     let options = QueueOptions { concurrency, close_timeout: COMMAND_MAX, ..QueueOptions::default() };
     let (mut consumer, admin) = tokio::select! {
-        started = start(session, arguments, options) => started?,
+        started = start(session, &arguments.group, &arguments.topics, options) => started?,
         () = first.any() => return Err(Failed::Interrupted),
     };
     let clock = Arc::clone(&session.clock);
@@ -80,6 +80,7 @@ pub(super) async fn run(
         () = say_why_idle(session, arguments, &handle, &admin, &work) => Ok(()),
     };
     let closed = tokio::time::timeout(CLOSE_TIMEOUT, consumer.close()).await;
+    print_notices(&handle);
     crate::warnings::of_dropped(&admin, &arguments.group, &arguments.topics).await;
     let counts = work.counts();
     if session.shows_progress() && (counts.begun > 0 || !has_failed(&ended)) {
@@ -238,6 +239,7 @@ async fn say_why_idle(
     let mut hints = Hints::new(session, arguments);
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
+        print_notices(worker);
         let is_idle = work.counts().running == 0;
         if is_idle {
             hints.tell(session, worker, admin).await;

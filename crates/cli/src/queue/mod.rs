@@ -2,6 +2,7 @@
 
 mod exec;
 mod policy;
+mod preview;
 mod receive;
 mod stats;
 

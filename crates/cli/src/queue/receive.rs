@@ -2,22 +2,22 @@
 //!
 //! | Asked with | A record |
 //! | --- | --- |
-//! | nothing | is shown, and given back when the command ends: that was no attempt |
+//! | nothing | is shown, and given back when the command ends: that was no attempt, and creates no group |
 //! | `--ack` | is done once its line is written and flushed |
 //! | `--reject REASON` | becomes a dead letter then |
 //! | `--exec COMMAND` | ends as the command's exit code says |
 //!
 //! SIGINT and SIGTERM end it in order: what was not begun goes to other workers at once.
 
-use super::{exec, stats};
+use super::{exec, preview, stats};
 use crate::consume::{Printing, Writer};
 use crate::exit::Failed;
 use crate::json::to_json;
 use crate::session::Session;
 use crate::signals::Signals;
 use clap::Args;
-use flotilla_client::queue::{LeasedRecord, QueueConsumer};
-use flotilla_client::{Admin, QueueOptions};
+use flotilla_client::queue::{LeasedRecord, QueueConsumer, QueueHandle};
+use flotilla_client::{Admin, ConsumedRecord, QueueOptions};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::time::Duration;
@@ -78,6 +78,9 @@ const HINT_FIRST: Duration = Duration::from_secs(1);
 /// The cluster has so long to hear of the last settlements.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The end of the summary if records stay in the queue.
+const GIVEN_BACK: &str = ", given back: --ack takes them for good";
+
 /// What becomes of a record that was printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Ending {
@@ -115,6 +118,24 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         return Err(Failed::Usage(message));
     }
     let mut signals = Signals::new()?;
+    let (previewed, topics) = match (&ending, left) {
+        (Ending::GiveBack, Some(most)) => {
+            let idle = arguments.idle_timeout.unwrap_or(LOOK_IDLE);
+            tokio::select! {
+                previewed = preview::run(session, arguments, &writer, (most, idle)) => previewed?,
+                () = signals.any() => return Err(Failed::Interrupted),
+            }
+        }
+        _ => (0, arguments.topics.clone()),
+    };
+    let left = left.map(|left| left.saturating_sub(previewed));
+    if topics.is_empty() || left == Some(0) {
+        if session.shows_progress() {
+            let what = if previewed > 0 { GIVEN_BACK } else { "" };
+            eprintln!("received {previewed} records{what}");
+        }
+        return Ok(());
+    }
     let options = QueueOptions {
         // No more than are to be shown are kept from other workers.
         concurrency: left.map_or(MOST_AT_ONCE, |left| left.min(LOOK_RECORDS_MAX) as usize),
@@ -122,22 +143,24 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         close_timeout: CLOSE_TIMEOUT,
         ..QueueOptions::default()
     };
-    let started = start(session, arguments, options);
+    let started = start(session, &arguments.group, &topics, options);
     let (mut consumer, admin) = tokio::select! {
         started = started => started?,
         () = signals.any() => return Err(Failed::Interrupted),
     };
-    let mut received = Received { writer, ending, left, shown: Vec::new(), records: 0 };
+    let mut received = Received { writer, ending, left, shown: Vec::new(), records: previewed };
     let ended = tokio::select! {
         ended = follow(session, &mut consumer, &admin, arguments, &mut received) => ended,
         () = signals.any() => Err(Failed::Interrupted),
     };
     let given_back = received.shown.len();
     received.shown.drain(..).for_each(|record| drop(record.release()));
+    let worker = consumer.handle();
     let closed = consumer.close().await;
+    print_notices(&worker);
     let count = received.records;
     if session.shows_progress() && (count > 0 || !has_failed(&ended)) {
-        let what = if given_back > 0 { ", given back: --ack takes them for good" } else { "" };
+        let what = if given_back > 0 { GIVEN_BACK } else { "" };
         let how = if matches!(ended, Err(Failed::Interrupted)) { ", then interrupted" } else { "" };
         eprintln!("received {count} records{what}{how}");
     }
@@ -153,12 +176,20 @@ pub(super) fn has_failed(ended: &Result<(), Failed>) -> bool {
 /// A worker of the group.
 pub(super) async fn start(
     session: &Session,
-    arguments: &Arguments,
+    group: &str,
+    topics: &[String],
     options: QueueOptions,
 ) -> Result<(QueueConsumer, Admin), Failed> {
     let client = session.client().await?;
-    let consumer = client.queue(&arguments.group).topics(&arguments.topics).options(options).start()?;
+    let consumer = client.queue(group).topics(topics).options(options).start()?;
     Ok((consumer, client.admin()))
+}
+
+/// Prints the worker's new notices to stderr. They are warnings, so `--no-progress` does not hide them.
+pub(super) fn print_notices(worker: &QueueHandle) {
+    for notice in worker.take_notices() {
+        eprintln!("queue group {}: {notice}", worker.group_id());
+    }
 }
 
 /// What was received so far.
@@ -188,6 +219,7 @@ async fn follow(
     while received.left != Some(0) {
         let most = received.left.map_or(MOST_AT_ONCE, |left| left.min(MOST_AT_ONCE as u64) as usize);
         let records = consumer.receive_up_to(most, idle.unwrap_or(LOOK_EVERY).min(LOOK_EVERY)).await?;
+        print_notices(consumer);
         let now = session.clock.monotonic();
         if records.is_empty() {
             if idle.is_some_and(|idle| now.since(last_record) >= idle) {
@@ -230,7 +262,7 @@ impl Received {
     }
 }
 
-fn print(out: &[u8]) -> std::io::Result<()> {
+pub(super) fn print(out: &[u8]) -> std::io::Result<()> {
     let mut stdout = std::io::stdout().lock();
     stdout.write_all(out)?;
     stdout.flush()
@@ -238,13 +270,23 @@ fn print(out: &[u8]) -> std::io::Result<()> {
 
 /// Writes a record into `out`, as `consume` does.
 pub(super) fn write(writer: &Writer, record: &LeasedRecord, out: &mut Vec<u8>) {
+    write_record(writer, record, (record.attempt(), record.hand_outs()), out);
+}
+
+/// The same for any record, with its attempt and delivery numbers.
+pub(super) fn write_record(
+    writer: &Writer,
+    record: &ConsumedRecord,
+    (attempt, deliveries): (u32, u32),
+    out: &mut Vec<u8>,
+) {
     match writer {
         Writer::Format(_) => crate::consume::write(writer, record, out),
         Writer::Json => {
             let mut line = to_json(record);
             line["leader_epoch"] = Value::Null;
-            line["delivery_count"] = json!(record.attempt());
-            line["acquire_count"] = json!(record.hand_outs());
+            line["delivery_count"] = json!(attempt);
+            line["acquire_count"] = json!(deliveries);
             let _ = writeln!(out, "{line}");
         }
     }
@@ -264,12 +306,7 @@ impl Hints {
         Self { group: arguments.group.clone(), topics: arguments.topics.clone(), next, told: Vec::new() }
     }
 
-    pub(super) async fn tell(
-        &mut self,
-        session: &Session,
-        worker: &flotilla_client::queue::QueueHandle,
-        admin: &Admin,
-    ) {
+    pub(super) async fn tell(&mut self, session: &Session, worker: &QueueHandle, admin: &Admin) {
         let now = session.clock.monotonic();
         if !session.shows_progress() || now < self.next {
             return;

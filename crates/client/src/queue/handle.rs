@@ -1,6 +1,7 @@
 //! A look at a queue consumer from anywhere, also while it runs handlers. Cheap to clone.
 
 use super::breaker::BreakerState;
+use super::notice::Notice;
 use super::shared::Shared;
 use crate::error::Error;
 use flotilla_types::{PartitionId, TopicName};
@@ -36,6 +37,11 @@ impl QueueHandle {
     /// Whether handlers are given records, or a rest because they keep failing.
     pub fn breaker(&self) -> BreakerState {
         self.shared.look(|inside| inside.breaker)
+    }
+
+    /// The notices since the last call, oldest first, at most 100. They are also logged as warnings.
+    pub fn take_notices(&self) -> Vec<Notice> {
+        self.shared.look(|inside| inside.notices.drain(..).collect())
     }
 
     /// Partitions from which nothing comes at the moment, and why. They are tried again all the time.

@@ -3,7 +3,7 @@
 
 use super::Key;
 use super::shared::Shared;
-use super::wire;
+use super::{group, wire};
 use crate::connection::{Connection, Lane};
 use crate::error::{Class, Error, Result};
 use crate::groups::shared::to_wire;
@@ -68,6 +68,7 @@ async fn follow_leaders(shared: &Shared, key: &Key) -> Error {
         shared.change(|inside| inside.leases.close_stream(key, now));
         // Nothing is wrong where only credit was taken back: the next stream begins at once.
         let Err(error) = ended else { continue };
+        let error = group::restore(shared, key, error).await;
         if error.class() == Class::Fatal {
             return error;
         }
@@ -154,7 +155,10 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
         tokio::select! {
             answer = answers.message() => match answer {
                 Ok(Some(answer)) => {
-                    backoff.reset();
+                    // Every stream starts with the group's state, also one that fails right afterwards.
+                    if !matches!(answer.response, Some(Response::Group(_))) {
+                        backoff.reset();
+                    }
                     take(shared, key, answer)?;
                 }
                 Ok(None) => return Err(Error::outcome_unknown("the leader ended the stream")),
@@ -191,6 +195,8 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
         credit: inside.leases.outbox(key).take_credit(),
         filter: None,
         confirms_start: true,
+        report_group: true,
+        require_group: inside.group.custom_policy.is_some(),
     });
     let first = v1::ReceiveRequest { request: Some(Request::Open(open)) };
     requests.try_send(first).map_err(|_| Error::outcome_unknown("the stream's queue is full"))?;
@@ -230,6 +236,10 @@ fn take(shared: &Shared, key: &Key, answer: v1::ReceiveResponse) -> Result<()> {
         }
         Some(Response::LeaseLost(lost)) => {
             shared.change(|inside| inside.leases.lost(&lost.delivery_ids));
+            Ok(())
+        }
+        Some(Response::Group(state)) => {
+            group::update(shared, key, state);
             Ok(())
         }
         // A later version's.

@@ -5,8 +5,10 @@ use super::Key;
 use super::breaker::BreakerState;
 use super::config::QueueOptions;
 use super::ending::Ending;
+use super::group::GroupView;
 use super::lease::Lease;
 use super::leases::{Begun, Finished, Leases};
+use super::notice::Notice;
 use super::outbox::Settlement;
 use super::record::Settling;
 use crate::client::Inner;
@@ -18,6 +20,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 
+/// Notices that are kept until the application takes them. The oldest are dropped.
+const NOTICES_MAX: usize = 100;
+
 /// Everything behind the lock. Nothing is awaited while it is held.
 #[derive(Debug)]
 pub(crate) struct Inside {
@@ -27,6 +32,8 @@ pub(crate) struct Inside {
     /// Why nothing comes from a partition at the moment.
     pub(crate) trouble: BTreeMap<Key, Error>,
     pub(crate) breaker: BreakerState,
+    pub(crate) group: GroupView,
+    pub(crate) notices: VecDeque<Notice>,
 }
 
 #[derive(Debug)]
@@ -54,6 +61,8 @@ impl Shared {
             errors: VecDeque::new(),
             trouble: BTreeMap::new(),
             breaker: BreakerState::default(),
+            group: GroupView::default(),
+            notices: VecDeque::new(),
         };
         Self {
             trail: Trail::new(&client.tracing, Some(&group)),
@@ -111,6 +120,17 @@ impl Shared {
         self.change(|inside| inside.errors.push_back(error));
     }
 
+    /// Logs a notice and keeps it for the application.
+    pub(crate) fn notify(&self, notice: Notice) {
+        tracing::warn!("queue group {}: {notice}", self.group);
+        self.look(|inside| {
+            if inside.notices.len() >= NOTICES_MAX {
+                inside.notices.pop_front();
+            }
+            inside.notices.push_back(notice);
+        });
+    }
+
     /// The next records, as there are places for them.
     pub(crate) fn begin(&self, most: usize) -> Result<Vec<Begun>> {
         let now = self.now();
@@ -158,6 +178,7 @@ impl Shared {
     pub(crate) fn leave(&self, key: &Key) {
         let over = self.change(|inside| {
             inside.trouble.remove(key);
+            inside.group.reported.remove(&key.0);
             inside.leases.leave(key)
         });
         self.finish(over.into_iter().map(|settlement| (settlement, Err(not_read(key)))));

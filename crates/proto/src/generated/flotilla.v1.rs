@@ -5078,6 +5078,12 @@ pub mod receive_request {
         /// The worker honours Delivery.confirm_start. Without it, a group with max_deliveries 1 delivers one record at a time.
         #[prost(bool, tag = "8")]
         pub confirms_start: bool,
+        /// send GroupState first, and whenever the policy changes
+        #[prost(bool, tag = "9")]
+        pub report_group: bool,
+        /// Fail with NOT_FOUND instead of creating the group with the default policy if no topic has it.
+        #[prost(bool, tag = "10")]
+        pub require_group: bool,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Request {
@@ -5091,11 +5097,20 @@ pub mod receive_request {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReceiveResponse {
-    #[prost(oneof = "receive_response::Response", tags = "1, 2, 3")]
+    #[prost(oneof = "receive_response::Response", tags = "1, 2, 3, 4")]
     pub response: ::core::option::Option<receive_response::Response>,
 }
 /// Nested message and enum types in `ReceiveResponse`.
 pub mod receive_response {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct GroupState {
+        /// this stream created the group, with the default policy
+        #[prost(bool, tag = "1")]
+        pub created: bool,
+        /// absent if the group has the default policy
+        #[prost(message, optional, tag = "2")]
+        pub custom_policy: ::core::option::Option<super::QueuePolicy>,
+    }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Response {
         #[prost(message, tag = "1")]
@@ -5105,6 +5120,9 @@ pub mod receive_response {
         /// told, not guessed
         #[prost(message, tag = "3")]
         LeaseLost(super::LeaseLost),
+        /// only with Open.report_group
+        #[prost(message, tag = "4")]
+        Group(GroupState),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

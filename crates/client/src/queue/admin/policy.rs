@@ -88,7 +88,7 @@ impl QueuePolicy {
         }
     }
 
-    fn from_wire(wire: v1::QueuePolicy) -> Self {
+    pub(crate) fn from_wire(wire: v1::QueuePolicy) -> Self {
         let count = |count: i32| u32::try_from(count).ok().filter(|count| *count > 0);
         let time = |time: Option<prost_types::Duration>| time.and_then(|time| Duration::try_from(time).ok());
         let order = wire.order();

@@ -105,8 +105,20 @@ async fn serve(
     }
     let (partition, member) = (open.partitions[0].partition, open.member_id.clone());
     let credit = open.credit.map_or(0, |credit| credit.records);
-    let number = cluster.queue.lock().open(open);
+    let (number, state) = {
+        let mut queue = cluster.queue.lock();
+        let created = queue.group(&open.group_id).is_none();
+        if created && open.require_group {
+            return Err(status(&Failure::new(Reason::NotFound, "no such queue group")));
+        }
+        let custom_policy = queue.policies.get(&open.group_id).cloned();
+        let state = open.report_group.then_some(v1::receive_response::GroupState { created, custom_policy });
+        (queue.open(open), state)
+    };
     let mut session = Session { cluster, node, partition, number, member, credit, answers };
+    if let Some(state) = state {
+        session.tell(Tells::Group(state)).await?;
+    }
     loop {
         session.hand_out().await?;
         let request = tokio::time::timeout(Duration::from_millis(2), requests.message()).await;

@@ -7,7 +7,7 @@
 use super::wire;
 use crate::grpc::{Api, STOPPING};
 use crate::shutdown::Phase;
-use flotilla_broker::queue::{Delivery, Error, Event, Receiver, Room};
+use flotilla_broker::queue::{Delivery, Error, Event, Policy, Receiver, Room};
 use flotilla_broker::{Context, Used};
 use flotilla_proto::convert::Invalid;
 use flotilla_proto::v1;
@@ -161,6 +161,10 @@ impl Worker {
                 Response::Deliveries(v1::Deliveries { deliveries })
             }
             Event::Lost(delivery_ids) => Response::LeaseLost(v1::LeaseLost { delivery_ids }),
+            Event::Group { created, policy } => {
+                let custom_policy = (policy != Policy::default()).then(|| wire::policy_to_wire(&policy));
+                Response::Group(v1::receive_response::GroupState { created, custom_policy })
+            }
         }
     }
 

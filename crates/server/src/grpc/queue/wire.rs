@@ -44,7 +44,11 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
         member: member.transpose()?,
         partitions: wire.partitions.into_iter().map(partition).collect::<Result<_, Invalid>>()?,
         held: wire.held,
-        options: StreamOptions { confirms_start: wire.confirms_start },
+        options: StreamOptions {
+            confirms_start: wire.confirms_start,
+            report_group: wire.report_group,
+            require_group: wire.require_group,
+        },
     })
 }
 

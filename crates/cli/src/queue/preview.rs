@@ -1,0 +1,68 @@
+//! `flotilla queue receive` without a settlement flag, for topics that the group does not exist in. A worker would create
+//! the group there, so the records are read as a consumer reads them.
+
+use super::receive::{Arguments, print, write_record};
+use crate::consume::Writer;
+use crate::exit::Failed;
+use crate::session::Session;
+use flotilla_client::{Admin, ConsumerOptions, Position};
+use flotilla_types::Reason;
+use std::time::Duration;
+
+/// Prints at most `most` records of the topics that the group does not exist in. Returns their number, and the other
+/// topics.
+pub(super) async fn run(
+    session: &Session,
+    arguments: &Arguments,
+    writer: &Writer,
+    (most, idle): (u64, Duration),
+) -> Result<(u64, Vec<String>), Failed> {
+    let client = session.client().await?;
+    let (known, unknown) = split_topics(&client.admin(), arguments).await?;
+    if unknown.is_empty() {
+        return Ok((0, known));
+    }
+    if session.shows_progress() {
+        eprintln!(
+            "queue group {} does not exist in {}: showing the oldest records without creating it",
+            arguments.group,
+            unknown.join(", ")
+        );
+    }
+    let mut consumer = client.consumer(ConsumerOptions::default());
+    for topic in &unknown {
+        consumer.assign_topic(topic, Position::Start).await?;
+    }
+    let mut shown = 0;
+    while shown < most {
+        let records = consumer.poll_up_to((most - shown) as usize, idle).await?;
+        if records.is_empty() {
+            break;
+        }
+        let mut out = Vec::new();
+        records.iter().for_each(|record| write_record(writer, record, (1, 1), &mut out));
+        print(&out)?;
+        shown += records.len() as u64;
+    }
+    Ok((shown, known))
+}
+
+/// The topics that the group exists in, and the others.
+async fn split_topics(admin: &Admin, arguments: &Arguments) -> Result<(Vec<String>, Vec<String>), Failed> {
+    let existing = match admin.queue_group(&arguments.group).await {
+        Ok(group) => group.topics,
+        Err(error) if error.reason() == Some(Reason::NotFound) => Vec::new(),
+        Err(error) => return Err(error.into()),
+    };
+    let (known, mut unknown): (Vec<String>, Vec<String>) =
+        arguments.topics.iter().cloned().partition(|topic| existing.contains(topic));
+    unknown.sort();
+    unknown.dedup();
+    for topic in &unknown {
+        // A partition without a leader may have the group.
+        for partition in admin.queue_stats(&arguments.group, Some(topic)).await? {
+            partition.depth?;
+        }
+    }
+    Ok((known, unknown))
+}

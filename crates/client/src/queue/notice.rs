@@ -1,0 +1,31 @@
+//! Events of a queue worker that are not errors but that its operator should know of.
+
+use flotilla_types::TopicName;
+use std::fmt;
+
+/// An event of a worker. See [`QueueHandle::take_notices`](super::QueueHandle::take_notices).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Notice {
+    /// The group did not exist, and this worker created it with the default policy.
+    GroupCreated {
+        /// The topic that it was created in.
+        topic: TopicName,
+    },
+    /// The group or its topic was deleted, and this worker recreated the group with its previous policy.
+    GroupRestored {
+        /// The topic that it was recreated in.
+        topic: TopicName,
+    },
+}
+
+impl fmt::Display for Notice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::GroupCreated { topic } => write!(f, "created in topic {topic} with the default policy"),
+            Self::GroupRestored { topic } => {
+                write!(f, "was deleted; created again in topic {topic} with its previous policy")
+            }
+        }
+    }
+}
