@@ -42,7 +42,7 @@ pub use letters::{LetterPage, ListLetters};
 pub use list::{ListedQueue, QueuePage};
 pub use receive::{Event, Receiver, Room};
 pub use replay::{LetterRun, LetterSelection, Progress, ReplayTo};
-pub use request::{Delivery, Open, Outcome, Pull, REASON_MAX, Settlement, StreamOptions};
+pub use request::{Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, StreamOptions};
 pub use stats::{Depth, PartitionStats, QueueSummary};
 pub use warnings::Warning;
 

@@ -220,3 +220,31 @@ async fn a_worker_reports_that_it_creates_its_group_and_restores_a_deleted_polic
         assert_eq!(admin.queue_group("billing").await.unwrap().policy.max_deliveries, max_deliveries);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bad_records_do_not_stop_good_ones_and_the_pause_is_reported() {
+    const GOOD: usize = 5;
+    for (partitions, concurrency, bad) in [(1, 1, 3), (1, 1, 6), (3, 4, 6)] {
+        let mock = Mock::start(1, partitions);
+        // Bad records are ready again at once and never become dead letters, so they are always the oldest.
+        mock.with_queue(|q| (q.max_deliveries, q.backoff) = (i32::MAX, Duration::ZERO));
+        let client = connect(&mock).await;
+        fill(&mock, &client, 0..bad).await;
+        let pause = Duration::from_millis(10);
+        let breaker = BreakerOptions { failures: 3, pause, pause_max: 8 * pause };
+        let builder = client.queue("billing").topics([TOPIC]).concurrency(concurrency);
+        let mut worker = builder.breaker(breaker).start().unwrap();
+        let handle = worker.handle();
+        let handler = move |record: LeasedRecord| {
+            let is_bad = number(&record) < bad;
+            async move { if is_bad { Err(HandlerError::retry("bad")) } else { Ok(()) } }
+        };
+        let running = tokio::spawn(async move { worker.run(handler).await });
+        let is_pause = |notice: &Notice| matches!(notice, Notice::Paused { reason, .. } if reason == "bad");
+        until("the pause is reported", || handle.take_notices().iter().any(is_pause)).await;
+        fill(&mock, &client, bad..bad + GOOD as u32).await;
+        until("good records are done", || mock.with_queue(|q| q.with(Outcome::Ack).len()) == GOOD).await;
+        until("the end is reported", || handle.take_notices().contains(&Notice::Resumed)).await;
+        running.abort();
+    }
+}

@@ -6,7 +6,7 @@ use super::error::Error;
 use super::partition::{QueuePartition, in_cluster_time};
 use super::recent::{Recent, Records};
 use super::request::{Delivery, StreamOptions};
-use super::table::{Acquire, HandOut, Holder, RecordFields};
+use super::table::{Acquire, HandOut, Holder, PROBE_WINDOW, RecordFields};
 use super::watch::Version;
 use crate::fetch::Isolation;
 use flotilla_machine::queue::{Cause, End, Queue, Record, Settlement};
@@ -71,7 +71,8 @@ impl QueueManager {
         if request.stream.is_some_and(is_replaced) {
             return Err(Error::Replaced);
         }
-        let version = self.prepare(queue, &mut recent, request.records).await?;
+        let wanted = if request.options.probe.is_some() { PROBE_WINDOW } else { request.records };
+        let version = self.prepare(queue, &mut recent, wanted).await?;
         let now = queue.now();
         let (acquire, expires) = self.acquire(queue, request);
         let picked = queue.table.lock().pick(&acquire, now);

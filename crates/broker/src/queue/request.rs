@@ -45,6 +45,17 @@ pub struct StreamOptions {
     pub report_group: bool,
     /// The stream fails instead of creating the group with the default policy.
     pub require_group: bool,
+    /// The worker tests whether an outage is over.
+    pub probe: Option<Probe>,
+}
+
+/// Which records a probing worker accepts. A fresh record has no failed attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Probe {
+    /// Only fresh records.
+    FreshOnly,
+    /// Other records too, if no fresh one is ready.
+    FreshFirst,
 }
 
 /// A record that is handed to a worker.

@@ -6,7 +6,7 @@
 //! 2. Ready records are handed out ([`Table::pick`]), each with a lease.
 //! 3. What the partition decides about a record comes back as [`Table::settled`] or [`Table::returned`].
 
-use super::request::StreamOptions;
+use super::request::{Probe, StreamOptions};
 use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
@@ -28,6 +28,8 @@ const PICKED_MAX: usize = 2_000;
 /// A record whose time is over, and that the partition has not taken as a dead letter, is tried again after this, in
 /// milliseconds.
 const EXPIRED_AGAIN_MS: i64 = 1_000;
+/// Ready records among which a probe is chosen.
+pub(super) const PROBE_WINDOW: usize = 10_000;
 
 /// What the record itself says.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -174,6 +176,8 @@ pub(super) struct Table {
     /// The record of a key that a worker has.
     out: BTreeMap<u64, Offset>,
     streams: BTreeMap<Holder, Stream>,
+    /// Fresh records that were delivered as probes.
+    probes: usize,
 }
 
 impl Table {
@@ -198,6 +202,7 @@ impl Table {
             keys: BTreeMap::new(),
             out: BTreeMap::new(),
             streams: BTreeMap::new(),
+            probes: 0,
         }
     }
 
@@ -404,7 +409,11 @@ impl Table {
         if self.alone.is_empty() {
             self.reserved = None;
         }
-        let offsets: Vec<Offset> = if acquire.is_idle && !self.alone.is_empty() {
+        let may_probe = acquire.options.probe.is_some() && acquire.is_idle && room > 0;
+        let fresh = if may_probe { self.next_probe() } else { None };
+        let offsets: Vec<Offset> = if fresh.is_some() || acquire.options.probe == Some(Probe::FreshOnly) {
+            fresh.into_iter().collect()
+        } else if acquire.is_idle && !self.alone.is_empty() {
             if self.reserved == Some(acquire.holder) {
                 self.reserved = None;
             }
@@ -457,6 +466,19 @@ impl Table {
             });
         }
         picked
+    }
+
+    /// A ready record without a failed attempt. Bad records often come in runs, and the oldest ones have just failed, so
+    /// successive probes take the newest record, then records at other positions.
+    fn next_probe(&mut self) -> Option<Offset> {
+        /// Positions in quarters of the candidates, from the newest.
+        const QUARTERS: [usize; 4] = [0, 2, 1, 3];
+        let is_fresh = |offset: &Offset| self.entries.get(offset).is_some_and(|entry| entry.failures == 0);
+        let fresh: Vec<Offset> =
+            self.ready.iter().rev().take(PROBE_WINDOW).copied().filter(is_fresh).collect();
+        let offset = *fresh.get(fresh.len() * QUARTERS[self.probes % QUARTERS.len()] / QUARTERS.len())?;
+        self.probes = self.probes.wrapping_add(1);
+        Some(offset)
     }
 
     /// Whether a worker that has records must settle them before it gets more, because its next one is to be its only

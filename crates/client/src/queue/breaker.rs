@@ -6,7 +6,11 @@
 //! | Closed | as there are places | so many handlers in a row have failed |
 //! | Open | none; what waits here goes to other workers | its pause is over |
 //! | Half open | one | it ends well (closed), or fails (open, for twice as long) |
+//!
+//! The probe is a fresh record, one without a failed attempt, if there is one: the failure of a record that failed before
+//! does not distinguish an outage from a bad record. Such a failure therefore only delays the next probe of that kind.
 
+use flotilla_proto::v1::receive_request::Probe;
 use flotilla_types::Monotonic;
 use std::time::Duration;
 
@@ -45,28 +49,59 @@ pub(crate) struct Breaker {
     state: BreakerState,
     /// Since the last success.
     failures: u32,
-    /// Tries in a row that have failed.
+    /// Probes in a row that have failed.
     tries: u32,
+    /// Of these, the fresh records.
+    fresh_tries: u32,
+    /// The end of the pause for fresh records.
     until: Monotonic,
+    /// The end of the pause for all other records; never before `until`.
+    retries_until: Monotonic,
+    probe: Probe,
 }
 
 impl Breaker {
     pub(crate) fn new(options: BreakerOptions) -> Self {
-        Self { options, state: BreakerState::Closed, failures: 0, tries: 0, until: Monotonic::default() }
+        Self {
+            options,
+            state: BreakerState::Closed,
+            failures: 0,
+            tries: 0,
+            fresh_tries: 0,
+            until: Monotonic::default(),
+            retries_until: Monotonic::default(),
+            probe: Probe::Unspecified,
+        }
     }
 
     pub(crate) fn state(&self) -> BreakerState {
         self.state
     }
 
-    /// How long nothing is begun yet; `None` where it is not open.
+    /// Which records leaders are to deliver.
+    pub(crate) fn probe(&self) -> Probe {
+        self.probe
+    }
+
+    /// Failures since the last success.
+    pub(crate) fn failures(&self) -> u32 {
+        self.failures
+    }
+
+    /// The time until [`Self::try_again`] is due; `None` if no pause is running.
     pub(crate) fn rest(&self, now: Monotonic) -> Option<Duration> {
-        (self.state == BreakerState::Open).then(|| self.until.since(now))
+        match self.state {
+            BreakerState::Open => Some(self.until.since(now)),
+            BreakerState::HalfOpen if self.probe == Probe::FreshOnly => Some(self.retries_until.since(now)),
+            BreakerState::HalfOpen | BreakerState::Closed => None,
+        }
     }
 
     /// The pause is over.
     pub(crate) fn try_again(&mut self) {
-        if self.state == BreakerState::Open {
+        if self.state != BreakerState::Closed {
+            let is_early = self.state == BreakerState::Open && self.until < self.retries_until;
+            self.probe = if is_early { Probe::FreshOnly } else { Probe::FreshFirst };
             self.state = BreakerState::HalfOpen;
         }
     }
@@ -79,8 +114,8 @@ impl Breaker {
         }
     }
 
-    /// A handler failed.
-    pub(crate) fn failed(&mut self, now: Monotonic) {
+    /// A handler failed on a record that is fresh, or has failed before.
+    pub(crate) fn failed(&mut self, now: Monotonic, is_fresh: bool) {
         self.failures = self.failures.saturating_add(1);
         let opens = match self.state {
             BreakerState::Closed => self.options.failures > 0 && self.failures >= self.options.failures,
@@ -88,9 +123,13 @@ impl Breaker {
             BreakerState::Open => false,
         };
         if opens {
-            let pause = self.options.pause.saturating_mul(1 << self.tries.min(16));
-            self.tries = self.tries.saturating_add(1);
-            self.until = now.plus(pause.min(self.options.pause_max));
+            if self.state == BreakerState::HalfOpen {
+                self.tries = self.tries.saturating_add(1);
+                self.fresh_tries = self.fresh_tries.saturating_add(u32::from(is_fresh));
+            }
+            let BreakerOptions { pause, pause_max, .. } = self.options;
+            let end = |tries: u32| now.plus(pause.saturating_mul(1 << tries.min(16)).min(pause_max));
+            (self.until, self.retries_until) = (end(self.fresh_tries), end(self.tries));
             self.state = BreakerState::Open;
         }
     }
@@ -115,13 +154,13 @@ mod tests {
         let mut breaker = breaker(3);
         for failed in [true, true, false, true, true] {
             if failed {
-                breaker.failed(at(0));
+                breaker.failed(at(0), true);
             } else {
                 breaker.succeeded();
             }
             assert_eq!(breaker.state(), BreakerState::Closed);
         }
-        breaker.failed(at(5));
+        breaker.failed(at(5), true);
         assert_eq!((breaker.state(), breaker.rest(at(5))), (BreakerState::Open, Some(SECOND)));
         breaker.succeeded();
         assert_eq!(breaker.state(), BreakerState::Open, "that handler was begun before");
@@ -130,24 +169,41 @@ mod tests {
     #[test]
     fn a_failed_try_doubles_the_pause_up_to_its_bound_and_a_success_closes() {
         let mut breaker = breaker(1);
-        breaker.failed(at(0));
+        breaker.failed(at(0), true);
         for pause in [2, 3, 3] {
             breaker.try_again();
             assert_eq!((breaker.state(), breaker.rest(at(0))), (BreakerState::HalfOpen, None));
-            breaker.failed(at(10));
+            breaker.failed(at(10), true);
             assert_eq!(breaker.rest(at(10)), Some(pause * SECOND));
         }
         breaker.try_again();
         breaker.succeeded();
         assert_eq!(breaker.state(), BreakerState::Closed);
-        breaker.failed(at(20));
+        breaker.failed(at(20), true);
         assert_eq!(breaker.rest(at(20)), Some(SECOND), "short at first again");
+    }
+
+    #[test]
+    fn records_that_failed_before_do_not_delay_the_probe_of_a_fresh_one() {
+        let mut breaker = breaker(1);
+        breaker.failed(at(0), true);
+        breaker.try_again();
+        for pause in [2, 3, 3] {
+            assert_eq!((breaker.probe(), breaker.rest(at(0))), (Probe::FreshFirst, None));
+            breaker.failed(at(10), false);
+            assert_eq!(breaker.rest(at(10)), Some(SECOND));
+            breaker.try_again();
+            assert_eq!((breaker.probe(), breaker.rest(at(10))), (Probe::FreshOnly, Some(pause * SECOND)));
+            breaker.try_again();
+        }
+        breaker.succeeded();
+        assert_eq!(breaker.probe(), Probe::Unspecified);
     }
 
     #[test]
     fn without_a_number_of_failures_it_never_opens() {
         let mut breaker = breaker(0);
-        (0..1_000).for_each(|_| breaker.failed(at(0)));
+        (0..1_000).for_each(|_| breaker.failed(at(0), true));
         assert_eq!(breaker.state(), BreakerState::Closed);
     }
 }

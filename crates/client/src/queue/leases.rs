@@ -16,6 +16,7 @@ use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
 use bytes::Bytes;
 use flotilla_proto::v1;
+use flotilla_proto::v1::receive_request::Probe;
 use flotilla_proto::v1::settle_request::Outcome;
 use flotilla_types::{Monotonic, TopicName};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -87,6 +88,7 @@ pub(crate) struct Leases {
     in_work: usize,
     outboxes: BTreeMap<Key, Outbox>,
     is_closing: bool,
+    probe: Probe,
 }
 
 impl Leases {
@@ -99,6 +101,7 @@ impl Leases {
             in_work: 0,
             outboxes: BTreeMap::new(),
             is_closing: false,
+            probe: Probe::Unspecified,
         }
     }
 
@@ -402,6 +405,18 @@ impl Leases {
     pub(crate) fn close(&mut self, now: Monotonic) {
         self.is_closing = true;
         self.release_waiting(now);
+    }
+
+    /// The kind of probe that streams are opened with.
+    pub(crate) fn probe(&self) -> Probe {
+        self.probe
+    }
+
+    /// Reopens all streams if the kind of probe changes.
+    pub(crate) fn set_probe(&mut self, probe: Probe) {
+        if std::mem::replace(&mut self.probe, probe) != probe {
+            self.outboxes.values_mut().for_each(Outbox::reopen);
+        }
     }
 
     /// At most so many records in work; `None` = as configured. With zero, what waits goes to other workers.

@@ -2,6 +2,7 @@
 
 use flotilla_types::TopicName;
 use std::fmt;
+use std::time::Duration;
 
 /// An event of a worker. See [`QueueHandle::take_notices`](super::QueueHandle::take_notices).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +18,17 @@ pub enum Notice {
         /// The topic that it was recreated in.
         topic: TopicName,
     },
+    /// The breaker opened: no handler starts until the pause is over.
+    Paused {
+        /// Consecutive failures.
+        failures: u32,
+        /// Time until the next probe.
+        pause: Duration,
+        /// The reason of the last failure.
+        reason: String,
+    },
+    /// A probe succeeded, and the breaker closed.
+    Resumed,
 }
 
 impl fmt::Display for Notice {
@@ -26,6 +38,10 @@ impl fmt::Display for Notice {
             Self::GroupRestored { topic } => {
                 write!(f, "was deleted; created again in topic {topic} with its previous policy")
             }
+            Self::Paused { failures, pause, reason } => {
+                write!(f, "pausing for {pause:?} after {failures} consecutive failures (last: {reason})")
+            }
+            Self::Resumed => f.write_str("a record succeeded, resuming"),
         }
     }
 }

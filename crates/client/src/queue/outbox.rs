@@ -112,9 +112,14 @@ impl Outbox {
     pub(crate) fn withdraw(&mut self, unused: usize) {
         let untold = std::mem::take(&mut self.credit);
         if unused > untold {
-            self.begins_anew = true;
-            self.wake.notify_one();
+            self.reopen();
         }
+    }
+
+    /// Requests a new stream. Nothing more is sent on this one.
+    pub(crate) fn reopen(&mut self) {
+        self.begins_anew = true;
+        self.wake.notify_one();
     }
 
     /// Whether another stream is needed, without the credit of this one.

@@ -148,10 +148,15 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_taken = true;
     loop {
-        if shared.look(|inside| inside.leases.outbox(key).begins_anew()) {
+        let (reopens, is_awaiting, is_empty) = shared.look(|inside| {
+            let outbox = inside.leases.outbox(key);
+            (outbox.begins_anew(), outbox.waits_since().is_some(), outbox.is_empty())
+        });
+        // Responses in flight are awaited first: the outcome of a repeated settlement can be unknown.
+        if reopens && !is_awaiting {
             return Ok(());
         }
-        let sends = is_taken && shared.look(|inside| !inside.leases.outbox(key).is_empty());
+        let sends = is_taken && !reopens && !is_empty;
         tokio::select! {
             answer = answers.message() => match answer {
                 Ok(Some(answer)) => {
@@ -197,6 +202,7 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
         confirms_start: true,
         report_group: true,
         require_group: inside.group.custom_policy.is_some(),
+        probe: inside.leases.probe().into(),
     });
     let first = v1::ReceiveRequest { request: Some(Request::Open(open)) };
     requests.try_send(first).map_err(|_| Error::outcome_unknown("the stream's queue is full"))?;

@@ -4,6 +4,7 @@ use super::breaker::{Breaker, BreakerState};
 use super::consumer::QueueConsumer;
 use super::ending::{Ending, HandlerError};
 use super::lease::Lease;
+use super::notice::Notice;
 use super::record::LeasedRecord;
 use super::shared::Shared;
 use crate::error::Result;
@@ -50,12 +51,8 @@ impl QueueConsumer {
             tokio::select! {
                 biased;
                 () = &mut stop => break Ok(()),
-                Some(outcome) = ended.recv() => {
-                    match outcome {
-                        Outcome::Ack => breaker.succeeded(),
-                        Outcome::Retry => breaker.failed(shared.now()),
-                        _ => {} // says nothing about the next record
-                    }
+                Some((ending, is_fresh)) = ended.recv() => {
+                    observe(&shared, &mut breaker, ending, is_fresh);
                     obey(&shared, &breaker);
                 }
                 () = tokio::time::sleep(rest.unwrap_or_default()), if rest.is_some() => {
@@ -68,8 +65,9 @@ impl QueueConsumer {
                         let running = Running { shared: Arc::clone(&shared), lease };
                         let (handler, endings) = (Arc::clone(&handler), endings.clone());
                         tasks.spawn(async move {
-                            let outcome = handle(running, &*handler, record).await;
-                            let _ = endings.send(outcome).await; // the loop may be over
+                            let is_fresh = record.attempt() <= 1;
+                            let ending = handle(running, &*handler, record).await;
+                            let _ = endings.send((ending, is_fresh)).await; // the loop may be over
                         });
                     }
                     Err(error) => break Err(error),
@@ -84,19 +82,35 @@ impl QueueConsumer {
     }
 }
 
+/// Passes a handler's result to the breaker, and reports when it opens or closes.
+fn observe(shared: &Shared, breaker: &mut Breaker, ending: Ending, is_fresh: bool) {
+    let (before, now) = (breaker.state(), shared.now());
+    match ending.outcome {
+        Outcome::Ack => breaker.succeeded(),
+        Outcome::Retry => breaker.failed(now, is_fresh),
+        _ => {} // no evidence about the next record
+    }
+    match breaker.state() {
+        state if state == before => {}
+        BreakerState::Open => shared.notify(Notice::Paused {
+            failures: breaker.failures(),
+            pause: breaker.rest(now).unwrap_or_default(),
+            reason: ending.reason,
+        }),
+        BreakerState::Closed => shared.notify(Notice::Resumed),
+        BreakerState::HalfOpen => {}
+    }
+}
+
 /// Begins as many records as the breaker lets through.
 fn obey(shared: &Shared, breaker: &Breaker) {
     let state = breaker.state();
-    if shared.look(|inside| std::mem::replace(&mut inside.breaker, state)) == state {
+    let before = shared.look(|inside| {
+        inside.leases.set_probe(breaker.probe());
+        std::mem::replace(&mut inside.breaker, state)
+    });
+    if before == state {
         return;
-    }
-    match state {
-        BreakerState::Open => {
-            tracing::warn!(group = %shared.group, "handlers keep failing: no records for a while");
-        }
-        BreakerState::HalfOpen | BreakerState::Closed => {
-            tracing::info!(group = %shared.group, ?state, "handlers get records again");
-        }
     }
     let limit = match state {
         BreakerState::Closed => None,
@@ -122,7 +136,7 @@ impl Drop for Running {
 }
 
 /// Runs the handler for one record, and says how that ended.
-async fn handle<H, F>(running: Running, handler: &H, record: LeasedRecord) -> Outcome
+async fn handle<H, F>(running: Running, handler: &H, record: LeasedRecord) -> Ending
 where
     H: Fn(LeasedRecord) -> F,
     F: Future<Output = std::result::Result<(), HandlerError>>,
@@ -139,9 +153,8 @@ where
         processing.fail(ending.name(), ending.reason.clone());
     }
     drop(processing);
-    let outcome = ending.outcome;
-    drop(running.shared.settle(&running.lease, ending));
-    outcome
+    drop(running.shared.settle(&running.lease, ending.clone()));
+    ending
 }
 
 fn message(panic: &(dyn Any + Send)) -> &str {

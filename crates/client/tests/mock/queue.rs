@@ -6,7 +6,7 @@ use super::{Partition, TOPIC, records_of};
 use bytes::Bytes;
 use flotilla_proto::v1;
 use flotilla_proto::v1::dead_letter::Cause;
-use flotilla_proto::v1::receive_request::Open;
+use flotilla_proto::v1::receive_request::{Open, Probe};
 use flotilla_proto::v1::settle_request::{Outcome, Settlement};
 use flotilla_proto::v1::{ErrorAction, ErrorReason};
 use std::collections::{BTreeMap, VecDeque};
@@ -164,7 +164,19 @@ impl Queue {
     }
 
     /// Hands out what is ready, at most so many.
-    fn hand_out(&mut self, partition: i32, log: &Partition, member: &str, most: i64) -> Vec<v1::Delivery> {
+    fn hand_out(
+        &mut self,
+        partition: i32,
+        log: &Partition,
+        (member, probe): (&str, Probe),
+        most: i64,
+    ) -> Vec<v1::Delivery> {
+        if probe == Probe::FreshFirst {
+            let fresh = self.hand_out(partition, log, (member, Probe::FreshOnly), most);
+            if !fresh.is_empty() {
+                return fresh;
+            }
+        }
         let mut deliveries = Vec::new();
         let now = Instant::now();
         for (base, _, batch) in &log.batches {
@@ -178,6 +190,9 @@ impl Queue {
                     at: now,
                 });
                 if deliveries.len() as i64 >= most || entry.state != State::Available || entry.at > now {
+                    continue;
+                }
+                if probe == Probe::FreshOnly && entry.failures > 0 {
                     continue;
                 }
                 entry.hand_outs += 1;

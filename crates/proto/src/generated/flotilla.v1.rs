@@ -5084,6 +5084,51 @@ pub mod receive_request {
         /// Fail with NOT_FOUND instead of creating the group with the default policy if no topic has it.
         #[prost(bool, tag = "10")]
         pub require_group: bool,
+        #[prost(enumeration = "Probe", tag = "11")]
+        pub probe: i32,
+    }
+    /// For a worker that tests whether an outage is over: one record at a time, and not the oldest, which may be bad.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Probe {
+        /// normal delivery
+        Unspecified = 0,
+        /// only records without a failed attempt
+        FreshOnly = 1,
+        /// others too, if there is no such record
+        FreshFirst = 2,
+    }
+    impl Probe {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "PROBE_UNSPECIFIED",
+                Self::FreshOnly => "PROBE_FRESH_ONLY",
+                Self::FreshFirst => "PROBE_FRESH_FIRST",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "PROBE_UNSPECIFIED" => Some(Self::Unspecified),
+                "PROBE_FRESH_ONLY" => Some(Self::FreshOnly),
+                "PROBE_FRESH_FIRST" => Some(Self::FreshFirst),
+                _ => None,
+            }
+        }
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Request {

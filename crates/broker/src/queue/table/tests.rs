@@ -154,6 +154,30 @@ fn what_failed_often_goes_out_alone_and_other_workers_go_on() {
 }
 
 #[test]
+fn a_probe_takes_a_record_that_has_not_failed() {
+    // Failures of each record, the kind of probe, and what successive probes get.
+    let cases: [(&[u32], Probe, &[u64]); 6] = [
+        (&[1, 1, 0], Probe::FreshFirst, &[2, 0]),
+        (&[3, 0, 1], Probe::FreshFirst, &[1, 0]),
+        (&[1, 3], Probe::FreshFirst, &[1, 0]),
+        (&[1, 3, 0], Probe::FreshOnly, &[2]),
+        (&[1, 3], Probe::FreshOnly, &[]),
+        (&[0; 9], Probe::FreshOnly, &[8, 3]),
+    ];
+    for (failures, probe, expected) in cases {
+        let mut table = table(Policy::default());
+        for (offset, failures) in (0..).zip(failures) {
+            table.learn(Offset(offset), RecordFields::default(), &failed(9, *failures, NOW), NOW);
+        }
+        let options = StreamOptions { probe: Some(probe), ..StreamOptions::default() };
+        let probing = |holder| Acquire { options, ..acquire(holder, 1, true) };
+        let taken = [take(&mut table, probing(1)), take(&mut table, probing(2))].concat();
+        assert_eq!(taken, expected, "{failures:?}, {probe:?}");
+        table.check();
+    }
+}
+
+#[test]
 fn records_of_an_earlier_leader_wait_for_their_workers() {
     let takeover = Takeover { at: LogIndex(20), reach: Offset(3), grace_until: at(2) };
     let mut table = Table::new(Policy::default(), takeover, Offset(0));

@@ -28,6 +28,7 @@ struct Session {
     partition: i32,
     number: usize,
     member: String,
+    probe: v1::receive_request::Probe,
     credit: i64,
     answers: Answers,
 }
@@ -51,7 +52,7 @@ impl Session {
                 return Err(Status::cancelled("the member has opened another stream"));
             }
             let lost = queue.lost(&self.member);
-            (queue.hand_out(self.partition, log, &self.member, self.credit), lost)
+            (queue.hand_out(self.partition, log, (&self.member, self.probe), self.credit), lost)
         };
         if !lost.is_empty() {
             self.tell(Tells::LeaseLost(v1::LeaseLost { delivery_ids: lost })).await?;
@@ -105,6 +106,7 @@ async fn serve(
     }
     let (partition, member) = (open.partitions[0].partition, open.member_id.clone());
     let credit = open.credit.map_or(0, |credit| credit.records);
+    let probe = open.probe();
     let (number, state) = {
         let mut queue = cluster.queue.lock();
         let created = queue.group(&open.group_id).is_none();
@@ -115,7 +117,7 @@ async fn serve(
         let state = open.report_group.then_some(v1::receive_response::GroupState { created, custom_policy });
         (queue.open(open), state)
     };
-    let mut session = Session { cluster, node, partition, number, member, credit, answers };
+    let mut session = Session { cluster, node, partition, number, member, probe, credit, answers };
     if let Some(state) = state {
         session.tell(Tells::Group(state)).await?;
     }

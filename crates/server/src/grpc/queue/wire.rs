@@ -8,8 +8,8 @@ pub(super) use policy::{policy_from_wire, policy_to_wire};
 use crate::grpc::count;
 use crate::grpc::groups::wire::named;
 use flotilla_broker::queue::{
-    DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open, Outcome, PartitionStats, Progress,
-    Pull, ReplayTo, Settlement, StreamOptions,
+    DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open, Outcome, PartitionStats, Probe,
+    Progress, Pull, ReplayTo, Settlement, StreamOptions,
 };
 use flotilla_proto::convert::log::offset_from_wire;
 use flotilla_proto::convert::{
@@ -37,6 +37,11 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
     convert::log::refuse_filter(wire.filter.as_ref())?;
     let partition =
         |p: v1::TopicPartition| Ok((convert::topic_name(&p.topic)?, convert::partition_id(p.partition)?));
+    let probe = match wire.probe() {
+        v1::receive_request::Probe::Unspecified => None,
+        v1::receive_request::Probe::FreshOnly => Some(Probe::FreshOnly),
+        v1::receive_request::Probe::FreshFirst => Some(Probe::FreshFirst),
+    };
     let member = Some(wire.member_id).filter(|member| !member.is_empty());
     let member = member.map(|member| named("open.member_id", MemberId::new(&member)));
     Ok(Open {
@@ -48,6 +53,7 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
             confirms_start: wire.confirms_start,
             report_group: wire.report_group,
             require_group: wire.require_group,
+            probe,
         },
     })
 }
