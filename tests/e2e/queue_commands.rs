@@ -143,3 +143,12 @@ async fn only_a_worker_that_settles_records_creates_its_group_and_reports_it() {
         assert_eq!(ended.errors.contains("queue group billing does not exist"), !creates, "{ended:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn exit_code_143_is_a_failed_attempt_unless_the_worker_is_interrupted() {
+    for (command, failures) in [("exit 143", 1), ("kill -TERM $PPID; exit 143", 0)] {
+        let mock = queue(&["a"]);
+        let ended = receive(&mock, &["--exec", command, "-n", "1"]);
+        assert_eq!(mock.with_queue(|q| q.entries[&(0, 0)].failures), failures, "{ended:?}");
+    }
+}

@@ -212,6 +212,7 @@ impl Worker {
             outcome: for_broker(*outcome),
             delay: None,
             reason: String::new(),
+            unprocessed: false,
         };
         let settlements: Vec<queue::Settlement> = outcomes.iter().map(settlement).collect();
         let group = self.group.clone();

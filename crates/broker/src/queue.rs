@@ -25,6 +25,7 @@ mod partition;
 mod pull;
 mod receive;
 mod recent;
+mod release;
 mod replay;
 mod request;
 mod retention;

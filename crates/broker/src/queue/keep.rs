@@ -166,7 +166,11 @@ impl QueuePartition {
         let end = |(offset, since, lease): &(Offset, LogIndex, Lease)| {
             if lease.is_unconfirmed {
                 // The record only waited at its worker.
-                return released((*offset, *since));
+                return Settlement::End {
+                    offset: *offset,
+                    since: *since,
+                    how: self.release((*offset, *since), 0),
+                };
             }
             let (reason, delivered_at) = ("lease expired".to_owned(), lease.delivered_at);
             let how = End::Failed { delay_ms: 0, reason, delivered_at };

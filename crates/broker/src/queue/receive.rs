@@ -3,7 +3,7 @@
 use super::QueueManager;
 use super::delivery_id::DeliveryId;
 use super::error::Error;
-use super::hand_out::{AcquireRequest, released};
+use super::hand_out::AcquireRequest;
 use super::letters::check_group;
 use super::partition::QueuePartition;
 use super::pull::{ANSWER_BYTES, RECORDS_MAX};
@@ -13,7 +13,7 @@ use super::watch::Watch;
 use crate::context::Context;
 use crate::routes::RouteError;
 use bytes::Bytes;
-use flotilla_machine::queue::Policy;
+use flotilla_machine::queue::{Policy, Settlement};
 use flotilla_types::{GroupId, Offset, Operation, Resource};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,7 +129,9 @@ impl Receiver {
         let kept: BTreeMap<Offset, Bytes> = claimed.collect();
         let all = queue.table.lock().held_by(self.holder);
         let others = all.into_iter().filter(|(offset, _)| !kept.contains_key(offset));
-        queue.settle_all(others.map(released).collect()).await?;
+        let release =
+            |(offset, since)| Settlement::End { offset, since, how: queue.release((offset, since), 0) };
+        queue.settle_all(others.map(release).collect()).await?;
         Ok(kept.into_values().collect())
     }
 

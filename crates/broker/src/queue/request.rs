@@ -101,6 +101,9 @@ pub struct Settlement {
     pub delay: Option<Duration>,
     /// For the dead letter. Cut after [`REASON_MAX`] bytes.
     pub reason: String,
+    /// Of a release: the record was only prefetched or displayed, so the limit of releases does not apply.
+    #[serde(default)]
+    pub unprocessed: bool,
 }
 
 /// Longest reason that is kept, in bytes.
@@ -157,6 +160,7 @@ mod tests {
             outcome: Outcome::Retry,
             delay: Some(Duration::from_millis(1)),
             reason: String::new(),
+            unprocessed: false,
         };
         let text = serde_json::to_string(&settlement).unwrap();
         assert_eq!(serde_json::from_str::<Settlement>(&text).unwrap(), settlement);

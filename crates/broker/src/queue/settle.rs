@@ -119,7 +119,14 @@ impl QueuePartition {
         let how = match said.outcome {
             Outcome::Extend => return self.extend(id, said.delay).map(|()| None),
             Outcome::Acknowledge => End::Acknowledged,
-            Outcome::Release => End::Released { delay_ms: delay_ms(said.delay)?.unwrap_or(0) },
+            Outcome::Release => {
+                let delay_ms = delay_ms(said.delay)?.unwrap_or(0);
+                if said.unprocessed {
+                    End::Released { delay_ms }
+                } else {
+                    self.release((offset, since), delay_ms)
+                }
+            }
             Outcome::Retry => {
                 let delay_ms = delay_ms(said.delay)?.unwrap_or_else(|| self.backoff_ms(id));
                 End::Failed { delay_ms, reason: said.short_reason(), delivered_at: self.delivered_at(id) }

@@ -178,6 +178,8 @@ pub(super) struct Table {
     streams: BTreeMap<Holder, Stream>,
     /// Fresh records that were delivered as probes.
     probes: usize,
+    /// How often workers have released each unsettled record.
+    releases: BTreeMap<Offset, u32>,
 }
 
 impl Table {
@@ -203,6 +205,7 @@ impl Table {
             out: BTreeMap::new(),
             streams: BTreeMap::new(),
             probes: 0,
+            releases: BTreeMap::new(),
         }
     }
 
@@ -214,6 +217,7 @@ impl Table {
     pub fn with_policy(&mut self, policy: Policy, start: Offset) -> Self {
         let mut table = Self::new(policy, self.takeover, start);
         table.furthest = self.furthest;
+        table.releases = std::mem::take(&mut self.releases);
         table.streams = std::mem::take(&mut self.streams);
         for (_, offset) in &self.leases {
             let Some(Entry { since, failures, returns, ready_at, state, .. }) = self.entries.get(offset)
@@ -394,6 +398,7 @@ impl Table {
             return false;
         }
         self.trimmed = log_start;
+        self.releases = self.releases.split_off(&log_start);
         let removed = self.entries.range(..log_start);
         let free = removed.filter(|(_, entry)| !matches!(entry.state, State::Leased(_)));
         let gone: Vec<Offset> = free.map(|(offset, _)| *offset).collect();
@@ -556,6 +561,16 @@ impl Table {
         true
     }
 
+    /// Counts a release and returns the record's total; 0 if `since` does not name its latest delivery.
+    pub fn count_release(&mut self, offset: Offset, since: LogIndex) -> u32 {
+        if self.entries.get(&offset).is_none_or(|entry| entry.since != since) {
+            return 0;
+        }
+        let releases = self.releases.entry(offset).or_default();
+        *releases = releases.saturating_add(1);
+        *releases
+    }
+
     /// A worker wants to hold a record for longer. `false` = it does not have it.
     pub fn extend(&mut self, offset: Offset, since: LogIndex, until: Monotonic) -> bool {
         match self.lease(offset).filter(|(_, of)| *of == since) {
@@ -663,6 +678,7 @@ impl Table {
 
     /// Nothing is left to do with a record, or it becomes a dead letter.
     pub fn settled(&mut self, offset: Offset, now: TimestampMs) {
+        self.releases.remove(&offset);
         self.set(offset, State::Blocked);
         if let Some(entry) = self.entries.remove(&offset) {
             self.blocked -= 1;

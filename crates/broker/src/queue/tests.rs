@@ -8,6 +8,7 @@ mod input;
 mod leaders;
 mod leases;
 mod order;
+mod releases;
 mod retention;
 mod waiting;
 
@@ -98,7 +99,7 @@ fn offsets(deliveries: &[Delivery]) -> Vec<u64> {
 }
 
 fn says(delivery: &Delivery, outcome: Outcome) -> Settlement {
-    Settlement { id: delivery.id.clone(), outcome, delay: None, reason: String::new() }
+    Settlement { id: delivery.id.clone(), outcome, delay: None, reason: String::new(), unprocessed: false }
 }
 
 /// Why a settlement was refused; `None` = it was not.

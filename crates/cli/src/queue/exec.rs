@@ -5,7 +5,7 @@
 //! | 0 | is done |
 //! | 65 | becomes a dead letter |
 //! | 126, 127 | is given back, and the worker stops: the shell cannot run the command for any record |
-//! | 130, 143, or ended by SIGINT or SIGTERM | is given back: the command was stopped |
+//! | 130, 143, or ended by SIGINT or SIGTERM | is released if the worker was interrupted too; otherwise it comes again later |
 //! | any other | comes again later |
 //!
 //! The first signal lets running commands end, a second one kills them.
@@ -24,10 +24,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// Commands that run when the worker stops may take as long as they do.
 const COMMAND_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// A signal to the process group can end a command before the worker has handled it. The worker waits this long for it.
+const SIGNAL_GRACE: Duration = Duration::from_millis(250);
 
 /// Runs the command for each record.
 pub(super) async fn run(
@@ -52,6 +54,7 @@ pub(super) async fn run(
         clock,
         counts,
         begun_enough: Notify::new(),
+        is_interrupted: watch::Sender::new(false),
     });
     let worker = Arc::clone(&work);
     let handler = move |record: LeasedRecord| {
@@ -71,6 +74,7 @@ pub(super) async fn run(
     };
     let killed = async {
         both.any().await;
+        work.is_interrupted.send_replace(true);
         both.any().await;
     };
     let handle = consumer.handle();
@@ -109,6 +113,8 @@ struct Work {
     /// Wakes `is_over` when a record is released because no more are to be begun: until the worker stops, the record
     /// is delivered again and again.
     begun_enough: Notify,
+    /// The worker has received SIGINT or SIGTERM.
+    is_interrupted: watch::Sender<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -149,19 +155,18 @@ impl Work {
             let mut counts = self.counts();
             if counts.unusable.is_some() || self.most.is_some_and(|most| counts.begun >= most) {
                 self.begun_enough.notify_one();
-                return Err(HandlerError::release());
+                return Err(HandlerError::release_unprocessed());
             }
             counts.begun += 1;
             counts.running += 1;
         }
-        let ended = self.execute(&record).await;
+        let ended = match self.execute(&record).await {
+            Ok(status) => meaning(status, is_signalled(status) && self.is_stopping().await),
+            Err(error) => Meaning::Unusable(error.to_string()),
+        };
         let mut counts = self.counts();
         counts.running -= 1;
         counts.last = self.clock.monotonic();
-        let ended = match ended {
-            Ok(status) => meaning(status),
-            Err(error) => Meaning::Unusable(error.to_string()),
-        };
         match ended {
             Meaning::Done => {
                 counts.done += 1;
@@ -181,6 +186,13 @@ impl Work {
                 Err(HandlerError::release())
             }
         }
+    }
+
+    /// Whether the worker was interrupted, or is within [`SIGNAL_GRACE`].
+    async fn is_stopping(&self) -> bool {
+        let mut interrupted = self.is_interrupted.subscribe();
+        let signal = async { interrupted.wait_for(|is_interrupted| *is_interrupted).await.is_ok() };
+        tokio::time::timeout(SIGNAL_GRACE, signal).await.unwrap_or(false)
     }
 
     async fn execute(&self, record: &LeasedRecord) -> std::io::Result<ExitStatus> {
@@ -213,16 +225,22 @@ enum Meaning {
     Unusable(String),
 }
 
-fn meaning(status: ExitStatus) -> Meaning {
+/// Whether SIGINT or SIGTERM ended the command.
+fn is_signalled(status: ExitStatus) -> bool {
     const SIGINT: i32 = 2;
     const SIGTERM: i32 = 15;
+    matches!((status.code(), status.signal()), (Some(130 | 143), _) | (None, Some(SIGINT | SIGTERM)))
+}
+
+/// `is_stopping`: the worker itself was interrupted.
+fn meaning(status: ExitStatus, is_stopping: bool) -> Meaning {
     match (status.code(), status.signal()) {
         (Some(0), _) => Meaning::Done,
         (Some(65), _) => Meaning::Dead("exit code 65".to_owned()),
         (Some(code @ (126 | 127)), _) => {
             Meaning::Unusable(format!("the shell cannot run it (exit code {code})"))
         }
-        (Some(130 | 143), _) | (None, Some(SIGINT | SIGTERM)) => Meaning::Stopped,
+        _ if is_stopping && is_signalled(status) => Meaning::Stopped,
         (Some(code), _) => Meaning::Again(format!("exit code {code}")),
         (None, signal) => Meaning::Again(format!("ended by signal {}", signal.unwrap_or_default())),
     }
@@ -253,18 +271,28 @@ mod tests {
 
     #[test]
     fn exit_codes_mean_what_the_page_says() {
-        let exited = |code: i32| meaning(ExitStatus::from_raw(code << 8));
+        let exited = |code: i32| meaning(ExitStatus::from_raw(code << 8), false);
         assert_eq!(exited(0), Meaning::Done);
         assert_eq!(exited(65), Meaning::Dead("exit code 65".to_owned()));
-        for code in [1, 2, 75, 255] {
+        for code in [1, 2, 75, 130, 143, 255] {
             assert_eq!(exited(code), Meaning::Again(format!("exit code {code}")));
         }
         assert!(matches!(exited(127), Meaning::Unusable(why) if why.contains("127")));
-        let killed = |signal: i32| meaning(ExitStatus::from_raw(signal));
-        assert_eq!(
-            (exited(130), killed(2), killed(15)),
-            (Meaning::Stopped, Meaning::Stopped, Meaning::Stopped)
-        );
-        assert_eq!(killed(9), Meaning::Again("ended by signal 9".to_owned()));
+    }
+
+    #[test]
+    fn a_signal_counts_no_attempt_only_while_the_worker_stops() {
+        for (raw, reason, is_stop_signal) in [
+            (130 << 8, "exit code 130", true),
+            (143 << 8, "exit code 143", true),
+            (2, "ended by signal 2", true),
+            (15, "ended by signal 15", true),
+            (9, "ended by signal 9", false),
+            (1 << 8, "exit code 1", false),
+        ] {
+            let (status, again) = (ExitStatus::from_raw(raw), || Meaning::Again(reason.to_owned()));
+            assert_eq!(meaning(status, false), again());
+            assert_eq!(meaning(status, true), if is_stop_signal { Meaning::Stopped } else { again() });
+        }
     }
 }

@@ -154,7 +154,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         () = signals.any() => Err(Failed::Interrupted),
     };
     let given_back = received.shown.len();
-    received.shown.drain(..).for_each(|record| drop(record.release()));
+    received.shown.drain(..).for_each(|record| drop(record.release_unprocessed()));
     let worker = consumer.handle();
     let closed = consumer.close().await;
     print_notices(&worker);
@@ -243,7 +243,7 @@ impl Received {
         let count = records.len() as u64;
         if let Err(error) = print(&out) {
             // Nothing has seen them.
-            records.into_iter().for_each(|record| drop(record.release()));
+            records.into_iter().for_each(|record| drop(record.release_unprocessed()));
             return Err(error.into());
         }
         drop(processing); // what is shown is processed

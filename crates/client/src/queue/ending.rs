@@ -15,11 +15,18 @@ pub(crate) struct Ending {
     /// When it comes again; `None` = as the group's policy says. Of an extension: the new lease.
     pub(crate) delay: Option<Duration>,
     pub(crate) reason: String,
+    /// Of a release: the record was only prefetched or displayed.
+    pub(crate) unprocessed: bool,
 }
 
 impl Ending {
     pub(crate) fn new(outcome: Outcome) -> Self {
-        Self { outcome, delay: None, reason: String::new() }
+        Self { outcome, delay: None, reason: String::new(), unprocessed: false }
+    }
+
+    /// A release that does not count towards the record's limit of releases.
+    pub(crate) fn unprocessed() -> Self {
+        Self { unprocessed: true, ..Self::new(Outcome::Release) }
     }
 
     pub(crate) fn after(mut self, delay: Option<Duration>) -> Self {
@@ -88,8 +95,14 @@ impl HandlerError {
     }
 
     /// The record was not tried, for a reason that is not its own: it comes again at once, and this does not count as an attempt.
+    /// From a record's 4th release on, the group's backoff applies; from the 21st on, each is a failed attempt.
     pub fn release() -> Self {
         Self(Ending::new(Outcome::Release))
+    }
+
+    /// Like [`LeasedRecord::release_unprocessed`](super::LeasedRecord::release_unprocessed).
+    pub fn release_unprocessed() -> Self {
+        Self(Ending::unprocessed())
     }
 }
 

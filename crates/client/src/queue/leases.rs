@@ -262,7 +262,7 @@ impl Leases {
         let Some(held) = self.held.get_mut(id) else { return };
         held.stage = Stage::Settling;
         let key = held.key.clone();
-        let settlement = self.settlement(id, &key, Ending::new(Outcome::Release), now);
+        let settlement = self.settlement(id, &key, Ending::unprocessed(), now);
         self.outbox(&key).push(settlement);
     }
 

@@ -52,6 +52,7 @@ impl Settlement {
             outcome: self.ending.outcome as i32,
             delay: self.ending.delay.map(duration_to_wire),
             reason: self.ending.reason.clone(),
+            unprocessed: self.ending.unprocessed,
         }
     }
 

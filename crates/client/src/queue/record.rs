@@ -142,9 +142,16 @@ impl LeasedRecord {
         self.settle(Ending::new(Outcome::Reject).because(reason))
     }
 
-    /// It was not tried: another worker gets it, and this does not count as an attempt.
+    /// It was not tried: another worker gets it, and this does not count as an attempt. From a record's 4th release on,
+    /// the group's backoff applies; from the 21st on, each is a failed attempt.
     pub fn release(self) -> Settling {
         self.settle(Ending::new(Outcome::Release))
+    }
+
+    /// Releases a record that was only displayed, or that arrived while the worker stops. It keeps its place in the
+    /// queue however often this happens, so a worker that continues gets it again at once.
+    pub fn release_unprocessed(self) -> Settling {
+        self.settle(Ending::unprocessed())
     }
 
     fn settle(self, ending: Ending) -> Settling {

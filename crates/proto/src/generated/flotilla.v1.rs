@@ -5249,6 +5249,10 @@ pub mod settle_request {
         /// kept for the dead letter
         #[prost(string, tag = "4")]
         pub reason: ::prost::alloc::string::String,
+        /// RELEASE: the record was only prefetched or displayed. Other releases of a record are delayed by the backoff
+        /// after the 3rd, and count as failed attempts after the 20th.
+        #[prost(bool, tag = "5")]
+        pub unprocessed: bool,
     }
     #[derive(
         Clone,

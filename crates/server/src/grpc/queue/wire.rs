@@ -69,7 +69,13 @@ pub fn settlement(wire: settle_request::Settlement) -> Result<Settlement, Invali
         Err(_) => return Err(Invalid::unknown("settlement.outcome", wire.outcome)),
     };
     let delay = wire.delay.map(|delay| duration_from_wire("settlement.delay", delay)).transpose()?;
-    Ok(Settlement { id: wire.delivery_id, outcome, delay, reason: wire.reason })
+    Ok(Settlement {
+        id: wire.delivery_id,
+        outcome,
+        delay,
+        reason: wire.reason,
+        unprocessed: wire.unprocessed,
+    })
 }
 
 pub fn delivery_to_wire(delivery: Delivery) -> v1::Delivery {

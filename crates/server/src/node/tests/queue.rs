@@ -41,7 +41,7 @@ fn pull(max_records: i32) -> v1::PullRequest {
 
 fn says(delivery: &v1::Delivery, outcome: Outcome) -> Settlement {
     let delivery_id = delivery.delivery_id.clone();
-    Settlement { delivery_id, outcome: outcome.into(), delay: None, reason: "poison".to_owned() }
+    Settlement { delivery_id, outcome: outcome.into(), reason: "poison".to_owned(), ..Settlement::default() }
 }
 
 fn settle(settlements: Vec<Settlement>) -> v1::SettleRequest {
