@@ -26,6 +26,7 @@ mod pull;
 mod receive;
 mod recent;
 mod release;
+mod repartition;
 mod replay;
 mod request;
 mod retention;

@@ -46,9 +46,15 @@ pub(crate) fn merge(
         }
     }
     let labels = if named("labels") { update.labels.clone() } else { labels.clone() };
-    let count = if all { (update.partition_count > 0).then_some(update.partition_count) } else { None };
-    let count = if !all && named("partition_count") { Some(update.partition_count) } else { count };
-    (merged, labels, count)
+    (merged, labels, update.new_partition_count())
+}
+
+impl UpdateTopic {
+    /// The partition count that the update sets; `None` if it leaves the count unchanged.
+    pub(crate) fn new_partition_count(&self) -> Option<u32> {
+        let is_named = self.fields.iter().any(|field| field == "partition_count");
+        (is_named || (self.fields.is_empty() && self.partition_count > 0)).then_some(self.partition_count)
+    }
 }
 
 #[cfg(test)]

@@ -150,9 +150,6 @@ impl Broker {
         /// Makes a topic and waits (a while) until its partitions have leaders, so that produce works at once.
         create_topic(create: CreateTopic) -> Result<Topic, admin::Error>,
             needs [topic(Operation::Create, &create.name)];
-        /// Changes settings, labels or the number of partitions.
-        update_topic(update: UpdateTopic) -> Result<Topic, admin::Error>,
-            needs [topic(Operation::Alter, &update.name)];
         /// Deletes a topic with all its records.
         delete_topic(name: &TopicName, id: Option<TopicId>) -> Result<(), admin::Error>,
             needs [topic(Operation::Delete, name)];
@@ -168,6 +165,12 @@ impl Broker {
         /// Moves log time that is ahead back to the cluster time. With `validate_only` it only lists those logs.
         reset_log_time(validate_only: bool) -> Result<LogTimeReset, admin::Error>,
             needs [cluster(Operation::Alter)], about if validate_only { "dry run" } else { "reset" };
+    }
+
+    administered_by! { queues:
+        /// Changes settings, labels or the number of partitions.
+        update_topic(update: UpdateTopic) -> Result<Topic, admin::Error>,
+            needs [topic(Operation::Alter, &update.name)];
     }
 
     answered_by! { admin:

@@ -102,3 +102,44 @@ async fn records_of_aborted_transactions_go_to_no_worker() {
     let taken = take(&node.broker, 10).await;
     assert_eq!(offsets(&taken), [3, 4]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn partitions_are_not_added_while_a_group_with_key_order_has_unsettled_records() {
+    let delayed = Some(Duration::from_secs(3_600));
+    // Whether the group orders by key, what a worker has done with the record, and whether the update is refused.
+    for (order_by_key, outcome, is_refused) in [
+        (true, None, true),
+        (true, Some((Outcome::Extend, None)), true),
+        (true, Some((Outcome::Retry, delayed)), true),
+        (true, Some((Outcome::Acknowledge, None)), false),
+        (false, None, false),
+    ] {
+        let node = node_with(&["a"]).await;
+        configure(&node.broker, Policy { order_by_key, ..Policy::default() }).await;
+        if let Some((outcome, delay)) = outcome {
+            let held = take(&node.broker, 1).await.remove(0);
+            assert_eq!(settle(&node.broker, Settlement { delay, ..says(&held, outcome) }).await, None);
+        }
+        for (partition_count, validate_only) in [(1, false), (6, true), (6, false)] {
+            let update = crate::admin::UpdateTopic {
+                name: topic(),
+                id: None,
+                fields: vec!["partition_count".to_owned()],
+                config: TopicConfig::default(),
+                labels: BTreeMap::new(),
+                partition_count,
+                validate_only,
+            };
+            let refusal =
+                node.broker.update_topic(&context(), update).await.err().map(|error| error.describe());
+            assert_eq!(refusal.is_some(), is_refused && partition_count > 1, "{outcome:?}: {refusal:?}");
+            if let Some(refusal) = refusal {
+                assert_eq!(refusal.reason, Reason::InvalidArgument);
+                assert!(
+                    refusal.message.contains("group workers orders by key and has 1 unsettled"),
+                    "{refusal:?}"
+                );
+            }
+        }
+    }
+}

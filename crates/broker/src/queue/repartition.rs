@@ -1,0 +1,81 @@
+//! Order by key holds within a partition, and adding partitions moves keys. It is therefore refused while a group that
+//! orders by key has unsettled records in the topic: their successors would overtake them.
+
+use super::letters::letters_group;
+use super::{Error, QueueManager, stats};
+use crate::admin::{self, Topic, UpdateTopic};
+use crate::context::Context;
+use crate::groups::ListGroups;
+use flotilla_types::error::Describe;
+use flotilla_types::{GroupId, TopicName};
+use std::time::Duration;
+
+/// How long the check waits for a partition's leader, and the interval between its attempts.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+impl QueueManager {
+    /// Updates a topic, unless that would break the order of a queue group.
+    pub async fn update_topic(&self, context: &Context, update: UpdateTopic) -> Result<Topic, admin::Error> {
+        if let Some(after) = update.new_partition_count() {
+            self.check_key_order(&update.name, after).await?;
+        }
+        self.admin.update_topic(context, update).await
+    }
+
+    async fn check_key_order(&self, topic: &TopicName, after: u32) -> Result<(), admin::Error> {
+        self.admin.freshen().await?;
+        let before = self.routes().topics.get(topic).map(|route| route.partitions.len() as u32);
+        let Some(before) = before.filter(|before| *before < after) else { return Ok(()) };
+        match self.ordered_backlog(topic).await {
+            Ok(None) => Ok(()),
+            Ok(Some((group, records))) => {
+                let expected = format!(
+                    "expected {before} while queue group {group} orders by key and has {records} unsettled records; \
+                     stop the producers until its workers have settled them, or set its order to none"
+                );
+                Err(admin::Error::invalid("partition_count", after, expected))
+            }
+            Err(error) => Err(admin::Error::Remote(Box::new(error.describe()))),
+        }
+    }
+
+    /// A group that orders by key and has unsettled records in the topic, and their number.
+    async fn ordered_backlog(&self, topic: &TopicName) -> Result<Option<(GroupId, u64)>, Error> {
+        // The list omits a group that only unreachable leaders know. Statistics of any name show those partitions.
+        self.unsettled(&letters_group()?, topic).await?;
+        let context = Context::internal();
+        let mut list = ListGroups::default();
+        loop {
+            let page = self.list_queue_groups(&context, list.clone()).await?;
+            for listed in page.groups.into_iter().filter(|listed| listed.topics.contains(topic)) {
+                let found = self.get_queue_group(&context, &listed.group).await?;
+                if found.is_some_and(|group| group.policy.order_by_key) {
+                    let records = self.unsettled(&listed.group, topic).await?;
+                    if records > 0 {
+                        return Ok(Some((listed.group, records)));
+                    }
+                }
+            }
+            if page.next_page_token.is_empty() {
+                return Ok(None);
+            }
+            list.page_token = page.next_page_token;
+        }
+    }
+
+    async fn unsettled(&self, group: &GroupId, topic: &TopicName) -> Result<u64, Error> {
+        let started = self.clock.monotonic();
+        loop {
+            let partitions = self.queue_stats(&Context::internal(), group, Some(topic)).await?;
+            if let Some(total) = stats::total(&partitions) {
+                return Ok(total);
+            }
+            if self.clock.monotonic().since(started) >= LEADER_WAIT {
+                let why = format!("adding partitions to {topic} requires a leader for each existing one");
+                return Err(Error::Unavailable(why));
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
