@@ -1,8 +1,9 @@
 //! The command line as a worker of a queue, and its dead letters: what is printed, what becomes of records, exit codes.
 
-use crate::mock::queue::State;
+use crate::mock::queue::{QueueFault, State};
 use crate::mock::{Mock, TOPIC};
 use flotilla_proto::v1::settle_request::Outcome;
+use flotilla_proto::v1::{ErrorAction, ErrorReason};
 use flotilla_tests::command::{Ended, run_at};
 use serde_json::Value;
 
@@ -150,5 +151,26 @@ async fn exit_code_143_is_a_failed_attempt_unless_the_worker_is_interrupted() {
         let mock = queue(&["a"]);
         let ended = receive(&mock, &["--exec", command, "-n", "1"]);
         assert_eq!(mock.with_queue(|q| q.entries[&(0, 0)].failures), failures, "{ended:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_summary_counts_only_settlements_that_the_cluster_confirmed() {
+    let expired = QueueFault::Refuse(ErrorReason::LeaseExpired, ErrorAction::Fail);
+    let (exec, ack): (&[&str], &[&str]) = (&["--exec", "true"], &["--ack"]);
+    for (flags, fault, remembers, expected) in [
+        (exec, QueueFault::SettleAndBreak, true, "1 done, 0 again later, 0 dead letters\n"),
+        (exec, QueueFault::SettleAndBreak, false, "0 done, 0 again later, 0 dead letters, 1 with unknown"),
+        (exec, expired, true, "0 done, 0 again later, 0 dead letters, 1 not accepted"),
+        (ack, QueueFault::SettleAndBreak, true, "received 1 records\n"),
+        (ack, QueueFault::SettleAndBreak, false, "received 1 records, 1 with unknown"),
+    ] {
+        let mock = queue(&["a"]);
+        mock.with_queue(|q| {
+            q.remembers_settlements = remembers;
+            q.faults.push_back(fault);
+        });
+        let ended = receive(&mock, &[flags, &["-n", "1"]].concat()).succeeded();
+        assert!(ended.errors.contains(expected), "{expected}: {ended:?}");
     }
 }

@@ -58,6 +58,8 @@ pub enum Ending {
     Settled(Verdict),
     /// The worker's word came too late.
     Refused,
+    /// The settlement was repeated, and the leader did not know whether it had taken effect.
+    Unconfirmed(Verdict),
 }
 
 /// One hand-out of a record.
@@ -261,6 +263,7 @@ async fn process(record: LeasedRecord, time: Duration, judge: fn(u64) -> Verdict
     };
     let ending = match settling.await {
         Ok(()) => Ending::Settled(verdict),
+        Err(error) if error.is_settlement_unconfirmed() => Ending::Unconfirmed(verdict),
         Err(error) => {
             eprintln!("record {:?}, attempt {}: {error}", hand_out.place, hand_out.attempt);
             Ending::Refused
@@ -335,8 +338,7 @@ pub struct Facts {
     pub records: BTreeSet<Place>,
     /// Every hand-out.
     pub hand_outs: Vec<HandOut>,
-    /// A leader died. A settlement that a worker repeats at the next leader succeeds, even if another worker has
-    /// settled the record by then.
+    /// A leader died. The next one cannot confirm an acknowledgement that a worker repeats.
     pub leader_died: bool,
 }
 
@@ -345,7 +347,11 @@ pub fn check(facts: &Facts) -> Vec<String> {
     let mut found = Vec::new();
     let mut names = HashSet::new();
     let mut acknowledged: BTreeMap<Place, u32> = facts.records.iter().map(|place| (*place, 0)).collect();
+    let mut unconfirmed = BTreeSet::new();
     for HandOut { place, name, ending, .. } in &facts.hand_outs {
+        if *ending == Ending::Unconfirmed(Verdict::Ack) {
+            unconfirmed.insert(*place);
+        }
         if !names.insert(name) {
             found.push(format!("record {place:?} was handed out twice under one delivery id"));
         }
@@ -354,10 +360,10 @@ pub fn check(facts: &Facts) -> Vec<String> {
             None => found.push(format!("record {place:?} was handed out, and there is none")),
         }
     }
-    let wrong = acknowledged.into_iter().filter(|(_, times)| match times {
-        0 => true,
+    let wrong = acknowledged.into_iter().filter(|(place, times)| match times {
+        0 => !(facts.leader_died && unconfirmed.contains(place)),
         1 => false,
-        _ => !facts.leader_died,
+        _ => true,
     });
     found.extend(wrong.map(|(place, times)| format!("record {place:?} was acknowledged {times} times")));
     found
@@ -393,14 +399,21 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_is_settled_twice_is_found_unless_a_leader_may_have_forgotten_its_answer() {
+    fn an_acknowledgement_is_never_confirmed_twice_and_is_unconfirmed_only_after_a_leader_died() {
         let twice = |facts: &mut Facts| facts.hand_outs[1].ending = Ending::Settled(Verdict::Ack);
         assert_eq!(finding(twice), "record (0, 1) was acknowledged 2 times");
         let after_a_death = finding(|facts| {
             twice(facts);
             facts.leader_died = true;
         });
-        assert_eq!(after_a_death, "");
+        assert_eq!(after_a_death, "record (0, 1) was acknowledged 2 times");
+        for (leader_died, expected) in [(true, ""), (false, "record (0, 1) was acknowledged 0 times")] {
+            let found = finding(|facts| {
+                facts.hand_outs[2].ending = Ending::Unconfirmed(Verdict::Ack);
+                facts.leader_died = leader_died;
+            });
+            assert_eq!(found, expected);
+        }
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod delivery_id;
 mod error;
 mod groups;
 mod hand_out;
+mod history;
 mod keep;
 mod letter;
 mod letters;

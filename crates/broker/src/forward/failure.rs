@@ -24,7 +24,7 @@ pub(super) struct FailureDto {
 }
 
 /// Keys that failures carry between nodes; others are left out.
-const KEYS: [&str; 28] = [
+const KEYS: [&str; 29] = [
     "field",
     "resource",
     "topic_id",
@@ -45,6 +45,7 @@ const KEYS: [&str; 28] = [
     "expected_sequence",
     "actual_offset",
     "state",
+    "applied",
     "timeout_ms",
     "record",
     "bytes",

@@ -2,6 +2,7 @@
 
 use super::dead_letter::LABEL;
 use super::hand_out::released;
+use super::history::LEASE_EXPIRED;
 use super::letters::LETTERS_GROUP;
 use super::partition::QueuePartition;
 use super::table::Lease;
@@ -172,7 +173,7 @@ impl QueuePartition {
                     how: self.release((*offset, *since), 0),
                 };
             }
-            let (reason, delivered_at) = ("lease expired".to_owned(), lease.delivered_at);
+            let (reason, delivered_at) = (LEASE_EXPIRED.to_owned(), lease.delivered_at);
             let how = End::Failed { delay_ms: 0, reason, delivered_at };
             Settlement::End { offset: *offset, since: *since, how }
         };

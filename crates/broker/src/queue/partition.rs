@@ -4,6 +4,7 @@ use super::QueueManager;
 use super::call::unexpected;
 use super::delivery_id::DeliveryId;
 use super::error::Error;
+use super::history::History;
 use super::outbox::Outbox;
 use super::recent::Recent;
 use super::table::{Lease, Table, Takeover};
@@ -85,6 +86,7 @@ pub(crate) struct QueuePartition {
     /// Held while records are handed out: by one task at a time, so that no record has two names.
     pub(super) turn: tokio::sync::Mutex<Recent>,
     pub(super) outbox: Mutex<Outbox>,
+    pub(super) history: Mutex<History>,
     /// The offset after the last one handed out.
     handed_to: AtomicU64,
     /// The partition knows that records below it may be handed out.
@@ -123,6 +125,7 @@ impl QueuePartition {
             table: Mutex::new(Table::new(policy, takeover, start)),
             turn: tokio::sync::Mutex::default(),
             outbox: Mutex::default(),
+            history: Mutex::default(),
             handed_to: AtomicU64::new(0),
             reached: AtomicU64::new(reached.get()),
             clock_anchor: AtomicI64::new(i64::MIN),
@@ -242,6 +245,13 @@ impl QueuePartition {
         }
         let now = self.now();
         let ahead = self.log_time_ahead(now);
+        let mut history = self.history.lock();
+        for (settlement, settled) in settlements.iter().zip(settled) {
+            if let (Settlement::End { offset, since, how }, Ok(_)) = (settlement, settled) {
+                history.record((*offset, *since), how);
+            }
+        }
+        drop(history);
         let mut behind = Vec::new();
         let mut table = self.table.lock();
         for (settlement, settled) in settlements.iter().zip(settled) {

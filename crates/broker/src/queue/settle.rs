@@ -63,7 +63,9 @@ impl QueueManager {
                     settled.map(|_| ())
                 }
             };
-            answers.push(answer);
+            let explain = |error| queue.history.lock().explain((id.offset, id.since), said.outcome, error);
+            // The id may be of a deleted group of the same name.
+            answers.push(if id.created == queue.created { answer.map_err(explain) } else { answer });
         }
         Ok(answers)
     }

@@ -9,6 +9,7 @@ mod leaders;
 mod leases;
 mod order;
 mod releases;
+mod repeats;
 mod retention;
 mod waiting;
 

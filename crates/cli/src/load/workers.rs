@@ -72,6 +72,11 @@ async fn work(
                 }
             }
             Some((found, bytes, partition, acknowledged)) = settling.next(), if !settling.is_empty() => {
+                // Workers of a load only acknowledge, so the record is done whichever of them settled it.
+                let acknowledged = match acknowledged {
+                    Err(error) if error.is_settlement_unconfirmed() => Ok(()),
+                    other => other,
+                };
                 match (found, acknowledged) {
                     // It comes again.
                     (_, Err(error)) => measure.failed(error.is_outcome_unknown(), &error),

@@ -10,12 +10,14 @@
 //!
 //! The first signal lets running commands end, a second one kills them.
 
-use super::receive::{Arguments, CLOSE_TIMEOUT, Hints, LOOK_EVERY, has_failed, print_notices, start, write};
+use super::receive::{
+    Arguments, CLOSE_TIMEOUT, Hints, LOOK_EVERY, has_failed, print_notices, start, unconfirmed, write,
+};
 use crate::consume::Writer;
 use crate::exit::Failed;
 use crate::session::Session;
 use crate::signals::Signals;
-use flotilla_client::queue::{HandlerError, LeasedRecord, QueueHandle};
+use flotilla_client::queue::{HandlerError, LeasedRecord, QueueHandle, SettlementCounts};
 use flotilla_client::{Admin, QueueOptions};
 use flotilla_types::{Clock, Monotonic};
 use std::os::unix::process::ExitStatusExt;
@@ -88,11 +90,7 @@ pub(super) async fn run(
     crate::warnings::of_dropped(&admin, &arguments.group, &arguments.topics).await;
     let counts = work.counts();
     if session.shows_progress() && (counts.begun > 0 || !has_failed(&ended)) {
-        let Counts { done, again, dead, .. } = *counts;
-        eprintln!(
-            "handled {} records: {done} done, {again} again later, {dead} dead letters",
-            done + again + dead
-        );
+        eprintln!("{}", summary(&handle.settlements()));
     }
     if let Some(why) = &counts.unusable {
         return Err(Failed::Usage(format!("--exec {command:?}: {why}")));
@@ -100,6 +98,17 @@ pub(super) async fn run(
     let interrupted = if is_interrupted { Err(Failed::Interrupted) } else { Ok(()) };
     let closed = closed.unwrap_or(Ok(())).map_err(Failed::from);
     ended.and(closed).and(interrupted)
+}
+
+/// What the cluster has accepted, which can differ from what the commands returned.
+fn summary(counts: &SettlementCounts) -> String {
+    let SettlementCounts { acknowledged, retried, rejected, released, .. } = *counts;
+    let released = if released > 0 { format!(", {released} released") } else { String::new() };
+    format!(
+        "handled {} records: {acknowledged} done, {retried} again later, {rejected} dead letters{released}{}",
+        counts.total(),
+        unconfirmed(counts)
+    )
 }
 
 /// What the commands share.
@@ -121,9 +130,6 @@ struct Work {
 struct Counts {
     begun: u64,
     running: u64,
-    done: u64,
-    again: u64,
-    dead: u64,
     /// When the last command ended.
     last: Monotonic,
     /// Why the command cannot run for any record.
@@ -168,18 +174,9 @@ impl Work {
         counts.running -= 1;
         counts.last = self.clock.monotonic();
         match ended {
-            Meaning::Done => {
-                counts.done += 1;
-                Ok(())
-            }
-            Meaning::Again(why) => {
-                counts.again += 1;
-                Err(HandlerError::retry(why))
-            }
-            Meaning::Dead(why) => {
-                counts.dead += 1;
-                Err(HandlerError::reject(why))
-            }
+            Meaning::Done => Ok(()),
+            Meaning::Again(why) => Err(HandlerError::retry(why)),
+            Meaning::Dead(why) => Err(HandlerError::reject(why)),
             Meaning::Stopped => Err(HandlerError::release()),
             Meaning::Unusable(why) => {
                 counts.unusable = Some(why);

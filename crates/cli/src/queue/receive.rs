@@ -16,7 +16,7 @@ use crate::json::to_json;
 use crate::session::Session;
 use crate::signals::Signals;
 use clap::Args;
-use flotilla_client::queue::{LeasedRecord, QueueConsumer, QueueHandle};
+use flotilla_client::queue::{LeasedRecord, QueueConsumer, QueueHandle, SettlementCounts};
 use flotilla_client::{Admin, ConsumedRecord, QueueOptions};
 use serde_json::{Value, json};
 use std::io::Write;
@@ -162,10 +162,23 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     if session.shows_progress() && (count > 0 || !has_failed(&ended)) {
         let what = if given_back > 0 { GIVEN_BACK } else { "" };
         let how = if matches!(ended, Err(Failed::Interrupted)) { ", then interrupted" } else { "" };
-        eprintln!("received {count} records{what}{how}");
+        eprintln!("received {count} records{what}{}{how}", unconfirmed(&worker.settlements()));
     }
     crate::warnings::of_dropped(&admin, &arguments.group, &arguments.topics).await;
     ended.and(closed.map_err(Failed::from))
+}
+
+/// The part of a summary about settlements that the cluster did not confirm; empty if there are none.
+pub(super) fn unconfirmed(counts: &SettlementCounts) -> String {
+    let parts = [
+        (counts.refused, "not accepted by the cluster"),
+        (counts.unknown, "with unknown outcome (possibly settled by another worker)"),
+    ];
+    let mut text = String::new();
+    for (count, what) in parts.into_iter().filter(|(count, _)| *count > 0) {
+        text.push_str(&format!(", {count} {what}"));
+    }
+    text
 }
 
 /// Whether the command failed. An interruption is no failure.
@@ -257,7 +270,11 @@ impl Received {
                 Ending::Reject(reason) => settling.push(record.reject(reason.as_str())),
             }
         }
-        futures::future::try_join_all(settling).await?;
+        // An unconfirmed settlement is normal after a change of leader. The summary counts it.
+        let mut errors = futures::future::join_all(settling).await.into_iter().filter_map(Result::err);
+        if let Some(error) = errors.find(|error| !error.is_settlement_unconfirmed()) {
+            return Err(error.into());
+        }
         Ok(())
     }
 }

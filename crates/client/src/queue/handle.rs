@@ -1,6 +1,7 @@
 //! A look at a queue consumer from anywhere, also while it runs handlers. Cheap to clone.
 
 use super::breaker::BreakerState;
+use super::counts::SettlementCounts;
 use super::notice::Notice;
 use super::shared::Shared;
 use crate::error::Error;
@@ -37,6 +38,11 @@ impl QueueHandle {
     /// Whether handlers are given records, or a rest because they keep failing.
     pub fn breaker(&self) -> BreakerState {
         self.shared.look(|inside| inside.breaker)
+    }
+
+    /// What the cluster has done with the settlements so far, including those of handlers.
+    pub fn settlements(&self) -> SettlementCounts {
+        *self.shared.settlements.lock()
     }
 
     /// The notices since the last call, oldest first, at most 100. They are also logged as warnings.

@@ -20,8 +20,8 @@
 //! *One worker at a time.* A record in work is leased, and its lease is extended for as long as that takes. A worker whose
 //! lease was taken back is told ([`LeasedRecord::lost`]); one that is cut off is not.
 //!
-//! *An answer that was lost is asked for again.* A settlement goes to the next leader until one answers, and what one has
-//! carried out already counts.
+//! *A settlement without a response is repeated.* It goes to the next leader until one responds. It succeeds
+//! only if it took effect itself; see [`Settling`].
 //!
 //! *Nothing is hoarded.* Only as many records come as are begun soon; one that waits for a second goes to another worker.
 //!
@@ -37,6 +37,7 @@ mod breaker;
 mod builder;
 mod config;
 mod consumer;
+mod counts;
 mod credit;
 mod ending;
 mod group;
@@ -57,6 +58,7 @@ pub use breaker::{BreakerOptions, BreakerState};
 pub use builder::QueueBuilder;
 pub use config::QueueOptions;
 pub use consumer::QueueConsumer;
+pub use counts::SettlementCounts;
 pub use ending::HandlerError;
 pub use handle::QueueHandle;
 pub use notice::Notice;

@@ -60,25 +60,45 @@ impl Settlement {
         self.ending.outcome == Outcome::Extend
     }
 
-    fn gives_back(&self) -> bool {
-        matches!(self.ending.outcome, Outcome::Retry | Outcome::Release)
+    /// Whether an earlier request without a response could have led to the state that `refusal` reports. Another
+    /// worker or an expired lease can lead to the same state.
+    fn may_have_caused(&self, refusal: &Error) -> bool {
+        let is_over = refusal.reason_name() == INVALID_RECORD_STATE;
+        let is_dead = refusal.metadata().get("state").is_some_and(|state| state == "DEAD");
+        self.is_repeated
+            && match self.ending.outcome {
+                Outcome::Ack => is_over && !is_dead,
+                Outcome::Reject => is_over,
+                Outcome::Retry | Outcome::Release => true,
+                Outcome::Extend | Outcome::Unspecified => false,
+            }
     }
 
     /// What the leader's word on it means.
     pub(crate) fn read(&self, error: Option<v1::Error>) -> Answer {
         let Some(error) = error.map(Error::from_wire) else { return Answer::Settled };
         match error.reason_name() {
-            // The earlier try has settled it.
-            INVALID_RECORD_STATE if self.is_repeated && !self.extends() => Answer::Settled,
-            // The earlier try has given it back, unless its lease ended: it comes again in either case.
-            LEASE_EXPIRED if self.is_repeated && self.gives_back() => Answer::Settled,
-            INVALID_RECORD_STATE | LEASE_EXPIRED => Answer::Refused(error),
+            INVALID_RECORD_STATE | LEASE_EXPIRED => match error.metadata().get("applied").map(String::as_str)
+            {
+                Some("true") if self.is_repeated => Answer::Settled,
+                None if self.may_have_caused(&error) => Answer::Refused(error.with_outcome_unknown()),
+                _ => Answer::Refused(error),
+            },
             // The partition has no room for another delayed record or dead letter. This record is delivered again when
             // its lease ends, and does not hold up other settlements.
             QUOTA_EXCEEDED if self.ending.outcome != Outcome::Ack => Answer::Refused(error),
             _ if error.class() == Class::Fatal => Answer::Refused(error),
             _ => Answer::Later(error),
         }
+    }
+}
+
+impl Error {
+    /// Of a queue settlement that was repeated after a lost response: the delivery is over, but the leader does not know
+    /// whether this settlement ended it. After an acknowledgement, the record is settled, by this worker or another,
+    /// and is not delivered again. This is normal after a change of leader, and the worker can continue.
+    pub fn is_settlement_unconfirmed(&self) -> bool {
+        self.is_outcome_unknown() && matches!(self.reason_name(), INVALID_RECORD_STATE | LEASE_EXPIRED)
     }
 }
 

@@ -170,9 +170,10 @@ impl Drop for LeasedRecord {
 
 /// How a settlement ends, in time. It is on its way already, and dropping this does not take it back.
 ///
-/// An error whose outcome is unknown says that no leader has answered for
-/// [`settle_timeout`](super::QueueOptions::settle_timeout): the record may come again. Any other one says that the
-/// record was not settled, usually because another worker has it (`LEASE_EXPIRED`).
+/// `Ok` means that this settlement took effect. The outcome of an error is unknown if no leader has responded within
+/// [`settle_timeout`](super::QueueOptions::settle_timeout), so that the record may come again, or if
+/// [`Error::is_settlement_unconfirmed`]. After any other error the settlement had no effect, usually because another
+/// worker has the record (`LEASE_EXPIRED`).
 #[derive(Debug)]
 #[must_use = "await it to learn whether the record was settled"]
 pub struct Settling(pub(super) oneshot::Receiver<Result<()>>);

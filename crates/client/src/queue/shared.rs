@@ -4,6 +4,7 @@
 use super::Key;
 use super::breaker::BreakerState;
 use super::config::QueueOptions;
+use super::counts::SettlementCounts;
 use super::ending::Ending;
 use super::group::GroupView;
 use super::lease::Lease;
@@ -48,6 +49,7 @@ pub(crate) struct Shared {
     /// The consumer is closed and has settled all it had.
     has_ended: watch::Sender<bool>,
     inside: Mutex<Inside>,
+    pub(crate) settlements: Mutex<SettlementCounts>,
     version: watch::Sender<u64>,
 }
 
@@ -72,6 +74,7 @@ impl Shared {
             member_id,
             has_ended: watch::Sender::new(false),
             inside: Mutex::new(inside),
+            settlements: Mutex::default(),
             version: watch::Sender::new(0),
         }
     }
@@ -162,6 +165,7 @@ impl Shared {
     pub(crate) fn finish(&self, finished: impl IntoIterator<Item = Finished>) {
         for (settlement, mut outcome) in finished {
             let Settlement { key, ending, answer, around, .. } = settlement;
+            self.settlements.lock().count(&ending, &outcome);
             if let Err(error) = &outcome {
                 tracing::debug!(topic = %key.0, partition = %key.1, ending = ending.name(), %error, "a record was not settled");
             }

@@ -65,6 +65,8 @@ pub struct Queue {
     pub opened: Vec<Open>,
     /// What was carried out, in order: offset and outcome.
     pub settled: Vec<(i64, Outcome)>,
+    /// False for a new leader, which does not know which delivery settled a record.
+    pub remembers_settlements: bool,
     /// Leases that ended, and whose member has not heard of it.
     lost: Vec<(String, Bytes)>,
 }
@@ -81,6 +83,7 @@ impl Default for Queue {
             faults: VecDeque::new(),
             opened: Vec::new(),
             settled: Vec::new(),
+            remembers_settlements: true,
             lost: Vec::new(),
         }
     }
@@ -228,7 +231,12 @@ impl Queue {
             ));
         };
         if matches!(entry.state, State::Settled | State::Dead) {
-            return Some(refusal(ErrorReason::InvalidRecordState, ErrorAction::Fail, "it is settled"));
+            let mut error = refusal(ErrorReason::InvalidRecordState, ErrorAction::Fail, "it is settled");
+            if self.remembers_settlements {
+                let applied = self.settled.contains(&(place.1, outcome));
+                error.metadata.insert("applied".to_owned(), applied.to_string());
+            }
+            return Some(error);
         }
         if delay.is_some_and(|delay| delay > DELAY_MAX) {
             return Some(refusal(ErrorReason::InvalidArgument, ErrorAction::Fail, "delay is too long"));

@@ -49,7 +49,7 @@ pub enum Refusal {
         offset: Offset,
     },
     /// A worker settled the record, or an operator did.
-    #[error("record {offset} is settled already")]
+    #[error("record {offset} is settled already, by this worker or another")]
     Settled {
         /// The record.
         offset: Offset,

@@ -5311,7 +5311,8 @@ pub mod settle_request {
 pub struct SettleResult {
     #[prost(bytes = "bytes", tag = "1")]
     pub delivery_id: ::prost::bytes::Bytes,
-    /// LEASE_EXPIRED, INVALID_RECORD_STATE
+    /// LEASE_EXPIRED or INVALID_RECORD_STATE. Metadata `applied` is "true" if an earlier request with this delivery_id and
+    /// outcome took effect, "false" if none did, and absent if the leader does not know.
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
 }

@@ -125,6 +125,12 @@ async fn a_settlement_whose_answer_was_lost_is_sent_again_and_does_no_harm() {
     cluster.lose_next_answer();
     let (reason, may_be_done) = settle_surely(&others[0], says(&held, Outcome::Acknowledge)).await;
     assert_eq!((reason, may_be_done), (Some(Reason::InvalidRecordState), true));
+    let repeated = others[0].settle(&context(), &group(), vec![says(&held, Outcome::Acknowledge)]).await;
+    let failure = repeated.unwrap().remove(0).unwrap();
+    assert!(
+        failure.metadata.contains(&("applied", "true".to_owned())),
+        "also through another node: {failure:?}"
+    );
     assert_eq!(offsets(&take(&others[0], 10).await), [1]);
 }
 

@@ -1,4 +1,4 @@
-//! A settlement is sent until it is answered, and an answer that was lost is no failure.
+//! A settlement is sent until it gets a response, and succeeds only if it took effect itself.
 
 use super::*;
 use flotilla_proto::v1::receive_request::Request;
@@ -70,20 +70,47 @@ fn what_a_dead_leader_did_not_answer_goes_first_to_the_next_one() {
 }
 
 #[test]
-fn a_record_that_an_unanswered_try_has_settled_is_settled() {
-    use v1::{ErrorAction, ErrorReason};
-    let is_over = || refusal(ErrorReason::InvalidRecordState, ErrorAction::Fail);
-    let first = settlement("a", Outcome::Ack);
-    assert!(matches!(first.read(None), Answer::Settled));
-    assert!(matches!(first.read(is_over()), Answer::Refused(_)), "settled twice is a mistake");
-    let again = Settlement { is_repeated: true, ..first };
-    assert!(matches!(again.read(is_over()), Answer::Settled));
-    let lost = || refusal(ErrorReason::LeaseExpired, ErrorAction::Fail);
-    assert!(matches!(again.read(lost()), Answer::Refused(_)), "another worker has it");
-    let given_back = Settlement { is_repeated: true, ..settlement("a", Outcome::Retry) };
-    assert!(matches!(given_back.read(lost()), Answer::Settled), "as it was to be");
-    let busy = refusal(ErrorReason::Overloaded, ErrorAction::Retry);
-    assert!(matches!(again.read(busy), Answer::Later(_)));
+fn a_refusal_reads_as_success_only_if_the_leader_confirms_this_settlement() {
+    use v1::ErrorReason::{InvalidRecordState, LeaseExpired};
+    const OK: &str = "ok";
+    const NO: &str = "refused";
+    const UNKNOWN: &str = "unknown";
+    let (settled, dead) = (("state", "SETTLED"), ("state", "DEAD"));
+    // Whether it is a repeat, the refusal, and the results of ack, reject, retry and release.
+    let cases = [
+        (false, InvalidRecordState, vec![settled], [NO; 4]),
+        (false, InvalidRecordState, vec![dead], [NO; 4]),
+        (false, LeaseExpired, vec![], [NO; 4]),
+        (false, LeaseExpired, vec![("applied", "true")], [NO; 4]),
+        (true, InvalidRecordState, vec![settled], [UNKNOWN; 4]),
+        (true, InvalidRecordState, vec![dead], [NO, UNKNOWN, UNKNOWN, UNKNOWN]),
+        (true, LeaseExpired, vec![], [NO, NO, UNKNOWN, UNKNOWN]),
+        (true, InvalidRecordState, vec![settled, ("applied", "true")], [OK; 4]),
+        (true, InvalidRecordState, vec![settled, ("applied", "false")], [NO; 4]),
+        (true, LeaseExpired, vec![("applied", "false")], [NO; 4]),
+    ];
+    for (is_repeated, reason, metadata, expected) in cases {
+        let mut error = refusal(reason, v1::ErrorAction::Fail).unwrap();
+        error.metadata =
+            metadata.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        let read = |outcome| {
+            let sent = Settlement { is_repeated, ..settlement("a", outcome) };
+            match sent.read(Some(error.clone())) {
+                Answer::Settled => OK,
+                Answer::Refused(error) if error.is_settlement_unconfirmed() => UNKNOWN,
+                Answer::Refused(_) => NO,
+                Answer::Later(error) => panic!("not retriable: {error}"),
+            }
+        };
+        let found = [Outcome::Ack, Outcome::Reject, Outcome::Retry, Outcome::Release].map(read);
+        assert_eq!(found, expected, "repeated: {is_repeated}, {reason:?}, {metadata:?}");
+    }
+    let ack = settlement("a", Outcome::Ack);
+    assert!(matches!(ack.read(None), Answer::Settled));
+    assert!(matches!(
+        ack.read(refusal(v1::ErrorReason::Overloaded, v1::ErrorAction::Retry)),
+        Answer::Later(_)
+    ));
 }
 
 #[test]
