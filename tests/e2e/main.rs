@@ -50,6 +50,7 @@ mod shipped;
 mod stop;
 mod storage;
 mod tls;
+mod topic_changes;
 mod trace_commands;
 mod traces;
 mod traces_client;

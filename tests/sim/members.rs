@@ -124,6 +124,7 @@ impl Member {
             peer: "simulated".to_owned(),
             call: None,
             number: 0,
+            start_at_end: false,
         };
         let asked = self.caller.ask_any(|broker| async move {
             broker.heartbeat(&context(), beat).await.map_err(|error| error.describe())

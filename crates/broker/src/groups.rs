@@ -29,6 +29,7 @@ mod report;
 mod request;
 mod seek;
 mod spans;
+mod start;
 mod timers;
 mod topic_metadata;
 mod update;
@@ -60,6 +61,7 @@ use pattern::Pattern;
 use prometheus_client::metrics::gauge::Gauge;
 use report::Rebalances;
 use spans::Epochs;
+use start::StartLocks;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -106,6 +108,7 @@ pub(crate) struct Local {
     rebalances: Mutex<Rebalances>,
     /// The same, by epoch, for their traces.
     epochs: Mutex<Epochs>,
+    start_locks: StartLocks,
 }
 
 /// Permission to hold one more heartbeat, until it is dropped.

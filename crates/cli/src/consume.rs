@@ -30,7 +30,7 @@ pub struct Arguments {
     #[arg(required = true, add = crate::completion::topics())]
     pub(crate) topics: Vec<String>,
     /// From where, and up to where: start end +N -N N N:M :end @TIME @-1h @-48h:-24h. With --group: where
-    /// a partition begins that the group has no offset of: start end fail
+    /// a group without offsets starts: start end fail. With end, partitions added later are read from their start
     #[arg(short = 'o', long, default_value = "start", allow_hyphen_values = true)]
     pub(crate) offset: String,
     /// Stop after this many records

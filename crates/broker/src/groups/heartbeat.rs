@@ -58,11 +58,18 @@ impl GroupCoordinator {
         if let Some(leave) = heartbeat.leave {
             return self.leave(&shard, &key, &heartbeat, leave).await;
         }
-        if heartbeat.member_epoch == 0 {
-            return self.join(&shard, &key, &heartbeat).await;
+        let start_at_end = heartbeat.start_at_end;
+        let mut response = if heartbeat.member_epoch == 0 {
+            self.join(&shard, &key, &heartbeat).await?
+        } else {
+            let response = self.renew(&shard, &key, heartbeat).await?;
+            self.confirm(&key.group, &shard).await?;
+            response
+        };
+        if start_at_end {
+            // Boxed, so that held heartbeats stay small.
+            Box::pin(self.store_first_offsets(&shard, &key, &mut response)).await?;
         }
-        let response = self.renew(&shard, &key, heartbeat).await?;
-        self.confirm(&key.group, &shard).await?;
         Ok(response)
     }
 
@@ -79,6 +86,9 @@ impl GroupCoordinator {
         let subscription = self.subscription(wanted)?;
         let metadata = self.topic_metadata(&subscription)?;
         self.check_name(shard, &key.group).await?;
+        if heartbeat.start_at_end {
+            Box::pin(self.store_end_offsets(shard, &key.group, &metadata)).await?;
+        }
         let holder_gone = match &heartbeat.instance {
             None => false,
             Some(instance) => {
@@ -190,6 +200,9 @@ impl GroupCoordinator {
             })?;
             if differs {
                 let metadata = self.topic_metadata(&subscription)?;
+                if heartbeat.start_at_end {
+                    Box::pin(self.store_end_offsets(shard, &key.group, &metadata)).await?;
+                }
                 let (group, member, now) = (key.group.clone(), key.member.clone(), self.clock.wall());
                 let command = Command::Resubscribe { group, member, epoch, subscription, metadata, now };
                 return self.decided(shard, key, command).await;

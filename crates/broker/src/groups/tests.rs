@@ -8,6 +8,7 @@ mod offsets;
 mod people;
 mod refusals;
 mod scale;
+mod start;
 mod time;
 
 use super::*;
@@ -44,6 +45,7 @@ fn beat(id: &str, epoch: u64, wait: Duration) -> Heartbeat {
         peer: "test".to_owned(),
         call: None,
         number: 0,
+        start_at_end: false,
     }
 }
 

@@ -11,9 +11,9 @@ pub enum OffsetReset {
     /// At the first record kept. Nothing is left out.
     #[default]
     Earliest,
-    /// After the last record there is. The place is committed, so that the next owner goes on there. Of a
-    /// partition or topic that is added while the group reads, the records from before it is assigned are left
-    /// out too.
+    /// After the last record, in topics that the group starts to read. The coordinator commits these offsets when
+    /// the member joins, also without auto-commit. A partition or topic that is created after the group is read from
+    /// its first record.
     Latest,
     /// Nowhere: `poll` fails, names the partition, and the partition stands still until a seek.
     Fail,

@@ -168,7 +168,8 @@ async fn revoke_or_warn(group: &GroupHandle, keys: &[Key], begun: Monotonic) {
     }
 }
 
-/// Where a partition without a committed offset begins.
+/// Where a partition without a committed offset begins. For [`OffsetReset::Latest`] this is the fallback for
+/// coordinators that ignore `start_at_end`; others send an offset with every partition.
 fn start(options: &GroupOptions) -> Option<Position> {
     match options.offset_reset {
         OffsetReset::Earliest => Some(Position::Start),

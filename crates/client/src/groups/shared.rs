@@ -2,7 +2,7 @@
 //! that rises with every change, so that no task misses one.
 
 use super::commits::Commits;
-use super::config::{GroupOptions, REBALANCE_TIMEOUT};
+use super::config::{GroupOptions, OffsetReset, REBALANCE_TIMEOUT};
 use super::coordinator::Coordinator;
 use super::event::{Event, Listener, TopicPartition};
 use super::member::{Leave, Member, Request, Subscription};
@@ -246,6 +246,7 @@ impl Shared {
             leave: request.leave.map(leave),
             max_wait_ms: if request.leave.is_some() { 0 } else { max_wait.as_millis() as i32 },
             heartbeat_number: number,
+            start_at_end: options.offset_reset == OffsetReset::Latest,
         }
     }
 }

@@ -6350,6 +6350,11 @@ pub struct HeartbeatRequest {
     /// answer any more. 0 = not numbered.
     #[prost(int64, tag = "10")]
     pub heartbeat_number: i64,
+    /// Set in every heartbeat of a member that skips existing records. The coordinator then stores start offsets and sends
+    /// them as committed_offset: the end of a topic that the group starts to read, and the first record of a partition or
+    /// topic that was created after the group. Older nodes ignore it.
+    #[prost(bool, tag = "11")]
+    pub start_at_end: bool,
 }
 /// Nested message and enum types in `HeartbeatRequest`.
 pub mod heartbeat_request {

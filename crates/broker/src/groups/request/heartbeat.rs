@@ -31,6 +31,10 @@ pub struct Heartbeat {
     /// Rises with each call of the member; 0 = not numbered.
     #[serde(default)]
     pub number: u64,
+    /// The coordinator stores the group's start offsets: the end of topics that the group starts to read, and the first
+    /// record of partitions that are added later.
+    #[serde(default)]
+    pub start_at_end: bool,
 }
 
 /// What a member wants.

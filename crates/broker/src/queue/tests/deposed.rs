@@ -36,6 +36,7 @@ fn heartbeat(member_epoch: u64) -> Heartbeat {
         peer: "test".to_owned(),
         call: None,
         number: 0,
+        start_at_end: false,
     }
 }
 

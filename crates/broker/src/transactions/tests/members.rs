@@ -19,6 +19,7 @@ fn beat(member: &str, epoch: u64) -> Heartbeat {
         peer: "test".to_owned(),
         call: None,
         number: 0,
+        start_at_end: false,
     }
 }
 

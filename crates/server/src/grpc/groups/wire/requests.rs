@@ -68,6 +68,7 @@ pub fn heartbeat(wire: v1::HeartbeatRequest, peer: &str) -> Result<Heartbeat, In
         peer: peer.to_owned(),
         call: None,
         number: count("heartbeat_number", wire.heartbeat_number)?,
+        start_at_end: wire.start_at_end,
     })
 }
 

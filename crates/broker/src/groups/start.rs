@@ -1,0 +1,182 @@
+//! Start offsets for members that set `start_at_end`.
+//!
+//! A missing offset can mean that the group is new to a topic, or that the partition is new to the group. Only the
+//! first starts at the end. The coordinator separates the two by storing offsets:
+//!
+//! 1. Before a subscription takes effect, it stores the end of every partition of each topic that the group starts to
+//!    read, in one command.
+//! 2. Any other partition without an offset starts at its first record. That offset is stored before the assignment is
+//!    sent, so that a later join does not apply step 1 to a topic that was created while the group was reading.
+
+use super::describe::subscribed;
+use super::ends::Want;
+use super::lead::look;
+use super::memory::MemberKey;
+use super::{Assigned, Error, GroupCoordinator, HeartbeatAnswer};
+use crate::routes::{PartitionRoute, Routes, TopicRoute};
+use flotilla_machine::groups::{Command, Groups as Rules, OffsetCommit, TopicMetadata};
+use flotilla_raft::Shard;
+use flotilla_types::limits::OFFSET_COMMITS_MAX;
+use flotilla_types::{Failure, GroupEpoch, GroupId, NodeId, Offset, PartitionId, Reason, ShardId, TopicId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+/// One lock per coordinator, held from the check for missing offsets until they are stored. Without it, concurrent
+/// heartbeats could overwrite an offset from which a member already reads.
+#[derive(Debug, Default)]
+pub(super) struct StartLocks(parking_lot::Mutex<BTreeMap<ShardId, Arc<Mutex<()>>>>);
+
+impl StartLocks {
+    async fn lock(&self, coordinator: ShardId) -> OwnedMutexGuard<()> {
+        let lock = Arc::clone(self.0.lock().entry(coordinator).or_default());
+        lock.lock_owned().await
+    }
+}
+
+impl GroupCoordinator {
+    /// Step 1, for the topics in `metadata`. Fails with a retriable error while one of their partitions has no leader.
+    pub(super) async fn store_end_offsets(
+        &self,
+        shard: &Shard,
+        group: &GroupId,
+        metadata: &TopicMetadata,
+    ) -> Result<(), Error> {
+        let routes = self.routes();
+        let topics = look(shard, |groups| topics_to_start(groups, group, metadata, &routes))?;
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let queries: Vec<_> = topics.iter().flat_map(|topic| &topic.partitions).map(bounds_query).collect();
+        let ends = self.ends(queries).await;
+        let _lock = self.local.start_locks.lock(shard.id()).await;
+        self.settled(group, shard).await?;
+        // A topic is never divided between commands: half of its offsets would mark the other partitions as new.
+        let mut commands: Vec<Vec<OffsetCommit>> = Vec::new();
+        for topic in look(shard, |groups| topics_to_start(groups, group, metadata, &routes))? {
+            let mut offsets = Vec::with_capacity(topic.partitions.len());
+            for (number, placed) in (0..).zip(&topic.partitions) {
+                let Some(end) = ends.get(&placed.shard) else {
+                    let message = format!(
+                        "group {group} cannot start at the end of {}/{number}: the partition has no reachable leader",
+                        topic.name
+                    );
+                    return Err(Error::Remote(Box::new(Failure::new(Reason::LeaderNotAvailable, message))));
+                };
+                offsets.push(start_offset(topic.id, PartitionId(number), end.last_stable));
+            }
+            match commands.last_mut() {
+                Some(last) if last.len() + offsets.len() <= OFFSET_COMMITS_MAX => last.extend(offsets),
+                _ => commands.push(offsets),
+            }
+        }
+        for offsets in commands {
+            let command = Command::Seek { group: group.clone(), offsets, now: self.clock.wall() };
+            self.store_starts(shard, group, command).await?;
+        }
+        Ok(())
+    }
+
+    /// Step 2, for the assignment in `response`.
+    pub(super) async fn store_first_offsets(
+        &self,
+        shard: &Shard,
+        key: &MemberKey,
+        response: &mut HeartbeatAnswer,
+    ) -> Result<(), Error> {
+        let epoch = GroupEpoch(response.member_epoch);
+        let Some(assignment) = &mut response.assignment else { return Ok(()) };
+        let entries = &mut assignment.entries;
+        if entries.iter().all(|entry| entry.committed.is_some()) {
+            return Ok(());
+        }
+        let routes = self.routes();
+        let queries: Vec<_> = entries
+            .iter()
+            .filter(|entry| entry.committed.is_none())
+            .filter_map(|entry| route_of(&routes, entry))
+            .map(bounds_query)
+            .collect();
+        let ends = self.ends(queries).await;
+        let _lock = self.local.start_locks.lock(shard.id()).await;
+        let offsets = look(shard, |groups| {
+            let group = groups.get(&key.group);
+            let mut offsets = Vec::new();
+            for entry in entries.iter_mut().filter(|entry| entry.committed.is_none()) {
+                let (topic, partition) = (entry.topic_id, entry.partition);
+                if let Some(stored) = group.and_then(|group| group.offset(topic, partition)) {
+                    entry.committed = Some(stored.offset.get());
+                } else if groups.pending(&key.group, topic, partition).is_none() {
+                    // A partition that was just created has no leader yet, and starts at 0.
+                    let end = route_of(&routes, entry).and_then(|placed| ends.get(&placed.shard));
+                    let first = end.map_or(0, |end| end.log_start);
+                    entry.committed = Some(first);
+                    offsets.push(start_offset(topic, partition, first));
+                }
+            }
+            offsets
+        })?;
+        for chunk in offsets.chunks(OFFSET_COMMITS_MAX) {
+            let command = Command::Commit {
+                group: key.group.clone(),
+                member: Some((key.member.clone(), epoch)),
+                number: 0,
+                offsets: chunk.to_vec(),
+                now: self.clock.wall(),
+            };
+            self.store_starts(shard, &key.group, command).await?;
+        }
+        Ok(())
+    }
+
+    async fn store_starts(&self, shard: &Shard, group: &GroupId, command: Command) -> Result<(), Error> {
+        match self.decide(group, shard, command).await?.answer {
+            Ok(_) => Ok(()),
+            Err(refusal) => Err(Error::Rules(Box::new(refusal))),
+        }
+    }
+}
+
+/// The topics of a subscription that start at the end: those that the group does not read yet and that are older than
+/// the group.
+fn topics_to_start(
+    groups: &Rules,
+    id: &GroupId,
+    metadata: &TopicMetadata,
+    routes: &Routes,
+) -> Vec<Arc<TopicRoute>> {
+    let topics = metadata.topics.keys().filter_map(|name| routes.topics.get(name));
+    let Some(group) = groups.get(id) else { return topics.cloned().collect() };
+    let mut in_use = subscribed(groups, group);
+    // The coordinator may not have matched a new topic to its members' patterns yet.
+    for (pattern, matches) in &metadata.patterns {
+        if group.members().values().any(|member| member.subscription().pattern.as_ref() == Some(pattern)) {
+            in_use.extend(matches.iter().cloned());
+        }
+    }
+    let with_offsets: BTreeSet<TopicId> = group.offsets().keys().map(|(topic, _)| *topic).collect();
+    // A group's creation time is not stored. This is the earliest time at which it is known to have existed.
+    let existed_at =
+        group.offsets().values().map(|offset| offset.committed_at).chain(group.empty_since()).min();
+    topics
+        .filter(|topic| !in_use.contains(&topic.name) && !with_offsets.contains(&topic.id))
+        .filter(|topic| existed_at.is_none_or(|existed_at| topic.created_at < existed_at))
+        .filter(|topic| {
+            let mut partitions = (0..topic.partitions.len() as u32).map(PartitionId);
+            partitions.all(|partition| groups.pending(id, topic.id, partition).is_none())
+        })
+        .cloned()
+        .collect()
+}
+
+fn route_of<'a>(routes: &'a Routes, entry: &Assigned) -> Option<&'a PartitionRoute> {
+    routes.find(&entry.topic, entry.partition, Some(entry.topic_id)).ok().map(|(_, placed)| placed)
+}
+
+fn bounds_query(placed: &PartitionRoute) -> (ShardId, Option<NodeId>, Want) {
+    (placed.shard, placed.leader.map(|(node, _)| node), Want::Ends)
+}
+
+fn start_offset(topic: TopicId, partition: PartitionId, offset: u64) -> OffsetCommit {
+    OffsetCommit { topic, partition, offset: Offset(offset), leader_epoch: None, metadata: String::new() }
+}
