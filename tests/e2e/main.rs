@@ -57,6 +57,7 @@ mod traces_client;
 mod traces_control;
 mod txn_bank;
 mod txn_commands;
+mod txn_duplicates;
 mod txn_holders;
 mod txn_killed;
 mod txn_late;

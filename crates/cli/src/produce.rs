@@ -10,14 +10,14 @@ use crate::signals::Signals;
 use bytes::{Bytes, BytesMut};
 use clap::{Args, ValueEnum};
 use flotilla_client::partitioner::Partitioner;
-use flotilla_client::transactions::Transaction;
+use flotilla_client::transactions::{Ended, Transaction};
 use flotilla_client::{
     Client, Delivered, Delivery, Error, Header, Producer, ProducerOptions, Record, TimedRecord,
     TransactionError, TransactionOptions,
 };
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::trace::TraceId;
-use flotilla_types::{Clock, Compression, PartitionId};
+use flotilla_types::{Clock, Compression, PartitionId, Reason};
 use futures::FutureExt;
 use serde_json::json;
 use std::collections::{BTreeMap, VecDeque};
@@ -386,31 +386,42 @@ impl Sending {
         let mut signals = Signals::new()?;
         let mut producer = client.transactional_producer(id).options(options).start().await?;
         self.summary.transactions = Some(0);
-        let ended = loop {
+        loop {
+            // Set once the commit is requested: whether the input has ended.
+            let mut committing: Option<bool> = None;
             let one = async {
                 let transaction = producer.begin().await?;
-                let last = self.until_commit(&transaction).await?;
+                committing = Some(self.until_commit(&transaction).await?);
                 transaction.commit().await?;
-                Ok(last)
+                Ok::<(), Failed>(())
             };
             let ended = tokio::select! {
                 ended = one => ended,
                 () = signals.any() => Err(Failed::Interrupted),
             };
-            match ended {
-                Ok(last) => {
-                    self.summary.transactions = self.summary.transactions.map(|count| count + 1);
-                    self.settle_all().await?;
-                    if last {
-                        return Ok(());
+            let interrupted = matches!(ended, Err(Failed::Interrupted));
+            if let Err(failed) = ended {
+                // This aborts an open transaction, so that it does not block consumers until its timeout. It also
+                // completes a commit that was interrupted or whose response was lost.
+                match producer.outcome().await {
+                    Ok(Ended::Committed) if committing.is_some() => {}
+                    Err(error)
+                        if interrupted && committing.is_some() && error.error().is_outcome_unknown() =>
+                    {
+                        return Err(error.into());
                     }
+                    _ => return Err(failed),
                 }
-                Err(error) => break error,
             }
-        };
-        // What is open is aborted now, so that it does not hold readers back until its timeout.
-        let _ = producer.outcome().await;
-        Err(ended)
+            self.summary.transactions = self.summary.transactions.map(|count| count + 1);
+            self.settle_all().await?;
+            if committing == Some(true) {
+                return Ok(());
+            }
+            if interrupted {
+                return Err(Failed::Interrupted);
+            }
+        }
     }
 
     /// Sends until it is time to commit; says whether that was the last of the input.
@@ -470,7 +481,11 @@ impl Sending {
         let sent = outlet.send(&self.arguments.topic, self.partition, record).await;
         self.progress.count(bytes);
         let number = self.progress.records;
-        let delivery = sent.map_err(|error| self.fail(number, error))?;
+        let delivery = sent.map_err(|error| {
+            // A transaction refuses further records with the error of the first record that failed.
+            let earlier = if matches!(outlet, Outlet::In(_)) { self.first_failed() } else { None };
+            self.fail(earlier.unwrap_or(number), error)
+        })?;
         self.waiting.push_back((bytes, delivery));
         if number.is_multiple_of(1_024) {
             self.progress.tick();
@@ -498,6 +513,15 @@ impl Sending {
             }
         }
         Ok(())
+    }
+
+    /// The number of the first waiting record that failed for a reason other than its transaction's abort.
+    fn first_failed(&self) -> Option<u64> {
+        let index = self.waiting.iter().position(|(_, delivery)| {
+            let error = delivery.clone().now_or_never().and_then(Result::err);
+            error.is_some_and(|error| error.reason() != Some(Reason::TransactionAbortable))
+        })?;
+        Some(self.summary.records + index as u64 + 1)
     }
 
     fn fail(&mut self, number: u64, error: Error) -> Failed {

@@ -21,6 +21,13 @@ pub(crate) struct Stored {
     pub(crate) duplicate: bool,
 }
 
+impl Stored {
+    /// The same for the batch's record at `index`.
+    pub(crate) fn record(&self, index: usize) -> Self {
+        Self { base_offset: self.base_offset.plus(index as u64), ..self.clone() }
+    }
+}
+
 /// How records ended: all alike, or each in its own way (some were known to a dedup window already).
 #[derive(Clone, Debug)]
 pub(crate) enum Settled {
@@ -32,9 +39,7 @@ impl Settled {
     /// How the record at `index` ended; `Stored::base_offset` is that record's own offset.
     pub(crate) fn record(&self, index: u32) -> Result<Stored> {
         match self {
-            Self::All(Ok(stored)) => {
-                Ok(Stored { base_offset: stored.base_offset.plus(u64::from(index)), ..stored.clone() })
-            }
+            Self::All(Ok(stored)) => Ok(stored.record(index as usize)),
             Self::All(Err(error)) => Err(error.clone()),
             Self::Each(records) => records.get(index as usize).cloned().unwrap_or_else(|| {
                 Err(Error::outcome_unknown("the batch did not say how this record ended"))
@@ -60,6 +65,8 @@ pub(crate) struct PendingBatch {
     pub(crate) id: u64,
     pub(crate) body: BytesMut,
     pub(crate) count: u32,
+    /// Records that have a message id.
+    pub(crate) with_id: u32,
     pub(crate) base_timestamp: TimestampMs,
     /// When its first record came.
     pub(crate) since: Monotonic,
@@ -91,6 +98,7 @@ impl PendingBatch {
             id,
             body: BytesMut::new(),
             count: 0,
+            with_id: 0,
             base_timestamp,
             since,
             held: 0,
@@ -105,6 +113,7 @@ impl PendingBatch {
     fn add(&mut self, record: Encodable) {
         self.held += record.max_len();
         self.count += 1;
+        self.with_id += u32::from(record.has_message_id());
         record.put(&mut self.body, self.base_timestamp);
     }
 

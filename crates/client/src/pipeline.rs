@@ -30,6 +30,7 @@ use flotilla_types::{
     Batch, BatchHeader, LeaderHint, Monotonic, PartitionId, Reason, Sequence, Term, TopicName, limits,
 };
 use parking_lot::Mutex;
+use remainder::Completion;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,14 +67,15 @@ struct Sent {
     tried: Monotonic,
     held: usize,
     atomic: bool,
+    /// Only some of its records have a message id, and it is not atomic. The others may have to be sent again after an
+    /// acknowledgement (see [`remainder`]), so later batches wait for that.
+    mixes_ids: bool,
     expected_offset: Option<flotilla_types::Offset>,
-    done: oneshot::Sender<Settled>,
+    completion: Completion,
     batch: Batch,
     state: State,
     /// An earlier attempt ended without saying whether it stored the batch.
     outcome_unknown: bool,
-    /// Some of its records have ended already; see [`remainder`].
-    remainder: Option<remainder::Remainder>,
     /// Its trace, if it is sampled: one span, whatever happens on its way.
     trace: Option<Box<SendTrace>>,
 }
@@ -256,6 +258,14 @@ impl Pipeline {
         span < self.shared.options.in_flight as u64
     }
 
+    /// How many batches at the front of the window may be in flight. A divided batch can overfill the window.
+    fn sendable(&self) -> usize {
+        let oldest = self.window.front().map_or(0, |sent| sent.number);
+        let in_flight = self.shared.options.in_flight as u64;
+        let within = self.window.iter().take_while(|sent| sent.number - oldest < in_flight).count();
+        self.window.iter().take(within).position(|sent| sent.mixes_ids).map_or(within, |index| index + 1)
+    }
+
     /// Whether the leader's node has so many batches to answer that few large ones are faster than many small ones.
     fn is_leader_busy(&self) -> bool {
         self.stream.as_ref().is_some_and(|(stream, _)| stream.is_busy())
@@ -309,12 +319,12 @@ impl Pipeline {
             tried: pending.since,
             held: pending.held,
             atomic: pending.atomic,
+            mixes_ids: !pending.atomic && (1..pending.count).contains(&pending.with_id),
             expected_offset: pending.expected_offset,
-            done: pending.done,
+            completion: Completion::Whole(pending.done),
             batch: Batch { header, body },
             state: State::Pending,
             outcome_unknown: false,
-            remainder: None,
             trace: pending.trace,
         });
         self.next_number += 1;
@@ -322,7 +332,10 @@ impl Pipeline {
 
     /// Sends what is pending, in order, unless it is not the time or what is on the way went elsewhere.
     async fn send_pending(&mut self) {
-        if !self.window.iter().any(Sent::is_pending) || self.pause_until.is_some_and(|at| at > self.now()) {
+        let sendable = self.sendable();
+        if !self.window.iter().take(sendable).any(Sent::is_pending)
+            || self.pause_until.is_some_and(|at| at > self.now())
+        {
             return;
         }
         self.pause_until = None;
@@ -350,7 +363,7 @@ impl Pipeline {
         if self.scope.as_ref().is_some_and(|scope| !scope.touch()) {
             return; // it was aborted meanwhile, perhaps before anything was sent
         }
-        for place in 0..self.window.len() {
+        for place in 0..sendable {
             if !self.window[place].is_pending() {
                 continue;
             }
@@ -512,10 +525,14 @@ impl Pipeline {
         self.turn.pass();
         self.recovering |= attempt.is_err();
         if let Some(sent) = self.window.get_mut(place) {
+            self.recovering |= attempt.as_ref().is_ok_and(|stored| sent.is_partial_duplicate(stored));
             sent.state = State::Answered(attempt);
         }
         while let Some(State::Answered(Ok(_))) = self.window.front().map(|sent| &sent.state) {
-            if let Some(Sent { state: State::Answered(Ok(stored)), .. }) = self.window.front() {
+            if let Some(front @ Sent { state: State::Answered(Ok(stored)), .. }) = self.window.front() {
+                if front.is_partial_duplicate(stored) {
+                    break; // `recover` divides it
+                }
                 let stored = stored.clone();
                 self.backoff.reset();
                 self.given_up = false; // what came before it was stored, or this could not be
@@ -543,12 +560,7 @@ impl Pipeline {
     fn settle(&self, mut sent: Sent, outcome: Result<Stored>) {
         self.note(outcome.as_ref().err());
         self.traced(&mut sent, outcome.as_ref());
-        let settled = match sent.remainder {
-            Some(remainder) => Settled::Each(Arc::new(remainder.complete(outcome))),
-            None => Settled::All(outcome),
-        };
-        let _ = sent.done.send(settled);
-        self.shared.settled(sent.id, sent.held);
+        self.complete(sent, outcome);
     }
 
     /// Its span is over, if it has one.

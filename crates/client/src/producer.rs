@@ -7,6 +7,8 @@
 //! - No record is stored twice by this producer's own retries, unless [`ProducerOptions::idempotence`] is off.
 //! - Every [`Delivery`] ends: with an offset, with an error after which the record certainly is not stored,
 //!   or, if the outcome is unknown, with an error whose class says so.
+//! - In a topic with a deduplication window, a record that repeats a message id is reported as a duplicate, also if the
+//!   first copy is in the same batch or still in flight.
 //! - Records gathered by linger are not atomic as a batch; [`Producer::send_batch`] is.
 
 use crate::batcher::{Bounds, JoinTrace, SettledLater};

@@ -307,6 +307,10 @@ impl Encodable {
         self.wire.key.as_deref().or(self.wire.message_id.as_deref().map(str::as_bytes))
     }
 
+    pub(crate) fn has_message_id(&self) -> bool {
+        self.wire.message_id.is_some()
+    }
+
     /// Appends it to a body whose batch has this base timestamp.
     pub(crate) fn put(mut self, body: &mut BytesMut, base: TimestampMs) {
         self.wire.timestamp_delta = self.timestamp.wrapping_sub(base);

@@ -1,7 +1,8 @@
 //! After a failure: what is tried again, what ends and how, and with which stamps the rest goes on.
 
-use super::{Pipeline, Sent, State, remainder::Remainder, unanswered};
-use crate::batcher::Settled;
+use super::remainder::Division;
+use super::{Pipeline, Sent, State, unanswered};
+use crate::batcher::Stored;
 use crate::error::Error;
 use crate::produce_stream::Refused;
 use flotilla_types::{Action, Mutant, Reason, Sequence, planted};
@@ -70,7 +71,7 @@ impl Pipeline {
                 State::Answered(Ok(stored)) => {
                     // Stored behind a batch that was refused for good: the count is not what we think.
                     damage.fence |= damage.hole.is_some();
-                    self.settle(sent, Ok(stored));
+                    kept.extend(self.acknowledge(sent, stored, &mut damage));
                     continue;
                 }
                 State::Pending | State::Waiting { .. } => {
@@ -78,6 +79,12 @@ impl Pipeline {
                     continue;
                 }
             };
+            // A partition checks the sequence before the message ids, so a refusal for the ids proves that no earlier
+            // attempt was stored. A delayed copy is refused for the same ids.
+            let for_ids = matches!(error.reason(), Some(Reason::AlreadyExists | Reason::InvalidRecord));
+            if for_ids && !records.is_empty() && self.is_stamped() {
+                sent.outcome_unknown = false;
+            }
             sent.outcome_unknown |= error.is_outcome_unknown();
             let head = kept.is_empty() && damage.hole.is_none() && !damage.fence;
             let verdict = match verdict(&error, head, sent.outcome_unknown, self.scope.is_some()) {
@@ -105,33 +112,47 @@ impl Pipeline {
             }
         }
         self.window = self.repair(kept, damage).await;
+        self.renumber();
         if let Some(error) = first.filter(|_| !self.window.is_empty()) {
             self.schedule_retry(error);
         }
     }
 
-    /// Ends a batch; if the server named single records of it, the others go on as a smaller batch.
-    fn split(&self, sent: Sent, error: Error, records: &[(u32, Error)], damage: &mut Damage) -> Option<Sent> {
-        if !sent.outcome_unknown && !sent.atomic && !records.is_empty() {
-            return match Remainder::without(sent, records) {
-                Ok(rest) => Some(rest),
-                Err(ended) => {
-                    let (mut sent, settled) = *ended;
-                    let failed = settled.iter().find_map(|outcome| outcome.as_ref().err());
-                    self.note(failed);
-                    if let Some(outcome) = failed.map(Err).or_else(|| settled.first().map(Result::as_ref)) {
-                        self.traced(&mut sent, outcome);
-                    }
-                    let _ = sent.done.send(Settled::Each(settled.into()));
-                    self.shared.settled(sent.id, sent.held);
-                    None
-                }
-            };
+    /// Gives each part of a divided batch a number of its own.
+    fn renumber(&mut self) {
+        let mut next = 0;
+        for sent in &mut self.window {
+            sent.number = sent.number.max(next);
+            next = sent.number + 1;
+        }
+        self.next_number = self.next_number.max(next);
+    }
+
+    /// Ends an acknowledged batch. Returns a batch with the records that the acknowledgement does not cover.
+    fn acknowledge(&self, mut sent: Sent, stored: Stored, damage: &mut Damage) -> Vec<Sent> {
+        let Some(division) = Division::after_duplicate(&sent, &stored) else {
+            self.settle(sent, Ok(stored));
+            return Vec::new();
+        };
+        // The partition has counted the batch, so the rest follows it in the sequence.
+        sent.number += 1;
+        let count = u64::from(sent.batch.header.record_count);
+        if let Some(stamp) = &mut sent.batch.header.producer {
+            stamp.base_sequence = Sequence(stamp.base_sequence.get() + count);
+            damage.hole.get_or_insert(stamp.base_sequence);
+        }
+        self.divide(sent, division)
+    }
+
+    /// Ends a refused batch. Returns batches with the records that the refusal does not concern.
+    fn split(&self, sent: Sent, error: Error, records: &[(u32, Error)], damage: &mut Damage) -> Vec<Sent> {
+        if let Some(division) = Division::after_refusal(&sent, &error, records) {
+            return self.divide(sent, division);
         }
         damage.fence |= sent.outcome_unknown;
         let error = if sent.outcome_unknown { error.with_outcome_unknown() } else { error };
         self.settle(sent, Err(error.context(format!("partition {}", self.name()))));
-        None
+        Vec::new()
     }
 
     /// Gives the remaining batches stamps that cannot store anything twice.

@@ -1,77 +1,248 @@
-//! A batch that was refused because of single records goes on without them.
+//! Divides a batch after a response that concerns only some of its records, so that a record's outcome does not depend
+//! on which records share its batch.
 //!
-//! A topic with a dedup window refuses a batch of which some records are known and some are not, and
-//! names the known ones with their first offsets. Those have their answer; the others are still to be
-//! stored. Only batches that this producer put together are split, never one whose caller asked for it
-//! to be atomic, nor one whose earlier attempt may have been stored.
+//! | Response | Records that end | Sent again |
+//! | --- | --- | --- |
+//! | two records have the same message id | each repeat, as a duplicate of its first copy | the others |
+//! | some message ids are known, or records are invalid | those records | the others |
+//! | the batch exceeds the topic's limit | | all, in smaller batches |
+//! | duplicate, by the ids of only some records | the records with ids | the records without |
+//!
+//! Only the first row applies to an atomic batch. A batch that an earlier attempt may have stored is not divided.
 
-use super::{Sent, State};
-use crate::batcher::{Stored, pack};
+use super::{Pipeline, Sent, State};
+use crate::batcher::{Settled, Stored, pack};
 use crate::error::{Error, Result};
-use crate::record::WireRecords;
+use crate::record::{WireRecord, WireRecords};
 use bytes::Bytes;
-use flotilla_types::{Offset, Reason, compression};
+use flotilla_types::{Batch, BatchHeader, Offset, Reason, compression};
+use parking_lot::Mutex;
 use prost::Message;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use tokio::sync::oneshot;
 
-/// What a record error names when the record is stored already, as `ALREADY_EXISTS`.
+/// Metadata of an `ALREADY_EXISTS` record error: the offset of the first copy.
 const FIRST_OFFSET: &str = "offset";
 
-/// How some records of a batch ended, and which are still on the way.
+/// Where a batch in the window reports its outcome.
 #[derive(Debug)]
-pub(super) struct Remainder {
-    /// By place in the batch as it was gathered.
-    settled: Vec<Option<Result<Stored>>>,
-    /// Places of the records that are still on the way, in order.
-    rest: Vec<u32>,
+pub(super) enum Completion {
+    /// The batch is undivided.
+    Whole(oneshot::Sender<Settled>),
+    /// The batch holds the records at `indices` of the original batch. The last part to end reports all outcomes.
+    Part { outcomes: Arc<Mutex<Outcomes>>, indices: Vec<usize> },
 }
 
-type Ended = (Sent, Vec<Result<Stored>>);
+/// The outcomes of a divided batch, by index in the original batch.
+#[derive(Debug)]
+pub(super) struct Outcomes {
+    records: Vec<Option<Result<Stored>>>,
+    /// Records that repeat a message id, each with its first copy.
+    repeats: Vec<(usize, usize)>,
+    done: oneshot::Sender<Settled>,
+}
 
-impl Remainder {
-    /// The batch without the named records, or the outcome of all if none is left.
-    pub(super) fn without(mut sent: Sent, named: &[(u32, Error)]) -> std::result::Result<Sent, Box<Ended>> {
-        let count = sent.batch.header.record_count;
-        let before = sent
-            .remainder
-            .take()
-            .unwrap_or_else(|| Self { settled: vec![None; count as usize], rest: (0..count).collect() });
-        let Self { mut settled, rest } = before;
-        let mut left = Vec::new();
-        for (place, original) in rest.iter().enumerate() {
-            match named.iter().find(|(index, _)| *index as usize == place) {
-                Some((_, error)) => settled[*original as usize] = Some(record_outcome(error)),
-                None => left.push((place, *original)),
+impl Outcomes {
+    fn report(self) {
+        let Self { mut records, repeats, done } = self;
+        for (repeat, first) in repeats {
+            let duplicate = |stored: Stored| Stored { duplicate: true, ..stored };
+            records[repeat] = records[first].clone().map(|outcome| outcome.map(duplicate));
+        }
+        let missing = || Err(Error::outcome_unknown("no outcome was reported for this record"));
+        let records = records.into_iter().map(|outcome| outcome.unwrap_or_else(missing)).collect();
+        let _ = done.send(Settled::Each(Arc::new(records)));
+    }
+}
+
+/// How to divide a batch. Each index into `records` is in exactly one of the other fields.
+#[derive(Debug, Default)]
+pub(super) struct Division {
+    records: Vec<WireRecord>,
+    ended: Vec<(usize, Result<Stored>)>,
+    /// Records that repeat a message id, each with its first copy.
+    repeats: Vec<(usize, usize)>,
+    /// The batches to send instead, in order. None is empty.
+    parts: Vec<Vec<usize>>,
+}
+
+impl Division {
+    /// For a refused batch with these record errors; `None` if the refusal applies to the whole batch.
+    pub(super) fn after_refusal(sent: &Sent, error: &Error, record_errors: &[(u32, Error)]) -> Option<Self> {
+        if sent.outcome_unknown {
+            return None;
+        }
+        if record_errors.is_empty() {
+            let limit = exceeded_limit(error).filter(|_| !sent.atomic)?;
+            return Self::by_size(decode(sent)?, limit);
+        }
+        let records = decode(sent)?;
+        // The node names one repeat only, so all of them are found here.
+        let repeats =
+            if error.reason() == Some(Reason::InvalidRecord) { repeats(&records) } else { Vec::new() };
+        if !repeats.is_empty() {
+            return Some(Self::without(records, Vec::new(), repeats));
+        }
+        let named = record_errors.iter().map(|(index, error)| (*index as usize, record_outcome(error)));
+        let ended: Vec<_> = named.filter(|(index, _)| *index < records.len()).collect();
+        (!sent.atomic && !ended.is_empty()).then(|| Self::without(records, ended, Vec::new()))
+    }
+
+    /// For an acknowledged batch; `None` unless [`Sent::is_partial_duplicate`].
+    pub(super) fn after_duplicate(sent: &Sent, stored: &Stored) -> Option<Self> {
+        if !sent.is_partial_duplicate(stored) {
+            return None;
+        }
+        let records = decode(sent)?;
+        let with_id = (0..records.len()).filter(|index| records[*index].message_id.is_some());
+        let ended = with_id.map(|index| (index, Ok(stored.record(index)))).collect();
+        Some(Self::without(records, ended, Vec::new()))
+    }
+
+    /// One part with the records that neither end nor repeat.
+    fn without(
+        records: Vec<WireRecord>,
+        ended: Vec<(usize, Result<Stored>)>,
+        repeats: Vec<(usize, usize)>,
+    ) -> Self {
+        let removed: HashSet<usize> =
+            ended.iter().map(|(index, _)| *index).chain(repeats.iter().map(|(index, _)| *index)).collect();
+        let rest: Vec<usize> = (0..records.len()).filter(|index| !removed.contains(index)).collect();
+        let parts = if rest.is_empty() { Vec::new() } else { vec![rest] };
+        Self { records, ended, repeats, parts }
+    }
+
+    /// Parts of at most `limit` bytes. A larger record gets a part of its own.
+    fn by_size(records: Vec<WireRecord>, limit: usize) -> Option<Self> {
+        let mut parts: Vec<Vec<usize>> = Vec::new();
+        let mut part_bytes = 0;
+        for (index, record) in records.iter().enumerate() {
+            let len = record.encoded_len();
+            let bytes = 1 + prost::length_delimiter_len(len) + len;
+            part_bytes += bytes;
+            match parts.last_mut() {
+                Some(part) if part_bytes <= limit => part.push(index),
+                _ => {
+                    parts.push(vec![index]);
+                    part_bytes = bytes;
+                }
             }
         }
-        let body = if left.len() == rest.len() { None } else { keep(&sent, &left) };
-        let (Some(body), false) = (body, left.is_empty()) else {
-            let undecided = || Err(Error::fatal(Reason::InvalidRecord, "batch was refused"));
-            let all = settled.into_iter().map(|outcome| outcome.unwrap_or_else(undecided)).collect();
-            return Err(Box::new((sent, all)));
+        (parts.len() > 1).then(|| Self { records, parts, ..Self::default() })
+    }
+}
+
+impl Sent {
+    /// Whether the partition reported a duplicate because the message ids match an earlier batch, although some records
+    /// have no id. Those records were not stored.
+    pub(super) fn is_partial_duplicate(&self, stored: &Stored) -> bool {
+        stored.duplicate && self.mixes_ids && !self.outcome_unknown
+    }
+}
+
+impl Pipeline {
+    /// Ends the records that have an outcome, and returns batches with the others. These still have the stamp and the
+    /// number of `sent`.
+    pub(super) fn divide(&self, mut sent: Sent, division: Division) -> Vec<Sent> {
+        let Division { records, ended, repeats, parts } = division;
+        let failed = ended.iter().find_map(|(_, outcome)| outcome.as_ref().err());
+        self.note(failed);
+        if parts.is_empty()
+            && let Some(outcome) = failed.map(Err).or(ended.first().map(|(_, outcome)| outcome.as_ref()))
+        {
+            self.traced(&mut sent, outcome);
+        }
+        let (outcomes, indices) = match sent.completion {
+            Completion::Whole(done) => {
+                let outcomes = Outcomes { records: vec![None; records.len()], repeats: Vec::new(), done };
+                (Arc::new(Mutex::new(outcomes)), (0..records.len()).collect::<Vec<_>>())
+            }
+            Completion::Part { outcomes, indices } => (outcomes, indices),
         };
-        let (compression, body) = pack(sent.batch.header.compression, body);
-        sent.batch.header.compression = compression;
-        sent.batch.header.record_count = left.len() as u32;
-        sent.batch.body = body;
-        sent.state = State::Pending;
-        sent.remainder =
-            Some(Self { settled, rest: left.into_iter().map(|(_, original)| original).collect() });
-        Ok(sent)
+        {
+            let mut outcomes = outcomes.lock();
+            for (index, outcome) in ended {
+                outcomes.records[indices[index]] = Some(outcome);
+            }
+            outcomes
+                .repeats
+                .extend(repeats.iter().map(|(repeat, first)| (indices[*repeat], indices[*first])));
+        }
+        let mut batches = Vec::with_capacity(parts.len());
+        for part in parts {
+            let kept: Vec<WireRecord> = part.iter().map(|index| records[*index].clone()).collect();
+            let with_id = kept.iter().filter(|record| record.message_id.is_some()).count();
+            let body = WireRecords { records: kept }.encode_to_vec();
+            let (compression, body) = pack(self.shared.options.compression, body.into());
+            let header = BatchHeader { record_count: part.len() as u32, compression, ..sent.batch.header };
+            batches.push(Sent {
+                id: sent.id,
+                number: sent.number,
+                since: sent.since,
+                tried: sent.tried,
+                held: sent.held,
+                atomic: sent.atomic,
+                mixes_ids: !sent.atomic && (1..part.len()).contains(&with_id),
+                expected_offset: sent.expected_offset,
+                completion: Completion::Part {
+                    outcomes: Arc::clone(&outcomes),
+                    indices: part.iter().map(|index| indices[*index]).collect(),
+                },
+                batch: Batch { header: header.with_checksum(&body), body },
+                state: State::Pending,
+                outcome_unknown: false,
+                trace: sent.trace.take(),
+            });
+        }
+        self.release(outcomes, sent.id, sent.held);
+        batches
     }
 
-    /// How every record of the batch as gathered ended, now that the rest has.
-    pub(super) fn complete(self, outcome: Result<Stored>) -> Vec<Result<Stored>> {
-        let Self { mut settled, rest } = self;
-        for (place, original) in rest.into_iter().enumerate() {
-            settled[original as usize] = Some(
-                outcome
-                    .clone()
-                    .map(|stored| Stored { base_offset: stored.base_offset.plus(place as u64), ..stored }),
-            );
+    /// Reports the outcome of a batch or of a part.
+    pub(super) fn complete(&self, sent: Sent, outcome: Result<Stored>) {
+        match sent.completion {
+            Completion::Whole(done) => {
+                let _ = done.send(Settled::All(outcome));
+                self.shared.settled(sent.id, sent.held);
+            }
+            Completion::Part { outcomes, indices } => {
+                for (index, original) in indices.into_iter().enumerate() {
+                    outcomes.lock().records[original] =
+                        Some(outcome.clone().map(|stored| stored.record(index)));
+                }
+                self.release(outcomes, sent.id, sent.held);
+            }
         }
-        let undecided = || Err(Error::outcome_unknown("the batch did not say how this record ended"));
-        settled.into_iter().map(|outcome| outcome.unwrap_or_else(undecided)).collect()
     }
+
+    /// Ends the original batch unless another part of it is still in the window.
+    fn release(&self, outcomes: Arc<Mutex<Outcomes>>, id: u64, held: usize) {
+        if let Some(outcomes) = Arc::into_inner(outcomes) {
+            outcomes.into_inner().report();
+            self.shared.settled(id, held);
+        }
+    }
+}
+
+/// The limit in bytes, if the batch was refused for its size.
+pub(super) fn exceeded_limit(error: &Error) -> Option<usize> {
+    let limit = error.metadata().get("limit").filter(|_| error.reason() == Some(Reason::BatchTooLarge))?;
+    limit.parse().ok()
+}
+
+/// The records that repeat a message id, each with its first copy.
+fn repeats(records: &[WireRecord]) -> Vec<(usize, usize)> {
+    let mut first_copies: HashMap<&str, usize> = HashMap::new();
+    let mut repeats = Vec::new();
+    for (index, record) in records.iter().enumerate() {
+        let Some(id) = record.message_id.as_deref() else { continue };
+        let first = *first_copies.entry(id).or_insert(index);
+        if first != index {
+            repeats.push((index, first));
+        }
+    }
+    repeats
 }
 
 fn record_outcome(error: &Error) -> Result<Stored> {
@@ -82,11 +253,9 @@ fn record_outcome(error: &Error) -> Result<Stored> {
     }
 }
 
-/// The body with only these records; `None` if it cannot be read, which this producer wrote itself.
-fn keep(sent: &Sent, left: &[(usize, u32)]) -> Option<Bytes> {
+/// The records of a batch that this producer encoded.
+fn decode(sent: &Sent) -> Option<Vec<WireRecord>> {
     let mut raw = Vec::new();
     compression::decompress(sent.batch.header.compression, &sent.batch.body, &mut raw).ok()?;
-    let records = WireRecords::decode(Bytes::from(raw)).ok()?.records;
-    let kept = left.iter().map(|(place, _)| records.get(*place).cloned()).collect::<Option<Vec<_>>>()?;
-    Some(WireRecords { records: kept }.encode_to_vec().into())
+    Some(WireRecords::decode(Bytes::from(raw)).ok()?.records)
 }

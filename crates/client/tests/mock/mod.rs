@@ -10,6 +10,7 @@
 
 pub mod groups;
 pub mod queue;
+mod records;
 mod services;
 pub mod transactions;
 
@@ -74,6 +75,12 @@ pub struct Partition {
     pub aborted: HashSet<(i64, i64)>,
     /// Every fetch is answered so.
     pub fetches_always: Option<Failure>,
+    /// Whether the topic has a deduplication window.
+    pub deduplicates: bool,
+    /// Records with this value are refused.
+    pub invalid_value: Option<&'static str>,
+    /// Larger batches are refused.
+    pub max_batch_bytes: Option<usize>,
 }
 
 /// A span that a node keeps.
@@ -468,7 +475,19 @@ impl Partition {
         let sent = batch_from_wire(request.batch.clone().unwrap()).unwrap();
         let batch = sent.batch;
         assert!(batch.header.verify(&batch.body), "the producer sends a checksum");
+        if let Some(limit) = self.max_batch_bytes.filter(|limit| batch.body.len() > *limit) {
+            return refused(
+                request,
+                &Failure::new(Reason::BatchTooLarge, "too large").with("limit", limit),
+                &[],
+            );
+        }
         let Some(stamp) = batch.header.producer else {
+            match self.check_records(request, &batch) {
+                Err(refusal) => return *refusal,
+                Ok(Some(first)) => return answered(request, first, true),
+                Ok(None) => {}
+            }
             // Without a sequence: whatever comes is stored.
             let base = self.next_offset;
             self.next_offset += u64::from(batch.header.record_count);
@@ -499,7 +518,11 @@ impl Partition {
             }
             _ => {}
         }
-        let base = self.next_offset;
+        let first_copy = match self.check_records(request, &batch) {
+            Ok(first_copy) => first_copy,
+            Err(refusal) => return *refusal,
+        };
+        let base = first_copy.unwrap_or(self.next_offset);
         let producer = self.producers.entry(id).or_default();
         if epoch > producer.epoch {
             producer.last.clear();
@@ -510,9 +533,11 @@ impl Partition {
         if producer.last.len() > 5 {
             producer.last.pop_front();
         }
-        self.batches.push((base, self.term, batch));
-        self.next_offset += count as u64;
-        answered(request, base, false)
+        if first_copy.is_none() {
+            self.batches.push((base, self.term, batch));
+            self.next_offset += count as u64;
+        }
+        answered(request, base, first_copy.is_some())
     }
 }
 
