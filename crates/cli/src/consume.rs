@@ -20,7 +20,8 @@ const LETTERS: &str = "Letters of --format: %t topic, %p partition, %o offset, %
     value, %% percent. Keys, values and headers take {hex}, {base64}, {json}: %v{hex}. Times take {rfc3339}, {s}, \
     {ms} or a strftime layout: %d{%H:%M:%S}. \\n \\t \\xNN are bytes.\n\n\
     Offsets: start, end, N, +N after the start, -N before the end, @TIME (RFC 3339, a date, Unix milliseconds, \
-    or -1h from now; the time when the log took the record), FROM:TO up to but without TO.";
+    or -1h from now; the time when the log took the record), FROM:TO up to but without TO. Without an end or \
+    --partition, partitions that are added later are read from their start.";
 
 /// `flotilla consume`.
 #[derive(Debug, Args)]
@@ -258,6 +259,10 @@ async fn assign(
         return Err(Failed::NotFound(format!("partition {topic}/{missing} does not exist")));
     }
     let name = TopicName::new(topic).map_err(|error| Failed::Usage(error.to_string()))?;
+    // A range ends in the partitions that exist now.
+    if reading.partitions.is_empty() && to.is_none() {
+        consumer.follow_topic(topic, from.len() as u32)?;
+    }
     for (place, (partition, offset)) in from.into_iter().enumerate() {
         if !reading.partitions.is_empty() && !reading.partitions.contains(&partition.get()) {
             continue;

@@ -5,6 +5,7 @@
 //! - Per partition every record from the position on comes once and in order. A hole or a broken batch is
 //!   an error that names partition and offset; the partition then stands still until a seek.
 //! - A position outside the log is an error, unless the options say where to go on.
+//! - After [`Consumer::assign_topic`], partitions that are added to the topic are read from their first record.
 //! - While a leader is away the consumer waits and follows; [`Consumer::trouble`] says why nothing comes.
 
 use crate::client::Inner;
@@ -12,6 +13,7 @@ use crate::config::ConsumerOptions;
 use crate::error::{Error, Result};
 use crate::fetcher::{Arrival, Chunk, Fetcher, Order, PrefetchLimit, Progress};
 use crate::record::ConsumedRecord;
+use crate::routes::Routes;
 use crate::task::Owned;
 use crate::throttle::Throttle;
 use crate::traces::Trail;
@@ -48,6 +50,9 @@ pub struct Consumer {
     sender: mpsc::Sender<Arrival>,
     arrivals: mpsc::Receiver<Arrival>,
     partitions: HashMap<(TopicName, PartitionId), Assigned>,
+    /// Topics whose added partitions are assigned automatically, each with its last known partition count.
+    followed: HashMap<TopicName, u32>,
+    routes: watch::Receiver<Arc<Routes>>,
     /// Records of the last arrival that [`Consumer::next`] has not given out.
     current: Option<(TopicName, PartitionId, std::vec::IntoIter<ConsumedRecord>, Chunk)>,
     next_order: u64,
@@ -86,6 +91,7 @@ impl Consumer {
     fn with(client: Arc<Inner>, options: ConsumerOptions, trail: Option<Arc<Trail>>, in_group: bool) -> Self {
         let (sender, arrivals) = mpsc::channel(ARRIVALS_MAX);
         let prefetch = Arc::new(PrefetchLimit::new(&options));
+        let routes = client.metadata.watch();
         Self {
             client,
             options,
@@ -93,6 +99,8 @@ impl Consumer {
             sender,
             arrivals,
             partitions: HashMap::new(),
+            followed: HashMap::new(),
+            routes,
             current: None,
             next_order: 0,
             trail,
@@ -129,13 +137,52 @@ impl Consumer {
         Ok(())
     }
 
-    /// Begins to read all partitions that a topic has now, and says how many those are.
+    /// Starts to read all partitions of a topic at `position`, and returns their count. Partitions that are added later
+    /// are read from their first record, as with [`Self::follow_topic`].
     pub async fn assign_topic(&mut self, topic: &str, position: Position) -> Result<u32> {
         let count = self.client.metadata.topic(topic).await?.partitions.len() as u32;
         for partition in 0..count {
             self.assign(topic, PartitionId(partition), position)?;
         }
+        self.follow_topic(topic, count)?;
         Ok(count)
+    }
+
+    /// Assigns the partitions that a topic has or gets beyond its first `partition_count`, each at its first record.
+    /// Use it after [`Self::assign`] for the existing partitions, if those need different positions. Partitions are
+    /// assigned while the application polls.
+    pub fn follow_topic(&mut self, topic: &str, partition_count: u32) -> Result<()> {
+        let topic = TopicName::new(topic).map_err(|error| Error::invalid(error.to_string()))?;
+        self.followed.insert(topic, partition_count);
+        // The topic may have grown since the caller counted its partitions.
+        self.routes.mark_changed();
+        Ok(())
+    }
+
+    /// Adjusts the assignment to the partition counts of followed topics.
+    fn sync_partitions(&mut self) -> Result<()> {
+        let routes = Arc::clone(&self.routes.borrow_and_update());
+        let mut changed = Vec::new();
+        for (topic, known) in &mut self.followed {
+            // The fetchers report a topic that was deleted.
+            let Some(route) = routes.topic(topic.as_str()) else { continue };
+            let count = route.partitions.len() as u32;
+            if count != *known {
+                changed.push((topic.clone(), std::mem::replace(known, count), count));
+            }
+        }
+        for (topic, before, count) in changed {
+            for partition in (before..count).map(PartitionId) {
+                if !self.partitions.contains_key(&(topic.clone(), partition)) {
+                    self.assign(topic.as_str(), partition, Position::Start)?;
+                }
+            }
+            // The topic was recreated with fewer partitions. The fetchers of the remaining ones report that.
+            for partition in (count..before).map(PartitionId) {
+                self.unassign(topic.as_str(), partition)?;
+            }
+        }
+        Ok(())
     }
 
     /// Stops reading a partition.
@@ -261,8 +308,16 @@ impl Consumer {
     /// The next arrival that answers a partition's present order.
     async fn arrival(&mut self) -> Result<((TopicName, PartitionId), Chunk)> {
         loop {
+            let arrival = tokio::select! {
+                biased;
+                Ok(()) = self.routes.changed(), if !self.followed.is_empty() => {
+                    self.sync_partitions()?;
+                    continue;
+                }
+                arrival = self.arrivals.recv() => arrival,
+            };
             // The consumer holds a sender itself, so the channel stays open.
-            let Some(arrival) = self.arrivals.recv().await else { return std::future::pending().await };
+            let Some(arrival) = arrival else { return std::future::pending().await };
             let key = (arrival.topic, arrival.partition);
             let wanted = self.partitions.get(&key).is_some_and(|p| p.orders.borrow().number == arrival.order);
             if wanted {

@@ -33,6 +33,7 @@ use parking_lot::Mutex;
 use remainder::Completion;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
 use turn::Turn;
@@ -54,6 +55,8 @@ pub(crate) struct PartitionQueue {
     pub(crate) wake: Notify,
     /// What its batches are part of.
     pub(crate) parent: BatchParent,
+    /// The size at which the topic's batches are closed; shared by its partitions.
+    pub(crate) batch_bytes: Arc<AtomicUsize>,
 }
 
 /// A batch in the window.

@@ -30,7 +30,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use tokio::sync::{Notify, Semaphore};
 
@@ -90,7 +90,8 @@ impl Shared {
 #[derive(Debug)]
 struct Topic {
     name: TopicName,
-    bounds: Bounds,
+    /// The size at which batches are closed. Pipelines lower it when the topic's limit was lowered.
+    batch_bytes: Arc<AtomicUsize>,
     queues: Mutex<HashMap<PartitionId, Arc<PartitionQueue>>>,
     /// Where records without key go, as long as their batch is gathering.
     sticky: Mutex<Option<PartitionId>>,
@@ -237,7 +238,9 @@ impl Producer {
                 return Err(closed());
             }
             let join_trace = self.shared.join_trace(queue.parent, now);
-            batcher.add(record, now, topic.bounds, || self.shared.begin_batch(), join_trace)
+            let bytes = topic.batch_bytes.load(Ordering::Relaxed);
+            let bounds = Bounds { bytes, records: self.shared.options.batch_records };
+            batcher.add(record, now, bounds, || self.shared.begin_batch(), join_trace)
         };
         if added.began || added.filled {
             queue.wake.notify_one();
@@ -257,7 +260,8 @@ impl Producer {
         let mut records = records.into_iter().map(|r| self.measure(r)).collect::<Result<Vec<_>>>()?;
         let topic = self.topic(topic).await?;
         self.partition_count(&topic, Some(partition))?;
-        let limit = topic.bounds.bytes.max(self.shared.client.batch_limit(topic.name.as_str()).await);
+        let limit = self.shared.client.batch_limit(topic.name.as_str()).await;
+        let limit = limit.max(topic.batch_bytes.load(Ordering::Relaxed));
         if records.iter().map(Encodable::max_len).sum::<usize>() > limit {
             records.iter_mut().for_each(Encodable::without_room); // a batch is not refused for its traces
         }
@@ -357,11 +361,9 @@ impl Producer {
         let checked = TopicName::new(name).map_err(|error| Error::invalid(error.to_string()))?;
         self.shared.client.metadata.topic(name).await?;
         let limit = self.shared.client.batch_limit(name).await;
-        let options = &self.shared.options;
-        let bounds = Bounds { bytes: options.batch_bytes.min(limit), records: options.batch_records };
         let made = Topic {
             name: checked.clone(),
-            bounds,
+            batch_bytes: Arc::new(AtomicUsize::new(self.shared.options.batch_bytes.min(limit))),
             queues: Mutex::new(HashMap::new()),
             sticky: Mutex::new(None),
         };
@@ -389,7 +391,8 @@ impl Producer {
         let queue = queues.entry(partition).or_insert_with(|| {
             let scope = self.scope.read().clone();
             let parent = scope.as_ref().map_or(BatchParent::Nothing, |scope| scope.batch_parent());
-            let queue = Arc::new(PartitionQueue { parent, ..PartitionQueue::default() });
+            let batch_bytes = Arc::clone(&topic.batch_bytes);
+            let queue = Arc::new(PartitionQueue { parent, batch_bytes, ..PartitionQueue::default() });
             queue.batcher.lock().closed = self.closed.load(Ordering::Acquire);
             let shared = Arc::clone(&self.shared);
             let pipeline = Pipeline::new(shared, topic.name.clone(), partition, Arc::clone(&queue), scope);
@@ -402,7 +405,8 @@ impl Producer {
     /// Stays with a partition while its batch gathers, then draws another, one with a leader if possible.
     fn sticky(&self, topic: &Topic, count: u32) -> (PartitionId, Arc<PartitionQueue>) {
         let mut sticky = topic.sticky.lock();
-        if let Some(partition) = *sticky {
+        // A recreated topic may have fewer partitions.
+        if let Some(partition) = sticky.filter(|partition| partition.get() < count) {
             let queue = self.queue(topic, partition);
             if queue.batcher.lock().is_gathering() {
                 return (partition, queue);

@@ -22,6 +22,7 @@ mod queue;
 mod queue_faults;
 mod queue_patterns;
 mod tls;
+mod topic_changes;
 mod traces;
 mod transactions;
 mod upgrade;

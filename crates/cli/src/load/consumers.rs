@@ -63,6 +63,9 @@ pub async fn run_bounded(
     let from = resolve(&admin, topic, span.from, Isolation::ReadCommitted).await?;
     let to = resolve(&admin, topic, span.to.unwrap_or(Point::End), Isolation::ReadCommitted).await?;
     let mut consumer = client.consumer(ConsumerOptions::default());
+    if arguments.records.is_some() {
+        consumer.follow_topic(topic, from.len() as u32)?;
+    }
     let mut ends: BTreeMap<PartitionId, Offset> = BTreeMap::new();
     for ((partition, from), (_, to)) in from.into_iter().zip(to) {
         if from < to || arguments.records.is_some() {

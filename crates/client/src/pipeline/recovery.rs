@@ -1,12 +1,13 @@
 //! After a failure: what is tried again, what ends and how, and with which stamps the rest goes on.
 
-use super::remainder::Division;
+use super::remainder::{Division, exceeded_limit};
 use super::{Pipeline, Sent, State, unanswered};
 use crate::batcher::Stored;
 use crate::error::Error;
 use crate::produce_stream::Refused;
 use flotilla_types::{Action, Mutant, Reason, Sequence, planted};
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 
 /// What is wrong with the sequences.
 #[derive(Debug, Default)]
@@ -146,6 +147,9 @@ impl Pipeline {
 
     /// Ends a refused batch. Returns batches with the records that the refusal does not concern.
     fn split(&self, sent: Sent, error: Error, records: &[(u32, Error)], damage: &mut Damage) -> Vec<Sent> {
+        if let Some(limit) = exceeded_limit(&error) {
+            self.queue.batch_bytes.fetch_min(limit, Ordering::Relaxed);
+        }
         if let Some(division) = Division::after_refusal(&sent, &error, records) {
             return self.divide(sent, division);
         }

@@ -101,6 +101,8 @@ pub struct Cluster {
     pub advertised: Mutex<Vec<String>>,
     pub traces: Mutex<Vec<KeptSpan>>,
     pub partitions: Mutex<Vec<Partition>>,
+    /// The topic's id in metadata. Locked after the partitions.
+    pub topic_id: Mutex<String>,
     pub faults: Mutex<VecDeque<Fault>>,
     pub changed: watch::Sender<u64>,
     /// The next fetches bring nothing, and the caller is to pause for so long, as one ahead of its quota.
@@ -148,6 +150,7 @@ impl Mock {
             advertised: Mutex::default(),
             traces: Mutex::default(),
             partitions: Mutex::new(partitions),
+            topic_id: Mutex::new(groups::TOPIC_ID.to_owned()),
             faults: Mutex::default(),
             changed: watch::Sender::new(1),
             pauses: Mutex::default(),
@@ -385,7 +388,9 @@ impl Cluster {
         answer.last_stable_offset = partition.stable() as i64;
         answer.log_start_offset = partition.log_start as i64;
         answer.next_offset = asked.fetch_offset;
-        if let Some(refusal) = &partition.fetches_always {
+        if asked.topic_id.as_ref().is_some_and(|id| *id != *self.topic_id.lock()) {
+            answer.error = Some(to_wire(&Failure::new(Reason::UnknownTopicOrPartition, "another topic id")));
+        } else if let Some(refusal) = &partition.fetches_always {
             answer.error = Some(to_wire(refusal));
         } else if partition.leader != Some(node) {
             answer.error = Some(to_wire(&self.not_leader(partition)));
@@ -436,7 +441,7 @@ impl Cluster {
                 .collect(),
             topics: vec![v1::metadata::TopicRoute {
                 topic: TOPIC.to_owned(),
-                topic_id: groups::TOPIC_ID.to_owned(),
+                topic_id: self.topic_id.lock().clone(),
                 leaders: partitions.iter().map(leader).collect(),
                 deleted: false,
             }],

@@ -1,0 +1,139 @@
+//! Long-lived consumers and producers follow changes of their topic.
+
+use crate::mock::{Mock, PROGRESS, Partition, TOPIC};
+use flotilla_client::types::{Compression, Offset, PartitionId, Reason};
+use flotilla_client::{
+    Client, Consumer, ConsumerOptions, Options, OutOfRange, Position, Producer, ProducerOptions, Record,
+};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const KEYS: u32 = 60;
+
+#[derive(Clone, Copy, Debug)]
+enum Change {
+    /// Adds partitions up to this count.
+    Grow(u32),
+    /// Deletes the topic and creates it with this many partitions.
+    Recreate(u32),
+}
+
+async fn connect(mock: &Mock) -> Client {
+    Client::connect(mock.endpoints(), Options::default()).await.unwrap()
+}
+
+/// Applies a change of the partition count, waits until the client's metadata has it, and returns the new count.
+async fn apply(mock: &Mock, client: &Client, change: Change) -> u32 {
+    let (Change::Grow(count) | Change::Recreate(count)) = change;
+    {
+        let mut partitions = mock.cluster.partitions.lock();
+        if matches!(change, Change::Recreate(_)) {
+            partitions.clear();
+            mock.cluster.topic_id.lock().push('0');
+        }
+        partitions.resize_with(count as usize, || Partition {
+            leader: Some(0),
+            term: 1,
+            ..Partition::default()
+        });
+    }
+    mock.cluster.changed.send_modify(|epoch| *epoch += 1);
+    let known = async {
+        let start = Position::Offset(Offset(0));
+        while client.consumer(ConsumerOptions::default()).assign_topic(TOPIC, start).await.unwrap() != count {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(PROGRESS, known).await.unwrap();
+    count
+}
+
+/// Produces one record per key, and returns their partitions and offsets.
+async fn produce(producer: &Producer) -> BTreeSet<(PartitionId, Offset)> {
+    let mut deliveries = Vec::new();
+    for key in 0..KEYS {
+        deliveries.push(producer.send(TOPIC, Record::new("x").key(key.to_string())).await.unwrap());
+    }
+    let stored = futures::future::try_join_all(deliveries).await.unwrap();
+    stored.iter().map(|stored| (stored.partition, stored.offset)).collect()
+}
+
+async fn consume(consumer: &mut Consumer) -> BTreeSet<(PartitionId, Offset)> {
+    let mut read = BTreeSet::new();
+    for _ in 0..KEYS {
+        let record = tokio::time::timeout(PROGRESS, consumer.next()).await.unwrap().unwrap();
+        read.insert((record.partition, record.offset));
+    }
+    read
+}
+
+#[tokio::test]
+async fn a_running_producer_and_consumer_use_all_partitions_after_a_change() {
+    use Change::{Grow, Recreate};
+    let cases = [
+        (Position::Start, vec![Grow(4), Grow(6)]),
+        (Position::End, vec![Grow(6)]),
+        (Position::Timestamp(0), vec![Grow(6)]),
+        (Position::Start, vec![Recreate(6)]),
+        (Position::Start, vec![Recreate(1), Grow(3)]),
+    ];
+    for (position, changes) in cases {
+        let case = format!("{position:?}, {changes:?}");
+        let mock = Mock::start(1, 2);
+        let client = connect(&mock).await;
+        let producer = client.producer(ProducerOptions::default());
+        let options = ConsumerOptions { out_of_range: OutOfRange::Earliest, ..ConsumerOptions::default() };
+        let mut consumer = client.consumer(options);
+        consumer.assign_topic(TOPIC, position).await.unwrap();
+        let positioned = async {
+            while (0..2).any(|partition| consumer.position(TOPIC, PartitionId(partition)).is_none()) {
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        };
+        tokio::time::timeout(PROGRESS, positioned).await.unwrap();
+        assert_eq!(produce(&producer).await, consume(&mut consumer).await, "{case}");
+        for change in changes {
+            let count = apply(&mock, &client, change).await;
+            let produced = produce(&producer).await;
+            let partitions: BTreeSet<u32> = produced.iter().map(|(partition, _)| partition.get()).collect();
+            assert_eq!(partitions, (0..count).collect::<BTreeSet<_>>(), "{case}");
+            assert_eq!(consume(&mut consumer).await, produced, "{case}");
+            assert_eq!(consumer.position(TOPIC, PartitionId(count)), None, "{case}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn chosen_and_unassigned_partitions_stay_as_they_are() {
+    let mock = Mock::start(1, 2);
+    let client = connect(&mock).await;
+    let mut chosen = client.consumer(ConsumerOptions::default());
+    chosen.assign(TOPIC, PartitionId(0), Position::Start).unwrap();
+    let mut following = client.consumer(ConsumerOptions::default());
+    following.assign_topic(TOPIC, Position::Start).await.unwrap();
+    following.unassign(TOPIC, PartitionId(1)).unwrap();
+    apply(&mock, &client, Change::Grow(3)).await;
+    let producer = client.producer(ProducerOptions::default());
+    for (partition, consumer) in [(0, &mut chosen), (2, &mut following)] {
+        producer.send_to(TOPIC, PartitionId(partition), Record::new("x")).await.unwrap().await.unwrap();
+        while consumer.next().await.unwrap().partition != PartitionId(partition) {}
+    }
+    let error = chosen.pause(TOPIC, PartitionId(2)).unwrap_err();
+    assert_eq!(error.reason(), Some(Reason::InvalidArgument), "not assigned");
+    assert!(following.pause(TOPIC, PartitionId(1)).is_err(), "not assigned again");
+}
+
+#[tokio::test]
+async fn a_running_producer_adopts_a_lower_batch_limit() {
+    let mock = Mock::start(1, 1);
+    let client = connect(&mock).await;
+    let producer = client.producer(ProducerOptions { compression: Compression::None, ..Default::default() });
+    produce(&producer).await;
+    mock.with_partition(0, |partition| partition.max_batch_bytes = Some(100));
+    assert_eq!(produce(&producer).await.len(), KEYS as usize);
+    let counts =
+        || (mock.heard("produce").len(), mock.with_partition(0, |partition| partition.batches.len()));
+    let (requests, batches) = counts();
+    produce(&producer).await;
+    assert_eq!(counts().0 - requests, counts().1 - batches, "no further batch is refused");
+}
