@@ -6,7 +6,10 @@
 use super::{Error, Request};
 use flotilla_types::trace::{Carried, LINKS_MAX, TraceContext};
 use flotilla_types::{BatchHeader, Compression, Mutant, compression, limits, planted, record};
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
+
+/// Keeps the hashes of bodies apart from those of message ids.
+const BATCH_ID_SEED: u64 = 1;
 
 /// What the check found out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,8 +93,18 @@ pub(crate) fn check(request: &Request, hash_ids: bool) -> Result<Checked, Error>
         compression::decompress(header.compression, &request.body, &mut scratch)?;
         record::walk(&scratch, header.record_count, &mut found)?;
     }
-    let Found { message_ids, creation, malformed, .. } = found;
+    let Found { mut message_ids, creation, malformed, .. } = found;
+    add_batch_id(&mut message_ids, header.record_count, &request.body);
     Ok(Checked { header, message_ids, creation, malformed })
+}
+
+/// In a batch where only some records have an id, gives the first one without an id the hash of the body. Otherwise
+/// another batch with the same ids would count as a repeat, and its other records would be lost.
+fn add_batch_id(message_ids: &mut Vec<(u32, u128)>, record_count: u32, body: &[u8]) {
+    let first_without = message_ids.iter().zip(0..).take_while(|((record, _), n)| record == n).count();
+    if !message_ids.is_empty() && first_without < record_count as usize {
+        message_ids.insert(first_without, (first_without as u32, xxh3_128_with_seed(body, BATCH_ID_SEED)));
+    }
 }
 
 #[cfg(test)]

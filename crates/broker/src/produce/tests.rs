@@ -205,3 +205,21 @@ async fn an_abandoned_batch_is_appended_and_gives_its_memory_back() {
     };
     tokio::time::timeout(Duration::from_secs(120), given_back).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn records_without_an_id_are_duplicates_only_in_an_identical_batch() {
+    let node = Node::start(config()).await;
+    let window = TopicConfig { dedup_window: Some(Duration::from_secs(60)), ..TopicConfig::default() };
+    let topic = node.topic("t", 1, window).await;
+    for (id, is_first) in [("a", true), ("b", false)] {
+        let send = async |value: &[u8]| {
+            let mut records = [record(b"x", Some(id)), record(value, None)];
+            records.rotate_left(usize::from(!is_first));
+            let sent = node.produce(batch_of(&topic, &body(&records), 2, Compression::None, None)).await;
+            sent.map(|response| response.duplicate).map_err(|error| error.describe().reason)
+        };
+        assert_eq!(send(b"one").await, Ok(false));
+        assert_eq!(send(b"one").await, Ok(true));
+        assert_eq!(send(b"another").await, Err(Reason::AlreadyExists));
+    }
+}

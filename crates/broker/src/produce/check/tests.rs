@@ -28,7 +28,7 @@ fn a_sound_batch_passes_in_every_compression() {
     for compression in [Compression::None, Compression::Lz4, Compression::Zstd] {
         let small = compression::compress(compression, &plain);
         let checked = check(&request(small, 2, compression), true).unwrap();
-        assert_eq!(checked.message_ids, [(0, xxh3_128(b"x"))]);
+        assert_eq!(checked.message_ids[0], (0, xxh3_128(b"x")));
     }
 }
 
