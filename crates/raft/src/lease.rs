@@ -153,7 +153,7 @@ impl Shard {
 
     /// Whether this node and the peers that satisfy `counts` are a majority; during a membership change, of both the
     /// old and the new voters.
-    fn is_majority(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+    pub(crate) fn is_majority(&self, counts: impl Fn(NodeId) -> bool) -> bool {
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
         membership.membership().get_joint_config().iter().all(|voters| {
             let nodes = voters.iter().copied().map(crate::types::node);

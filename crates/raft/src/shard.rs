@@ -388,11 +388,7 @@ impl Shard {
     /// Why no majority answered the leader in time: replicas are unreachable, or they are reachable and their
     /// disks are behind.
     pub(crate) fn why_no_majority(&self) -> ProposeError {
-        let voters = self.leadership().voters;
-        let is_there = |id: &&NodeId| {
-            **id == self.links.node || (self.links.is_reachable(**id) && !self.peers_without_shard.has(**id))
-        };
-        if 2 * voters.iter().filter(is_there).count() > voters.len() {
+        if self.is_majority(|node| self.links.is_reachable(node) && !self.peers_without_shard.has(node)) {
             ProposeError::Overloaded
         } else {
             NO_MAJORITY
