@@ -144,7 +144,7 @@ where
     let (connection, error) = loop {
         let connection = tokio::time::timeout(timeout, client.pool.connect(endpoint, lane)).await;
         let connection = connection.map_err(|_| {
-            let message = format!("cannot connect to node at {endpoint}: no answer within {timeout:.1?}");
+            let message = format!("cannot connect to node at {endpoint}: no response within {timeout:.1?}");
             Error::retriable(Reason::LeaderNotAvailable, message)
         })??;
         let channel = TracedChannel { channel: connection.channel.clone(), stamp: stamp.cloned() };

@@ -128,7 +128,7 @@ impl Pool {
         let limit = self.options.connect_timeout;
         let opened = tokio::time::timeout(limit, Box::pin(self.open(endpoint, lane, slot.made + 1))).await;
         let opened = opened.unwrap_or_else(|_| {
-            let message = format!("cannot connect to node at {endpoint}: no answer within {limit:?}");
+            let message = format!("cannot connect to node at {endpoint}: no response within {limit:?}");
             Err(Error::retriable(Reason::LeaderNotAvailable, message))
         });
         match &opened {

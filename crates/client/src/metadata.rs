@@ -35,7 +35,7 @@ pub(crate) const LEADER_CHECK_EVERY: Duration = Duration::from_secs(1);
 const TOPIC_WAIT: Duration = Duration::from_secs(2);
 
 /// How long a new client waits for the cluster ids of all nodes. A slower node is checked before its first call.
-const CHECK_WAIT: Duration = Duration::from_millis(500);
+const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The client's view of the cluster.
 #[derive(Debug)]
@@ -117,7 +117,7 @@ impl Metadata {
         }
         let checks = endpoints.into_iter().map(|endpoint| self.check_endpoint(endpoint));
         let checks = futures::future::try_join_all(checks);
-        tokio::time::timeout(CHECK_WAIT, checks).await.map_or(Ok(()), |checked| checked.map(drop))
+        tokio::time::timeout(CHECK_TIMEOUT, checks).await.map_or(Ok(()), |checked| checked.map(drop))
     }
 
     async fn check_endpoint(&self, endpoint: String) -> Result<()> {

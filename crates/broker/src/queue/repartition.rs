@@ -11,7 +11,7 @@ use flotilla_types::{GroupId, TopicName};
 use std::time::Duration;
 
 /// How long the check waits for a partition's leader, and the interval between its attempts.
-const LEADER_WAIT: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl QueueManager {
@@ -71,7 +71,7 @@ impl QueueManager {
             if let Some(total) = stats::total(&partitions) {
                 return Ok(total);
             }
-            if self.clock.monotonic().since(started) >= LEADER_WAIT {
+            if self.clock.monotonic().since(started) >= LEADER_TIMEOUT {
                 let why = format!("adding partitions to {topic} requires a leader for each existing one");
                 return Err(Error::Unavailable(why));
             }

@@ -22,11 +22,11 @@ pub(crate) struct GroupView {
 
 /// Records what a leader reports about the group.
 pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
-    let is_news = shared.look(|inside| {
+    let is_new = shared.look(|inside| {
         inside.group.custom_policy = state.custom_policy.map(QueuePolicy::from_wire);
         state.created && inside.group.reported.insert(topic.clone())
     });
-    if is_news {
+    if is_new {
         shared.notify(Notice::GroupCreated { topic: topic.clone() });
     }
 }

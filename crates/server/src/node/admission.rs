@@ -23,7 +23,7 @@ use tonic::Code;
 /// Interval between two rounds of probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// Client connections wait this long for an ordinary start. Later ones are closed, so that clients use other nodes.
-const CLIENT_WAIT: Duration = Duration::from_secs(2);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of a starting node that admission uses. Its methods return why the node is quarantined, if it is.
 pub(super) struct Admission<'a> {
@@ -148,7 +148,7 @@ impl Admission<'_> {
                     return Ok(replies);
                 }
                 Decision::Wait(nodes) => self.report_wait(directory, &nodes),
-                Decision::StayOut(exclusion) => return Err(exclusion),
+                Decision::Exclude(exclusion) => return Err(exclusion),
             }
             tokio::time::sleep(PROBE_INTERVAL).await;
         }
@@ -179,7 +179,7 @@ fn unreachable_nodes(replies: &[(NodeId, Reply)]) -> Vec<NodeId> {
 }
 
 async fn close_connections(listener: &TcpListener) -> Infallible {
-    tokio::time::sleep(CLIENT_WAIT).await;
+    tokio::time::sleep(CLIENT_TIMEOUT).await;
     loop {
         if listener.accept().await.is_err() {
             tokio::time::sleep(PROBE_INTERVAL).await;
@@ -197,7 +197,7 @@ async fn probe(prober: Prober<'_>, peer: &InitialNode, directory: Directory) -> 
                 Reply::Unreachable(status.message().to_owned())
             }
             // An older build, which listens only while it has a store.
-            Err(_) if is_empty => interpret_greeting(node, prober.greet(node, &peer.peer).await),
+            Err(_) if is_empty => interpret_handshake(node, prober.handshake(node, &peer.peer).await),
             Err(_) => Reply::NoRecord,
         }
     };
@@ -232,8 +232,8 @@ fn interpret(registry: &PeerRegistry, peer: NodeId, response: &wire::ProbeRespon
 }
 
 /// Older builds give the reason of a refusal as text only.
-fn interpret_greeting(peer: NodeId, greeted: Result<(), tonic::Status>) -> Reply {
-    match greeted {
+fn interpret_handshake(peer: NodeId, handshake: Result<(), tonic::Status>) -> Reply {
+    match handshake {
         Ok(()) => Reply::NoRecord,
         Err(status) if status.message().contains("it is known with store") => {
             Reply::Excludes(Exclusion::Replaced { peer })
@@ -252,13 +252,13 @@ mod tests {
     #[test]
     fn refusals_of_older_builds_are_recognized() {
         let peer = NodeId(1);
-        let refused = |text| interpret_greeting(peer, Err(tonic::Status::failed_precondition(text)));
+        let refused = |text| interpret_handshake(peer, Err(tonic::Status::failed_precondition(text)));
         let replaced =
             "node 2 comes with store a, it is known with store b: a lost disk comes back under a new node id";
         assert_eq!(refused(replaced), Reply::Excludes(Exclusion::Replaced { peer }));
         let unknown = "node 4 is not among the nodes of this cluster";
         assert_eq!(refused(unknown), Reply::Excludes(Exclusion::NotMember { peer }));
         assert!(matches!(refused("this node is still starting"), Reply::Unusable(_)));
-        assert_eq!(interpret_greeting(peer, Ok(())), Reply::NoRecord);
+        assert_eq!(interpret_handshake(peer, Ok(())), Reply::NoRecord);
     }
 }

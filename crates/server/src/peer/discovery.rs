@@ -23,7 +23,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 /// How long a health check waits for the reason of a node without a connection.
-const REASON_WAIT: Duration = Duration::from_secs(1);
+const REASON_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a quarantined node waits for a peer's health check, which waits for slow nodes itself.
 const HEALTH_WAIT: Duration = Duration::from_millis(4500);
 
@@ -138,7 +138,7 @@ impl Prober<'_> {
     }
 
     /// Sends a hello with an empty call, which is the only way to learn whether an older build accepts this store.
-    pub(crate) async fn greet(self, node: NodeId, address: &str) -> Result<(), Status> {
+    pub(crate) async fn handshake(self, node: NodeId, address: &str) -> Result<(), Status> {
         let hello = Some(self.registry.hello(node, wire::Lane::Control));
         let request = wire::ForwardRequest { hello, ..wire::ForwardRequest::default() };
         let mut client = PeerClient::new(self.connect(address).await?);
@@ -161,7 +161,7 @@ impl Prober<'_> {
 impl PeerTransport {
     /// The reason that a running node gives for staying out of consensus.
     pub(super) async fn probe_reason(&self, node: NodeId) -> Option<String> {
-        let response = tokio::time::timeout(REASON_WAIT, self.probe(node, false)).await.ok()??;
+        let response = tokio::time::timeout(REASON_TIMEOUT, self.probe(node, false)).await.ok()??;
         Some(response.reason).filter(|reason| !reason.is_empty())
     }
 

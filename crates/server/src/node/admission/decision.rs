@@ -7,7 +7,7 @@ use std::time::Duration;
 /// How long the other nodes must be unreachable before a bare `--init` creates a cluster with a majority.
 pub(super) const MAJORITY_AFTER: Duration = Duration::from_secs(30);
 /// How long a node with a store waits for peers that are opening theirs, and may then expose it as an old copy.
-const OPENING_WAIT: Duration = Duration::from_secs(10);
+const OPENING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// This node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,14 +44,14 @@ pub(super) enum Decision {
     ProceedWithout(String),
     /// For these nodes.
     Wait(String),
-    StayOut(Exclusion),
+    Exclude(Exclusion),
 }
 
 /// `waited` counts from the start, or from when a peer last became unreachable.
 pub(super) fn decide(directory: Directory, replies: &[(NodeId, Reply)], waited: Duration) -> Decision {
     for (_, reply) in replies {
         if let Reply::Excludes(exclusion) = reply {
-            return Decision::StayOut(exclusion.clone());
+            return Decision::Exclude(exclusion.clone());
         }
     }
     // A node that has recorded this store counts it among the founders.
@@ -60,7 +60,7 @@ pub(super) fn decide(directory: Directory, replies: &[(NodeId, Reply)], waited: 
         Directory::Empty | Directory::EmptyWithMajority => {
             !is_founder && !matches!(reply, Reply::Empty(_) | Reply::NoRecord)
         }
-        Directory::Original => *reply == Reply::Opening && waited < OPENING_WAIT,
+        Directory::Original => *reply == Reply::Opening && waited < OPENING_TIMEOUT,
         Directory::Copied => !matches!(reply, Reply::Accepts | Reply::NoRecord),
     };
     let missing: Vec<&(NodeId, Reply)> = replies.iter().filter(|(_, reply)| is_missing(reply)).collect();
@@ -134,7 +134,7 @@ mod tests {
                 Decision::Proceed => "proceed",
                 Decision::ProceedWithout(_) => "warn",
                 Decision::Wait(_) => "wait",
-                Decision::StayOut(_) => "stay out",
+                Decision::Exclude(_) => "stay out",
             };
             assert_eq!(decided, expected, "{directory:?} {replies:?} after {seconds} s");
         }
