@@ -34,6 +34,7 @@ pub(crate) struct ClusterClock {
     is_verified: AtomicBool,
     /// Becomes true once, with the first comparison.
     is_compared: AtomicBool,
+    /// Wakes those who wait for it. Every request reads the flag, which takes no lock.
     compared: watch::Sender<bool>,
     deletion: Mutex<Option<Deletion>>,
 }
