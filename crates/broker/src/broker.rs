@@ -10,7 +10,7 @@ use crate::admin::Admin;
 use crate::admission::Admission;
 use crate::clock::ClusterClock;
 use crate::config::Config;
-use crate::core::{Core, NodeInfo, Serving};
+use crate::core::{Core, NodeInfo, Serving, Trims};
 use crate::disk::Disk;
 use crate::fetch::Reader;
 use crate::followers::LagClock;
@@ -189,6 +189,7 @@ impl Broker {
             orphans: Mutex::default(),
             suspects: Mutex::default(),
             expired: Mutex::default(),
+            trims: Trims::default(),
             wants_principal,
             is_open,
             quotas: Quotas::default(),
@@ -219,6 +220,7 @@ impl Broker {
             groups: groups.clone(),
             local: queue::Local::default(),
         });
+        core.trims.dead_letters.get_or_init(|| Arc::<QueueManager>::downgrade(&queues));
         let writer = Arc::new(Writer { core: core.clone(), transactions: transactions.clone() });
         Self { core, admin, reader, groups, transactions, queues, writer, tasks: Mutex::default() }
     }

@@ -13,7 +13,7 @@ mod routing;
 mod spans;
 mod trim;
 
-pub(crate) use trim::DropCause;
+pub(crate) use trim::{DropCause, SaveDeadLetters, Trims, of_queues};
 
 use crate::admission::Admission;
 use crate::clock::ClusterClock;
@@ -29,7 +29,7 @@ use crate::quotas::Quotas;
 use crate::routes::{Node, Routes};
 use arc_swap::ArcSwap;
 use flotilla_machine::controller::NodeSpec;
-use flotilla_raft::{Host, PeerState, Shard, Transport};
+use flotilla_raft::{Host, Leadership, PeerState, Shard, Transport};
 use flotilla_store::Store;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::Tracer;
@@ -93,6 +93,7 @@ pub struct Core {
     pub(crate) suspects: Mutex<BTreeMap<ShardId, String>>,
     /// Partitions led here that still have records past their retention time, and where those end.
     pub(crate) expired: Mutex<BTreeMap<ShardId, Offset>>,
+    pub(crate) trims: Trims,
     /// Whether callers must say who they are.
     pub(crate) wants_principal: bool,
     /// Whether others than programs on this machine reach it without saying who they are.
@@ -124,7 +125,12 @@ impl Core {
 
     /// A shard that this node leads and may serve for. A response from its state needs [`Core::confirmed_shard`].
     pub(crate) fn led(&self, shard: ShardId) -> Option<Arc<Shard>> {
-        self.shard(shard).filter(|shard| shard.leadership().can_serve() && self.cluster_clock.is_compared())
+        self.shard(shard).filter(|shard| self.may_serve(&shard.leadership()))
+    }
+
+    /// Whether this node may act on a leadership. Every command carries a time, so its clock must have been compared.
+    fn may_serve(&self, leadership: &Leadership) -> bool {
+        leadership.can_serve() && self.cluster_clock.is_compared()
     }
 
     /// The current table.

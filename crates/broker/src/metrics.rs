@@ -50,6 +50,9 @@ pub struct BoundLabel {
     pub bound: &'static str,
 }
 
+/// The causes in the metric of dropped queue records.
+pub(crate) const DROP_CAUSES: [&str; 2] = ["size", "trim"];
+
 /// Label of the changes of groups.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct CauseLabel {
@@ -271,7 +274,7 @@ impl Metrics {
         for cause in flotilla_machine::queue::Cause::ALL {
             drop(self.queue_dead_letters.get_or_create(&CauseLabel { cause: cause.name() }));
         }
-        for cause in ["size", "trim"] {
+        for cause in DROP_CAUSES {
             drop(self.queue_dropped.get_or_create(&CauseLabel { cause }));
         }
         self.0.register(registry);

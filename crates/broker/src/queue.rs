@@ -105,8 +105,6 @@ pub(crate) struct Local {
     taking_over: tokio::sync::Mutex<()>,
     /// Groups whose dead letters are being stored.
     storing: Mutex<BTreeSet<Key>>,
-    /// Partitions in which records are being reopened, once per request.
-    trims_suspended: Mutex<Vec<ShardId>>,
     /// Streams and calls for records that there were.
     numbers: AtomicU64,
     /// Something is there for the task behind all queues.

@@ -1,6 +1,7 @@
 //! What a partition's leader proposes now and then: a later log start, a checkpoint where it is
 //! quiet. (Audits of the replicas are proposed by consensus itself.)
 
+use crate::core::DropCause;
 use crate::fetch::{self, Reader};
 use crate::followers::Followers;
 use crate::metrics::GroupPartitionLabels;
@@ -146,10 +147,10 @@ async fn retain(
             }
             _ => {}
         }
-        let skipped = queues.skip_to_first_letter(shard, by_time).await;
-        if let Err(error) = skipped.and(queues.save_dead_letters(shard, by_size).await) {
+        if let Err(error) = queues.skip_to_first_letter(shard, by_time).await {
             tracing::warn!(shard = %id, %error, "cannot prepare queue groups for retention");
         }
+        queues.save_dead_letters(shard, by_size, DropCause::Size).await;
         if queues.propose_trim(shard, by_time, by_size, now) {
             reader.metrics.trims.inc();
             return Ok(());

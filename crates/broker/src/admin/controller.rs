@@ -6,12 +6,17 @@ use crate::core::DropCause;
 use crate::disk::DiskState;
 use flotilla_machine::controller::{Command, Controller, NodeSpec, Outcome, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
-use flotilla_raft::{ProposeError, Shard};
+use flotilla_raft::{Proposal, ProposeError, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicConfig;
 use flotilla_types::{LogIndex, NodeId, Offset, ShardId, TopicId, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Longest time that a trim waits for a replay of dead letters into its partition.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(2);
+const REPLAY_POLL: Duration = Duration::from_millis(20);
 
 impl Admin {
     /// Does what another node, or this one, asks.
@@ -163,8 +168,18 @@ impl Admin {
         if log_start > end {
             return Err(Error::OffsetOutOfRange { asked: log_start.get(), end: end.get() });
         }
-        let trim = self.plan_trim(&shard, log_start, self.clock.wall());
-        match self.outcome(&shard, trim.command.clone()).await? {
+        self.save_dead_letters(&shard, log_start, DropCause::Trim).await;
+        let started = self.clock.monotonic();
+        let (trim, proposal) = loop {
+            if let Some(proposed) = self.propose_log_start(&shard, self.clock.wall(), || Some(log_start)) {
+                break proposed;
+            }
+            if self.clock.monotonic().since(started) >= REPLAY_TIMEOUT {
+                return Err(Error::Replaying);
+            }
+            tokio::time::sleep(REPLAY_POLL).await;
+        };
+        match self.outcome_of(proposal).await? {
             Applied::Trimmed { log_start } => {
                 self.report_dropped(&shard, &trim, DropCause::Trim);
                 Ok(Answer::Trimmed { log_start })
@@ -248,7 +263,10 @@ impl Admin {
 
     /// Proposes and waits for the outcome, within the time of a control call.
     pub(crate) async fn outcome(&self, shard: &Shard, command: Entry) -> Result<Applied, Error> {
-        let proposal = shard.propose(command, bytes::Bytes::new());
+        self.outcome_of(shard.propose(command, bytes::Bytes::new())).await
+    }
+
+    async fn outcome_of(&self, proposal: Proposal) -> Result<Applied, Error> {
         match tokio::time::timeout(self.config.forward_timeout, proposal).await {
             Ok(Ok(outcome)) => Ok(outcome),
             Ok(Err(error)) => Err(self.away(error)),

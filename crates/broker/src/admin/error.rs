@@ -61,6 +61,9 @@ pub enum Error {
     /// The partition's leader is elsewhere or nowhere.
     #[error("partition has no leader that can be reached: {0}")]
     NoLeader(String),
+    /// A trim waited too long for a replay of dead letters.
+    #[error("dead letters are being replayed into the partition; retry when the replay has finished")]
+    Replaying,
     /// The controller has no leader, or it cannot be reached. Nothing was done.
     #[error("controller cannot be reached: {0}")]
     ControllerAway(String),
@@ -147,7 +150,7 @@ impl Describe for Error {
                 Failure::new(Reason::NotEnoughReplicas, message).retry_after(Duration::from_secs(1))
             }
             Self::DiskFull(_) => Failure::new(Reason::DiskFull, message).retry_after(Duration::from_secs(5)),
-            Self::NoLeader(_) | Self::ControllerAway(_) => {
+            Self::NoLeader(_) | Self::ControllerAway(_) | Self::Replaying => {
                 Failure::new(Reason::LeaderNotAvailable, message).retry_after(Duration::from_millis(200))
             }
             Self::Lagging { entries, .. } => Failure::new(Reason::LeaderNotAvailable, message)

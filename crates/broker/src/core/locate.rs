@@ -58,7 +58,7 @@ impl Core {
         let shard = serving.host.shard(placed.shard);
         let leadership = shard.as_ref().map(|shard| shard.leadership());
         match (shard, leadership) {
-            (Some(shard), Some(leadership)) if leadership.can_serve() && self.cluster_clock.is_compared() => {
+            (Some(shard), Some(leadership)) if self.may_serve(&leadership) => {
                 Ok(Located { topic: route, shard, leadership })
             }
             (_, leadership) => Err(self.not_leader(routes, (topic, partition), placed, leadership.as_ref())),

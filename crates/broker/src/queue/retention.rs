@@ -1,5 +1,5 @@
 //! Retention in a partition with queue groups. Retention by time waits for the first unsettled record of every group.
-//! Retention by size does not, but first returns replayed records to the dead letters.
+//! Retention by size and an operator's trim do not, but first return replayed records to the dead letters.
 
 use super::QueueManager;
 use super::append_once::LogRecord;
@@ -7,45 +7,33 @@ use super::call::{Answer, Call, unexpected};
 use super::error::Error;
 use super::letter;
 use super::letters::letters_group;
-use crate::core::DropCause;
+use crate::core::{DropCause, SaveDeadLetters, of_queues};
 use crate::routes::TopicRoute;
-use bytes::Bytes;
 use flotilla_machine::queue::{Cause, End, GROUPS_MAX, Queue, Settlement};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, Offset, ShardId, TimestampMs};
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longest time that retention by size waits for dead letters to be stored.
+/// Longest time that a trim waits for dead letters to be stored.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 const STORE_POLL: Duration = Duration::from_millis(20);
 /// Bytes of a dead-letter topic that one round searches for its first dead letter, in steps.
 const SEARCH_STEP_BYTES: usize = 1 << 20;
 const SEARCH_STEPS: usize = 64;
 
-/// Suspends the trims of a partition while records are reopened: a trim that is planned before a record is open again,
-/// and applied afterwards, would delete it.
-#[derive(Debug)]
-pub(super) struct TrimsSuspended<'a> {
-    manager: &'a QueueManager,
-    shard: ShardId,
-}
-
-impl Drop for TrimsSuspended<'_> {
-    fn drop(&mut self) {
-        let mut suspended = self.manager.local.trims_suspended.lock();
-        if let Some(position) = suspended.iter().position(|shard| *shard == self.shard) {
-            suspended.swap_remove(position);
-        }
+impl SaveDeadLetters for QueueManager {
+    fn save<'a>(&'a self, shard: &'a Shard, end: Offset, cause: DropCause) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if let Err(error) = self.store_letters_below(shard, end, cause).await {
+                tracing::warn!(shard = %shard.id(), %error, "cannot save dead letters before a trim");
+            }
+        })
     }
 }
 
 impl QueueManager {
-    pub(super) fn suspend_trims(&self, shard: ShardId) -> TrimsSuspended<'_> {
-        self.local.trims_suspended.lock().push(shard);
-        TrimsSuspended { manager: self, shard }
-    }
-
     /// Proposes to delete the settled records below `if_settled` and all records below `by_size`. Returns whether the
     /// log start moves. The outcome is not awaited: the caller's next round repeats a lost proposal.
     pub(crate) fn propose_trim(
@@ -55,20 +43,17 @@ impl QueueManager {
         by_size: Offset,
         now: TimestampMs,
     ) -> bool {
-        // Held until the proposal has its place in the log.
-        let suspended = self.local.trims_suspended.lock();
-        let first_unsettled =
-            of_queues(shard, |queue| Some(queue.start())).into_iter().map(|(_, at)| at).min();
-        let progress = shard.progress();
-        let log_start = if_settled.min(first_unsettled.unwrap_or(if_settled)).max(by_size);
-        let log_start = log_start.min(progress.high_watermark);
-        if log_start <= progress.log_start || suspended.contains(&shard.id()) {
-            return false;
-        }
-        tracing::debug!(shard = %shard.id(), from = %progress.log_start, to = %log_start, "retention moves the log start");
-        let trim = self.plan_trim(shard, log_start, now);
-        let proposal = shard.propose(trim.command.clone(), Bytes::new());
-        drop(suspended);
+        let choose = || {
+            let first_unsettled =
+                of_queues(shard, |queue| Some(queue.start())).into_iter().map(|(_, at)| at).min();
+            let progress = shard.progress();
+            let log_start = if_settled.min(first_unsettled.unwrap_or(if_settled)).max(by_size);
+            let log_start =
+                Some(log_start.min(progress.high_watermark)).filter(|to| *to > progress.log_start)?;
+            tracing::debug!(shard = %shard.id(), from = %progress.log_start, to = %log_start, "retention moves the log start");
+            Some(log_start)
+        };
+        let Some((trim, proposal)) = self.propose_log_start(shard, now, choose) else { return false };
         let (core, shard) = (self.core.clone(), shard.clone());
         self.runtime.spawn(async move {
             match proposal.await {
@@ -144,13 +129,17 @@ impl QueueManager {
         Ok(())
     }
 
-    /// Runs before retention by size deletes the records below `end`. A replayed record has given up its dead letter,
+    /// Runs before a trim deletes the records below `end`. A replayed record has given up its dead letter,
     /// so it becomes one again. Waits briefly until the dead letters below `end` are stored.
-    pub(crate) async fn save_dead_letters(&self, shard: &Shard, end: Offset) -> Result<(), Error> {
+    async fn store_letters_below(&self, shard: &Shard, end: Offset, cause: DropCause) -> Result<(), Error> {
+        let reason = match cause {
+            DropCause::Size => "replayed, but not settled before the topic reached retention_bytes",
+            DropCause::Trim => "replayed, but not settled before the topic was trimmed",
+        };
         let replayed = of_queues(shard, |queue| {
             let expire = |(offset, record): (Offset, &flotilla_machine::queue::Record)| {
-                let reason = "replayed, but not settled before the topic reached retention_bytes".to_owned();
-                let how = End::Rejected { cause: Cause::Expired, reason, delivered_at: None };
+                let how =
+                    End::Rejected { cause: Cause::Expired, reason: reason.to_owned(), delivered_at: None };
                 Settlement::End { offset, since: record.since, how }
             };
             Some(queue.replayed(end).map(expire).collect::<Vec<_>>()).filter(|all| !all.is_empty())
@@ -172,12 +161,4 @@ impl QueueManager {
         let timed_out = |_| Error::Unavailable("its dead letters were not stored in time".to_owned());
         tokio::time::timeout(STORE_TIMEOUT, stored).await.map_err(timed_out)
     }
-}
-
-/// What `read` finds in each queue group of a partition.
-fn of_queues<T>(shard: &Shard, read: impl Fn(&Queue) -> Option<T>) -> Vec<(GroupId, T)> {
-    shard.read(|state| {
-        let queues = state.partition().into_iter().flat_map(|partition| partition.queues().iter());
-        queues.filter_map(|(group, queue)| read(queue).map(|found| (group.clone(), found))).collect()
-    })
 }

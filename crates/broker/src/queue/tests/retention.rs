@@ -187,20 +187,39 @@ async fn records_that_a_size_limit_or_a_trim_drops_are_counted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replayed_record_that_a_size_limit_reaches_is_a_dead_letter_again() {
-    let node = node_keeping(by_size(), Policy::default()).await;
-    produce_kilobytes(&node, 1).await;
-    take_and(&node, Outcome::Reject).await;
-    until_letters(&node.broker, 1).await;
-    assert_eq!(replay(&node, ReplayTo::Group).await.0, 1);
-    produce_kilobytes(&node, 2).await;
-    sleep(LONGER).await;
-    assert_eq!((log_start(&node, &topic(), 0), summary(&node).await.dropped), (1, 0));
-    let letter = until_letters(&node.broker, 1).await.remove(0);
-    assert!(
-        letter.is_copy && letter.record.len() > 1_000 && letter.reason.contains("retention_bytes"),
-        "{letter:?}"
-    );
+async fn a_replayed_record_that_a_size_limit_or_a_trim_reaches_is_a_dead_letter_again() {
+    for cause in ["retention_bytes", "trimmed"] {
+        let node = node_keeping(by_size(), Policy::default()).await;
+        produce_kilobytes(&node, 1).await;
+        take_and(&node, Outcome::Reject).await;
+        until_letters(&node.broker, 1).await;
+        assert_eq!(replay(&node, ReplayTo::Group).await.0, 1);
+        if cause == "trimmed" {
+            let trim = Trim { topic: topic(), partition: PartitionId(0), before: None };
+            assert!(node.broker.trim(&context(), vec![trim]).await.unwrap().is_empty());
+        } else {
+            produce_kilobytes(&node, 2).await;
+        }
+        sleep(LONGER).await;
+        assert_eq!((log_start(&node, &topic(), 0), summary(&node).await.dropped), (1, 0), "{cause}");
+        let letter = until_letters(&node.broker, 1).await.remove(0);
+        assert!(letter.is_copy && letter.record.len() > 1_000 && letter.reason.contains(cause), "{letter:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operators_trim_waits_while_records_are_reopened() {
+    let node = node_with(&["a"]).await;
+    let suspended = node.broker.suspend_trims(node.broker.routes().topics[&topic()].partitions[0].shard);
+    let resume = async {
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!(log_start(&node, &topic(), 0), 0);
+        drop(suspended);
+    };
+    let (context, trim) = (context(), Trim { topic: topic(), partition: PartitionId(0), before: None });
+    let (failed, ()) = tokio::join!(node.broker.trim(&context, vec![trim]), resume);
+    assert!(failed.unwrap().is_empty());
+    assert_eq!(log_start(&node, &topic(), 0), 1);
 }
 
 #[tokio::test(start_paused = true)]
