@@ -188,7 +188,8 @@ impl Admin {
             validate_only,
         };
         // Settings are replaced, so repeating the call changes nothing.
-        let answer = anywhere(&self.client, Repeat::Freely, |channel| {
+        let repeat = if validate_only { Repeat::Freely } else { Repeat::IdempotentChange };
+        let answer = anywhere(&self.client, repeat, |channel| {
             let request = request.clone();
             async move { admin(channel).update_topic(request).await }
         });
@@ -221,7 +222,7 @@ impl Admin {
             before_offset: offset.get() as i64,
         });
         let request = v1::TrimTopicRequest { trims: trims.collect() };
-        let answer = anywhere(&self.client, Repeat::Freely, |channel| {
+        let answer = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { admin(channel).trim_topic(request).await }
         });
@@ -317,7 +318,7 @@ impl Admin {
             partition: partition.get() as i32,
             to_node_id: to.map(|node| node.get() as i32),
         };
-        let repeat = if to.is_some() { Repeat::Freely } else { Repeat::WhileNothingHappened };
+        let repeat = if to.is_some() { Repeat::IdempotentChange } else { Repeat::WhileNothingHappened };
         let answer = anywhere(&self.client, repeat, |channel| {
             let request = request.clone();
             async move { cluster(channel).transfer_leadership(request).await }

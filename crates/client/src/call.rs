@@ -22,8 +22,10 @@ pub(crate) fn wire_ms(wait: Duration) -> i32 {
 /// Whether a call may be made twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Repeat {
-    /// It is idempotent.
+    /// It changes nothing that the caller depends on.
     Freely,
+    /// It is an idempotent change. Once an attempt has an unknown outcome, so has every later failure.
+    IdempotentChange,
     /// It is not: once its outcome is unknown, the caller must check.
     WhileNothingHappened,
 }
@@ -55,6 +57,7 @@ where
     let clock = &client.options.clock;
     let deadline = clock.monotonic().plus(client.options.call_timeout);
     let mut backoff = Backoff::default();
+    let mut may_be_applied = false;
     loop {
         let mut failed = Error::invalid("no endpoints were given");
         let endpoints = client.metadata.endpoints();
@@ -63,13 +66,19 @@ where
             let left = deadline.since(clock.monotonic());
             let stamp = around.as_ref().map(|around| &around.stamp);
             let attempt = at(client, endpoint, Lane::Control, attempt_timeout(left, repeat), stamp, &call);
-            match reported_if_silent(endpoint, attempt).await {
+            let result = reported_if_silent(endpoint, attempt).await;
+            may_be_applied |=
+                repeat == Repeat::IdempotentChange && result.as_ref().is_err_and(Error::is_outcome_unknown);
+            match result {
                 Ok(answer) => return Ok(answer),
                 // During a rolling upgrade, another node may implement it.
                 Err(error) if error.is_unknown_call() => {
                     too_old += 1;
                     if too_old == endpoints.len() {
-                        return Err(error.context("no node implements this call"));
+                        return Err(final_error(
+                            error.context("no node implements this call"),
+                            may_be_applied,
+                        ));
                     }
                 }
                 Err(error) if may_repeat(&error, repeat) => {
@@ -78,7 +87,7 @@ where
                     }
                     failed = error;
                 }
-                Err(error) => return Err(error),
+                Err(error) => return Err(final_error(error, may_be_applied)),
             }
         }
         let pause = backoff.pause(&*client.options.random, failed.retry_after());
@@ -87,11 +96,16 @@ where
                 failed = failed
                     .context(format!("{too_old} nodes are too old for this call, and another one failed"));
             }
-            return Err(failed);
+            return Err(final_error(failed, may_be_applied));
         }
         tracing::debug!(target: RETRIES, error = %failed, pause_ms = pause.as_millis() as u64, "call is tried again");
         tokio::time::sleep(pause).await;
     }
+}
+
+/// The last attempt's error does not prove that an earlier attempt had no effect.
+fn final_error(error: Error, may_be_applied: bool) -> Error {
+    if may_be_applied { error.with_outcome_unknown() } else { error }
 }
 
 /// Reports a call whose answer takes long, like one that failed.
@@ -109,14 +123,14 @@ async fn reported_if_silent<T>(endpoint: &str, attempt: impl Future<Output = T>)
 /// change is not given up early.
 fn attempt_timeout(left: Duration, repeat: Repeat) -> Duration {
     match repeat {
-        Repeat::Freely => (left / 2).min(Duration::from_secs(5)),
+        Repeat::Freely | Repeat::IdempotentChange => (left / 2).min(Duration::from_secs(5)),
         Repeat::WhileNothingHappened => left,
     }
 }
 
 fn may_repeat(error: &Error, repeat: Repeat) -> bool {
     match error.class() {
-        Class::OutcomeUnknown => repeat == Repeat::Freely,
+        Class::OutcomeUnknown => repeat != Repeat::WhileNothingHappened,
         Class::Retriable => {
             matches!(error.action(), Action::Retry | Action::RefreshMetadata)
                 && !matches!(error.reason(), Some(Reason::UnknownTopicOrPartition))

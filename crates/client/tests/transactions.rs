@@ -217,6 +217,50 @@ async fn a_commit_that_nobody_answers_is_resolved_later_and_never_done_twice() {
     assert_eq!(seen(&mock), numbers(0..12));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_retry_of_a_commit_is_abortable_only_if_it_rules_out_the_commit() {
+    for (first, reason, is_unknown) in [
+        (GroupFault::DoAndLose, Reason::ProducerStateExpired, true),
+        (GroupFault::DoAndLose, Reason::PermissionDenied, true),
+        (GroupFault::DoAndLose, Reason::ProducerFenced, true),
+        (GroupFault::Lose, Reason::TransactionTimedOut, false),
+        (GroupFault::Lose, Reason::TransactionAbortable, false),
+    ] {
+        let mock = Mock::start(1, 2);
+        let client = connect(&mock).await;
+        let mut producer = holder(&client).await;
+        let refusal = GroupFault::Refuse(Failure::new(reason, "by script"));
+        mock.with_transactions(|t| t.end_faults.extend([first, refusal]));
+        let transaction = producer.begin().await.unwrap();
+        send(&transaction, 0..2).await;
+        let error = transaction.commit().await.unwrap_err();
+        assert_eq!(
+            (error.is_fatal(), error.error().is_outcome_unknown()),
+            (is_unknown, is_unknown),
+            "{error}"
+        );
+        assert_eq!(producer.outcome().await.ok(), (!is_unknown).then_some(Ended::Aborted), "{reason:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_commit_that_was_cancelled_in_flight_has_an_unknown_outcome_after_a_takeover() {
+    let mock = Mock::start(1, 2);
+    let client = connect(&mock).await;
+    let mut producer = holder(&client).await;
+    mock.with_transactions(|t| t.end_faults.extend(std::iter::repeat_n(GroupFault::Hang, 100)));
+    let transaction = producer.begin().await.unwrap();
+    send(&transaction, 0..2).await;
+    tokio::select! {
+        result = transaction.commit() => panic!("the commit has no response: {result:?}"),
+        () = until("the commit is in flight", || mock.with_transactions(|t| t.end_faults.len() < 100)) => {}
+    }
+    mock.with_transactions(|t| t.end_faults.clear());
+    let _successor = holder(&client).await;
+    let error = producer.outcome().await.unwrap_err();
+    assert!(error.is_fatal() && error.error().is_outcome_unknown(), "{error}");
+}
+
 /// The commit is not answered, and meanwhile the coordinator's timeout aborts: the refusal that comes then is
 /// definite, and the producer goes on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -91,7 +91,7 @@ impl Call {
         }
     }
 
-    /// Whether the call is idempotent: reads, heartbeats, and updates, which set every field to a value.
+    /// Whether a node may retry the call after an unknown outcome, and report a failure as if nothing was applied.
     pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Heartbeat(_)
@@ -99,11 +99,10 @@ impl Call {
             | Self::List { .. }
             | Self::Get { .. }
             | Self::Explain { .. }
-            | Self::Update(_)
             | Self::Disconnected(_)
             | Self::EndTransaction { .. } => true,
             Self::Seek(seek) => seek.validate_only,
-            Self::Commit(_) | Self::Delete { .. } | Self::DeleteOffsets(_) => false,
+            Self::Commit(_) | Self::Update(_) | Self::Delete { .. } | Self::DeleteOffsets(_) => false,
         }
     }
 }

@@ -47,11 +47,9 @@ impl Call {
     pub fn is_repeatable(&self) -> bool {
         match self {
             // Joining twice is joining; an end is answered again as it was; a look is a look.
-            Self::Join { .. }
-            | Self::End { .. }
-            | Self::Get { .. }
-            | Self::List { .. }
-            | Self::Abort { .. } => true,
+            Self::Join { .. } | Self::End { .. } | Self::Get { .. } | Self::List { .. } => true,
+            // It names no epoch, so a retry could abort the producer's next transaction.
+            Self::Abort { .. } => false,
             // With its number, the same answer comes again; without, the second try takes over from the first.
             Self::Init(init) => init.request != 0 || init.claim.is_none(),
         }
@@ -59,6 +57,6 @@ impl Call {
 
     /// Whether it ends a transaction: a refusal of a second try says nothing of what became of the first.
     pub fn decides(&self) -> bool {
-        matches!(self, Self::End { .. } | Self::Abort { .. })
+        matches!(self, Self::End { .. })
     }
 }

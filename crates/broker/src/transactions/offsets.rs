@@ -24,14 +24,24 @@ impl TransactionCoordinator {
         let begun = self.clock.monotonic();
         let patience = context.remaining(begun, self.config.forward_timeout);
         let commit = CommitOffsets { transaction: Some(holder), ..offsets };
+        // A refusal of a retry does not prove that an earlier attempt stored nothing.
+        let mut may_be_stored = false;
         loop {
             match self.groups.commit_offsets(context, commit.clone()).await {
                 // An earlier transaction of the same group's places is being ended; or the answer was lost:
                 // the same offsets again are the same.
                 Err(error) if may_pass(&error) && self.clock.monotonic().since(begun) < patience / 2 => {
+                    may_be_stored |= error.is_outcome_unknown();
                     tokio::time::sleep(AGAIN_AFTER).await;
                 }
-                answer => return Ok(answer?),
+                Err(error) if may_be_stored => return Err(Error::from(error).with_outcome_unknown()),
+                Err(error) => return Err(error.into()),
+                Ok(mut failures) => {
+                    for failed in &mut failures {
+                        failed.failure.outcome_unknown |= may_be_stored;
+                    }
+                    return Ok(failures);
+                }
             }
         }
     }

@@ -322,6 +322,20 @@ async fn a_lost_answer_is_the_same_answer_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_operators_abort_is_not_retried_after_a_lost_response() {
+    let cluster = start(1).await;
+    let coordinator = cluster.transaction_coordinator(&id("copier")).await;
+    let by = *cluster.ids().iter().find(|node| **node != coordinator).unwrap();
+    let holder = hold(&cluster, by, "copier").await;
+    send(&cluster, request(&holder, 0, 0, &["a"])).await.unwrap();
+    cluster.lose_next_answer();
+    let failure =
+        cluster.broker(by).abort_transaction(&context(), id("copier")).await.unwrap_err().describe();
+    assert_eq!((failure.reason, failure.outcome_unknown), (Reason::RequestTimedOut, true));
+    until_seen(&cluster, 0, 0, 1).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn offsets_count_with_the_commit_and_not_before() {
     let cluster = start(1).await;
     let by = NodeId(2);

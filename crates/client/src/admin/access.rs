@@ -179,7 +179,7 @@ impl Admin {
     /// Ends a token now. Answers it, and the nodes that could not be told: it is valid there until they are reached.
     pub async fn revoke_token(&self, token_id: &str) -> Result<(TokenInfo, Vec<NodeId>)> {
         let request = v1::RevokeTokenRequest { token_id: token_id.to_owned() };
-        let answer = anywhere(&self.client, Repeat::Freely, |channel| {
+        let answer = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { admin(channel).revoke_token(request).await }
         });
@@ -190,7 +190,7 @@ impl Admin {
     /// Allows a principal more than before. Answers all that it may do with the resource then.
     pub async fn grant(&self, rule: &AccessRule) -> Result<AccessRule> {
         let request = v1::CreateAclRequest { acl: Some(rule.to_wire()) };
-        let answer = anywhere(&self.client, Repeat::Freely, |channel| {
+        let answer = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { admin(channel).create_acl(request).await }
         });
@@ -208,7 +208,7 @@ impl Admin {
             return Err(Error::fatal(Reason::NotFound, message).with("resource", "access rule"));
         };
         let request = v1::DeleteAclRequest { acl_id: acl.acl_id, operations: names(rule.operations) };
-        let answer = anywhere(&self.client, Repeat::Freely, |channel| {
+        let answer = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { admin(channel).delete_acl(request).await }
         });
@@ -249,7 +249,7 @@ impl Admin {
             requests_per_second: i32::try_from(quota.requests).unwrap_or(i32::MAX),
         };
         let request = v1::SetQuotaRequest { quota: Some(quota) };
-        let answer = anywhere(&self.client, Repeat::Freely, |channel| {
+        let answer = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { admin(channel).set_quota(request).await }
         });

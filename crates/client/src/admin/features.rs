@@ -80,7 +80,7 @@ impl Admin {
     async fn update_features(&self, action: Action, without: &[NodeId]) -> Result<Features> {
         let without_node_ids = without.iter().map(|node| node.get() as i32).collect();
         let request = v1::UpdateFeaturesRequest { action: action.into(), without_node_ids };
-        let response = anywhere(&self.client, Repeat::Freely, |channel| {
+        let response = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { cluster(channel).update_features(request).await }
         });

@@ -22,7 +22,9 @@ impl Admin {
     /// Moves the log time of partitions and coordinators back to the cluster time, where it is ahead. Call it only if
     /// the clocks are right: newer records count as appended now. With `validate_only` it only lists those logs.
     pub async fn reset_log_time(&self, validate_only: bool) -> Result<LogTimeReset> {
-        let response = anywhere(&self.client, Repeat::Freely, |channel| async move {
+        // A retry would not list the logs that the first attempt has reset.
+        let repeat = if validate_only { Repeat::Freely } else { Repeat::WhileNothingHappened };
+        let response = anywhere(&self.client, repeat, |channel| async move {
             cluster(channel).reset_log_time(v1::ResetLogTimeRequest { validate_only }).await
         });
         let response = response.await?;

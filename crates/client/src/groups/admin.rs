@@ -92,7 +92,7 @@ impl Admin {
             group: Some(v1::Group { group_id: group.to_owned(), paused_until, ..Default::default() }),
             update_mask: Some(prost_types::FieldMask { paths: vec!["paused_until".to_owned()] }),
         };
-        let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
+        let answer = anywhere(self.inner(), Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { groups(channel).update_group(request).await }
         });
@@ -133,7 +133,7 @@ impl Admin {
     /// on groups with members: they read their positions again. With `validate_only` it only returns
     /// what would be moved.
     ///
-    /// A shift is not repeated once its outcome is unknown; everything else is the same done twice.
+    /// It is not retried once its outcome is unknown: a retry would report the new offsets as the previous ones.
     pub async fn seek_group(
         &self,
         group: &str,
@@ -142,10 +142,7 @@ impl Admin {
         validate_only: bool,
     ) -> Result<Plan> {
         use v1::seek_group_request::{OffsetList, To};
-        let repeat = match to {
-            SeekTo::ShiftBy(_) if !validate_only => Repeat::WhileNothingHappened,
-            _ => Repeat::Freely,
-        };
+        let repeat = if validate_only { Repeat::Freely } else { Repeat::WhileNothingHappened };
         let to = match to {
             SeekTo::Earliest => To::Earliest(true),
             SeekTo::Latest => To::Latest(true),

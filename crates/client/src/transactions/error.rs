@@ -19,8 +19,8 @@ pub enum TransactionError {
     /// This transaction cannot be committed any more. The producer is fine.
     #[error("transaction must be aborted: {0}")]
     Abortable(Error),
-    /// This producer can do nothing more: another holder of its transactional id has taken over, or it may
-    /// not use the id at all.
+    /// This producer can do nothing more: another holder of its transactional id has taken over, it may
+    /// not use the id at all, or the outcome of its last commit cannot be determined.
     #[error("producer cannot go on: {0}")]
     Fatal(Error),
 }
@@ -66,6 +66,19 @@ pub(crate) fn is_end(error: &Error) -> bool {
     matches!(
         error.reason(),
         Some(Reason::ProducerFenced | Reason::UnsupportedVersion | Reason::Unauthenticated)
+    )
+}
+
+/// Whether this refusal of a commit proves that no earlier attempt has committed the transaction.
+pub(super) fn rules_out_commit(error: &Error) -> bool {
+    matches!(
+        error.reason(),
+        Some(
+            Reason::TransactionTimedOut
+                | Reason::TransactionAbortable
+                | Reason::InvalidTxnState
+                | Reason::InvalidProducerEpoch
+        )
     )
 }
 

@@ -1,6 +1,6 @@
 //! The holder of a transactional id: begins transactions, one at a time, and knows how the last one ended.
 
-use super::error::{TransactionError, is_end};
+use super::error::{TransactionError, is_end, rules_out_commit};
 use super::options::TransactionOptions;
 use super::scope::Scope;
 use super::transaction::{Included, Transaction};
@@ -186,6 +186,8 @@ impl Core {
     /// Asks for the commit until it is known. A refusal turns the wish into an abort.
     pub(super) async fn commit(&self, session: &mut Session) -> Result<(), TransactionError> {
         let Some(unfinished) = &mut session.unfinished else { return Ok(()) };
+        // Set before the request, because the caller may drop this future while the request is in flight.
+        let was_unknown = std::mem::replace(&mut unfinished.outcome_unknown, true);
         let answer = if unfinished.scope.is_touched() {
             self.calls.end(&unfinished.scope, true).await.map(Some)
         } else {
@@ -199,13 +201,14 @@ impl Core {
                 Ok(())
             }
             Err(Unanswered { error, refused: false, .. }) => {
-                unfinished.outcome_unknown = true;
                 let error = error.traced(unfinished.scope.trace_id());
                 Err(TransactionError::Retriable(error.with_outcome_unknown().context("commit")))
             }
-            Err(Unanswered { error, outcome_unknown, .. }) if is_end(&error) => {
-                // An attempt that was not answered may have been carried out before the id was taken over.
-                let outcome_unknown = outcome_unknown || unfinished.outcome_unknown;
+            Err(Unanswered { error, outcome_unknown, .. })
+                if is_end(&error) || ((outcome_unknown || was_unknown) && !rules_out_commit(&error)) =>
+            {
+                // An earlier attempt may have committed before the id was taken over, expired or denied.
+                let outcome_unknown = outcome_unknown || was_unknown;
                 let error = if outcome_unknown { error.with_outcome_unknown() } else { error };
                 let error = error.traced(unfinished.scope.trace_id());
                 unfinished.scope.blame(&error);

@@ -124,7 +124,7 @@ impl Transaction<'_> {
     /// | --- | --- |
     /// | retriable | the outcome is unknown: [`outcome`](super::TransactionalProducer::outcome) asks again |
     /// | abortable | it is not committed and will not be; it is being aborted |
-    /// | fatal | the same, by another holder of the id; if the outcome is unknown, it may have been committed before |
+    /// | fatal | the producer has lost the id; it is not committed, unless the outcome is unknown |
     pub async fn commit(mut self) -> Result<()> {
         let flushed = async {
             tokio::select! {

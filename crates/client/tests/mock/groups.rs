@@ -61,6 +61,8 @@ pub struct Group {
     pub heartbeats: Vec<(String, i64, bool, bool)>,
     pub heartbeat_faults: VecDeque<GroupFault>,
     pub commit_faults: VecDeque<GroupFault>,
+    /// For updates and seeks: `Refuse` or `Lose`.
+    pub admin_faults: VecDeque<GroupFault>,
     /// Every commit is treated so, after the script.
     pub commits_always: Option<GroupFault>,
     pub down: bool,
@@ -97,6 +99,7 @@ impl Default for Group {
             heartbeats: Vec::new(),
             heartbeat_faults: VecDeque::new(),
             commit_faults: VecDeque::new(),
+            admin_faults: VecDeque::new(),
             commits_always: None,
             down: false,
             interval: Duration::from_millis(2_000),
@@ -603,6 +606,8 @@ impl Groups for super::services::Node {
     }
 
     async fn update_group(&self, request: Request<v1::UpdateGroupRequest>) -> Answer<v1::Group> {
+        let fault = self.cluster.group.lock().admin_faults.pop_front();
+        super::transactions::suffer(fault).await?;
         let mut group = request.into_inner().group.unwrap_or_default();
         if let Some(policy) = &group.queue_policy {
             let mut queue = self.cluster.queue.lock();
@@ -640,6 +645,8 @@ impl Groups for super::services::Node {
     }
 
     async fn seek_group(&self, request: Request<v1::SeekGroupRequest>) -> Answer<v1::SeekGroupResponse> {
+        let fault = self.cluster.group.lock().admin_faults.pop_front();
+        super::transactions::suffer(fault).await?;
         let request = request.into_inner();
         let mut group = self.cluster.group.lock();
         let offsets: Vec<(i32, i64)> = group.offsets.iter().map(|(p, o)| (*p, *o)).collect();

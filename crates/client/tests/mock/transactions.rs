@@ -203,7 +203,7 @@ impl Cluster {
 type Answer<T> = Result<Response<T>, Status>;
 
 /// What a fault does to a call: whether it is carried out, and whether it is answered.
-async fn suffer(fault: Option<GroupFault>) -> Result<bool, Status> {
+pub(super) async fn suffer(fault: Option<GroupFault>) -> Result<bool, Status> {
     match fault {
         None => Ok(true),
         Some(GroupFault::DoAndLose) => Ok(false),

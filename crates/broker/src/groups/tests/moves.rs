@@ -214,3 +214,13 @@ async fn a_session_that_outlives_its_coordinator_ends_a_session_later() {
     let now = cluster.coordinator(&group()).await;
     assert!(causes(now).iter().any(|cause| cause == "session_expired"), "{:?}", causes(now));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_update_whose_response_was_lost_has_an_unknown_outcome() {
+    let cluster = Cluster::start(3, |_| ()).await;
+    let broker = cluster.broker(cluster.another(&group()).await);
+    let update = UpdateGroup { group: group(), fields: vec!["paused_until".to_owned()], paused_until: None };
+    cluster.lose_next_answer();
+    let error = broker.update_group(&context(), update).await.unwrap_err();
+    assert!(error.is_outcome_unknown(), "{error}");
+}

@@ -191,7 +191,7 @@ impl Admin {
             update_mask: Some(prost_types::FieldMask { paths: vec!["queue_policy".to_owned()] }),
         };
         // The same policy again changes nothing.
-        let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
+        let answer = anywhere(self.inner(), Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { groups(channel).update_group(request).await }
         });

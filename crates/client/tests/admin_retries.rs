@@ -1,0 +1,30 @@
+//! A retried admin call reports that nothing was changed only if that is true of every attempt.
+
+use crate::mock::Mock;
+use crate::mock::groups::GroupFault;
+use flotilla_client::groups::admin::SeekTo;
+use flotilla_client::types::{Failure, Reason};
+use flotilla_client::{Client, Options};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_after_a_lost_response_has_an_unknown_outcome() {
+    let mock = Mock::start(1, 1);
+    let admin = Client::connect(mock.endpoints(), Options::default()).await.unwrap().admin();
+    let refuse = |reason| GroupFault::Refuse(Failure::new(reason, "by script"));
+    for (first, is_unknown) in [(GroupFault::Lose, true), (refuse(Reason::CoordinatorLoading), false)] {
+        mock.with_group(|group| group.admin_faults.extend([first, refuse(Reason::NotFound)]));
+        let error = admin.pause_group("billing", None).await.unwrap_err();
+        assert_eq!((error.reason(), error.is_outcome_unknown()), (Some(Reason::NotFound), is_unknown));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seek_is_retried_after_a_lost_response_only_in_a_dry_run() {
+    let mock = Mock::start(1, 1);
+    let admin = Client::connect(mock.endpoints(), Options::default()).await.unwrap().admin();
+    for (dry_run, is_unknown) in [(true, None), (false, Some(true))] {
+        mock.with_group(|group| group.admin_faults.push_back(GroupFault::Lose));
+        let result = admin.seek_group("billing", &[], &SeekTo::Earliest, dry_run).await;
+        assert_eq!(result.err().map(|error| error.is_outcome_unknown()), is_unknown);
+    }
+}
