@@ -167,9 +167,14 @@ impl QueueManager {
     /// The group's policy in other partitions, for a partition that does not have the group yet; `None` = no partition
     /// has it. Refuses the name of a consumer group.
     pub(super) async fn policy_elsewhere(&self, group: &GroupId) -> Result<Option<Policy>, Error> {
-        let served = self.local.find_any(group);
-        if let Some(policy) = served.and_then(|queue| queue.look(|state| state.policy().clone()).ok()) {
-            return Ok(Some(policy));
+        if let Some(queue) = self.local.find_any(group) {
+            // Without a leader hint, which would name the leader of another partition than the caller's.
+            let unconfirmed =
+                |error: Error| Error::Unavailable(format!("the group's policy cannot be read: {error}"));
+            self.confirm_led(&queue).await.map_err(unconfirmed)?;
+            if let Ok(policy) = queue.look(|state| state.policy().clone()) {
+                return Ok(Some(policy));
+            }
         }
         let Some((node, shard)) = self.groups.find_queue(group).await else {
             return self.check_name(group).await.map(|()| None);

@@ -150,7 +150,7 @@ impl QueueManager {
         let holder = self.local.next_number();
         let mut taken: Vec<Delivery> = Vec::new();
         let mut failed = None;
-        let mut asked = 0;
+        let mut served = Vec::new();
         for shard in shards {
             let size: usize = taken.iter().map(|delivery| delivery.record.len()).sum();
             if taken.len() >= records || size >= bytes {
@@ -168,7 +168,7 @@ impl QueueManager {
             let request = AcquireRequest { holder, records, bytes, is_idle, stream: None, lease, options };
             match self.hand_out(&queue, &request).await {
                 Ok(deliveries) => {
-                    asked += 1;
+                    served.push(Arc::clone(&queue));
                     taken.extend(deliveries);
                     // A record that is handed out alone is the only one.
                     if queue.table.lock().holdings(holder).1 {
@@ -178,8 +178,22 @@ impl QueueManager {
                 Err(error) => failed = Some(error),
             }
         }
+        let mut is_confirmed = !taken.is_empty();
+        if !is_confirmed {
+            // A deposed leader would report an empty queue while its successor has records.
+            let mut pending = Vec::with_capacity(served.len());
+            for queue in &served {
+                pending.push(self.confirm_led(queue));
+            }
+            for confirmed in join_all(pending).await {
+                match confirmed {
+                    Ok(()) => is_confirmed = true,
+                    Err(error) => failed = Some(error),
+                }
+            }
+        }
         match failed {
-            Some(error) if asked == 0 => Err(error),
+            Some(error) if !is_confirmed => Err(error),
             _ => Ok(taken),
         }
     }

@@ -22,6 +22,11 @@ fn consumers() -> GroupId {
     GroupId::new("consumers").unwrap()
 }
 
+/// A queue group that has settled all records of the old leader.
+fn idle() -> GroupId {
+    GroupId::new("idle").unwrap()
+}
+
 fn heartbeat(member_epoch: u64) -> Heartbeat {
     let subscription = Subscription { topics: vec![topic()], ..Subscription::default() };
     Heartbeat {
@@ -65,6 +70,11 @@ async fn depose(liveness_timeout_ms: u64) -> Deposed {
     };
     until("one leader of all shards", leads_all).await;
     until("an append", async || produce(&old, &["a", "b"]).await).await;
+    for _ in 0..2 {
+        let delivery = old.pull(&context(), Pull { group: idle(), ..pull(1) }).await.unwrap().remove(0);
+        let settled = old.settle(&context(), &idle(), vec![says(&delivery, Outcome::Acknowledge)]).await;
+        assert!(settled.unwrap()[0].is_none());
+    }
     let held = take(&old, 1).await.remove(0);
     let stream = old.receive(&context(), open("listener", Vec::new())).await.unwrap();
     let member_epoch = old.heartbeat(&context(), heartbeat(0)).await.unwrap().member_epoch;
@@ -107,6 +117,9 @@ async fn send(deposed: &Deposed, request: &str) -> Option<Reason> {
         "latest offset" => list_offsets(Position::Latest).await,
         "offset by time" => list_offsets(Position::At(0)).await,
         "pull" => refusal(old.pull(&context, Pull { max_wait: Duration::ZERO, ..pull(1) }).await),
+        "empty pull" => {
+            refusal(old.pull(&context, Pull { group: idle(), max_wait: Duration::ZERO, ..pull(1) }).await)
+        }
         "open stream" => refusal(stream.next(Room { records: 1, bytes: 1 << 20 }).await),
         "reclaim records" => refusal(old.receive(&context, open("w", vec![held.id.clone()])).await),
         "extend lease" => settle(old, says(held, Outcome::Extend)).await,
@@ -115,6 +128,7 @@ async fn send(deposed: &Deposed, request: &str) -> Option<Reason> {
             partitions.remove(0).summary.err().map(|failure| failure.reason)
         }
         "queue policy" => refusal(old.queues.policy_here(shard, &group()).await),
+        "queue policy for a new partition" => refusal(old.queues.policy_elsewhere(&group()).await),
         "queue groups" => {
             omitted(old.list_queue_groups(&context, ListGroups::default()).await.unwrap().groups.is_empty())
         }
@@ -160,6 +174,8 @@ const REQUESTS: &[(&str, Reason)] = &[
     ("extend lease", Reason::LeaderNotAvailable),
     ("queue statistics", Reason::LeaderNotAvailable),
     ("queue policy", Reason::LeaderNotAvailable),
+    ("queue policy for a new partition", Reason::LeaderNotAvailable),
+    ("empty pull", Reason::LeaderNotAvailable),
     ("queue groups", Reason::LeaderNotAvailable),
     ("dead letters", Reason::LeaderNotAvailable),
     ("original records", Reason::LeaderNotAvailable),
