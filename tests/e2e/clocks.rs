@@ -2,15 +2,11 @@
 
 use flotilla_tests::clock_offset::set_wall_clock;
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::command::{Ended, run};
+use flotilla_tests::command::flotilla;
 use flotilla_tests::wait::{PROGRESS, until};
 use flotilla_types::time::{Clock, SystemClock};
 
 const DAY_MS: i64 = 86_400_000;
-
-fn flotilla(cluster: &Cluster, line: &str, input: &str) -> Ended {
-    run(cluster, &line.split(' ').collect::<Vec<_>>(), input)
-}
 
 /// Restarts a node with its clock so many days ahead.
 async fn restart(cluster: &mut Cluster, id: u32, days: i64) {

@@ -1,14 +1,10 @@
 //! Queues and retention on real nodes, from the command line.
 
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::command::{Ended, run};
+use flotilla_tests::command::flotilla;
 use flotilla_tests::wait::until;
 
 const SETTINGS: &str = "[broker]\nretention_interval = \"100ms\"";
-
-fn flotilla(cluster: &Cluster, line: &str, input: &str) -> Ended {
-    run(cluster, &line.split(' ').collect::<Vec<_>>(), input)
-}
 
 /// Waits until a column of `queue stats` has this value.
 async fn until_stats(cluster: &Cluster, column: &str, expected: u64) {

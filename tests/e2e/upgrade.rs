@@ -3,7 +3,7 @@
 use flotilla_proto::v1::TopicConfig;
 use flotilla_tests::binaries::{self, Binaries};
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::command::{Ended, ended, run};
+use flotilla_tests::command::{ended, flotilla};
 use flotilla_tests::provided;
 use flotilla_tests::wait::{PROGRESS, until};
 use flotilla_tests::wire::Wire;
@@ -17,12 +17,8 @@ const PARTITIONS: u32 = 6;
 /// Records that must be acknowledged in each state of the cluster.
 const RECORDS: usize = 2000;
 
-fn flotilla(cluster: &Cluster, line: &str) -> Ended {
-    run(cluster, &line.split(' ').collect::<Vec<_>>(), "")
-}
-
 fn upgrade(cluster: &Cluster, command: &str) -> Value {
-    flotilla(cluster, &format!("cluster upgrade {command} -o json")).json()
+    flotilla(cluster, &format!("cluster upgrade {command} -o json"), "").json()
 }
 
 async fn stop(cluster: &mut Cluster, id: u32) {
@@ -42,7 +38,7 @@ async fn replace(cluster: &mut Cluster, load: &Running, id: u32, build: &Binarie
     }
     start(cluster, id, build);
     cluster.node(id).wait_ready(PROGRESS).await;
-    flotilla(cluster, "cluster health --exit-when-healthy --timeout 2m").succeeded();
+    flotilla(cluster, "cluster health --exit-when-healthy --timeout 2m", "").succeeded();
     load.acknowledges(RECORDS, PROGRESS).await;
 }
 
@@ -72,13 +68,13 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
     let paced = Load { pause: Duration::from_millis(1), ..Load::to(TOPIC, PARTITIONS) };
     let load = Running::start(&cluster, paced).await;
     load.acknowledges(RECORDS, PROGRESS).await;
-    let unknown = flotilla(&cluster, "cluster upgrade");
+    let unknown = flotilla(&cluster, "cluster upgrade", "");
     assert!(unknown.errors.contains("upgrade one node first"), "{unknown:?}");
 
     // The first node. An old node leads the controller, because the restarted one has handed its leadership over.
     replace(&mut cluster, &load, 1, new).await;
     assert_eq!(upgrade(&cluster, "status")["state"], "WAITING");
-    let refused = flotilla(&cluster, "cluster upgrade finalize");
+    let refused = flotilla(&cluster, "cluster upgrade finalize", "");
     assert!(
         refused.errors.contains("node 2 supports only level 0, node 3 supports only level 0"),
         "{refused:?}"
@@ -95,13 +91,13 @@ async fn a_loaded_cluster_is_upgraded_rolled_back_and_finalized() {
 
     // The level rises without that node. Its directory still has the old format, so its peers must refuse it.
     stop(&mut cluster, 1).await;
-    let refused = flotilla(&cluster, "cluster upgrade finalize");
+    let refused = flotilla(&cluster, "cluster upgrade finalize", "");
     assert!(refused.errors.contains("node 1 is offline"), "{refused:?}");
     assert_eq!(upgrade(&cluster, "finalize --without 1")["level"], latest);
     start(&mut cluster, 1, &old);
     logged(&mut cluster, 1, &format!("the cluster is at feature level {latest}: upgrade node 1")).await;
     load.acknowledges(RECORDS, PROGRESS).await;
-    let status = flotilla(&cluster, "cluster upgrade status").succeeded();
+    let status = flotilla(&cluster, "cluster upgrade status", "").succeeded();
     assert!(status.out.contains("node 1 is refused until it is upgraded"), "{status:?}");
     replace(&mut cluster, &load, 1, new).await;
     assert_eq!(upgrade(&cluster, "finalize")["state"], "FINALIZED");

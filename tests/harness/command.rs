@@ -56,7 +56,12 @@ pub fn run(cluster: &Cluster, arguments: &[&str], input: &str) -> Ended {
     run_at(&cluster.endpoints().join(","), arguments, input)
 }
 
-/// The same for nodes that the test has not started itself.
+/// The same with the arguments in one line, separated by spaces.
+pub fn flotilla(cluster: &Cluster, line: &str, input: &str) -> Ended {
+    run(cluster, &line.split(' ').collect::<Vec<_>>(), input)
+}
+
+/// Like [`run`], for nodes that the test has not started itself.
 pub fn run_at(endpoints: &str, arguments: &[&str], input: &str) -> Ended {
     ended(&mut command(endpoints, arguments), arguments, input)
 }
