@@ -9,8 +9,25 @@ const SETTINGS: &str = "[broker]\nretention_interval = \"100ms\"";
 /// Waits until a column of `queue stats` has this value.
 async fn until_stats(cluster: &Cluster, column: &str, expected: u64) {
     until(column, async || {
-        let stats = flotilla(cluster, "queue stats t -g g -o json", "").json();
-        if stats[0][column] == expected { Ok(()) } else { Err(stats.to_string()) }
+        let ended = flotilla(cluster, "queue stats t -g g -o json", "");
+        if ended.code == Some(0) && ended.json()[0][column] == expected {
+            Ok(())
+        } else {
+            Err(format!("{ended:?}"))
+        }
+    })
+    .await;
+}
+
+/// Repeats a command until it prints `text`: on a slow machine, a check for warnings may not complete.
+async fn until_prints(cluster: &Cluster, line: &str, text: &str) {
+    until(text, async || {
+        let ended = flotilla(cluster, line, "");
+        if ended.out.contains(text) || ended.errors.contains(text) {
+            Ok(())
+        } else {
+            Err(format!("{ended:?}"))
+        }
     })
     .await;
 }
@@ -19,13 +36,11 @@ async fn until_stats(cluster: &Cluster, column: &str, expected: u64) {
 async fn a_job_outlasts_its_retention_and_its_leader() {
     let mut cluster = Cluster::start(3, SETTINGS).await;
     flotilla(&cluster, "topic create t --retention 1s", "").succeeded();
-    let without_group = flotilla(&cluster, "produce t --deliver-after 2s", "").succeeded().errors;
-    assert!(without_group.contains("only a queue group keeps records longer"), "{without_group}");
+    until_prints(&cluster, "produce t --deliver-after 2s", "only a queue group keeps records longer").await;
     flotilla(&cluster, "queue create t -g g", "").succeeded();
     flotilla(&cluster, "produce t --deliver-after 2s", "job\n").succeeded();
     until_stats(&cluster, "past_retention", 1).await;
-    let health = flotilla(&cluster, "cluster health", "").out;
-    assert!(health.contains("group g keeps 1 records of t"), "{health}");
+    until_prints(&cluster, "cluster health", "group g keeps 1 records of t").await;
 
     let leader = cluster.leader("t", 0).await;
     cluster.node(leader).kill();
@@ -38,8 +53,11 @@ async fn a_worker_reports_what_a_size_limit_has_dropped_also_after_a_restart() {
     let mut cluster = Cluster::start(1, SETTINGS).await;
     flotilla(&cluster, "topic create t", "").succeeded();
     flotilla(&cluster, "queue create t -g g", "").succeeded();
-    let warned = flotilla(&cluster, "topic update t --retention-bytes 2500", "").succeeded().errors;
-    assert!(warned.contains("dropped even if group g has not settled them"), "{warned}");
+    let update = "topic update t --retention-bytes 2500";
+    until_prints(&cluster, update, "dropped even if group g has not settled them").await;
+    flotilla(&cluster, "queue create t -g h --dead-letter-topic letters", "").succeeded();
+    let create = "topic create letters --retention 1h --if-not-exists";
+    until_prints(&cluster, create, "dead-letter topic letters has retention 1h").await;
     for _ in 0..5 {
         flotilla(&cluster, "produce t -z none", &format!("{}\n", "x".repeat(1_000))).succeeded();
     }
@@ -47,8 +65,9 @@ async fn a_worker_reports_what_a_size_limit_has_dropped_also_after_a_restart() {
     cluster.node(1).kill();
     cluster.start_all().await;
     for options in ["--ack -n 1", "--exec true -n 1"] {
-        let summary = flotilla(&cluster, &format!("queue receive t -g g {options}"), "").succeeded().errors;
-        assert!(summary.contains("3 records of t were dropped"), "{summary}");
+        // The idle timeout ends a repeat that finds the queue empty.
+        let receive = format!("queue receive t -g g {options} --idle-timeout 1s");
+        until_prints(&cluster, &receive, "3 records of t were dropped").await;
     }
 }
 
@@ -58,11 +77,7 @@ async fn dead_letters_of_a_recreated_topic_are_republished_to_it() {
     flotilla(&cluster, "topic create t -p 3", "").succeeded();
     flotilla(&cluster, "produce t -p 2", "job\n").succeeded();
     flotilla(&cluster, "queue receive t -g g --reject bug -n 1", "").succeeded();
-    until("the dead letter", async || {
-        let listed = flotilla(&cluster, "dead-letter list t -g g", "").out;
-        if listed.contains("bug") { Ok(()) } else { Err(listed) }
-    })
-    .await;
+    until_prints(&cluster, "dead-letter list t -g g", "bug").await;
     for command in ["topic delete t --yes", "topic create t", "queue create t -g g"] {
         flotilla(&cluster, command, "").succeeded();
     }

@@ -404,7 +404,7 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
         }
         made => made?,
     };
-    warnings::of_topic(&admin, &made, made.config.retention_bytes.is_some()).await;
+    warnings::of_topic(&admin, &made, arguments.dry_run).await;
     print_one(output, &TOPIC, topic_row(&made))
 }
 
@@ -431,9 +431,7 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
     };
     let admin = session.client().await?.admin();
     let updated = admin.update_topic(&arguments.topic, &update, arguments.dry_run).await?;
-    let affects_queues =
-        !arguments.dry_run && update.mask.iter().any(|field| field.starts_with("config.retention"));
-    warnings::of_topic(&admin, &updated, affects_queues).await;
+    warnings::of_topic(&admin, &updated, arguments.dry_run).await;
     print_one(output, &TOPIC, topic_row(&updated))
 }
 

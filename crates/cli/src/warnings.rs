@@ -1,10 +1,10 @@
 //! Warnings on stderr about settings that lose data or have no effect. They never fail a command: a caller who may not
-//! see the other side of a contradiction gets none.
+//! see the other side of a contradiction gets none. A check that does not complete is reported.
 
 use crate::output::printable;
-use flotilla_client::Admin;
 use flotilla_client::admin::Topic;
-use flotilla_types::duration;
+use flotilla_client::{Admin, Class, Error};
+use flotilla_types::{Reason, duration};
 use std::time::Duration;
 
 /// Longest time that the requests for warnings may delay a command.
@@ -14,13 +14,28 @@ fn warn(message: &str) {
     eprintln!("warning: {}", printable(message));
 }
 
-async fn briefly(warn: impl Future<Output = flotilla_client::Result<()>>) {
-    let _ = tokio::time::timeout(TIMEOUT, warn).await;
+/// Whether the cluster could not respond, as opposed to a resource that is missing or hidden from the caller.
+fn is_transient(error: &Error) -> bool {
+    error.class() != Class::Fatal && error.reason() != Some(Reason::UnknownTopicOrPartition)
+}
+
+/// Runs a check for `subject`, and warns if it does not complete.
+async fn briefly(subject: &str, check: impl Future<Output = flotilla_client::Result<()>>) {
+    if let Some(cause) = why_incomplete(check).await {
+        warn(&format!("the check for {subject} did not complete: {cause}"));
+    }
+}
+
+async fn why_incomplete(check: impl Future<Output = flotilla_client::Result<()>>) -> Option<String> {
+    match tokio::time::timeout(TIMEOUT, check).await {
+        Ok(result) => result.err().filter(is_transient).map(|error| error.to_string()),
+        Err(_) => Some(format!("no response within {}", duration::format(TIMEOUT))),
+    }
 }
 
 /// After a queue group's policy was set or shown.
 pub(crate) async fn of_queue_group(admin: &Admin, group: &str) {
-    briefly(async {
+    briefly("conflicting settings", async {
         for warning in admin.queue_warnings(group).await? {
             warn(&warning.message);
         }
@@ -29,8 +44,8 @@ pub(crate) async fn of_queue_group(admin: &Admin, group: &str) {
     .await;
 }
 
-/// After a topic was created or changed. With `affects_queues`, queue groups may now contradict its retention.
-pub(crate) async fn of_topic(admin: &Admin, topic: &Topic, affects_queues: bool) {
+/// After a topic was created or changed. Queue groups are checked against the stored topic, so not in a dry run.
+pub(crate) async fn of_topic(admin: &Admin, topic: &Topic, dry_run: bool) {
     let config = topic.config.resolved();
     if let Some((window, retention)) = config.dedup_window.zip(config.retention).filter(|(w, r)| w > r) {
         let (window, retention) = (duration::format(window), duration::format(retention));
@@ -38,13 +53,16 @@ pub(crate) async fn of_topic(admin: &Admin, topic: &Topic, affects_queues: bool)
             "dedup_window {window} is longer than retention {retention}: a message id is forgotten when its record is removed"
         ));
     }
-    if !affects_queues {
+    if dry_run {
         return;
     }
-    briefly(async {
+    briefly("conflicts with queue groups", async {
         // Any group may use it for dead letters.
         for group in admin.queue_groups().await? {
-            let warnings = admin.queue_warnings(&group.group_id).await.unwrap_or_default();
+            let warnings = match admin.queue_warnings(&group.group_id).await {
+                Err(error) if is_transient(&error) => return Err(error),
+                result => result.unwrap_or_default(),
+            };
             for warning in warnings.iter().filter(|warning| warning.topic == topic.topic) {
                 warn(&warning.message);
             }
@@ -61,7 +79,7 @@ pub(crate) async fn of_delay(admin: &Admin, topic: &str, delay: Duration, expiry
         let expiry = duration::format(expiry);
         warn(&format!("{option} is not before --expire-after {expiry}: every record becomes a dead letter"));
     }
-    briefly(async {
+    briefly("a retention shorter than the delay", async {
         let retention = admin.topic(topic).await?.config.resolved().retention;
         let Some(retention) = retention.filter(|retention| *retention <= delay) else { return Ok(()) };
         if !admin.queue_groups().await?.iter().any(|group| group.topics.iter().any(|name| name == topic)) {
@@ -78,7 +96,8 @@ pub(crate) async fn of_delay(admin: &Admin, topic: &str, delay: Duration, expiry
 
 /// Before an operator trims a topic.
 pub(crate) async fn of_trim(admin: &Admin, topic: &str) {
-    briefly(async {
+    briefly("unsettled records", async {
+        let mut failed = None;
         let groups = admin.queue_groups().await?;
         for group in groups.iter().filter(|group| group.topics.iter().any(|name| name == topic)) {
             let stats = admin.queue_stats(&group.group_id, Some(topic)).await?;
@@ -87,15 +106,17 @@ pub(crate) async fn of_trim(admin: &Admin, topic: &str) {
                 let group = &group.group_id;
                 warn(&format!("queue group {group} has {unsettled} unsettled records in {topic}; those that are trimmed never run"));
             }
+            failed = failed.or(stats.into_iter().find_map(|one| one.depth.err()));
         }
-        Ok(())
+        failed.map_or(Ok(()), Err)
     })
     .await;
 }
 
 /// At the end of a worker's run: records that no worker will get.
 pub(crate) async fn of_dropped(admin: &Admin, group: &str, topics: &[String]) {
-    briefly(async {
+    briefly("dropped records (see `flotilla queue stats`)", async {
+        let mut failed = None;
         for topic in topics {
             let stats = admin.queue_stats_with_retention(group, Some(topic)).await?;
             let dropped: u64 = stats.iter().map(|(_, retention)| retention.dropped).sum();
@@ -105,8 +126,20 @@ pub(crate) async fn of_dropped(admin: &Admin, group: &str, topics: &[String]) {
                      them (total since the group was created)"
                 ));
             }
+            failed = failed.or(stats.into_iter().find_map(|(one, _)| one.depth.err()));
         }
-        Ok(())
+        failed.map_or(Ok(()), Err)
     })
     .await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_check_that_times_out_is_reported() {
+        assert_eq!(why_incomplete(std::future::ready(Ok(()))).await, None);
+        assert_eq!(why_incomplete(std::future::pending()).await.as_deref(), Some("no response within 2s"));
+    }
 }
