@@ -217,8 +217,8 @@ async fn a_session_that_outlives_its_coordinator_ends_a_session_later() {
 
 #[tokio::test(start_paused = true)]
 async fn an_update_whose_response_was_lost_has_an_unknown_outcome() {
-    let cluster = Cluster::start(3, |_| ()).await;
-    let broker = cluster.broker(cluster.another(&group()).await);
+    let (cluster, _, by, _) = with_member().await;
+    let broker = cluster.broker(by);
     let update = UpdateGroup { group: group(), fields: vec!["paused_until".to_owned()], paused_until: None };
     cluster.lose_next_answer();
     let error = broker.update_group(&context(), update).await.unwrap_err();
