@@ -150,6 +150,11 @@ impl Admin {
         name: &TopicName,
         id: Option<TopicId>,
     ) -> Result<(), Error> {
+        // With the id, a retry deletes no other topic, and "not found" means that an earlier attempt succeeded.
+        let id = match id {
+            None if self.freshen().await.is_ok() => Some(find(&self.routes(), name)?.id),
+            id => id,
+        };
         let call = Call::DeleteTopic { name: name.clone(), id };
         if let Answer::Done { version } = self.ask_controller(call).await? {
             tracing::info!(topic = %name, client = %context.client, "topic deleted");
@@ -174,6 +179,7 @@ impl Admin {
     async fn trim_one(&self, trim: &Trim) -> Result<Offset, Error> {
         self.serving().map_err(Error::Quarantined)?;
         let begun = self.clock.monotonic();
+        let mut may_be_applied = false;
         loop {
             let routes = self.routes();
             let (_, placed) = routes
@@ -185,6 +191,7 @@ impl Admin {
                 }
                 None => Err(Error::NoLeader("it is being elected".to_owned())),
             };
+            may_be_applied |= matches!(answer, Err(Error::OutcomeUnknown(_)));
             match answer {
                 Ok(Answer::Trimmed { log_start }) => return Ok(log_start),
                 Ok(other) => return Err(Error::OutcomeUnknown(format!("the leader answered {other:?}"))),
@@ -197,6 +204,7 @@ impl Admin {
                 ) if self.clock.monotonic().since(begun) < self.config.forward_timeout => {
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
+                Err(error) if may_be_applied => return Err(error.with_outcome_unknown()),
                 Err(error) => return Err(error),
             }
         }

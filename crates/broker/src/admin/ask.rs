@@ -32,6 +32,12 @@ impl Admin {
                 continue;
             }
             match self.ask(node, call.clone()).await {
+                // A retry could delete a topic that was created since under the same name.
+                Err(error @ Error::OutcomeUnknown(_))
+                    if matches!(call, Call::DeleteTopic { id: None, .. }) =>
+                {
+                    return Err(error);
+                }
                 Err(Error::OutcomeUnknown(why)) => lost = Some(why),
                 Err(error @ (Error::ControllerAway(_) | Error::NotController(_))) => away = error,
                 Err(Error::Remote(failure))
@@ -46,6 +52,9 @@ impl Admin {
                         && error.describe().reason == Reason::NotFound =>
                 {
                     return Ok(Answer::Done { version: LogIndex(0) });
+                }
+                Err(error) if lost.is_some() && !call.is_read_only() => {
+                    return Err(error.with_outcome_unknown());
                 }
                 answer => return answer,
             }

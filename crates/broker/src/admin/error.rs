@@ -112,6 +112,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// The same error for a retry: an earlier attempt, whose response was lost, may have taken effect.
+    pub(super) fn with_outcome_unknown(&self) -> Self {
+        Self::Remote(Box::new(self.describe().outcome_unknown()))
+    }
+
     /// A value that cannot work, named as the contract names it.
     pub fn invalid(field: &'static str, value: impl std::fmt::Debug, expected: impl Into<String>) -> Self {
         Self::Invalid { field, value: format!("{value:?}"), expected: expected.into() }

@@ -314,3 +314,27 @@ async fn a_node_that_cannot_ask_the_controller_describes_nothing() {
         Reason::LeaderNotAvailable
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_after_a_lost_response_reports_only_what_is_known() {
+    let cluster = Cluster::start(3, |_| {}).await;
+    let controller = |broker: &&Arc<crate::Broker>| broker.led(flotilla_types::ShardId::CONTROLLER).is_some();
+    let broker = cluster.brokers().find(|broker| !controller(broker)).unwrap();
+    let topic = broker.create_topic(&context(), create("orders")).await.unwrap();
+    let outcome = |result: Result<(), Error>| {
+        result.map_err(|error| error.describe()).map_err(|failure| (failure.reason, failure.outcome_unknown))
+    };
+
+    for (validate_only, is_unknown) in [(true, false), (false, true)] {
+        cluster.lose_next_answer();
+        let too_many = CreateTopic { replication_factor: 5, validate_only, ..create("other") };
+        let created = broker.create_topic(&context(), too_many).await.map(drop);
+        assert_eq!(outcome(created), Err((Reason::NotEnoughReplicas, is_unknown)));
+    }
+
+    cluster.lose_next_answer();
+    assert_eq!(outcome(broker.delete_topic(&context(), &topic.name, Some(topic.id)).await), Ok(()));
+    cluster.lose_next_answer();
+    let again = broker.delete_topic(&context(), &topic.name, None).await;
+    assert_eq!(outcome(again), Err((Reason::NotFound, false)), "a missing topic is not reported as deleted");
+}

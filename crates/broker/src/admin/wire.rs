@@ -92,6 +92,16 @@ pub(crate) enum Answer {
 }
 
 impl Call {
+    /// Whether a call to the controller changes nothing.
+    pub fn is_read_only(&self) -> bool {
+        matches!(
+            self,
+            Self::Version
+                | Self::CreateTopic { validate_only: true, .. }
+                | Self::UpdateTopic { validate_only: true, .. }
+        )
+    }
+
     pub fn create(create: &CreateTopic, request: u128) -> Self {
         let mut topic = wanted(&create.name, create.partition_count, &create.config, &create.labels);
         topic.replication_factor = create.replication_factor;
