@@ -51,7 +51,9 @@ fn build(variant: &str, features: &[&str]) -> Binaries {
     let release = release();
     let root = crate::root();
     let done = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-        .args(["build", "--release", "--quiet", "-p", "flotilla-server", "-p", "flotilla-cli"])
+        // The selection of `build_programs` in scripts/prepare, which reuses the tests' dependencies.
+        .args(["build", "--release", "--quiet", "--workspace", "--example", "order_totals"])
+        .args(["--bin", "flotilla", "--bin", "flotilla-server"])
         .args(features)
         .arg("--target-dir")
         .arg(release.parent().expect("release is within the target directory"))
