@@ -13,7 +13,7 @@ mod routing;
 mod spans;
 mod trim;
 
-pub(crate) use trim::{DropCause, SaveDeadLetters, Trims, of_queues};
+pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues};
 
 use crate::admission::Admission;
 use crate::clock::ClusterClock;

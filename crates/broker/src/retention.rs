@@ -150,7 +150,7 @@ async fn retain(
         if let Err(error) = queues.skip_to_first_letter(shard, by_time).await {
             tracing::warn!(shard = %id, %error, "cannot prepare queue groups for retention");
         }
-        queues.save_dead_letters(shard, by_size, DropCause::Size).await;
+        let by_size = queues.save_dead_letters(shard, by_size, DropCause::Size).await;
         if queues.propose_trim(shard, by_time, by_size, now) {
             reader.metrics.trims.inc();
             return Ok(());

@@ -168,10 +168,11 @@ impl Admin {
         if log_start > end {
             return Err(Error::OffsetOutOfRange { asked: log_start.get(), end: end.get() });
         }
-        self.save_dead_letters(&shard, log_start, DropCause::Trim).await;
         let started = self.clock.monotonic();
         let (trim, proposal) = loop {
-            if let Some(proposed) = self.propose_log_start(&shard, self.clock.wall(), || Some(log_start)) {
+            let forced = self.save_dead_letters(&shard, log_start, DropCause::Trim).await;
+            let choose = || (forced.safe_end(&shard) == log_start).then_some(log_start);
+            if let Some(proposed) = self.propose_log_start(&shard, self.clock.wall(), choose) {
                 break proposed;
             }
             if self.clock.monotonic().since(started) >= REPLAY_TIMEOUT {

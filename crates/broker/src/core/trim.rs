@@ -34,8 +34,29 @@ impl DropCause {
 
 /// Stores the dead letters that a trim would otherwise lose. Implemented by the queues, which the core cannot import.
 pub(crate) trait SaveDeadLetters: Send + Sync {
-    /// Saves those of the records below `end`. A failure is logged and does not prevent the trim.
-    fn save<'a>(&'a self, shard: &'a Shard, end: Offset, cause: DropCause) -> BoxFuture<'a, ()>;
+    /// Saves those of the records below `end`. Returns false after a failure, which is logged and does not prevent the
+    /// trim.
+    fn save<'a>(&'a self, shard: &'a Shard, end: Offset, cause: DropCause) -> BoxFuture<'a, bool>;
+}
+
+/// The end of a trim that does not wait for unsettled records. The default trims nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ForcedTrim {
+    end: Offset,
+    /// Whether all replayed records below `end` became dead letters again.
+    is_saved: bool,
+}
+
+impl ForcedTrim {
+    /// The end, lowered to the first record that was replayed after the save: that record has no dead letter. Call it
+    /// from the `choose` of [`Core::propose_log_start`], which excludes a concurrent replay.
+    pub(crate) fn safe_end(self, shard: &Shard) -> Offset {
+        if !self.is_saved {
+            return self.end;
+        }
+        let replayed = of_queues(shard, |queue| queue.replayed(self.end).next().map(|(offset, _)| offset));
+        replayed.into_iter().map(|(_, offset)| offset).min().unwrap_or(self.end)
+    }
 }
 
 /// What orders trims and the queues' work on the same records.
@@ -78,10 +99,12 @@ impl Core {
     }
 
     /// Runs before a trim that does not wait for unsettled records.
-    pub(crate) async fn save_dead_letters(&self, shard: &Shard, end: Offset, cause: DropCause) {
-        if let Some(queues) = self.trims.dead_letters.get().and_then(Weak::upgrade) {
-            queues.save(shard, end, cause).await;
-        }
+    pub(crate) async fn save_dead_letters(&self, shard: &Shard, end: Offset, cause: DropCause) -> ForcedTrim {
+        let is_saved = match self.trims.dead_letters.get().and_then(Weak::upgrade) {
+            Some(queues) => queues.save(shard, end, cause).await,
+            None => false,
+        };
+        ForcedTrim { end, is_saved }
     }
 
     /// Proposes the log start that `choose` returns. `None` if it returns none, or while trims are suspended.

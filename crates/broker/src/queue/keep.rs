@@ -7,9 +7,10 @@ use super::letters::LETTERS_GROUP;
 use super::partition::QueuePartition;
 use super::table::Lease;
 use super::{Key, QueueManager, stats};
+use crate::core::{ForcedTrim, of_queues};
 use crate::metrics::{GroupPartitionLabels, QueueDepthLabels};
 use flotilla_machine::queue::{End, Settlement};
-use flotilla_types::{GroupId, LogIndex, Offset};
+use flotilla_types::{LogIndex, Offset};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,7 +85,7 @@ impl QueueManager {
         let is_own =
             routes.topics.get(&queue.place.topic).is_some_and(|topic| topic.labels.contains_key(LABEL));
         if is_own && let Ok(handled) = queue.look(|state| state.start()) {
-            self.propose_trim(&queue.shard, handled, Offset(0), self.clock.wall());
+            self.propose_trim(&queue.shard, handled, ForcedTrim::default(), self.clock.wall());
         }
     }
 
@@ -114,11 +115,7 @@ impl QueueManager {
         let placed: Vec<_> = routes.partitions().collect();
         for (topic, partition, placed) in placed {
             let Some(shard) = self.led(placed.shard) else { continue };
-            let groups: Vec<(GroupId, bool)> = shard.read(|state| {
-                let queues = state.partition().into_iter().flat_map(|partition| partition.queues().iter());
-                queues.map(|(group, queue)| (group.clone(), queue.dead().next().is_some())).collect()
-            });
-            for (group, has_dead) in groups {
+            for (group, has_dead) in of_queues(&shard, |queue| Some(queue.dead().next().is_some())) {
                 if has_dead {
                     self.store_soon((placed.shard, group.clone()));
                 }

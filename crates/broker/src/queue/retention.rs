@@ -7,7 +7,7 @@ use super::call::{Answer, Call, unexpected};
 use super::error::Error;
 use super::letter;
 use super::letters::letters_group;
-use crate::core::{DropCause, SaveDeadLetters, of_queues};
+use crate::core::{DropCause, ForcedTrim, SaveDeadLetters, of_queues};
 use crate::routes::TopicRoute;
 use flotilla_machine::queue::{Cause, End, GROUPS_MAX, Queue, Settlement};
 use flotilla_raft::Shard;
@@ -24,11 +24,13 @@ const SEARCH_STEP_BYTES: usize = 1 << 20;
 const SEARCH_STEPS: usize = 64;
 
 impl SaveDeadLetters for QueueManager {
-    fn save<'a>(&'a self, shard: &'a Shard, end: Offset, cause: DropCause) -> BoxFuture<'a, ()> {
+    fn save<'a>(&'a self, shard: &'a Shard, end: Offset, cause: DropCause) -> BoxFuture<'a, bool> {
         Box::pin(async move {
-            if let Err(error) = self.store_letters_below(shard, end, cause).await {
+            let stored = self.store_letters_below(shard, end, cause).await;
+            if let Err(error) = &stored {
                 tracing::warn!(shard = %shard.id(), %error, "cannot save dead letters before a trim");
             }
+            stored.is_ok()
         })
     }
 }
@@ -40,14 +42,15 @@ impl QueueManager {
         &self,
         shard: &Arc<Shard>,
         if_settled: Offset,
-        by_size: Offset,
+        by_size: ForcedTrim,
         now: TimestampMs,
     ) -> bool {
         let choose = || {
             let first_unsettled =
                 of_queues(shard, |queue| Some(queue.start())).into_iter().map(|(_, at)| at).min();
             let progress = shard.progress();
-            let log_start = if_settled.min(first_unsettled.unwrap_or(if_settled)).max(by_size);
+            let log_start =
+                if_settled.min(first_unsettled.unwrap_or(if_settled)).max(by_size.safe_end(shard));
             let log_start =
                 Some(log_start.min(progress.high_watermark)).filter(|to| *to > progress.log_start)?;
             tracing::debug!(shard = %shard.id(), from = %progress.log_start, to = %log_start, "retention moves the log start");

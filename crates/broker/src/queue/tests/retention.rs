@@ -3,6 +3,7 @@
 use super::*;
 use crate::Config;
 use crate::admin::{Trim, UpdateTopic};
+use crate::core::{DropCause, ForcedTrim};
 use crate::health::Status;
 use crate::metrics::{CauseLabel, GroupPartitionLabels};
 use crate::produce;
@@ -210,23 +211,44 @@ async fn a_replayed_record_that_a_size_limit_or_a_trim_reaches_is_a_dead_letter_
 #[tokio::test(start_paused = true)]
 async fn an_operators_trim_waits_while_records_are_reopened() {
     let node = node_with(&["a"]).await;
+    take_and(&node, Outcome::Reject).await;
+    until_letters(&node.broker, 1).await;
     let suspended = node.broker.suspend_trims(node.broker.routes().topics[&topic()].partitions[0].shard);
     let resume = async {
-        sleep(Duration::from_secs(1)).await;
+        sleep(Duration::from_millis(500)).await;
+        assert_eq!(replay(&node, ReplayTo::Group).await.0, 1);
         assert_eq!(log_start(&node, &topic(), 0), 0);
         drop(suspended);
     };
     let (context, trim) = (context(), Trim { topic: topic(), partition: PartitionId(0), before: None });
     let (failed, ()) = tokio::join!(node.broker.trim(&context, vec![trim]), resume);
     assert!(failed.unwrap().is_empty());
-    assert_eq!(log_start(&node, &topic(), 0), 1);
+    assert_eq!((log_start(&node, &topic(), 0), summary(&node).await.dropped), (1, 0));
+    sleep(LONGER).await;
+    let letter = until_letters(&node.broker, 1).await.remove(0);
+    assert!(letter.reason.contains("trimmed"), "{letter:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_size_limit_stops_at_a_record_that_was_replayed_after_its_save() {
+    let node = node_with(&["a", "b", "c"]).await;
+    take_and(&node, Outcome::Acknowledge).await;
+    take_and(&node, Outcome::Reject).await;
+    until_letters(&node.broker, 1).await;
+    let shard = node.broker.shard(node.broker.routes().topics[&topic()].partitions[0].shard).unwrap();
+    let by_size = node.broker.save_dead_letters(&shard, Offset(3), DropCause::Size).await;
+    assert_eq!(replay(&node, ReplayTo::Group).await.0, 1);
+    assert!(node.broker.queues.propose_trim(&shard, Offset(0), by_size, node.clock.wall()));
+    sleep(LONGER).await;
+    assert_eq!((log_start(&node, &topic(), 0), summary(&node).await.dropped), (1, 0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn no_trim_is_proposed_while_records_are_reopened() {
     let node = node_with(&["a"]).await;
+    take_and(&node, Outcome::Acknowledge).await;
     let (queues, id) = (&node.broker.queues, node.broker.routes().topics[&topic()].partitions[0].shard);
-    let trims = || queues.propose_trim(&node.broker.shard(id).unwrap(), Offset(1), Offset(1), 0);
+    let trims = || queues.propose_trim(&node.broker.shard(id).unwrap(), Offset(1), ForcedTrim::default(), 0);
     let (first, second) = (queues.suspend_trims(id), queues.suspend_trims(id));
     drop(first);
     assert!(!trims());
