@@ -3,7 +3,7 @@
 //! Reads are tried at one node after the other. A change is repeated only while it is certain that nothing
 //! happened; one whose answer was lost fails with an unknown outcome, and the caller checks.
 
-use crate::call::{Repeat, anywhere};
+use crate::call::{Repeat, anywhere, anywhere_with_history, final_error};
 use crate::client::Inner;
 use crate::config::Isolation;
 use crate::connection::DECODE_MAX_BYTES;
@@ -222,14 +222,16 @@ impl Admin {
             before_offset: offset.get() as i64,
         });
         let request = v1::TrimTopicRequest { trims: trims.collect() };
-        let answer = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
+        let call = anywhere_with_history(&self.client, Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { admin(channel).trim_topic(request).await }
         });
-        let failed = answer.await?.errors.into_iter();
-        Ok(failed
-            .filter_map(|e| Some((PartitionId(u32::try_from(e.partition).ok()?), Error::from_wire(e.error?))))
-            .collect())
+        let (response, may_be_applied) = call.await?;
+        let failed = response.errors.into_iter().filter_map(|failed| {
+            let error = final_error(Error::from_wire(failed.error?), may_be_applied);
+            Some((PartitionId(u32::try_from(failed.partition).ok()?), error))
+        });
+        Ok(failed.collect())
     }
 
     /// Where each partition of a topic starts, ends, or was at some time; asked at the leaders.

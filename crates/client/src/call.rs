@@ -40,6 +40,19 @@ pub(crate) async fn anywhere<T, F>(
 where
     F: Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>> + Send,
 {
+    Ok(anywhere_with_history(client, repeat, call).await?.0)
+}
+
+/// Like [`anywhere`], for a response that contains errors of its own. Also returns whether an earlier attempt may have
+/// been applied, which such errors must pass to [`final_error`].
+pub(crate) async fn anywhere_with_history<T, F>(
+    client: &Inner,
+    repeat: Repeat,
+    call: impl Fn(TracedChannel) -> F + Send + Sync,
+) -> Result<(T, bool)>
+where
+    F: Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>> + Send,
+{
     let mut around = client.tracing.around(None);
     let outcome = round(client, repeat, call, &mut around).await;
     ended(&client.tracing, around, outcome)
@@ -50,7 +63,7 @@ async fn round<T, F>(
     repeat: Repeat,
     call: impl Fn(TracedChannel) -> F + Send + Sync,
     around: &mut Option<Box<Around>>,
-) -> Result<T>
+) -> Result<(T, bool)>
 where
     F: Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>> + Send,
 {
@@ -70,7 +83,7 @@ where
             may_be_applied |=
                 repeat == Repeat::IdempotentChange && result.as_ref().is_err_and(Error::is_outcome_unknown);
             match result {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => return Ok((answer, may_be_applied)),
                 // During a rolling upgrade, another node may implement it.
                 Err(error) if error.is_unknown_call() => {
                     too_old += 1;
@@ -104,7 +117,7 @@ where
 }
 
 /// The last attempt's error does not prove that an earlier attempt had no effect.
-fn final_error(error: Error, may_be_applied: bool) -> Error {
+pub(crate) fn final_error(error: Error, may_be_applied: bool) -> Error {
     if may_be_applied { error.with_outcome_unknown() } else { error }
 }
 

@@ -3,7 +3,7 @@
 use crate::mock::Mock;
 use crate::mock::groups::GroupFault;
 use flotilla_client::groups::admin::SeekTo;
-use flotilla_client::types::{Failure, Reason};
+use flotilla_client::types::{Failure, Offset, PartitionId, Reason};
 use flotilla_client::{Client, Options};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -26,5 +26,16 @@ async fn a_seek_is_retried_after_a_lost_response_only_in_a_dry_run() {
         mock.with_group(|group| group.admin_faults.push_back(GroupFault::Lose));
         let result = admin.seek_group("billing", &[], &SeekTo::Earliest, dry_run).await;
         assert_eq!(result.err().map(|error| error.is_outcome_unknown()), is_unknown);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_error_of_a_trim_after_a_lost_response_has_an_unknown_outcome() {
+    let mock = Mock::start(1, 1);
+    let admin = Client::connect(mock.endpoints(), Options::default()).await.unwrap().admin();
+    for (first, is_unknown) in [(Some(GroupFault::Lose), true), (None, false)] {
+        mock.with_group(|group| group.admin_faults.extend(first));
+        let failed = admin.trim("orders", &[(PartitionId(0), Offset(1))]).await.unwrap();
+        assert_eq!(failed[0].1.is_outcome_unknown(), is_unknown);
     }
 }

@@ -268,7 +268,11 @@ impl Admin for Node {
         Err(Status::unimplemented("not here"))
     }
     async fn trim_topic(&self, _: Request<v1::TrimTopicRequest>) -> Answer<v1::TrimTopicResponse> {
-        Err(Status::unimplemented("not here"))
+        let fault = self.cluster.group.lock().admin_faults.pop_front();
+        super::transactions::suffer(fault).await?;
+        // Partition 0 always fails.
+        let failed = v1::PartitionError { error: Some(v1::Error::default()), ..Default::default() };
+        Ok(Response::new(v1::TrimTopicResponse { errors: vec![failed] }))
     }
     async fn set_quota(&self, _: Request<v1::SetQuotaRequest>) -> Answer<v1::Quota> {
         Err(Status::unimplemented("not here"))
