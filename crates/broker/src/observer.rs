@@ -108,7 +108,7 @@ impl Observer for BrokerObserver {
         }
         let batches = batch.iter().filter_map(|entry| {
             let row = entry.index.first()?;
-            if let Some(noted) = entry.journey.and_then(|journey| noted(row, journey)) {
+            if let Some(noted) = entry.journey.and_then(|journey| noted(row, journey, self.tracer.get()?)) {
                 self.deliveries.note(shard, noted);
             }
             match entry.command {
@@ -160,10 +160,11 @@ impl Observer for BrokerObserver {
 }
 
 /// A batch of a sampled trace.
-fn noted(row: &IndexRow, journey: &Journey) -> Option<Noted> {
+fn noted(row: &IndexRow, journey: &Journey, tracer: &Tracer) -> Option<Noted> {
     let place = journey.place()?;
     // What it is a child of, rather than what appends it: the produce, on the node that took it.
     let above = place.parent.map_or(place.context, |span| TraceContext { span, ..place.context });
-    let committed = journey.passed(Stage::Quorum).unwrap_or_default();
+    // An entry that left the log's cache before its commit has no time for that stage.
+    let committed = journey.passed(Stage::Quorum).unwrap_or_else(|| tracer.now());
     Some(Noted { base_offset: row.base_offset, above, committed })
 }

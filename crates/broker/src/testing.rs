@@ -16,7 +16,7 @@ use flotilla_raft::{Frame, Host, PeerState, Transport, Unreachable};
 use flotilla_store::{Identity, MemoryStore, Store};
 use flotilla_types::random::Seeded;
 use flotilla_types::topic::TopicConfig;
-use flotilla_types::trace::TraceContext;
+use flotilla_types::trace::{SpanSink, TraceContext, Tracer};
 use flotilla_types::{
     BatchHeader, Clock, ClusterId, Compression, Monotonic, NodeId, Offset, PartitionId, Principal,
     ProducerStamp, Quota, TimestampMs, TopicName, compression,
@@ -111,17 +111,27 @@ pub(crate) fn config() -> Config {
 impl Node {
     /// A new cluster of one, set up.
     pub async fn start(config: Config) -> Self {
-        let cluster = ClusterId(uuid::Uuid::from_u128(7));
-        let store = MemoryStore::new(Identity::new(cluster, NodeId(1)));
-        Self::start_on(config, store).await
+        Self::start_on(config, Self::new_store()).await
+    }
+
+    /// The empty store of a cluster of one.
+    pub fn new_store() -> MemoryStore {
+        MemoryStore::new(Identity::new(ClusterId(uuid::Uuid::from_u128(7)), NodeId(1)))
     }
 
     /// The same node again, from what its store has.
     pub async fn start_on(config: Config, store: MemoryStore) -> Self {
+        Self::start_traced(config, store, None).await
+    }
+
+    /// The same, recording spans into `sink`.
+    pub async fn start_traced(config: Config, store: MemoryStore, sink: Option<Arc<dyn SpanSink>>) -> Self {
         let clock = Arc::new(TestClock::new());
         let random = Arc::new(Seeded::new(7));
         let fatal = Box::new(|why: &str| panic!("fatal: {why}"));
-        let observer = BrokerObserver::new(&config, Metrics::default(), fatal);
+        let tracer = sink.map(|sink| Tracer::new(sink, clock.clone(), Arc::new(Seeded::new(8))));
+        let observer =
+            BrokerObserver::new(&config, Metrics::default(), fatal).traced(tracer.unwrap_or_default());
         let shared: Arc<dyn Store> = Arc::new(store.clone());
         let host = Host::start(
             flotilla_raft::Config::default(),

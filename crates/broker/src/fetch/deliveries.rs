@@ -2,7 +2,7 @@
 //!
 //! In memory, the newest only, and empty while nothing is sampled: then a fetch pays one look at a number. A
 //! batch that is read long after it was written, or after its leader changed to a node that did not see it come,
-//! is handed out without a span.
+//! is fetched without a span; a queue's span for it has no duration.
 
 use super::{FetchPartition, FetchedBatch, FetchedPartition, Reader};
 use flotilla_types::trace::{Carried, SpanKind, TraceContext};
@@ -63,6 +63,11 @@ impl Deliveries {
     /// Whether there can be none.
     pub fn is_empty(&self) -> bool {
         self.count.load(Ordering::Acquire) == 0
+    }
+
+    /// When a batch was committed, if it is remembered.
+    pub fn committed(&self, shard: ShardId, base_offset: Offset) -> Option<Monotonic> {
+        self.find(shard, base_offset).map(|noted| noted.committed)
     }
 
     fn find(&self, shard: ShardId, base_offset: Offset) -> Option<Noted> {

@@ -10,8 +10,8 @@ use super::table::{Acquire, HandOut, Holder, PROBE_WINDOW, RecordFields};
 use super::watch::Version;
 use crate::fetch::Isolation;
 use flotilla_machine::queue::{Cause, End, Queue, Record, Settlement};
-use flotilla_types::trace::{Carried, SpanKind};
-use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs, record};
+use flotilla_types::trace::{Carried, SpanKind, TraceContext};
+use flotilla_types::{LogIndex, Offset, TimestampMs, record};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,6 +38,16 @@ pub(super) struct AcquireRequest {
     /// Absent = as the group's policy says.
     pub lease: Option<Duration>,
     pub options: StreamOptions,
+}
+
+/// A delivery of a sampled record, with the data for its span.
+struct Sampled {
+    parent: TraceContext,
+    offset: Offset,
+    attempt: u32,
+    /// Of the record's batch.
+    base_offset: Offset,
+    append_time: TimestampMs,
 }
 
 /// Hand-outs that have not left the node. What is still here at the end goes back.
@@ -85,7 +95,7 @@ impl QueueManager {
         if let Some(last) = unsent.offsets.iter().max() {
             queue.reach(*last).await?;
         }
-        let deliveries =
+        let (deliveries, sampled) =
             self.deliveries(queue, &mut recent, (&picked.records, expires), request.bytes).await?;
         if deliveries.is_empty() {
             self.check_led(queue)?;
@@ -97,7 +107,7 @@ impl QueueManager {
         drop(unsent);
         queue.note_empty(version);
         self.metrics.queue_deliveries.inc_by(deliveries.len() as u64);
-        self.trace_deliveries(queue, &picked.records, &deliveries);
+        self.trace_deliveries(queue, &sampled);
         Ok(deliveries)
     }
 
@@ -170,17 +180,19 @@ impl QueueManager {
         Ok(())
     }
 
-    /// The records themselves, as many as fit.
+    /// The records themselves, as many as fit, and which of them are sampled.
     async fn deliveries(
         &self,
         queue: &Arc<QueuePartition>,
         recent: &mut Recent,
         (records, lease_expires): (&[HandOut], TimestampMs),
         most: usize,
-    ) -> Result<Vec<Delivery>, Error> {
+    ) -> Result<(Vec<Delivery>, Vec<Sampled>), Error> {
         let mut deliveries = Vec::with_capacity(records.len());
+        let mut sampled = Vec::new();
         let mut bytes = 0;
-        for HandOut { offset, since, failures, returns, confirm_start, .. } in records.iter().copied() {
+        for HandOut { offset, since, failures, returns, confirm_start, trace, .. } in records.iter().copied()
+        {
             let batch = self.batch_of(&queue.shard, recent, offset).await?;
             let record = batch.as_ref().and_then(|batch| batch.record(offset));
             let (Some(batch), Some(record)) = (batch, record) else {
@@ -194,12 +206,17 @@ impl QueueManager {
             }
             bytes += record.len();
             let delta = record::Parts::read(&record).map_or(0, |parts| parts.timestamp_delta);
+            let attempt = failures.saturating_add(1);
+            if let Some(parent) = trace {
+                let (base_offset, append_time) = (batch.base_offset, batch.append_time);
+                sampled.push(Sampled { parent, offset, attempt, base_offset, append_time });
+            }
             deliveries.push(Delivery {
                 topic: queue.place.topic.clone(),
                 partition: queue.place.partition,
                 offset,
                 id: queue.delivery_id((offset, since)).encode(),
-                delivery_count: failures.saturating_add(1),
+                delivery_count: attempt,
                 acquire_count: returns.saturating_add(1),
                 lease_expires,
                 timestamp: batch.base_timestamp.saturating_add(delta),
@@ -208,23 +225,25 @@ impl QueueManager {
                 confirm_start,
             });
         }
-        Ok(deliveries)
+        Ok((deliveries, sampled))
     }
 
-    /// A span for each hand-out of a sampled record: from its append to now.
-    fn trace_deliveries(&self, queue: &QueuePartition, records: &[HandOut], deliveries: &[Delivery]) {
-        if !self.tracer.is_on() {
-            return;
-        }
-        let now = self.clock.monotonic();
-        for record in records {
-            let Some(above) = record.trace else { continue };
-            let Some(delivery) = deliveries.iter().find(|delivery| delivery.offset == record.offset) else {
-                continue;
+    /// Records a span for each delivery of a sampled record, from the commit of its batch until now. Redeliveries and
+    /// delayed records also start at the commit.
+    ///
+    /// The commit time is not stored. If this node does not remember it, the span has no duration: the producer's
+    /// timestamp and the append time both precede the commit and may come from another machine's clock, so either
+    /// could start the span before its parent. `queue_ms` is then estimated from the append time.
+    fn trace_deliveries(&self, queue: &QueuePartition, sampled: &[Sampled]) {
+        for record in sampled {
+            let Some(begun) = self.tracer.begin(Some(record.parent), 0.0) else { continue };
+            let now = self.clock.monotonic();
+            let committed = self.reader.deliveries.committed(queue.shard.id(), record.base_offset);
+            let waited = match committed {
+                Some(committed) => now.since(committed).as_millis() as u64,
+                None => self.clock.wall().saturating_sub(record.append_time).max(0).unsigned_abs(),
             };
-            let Some(begun) = self.tracer.begin(Some(above), 0.0) else { continue };
-            let waited = self.clock.wall().saturating_sub(delivery.timestamp).max(0).unsigned_abs();
-            let since = Monotonic(now.0.saturating_sub(Duration::from_millis(waited)));
+            let since = committed.unwrap_or(now);
             let span = self
                 .span(format!("deliver {}", queue.place.topic), SpanKind::Internal, begun.place, (since, now))
                 .with("messaging.operation.name", "deliver")
@@ -232,7 +251,7 @@ impl QueueManager {
                 .with("messaging.destination.partition.id", queue.place.partition.to_string())
                 .with("messaging.consumer.group.name", queue.group.to_string())
                 .with("messaging.flotilla.offset", record.offset.get())
-                .with("messaging.flotilla.attempt", delivery.delivery_count)
+                .with("messaging.flotilla.attempt", record.attempt)
                 .with("messaging.flotilla.queue_ms", waited);
             self.tracer.record(span);
         }

@@ -22,6 +22,8 @@ pub(super) struct Records {
     pub end: Offset,
     /// What the records' times are counted from.
     pub base_timestamp: TimestampMs,
+    /// Log time at which the leader proposed the batch.
+    pub append_time: TimestampMs,
     pub schema_id: Option<i32>,
     /// Decompressed.
     body: Bytes,
@@ -46,7 +48,8 @@ impl Records {
             0 => batch.append_time,
             given => given,
         };
-        Self { base_offset, end, base_timestamp, schema_id: batch.header.schema_id, body, places }
+        let (append_time, schema_id) = (batch.append_time, batch.header.schema_id);
+        Self { base_offset, end, base_timestamp, append_time, schema_id, body, places }
     }
 
     /// One record, serialised. Shared with the batch, not copied.

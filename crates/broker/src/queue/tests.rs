@@ -11,6 +11,7 @@ mod order;
 mod releases;
 mod repeats;
 mod retention;
+mod spans;
 mod waiting;
 
 use super::*;
