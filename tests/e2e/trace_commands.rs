@@ -150,3 +150,35 @@ async fn a_record_is_followed_over_all_nodes_by_the_command_line() {
     cluster.start_all().await;
     cluster.assert_healthy();
 }
+
+/// The id on the first line `trace ID: …` that contains `what`.
+fn printed_id(ended: &Ended, what: &str) -> String {
+    assert_eq!(ended.code, Some(0), "{ended:?}");
+    let mut lines = ended.errors.lines().filter_map(|line| line.strip_prefix("trace ")?.split_once(": "));
+    let (id, _) = lines.find(|(_, rest)| rest.contains(what)).unwrap_or_else(|| panic!("{ended:?}"));
+    id.to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trace_ratio_records_traces_on_the_nodes_without_a_collector() {
+    let mut cluster = Cluster::start(1, "[telemetry.traces]\nslow = \"0s\"\n").await;
+    Wire::to(&cluster.nodes[0].client()).create_topic(TOPIC, 1, 1, TopicConfig::default()).await;
+    let commands: [(&[&str], &str, &str); 3] = [
+        (&["produce", TOPIC], "partition 0 from offset 0", "flotilla.v1.Log/Produce"),
+        (&["consume", TOPIC, "-o", "0", "-n", "1"], "receive orders", "flotilla.v1.Log/Fetch"),
+        (&["topic", "list"], "flotilla.v1.Admin/ListTopics", "flotilla.v1.Admin/ListTopics"),
+    ];
+    for (command, line, span) in commands {
+        let arguments = [command, &["-v", "--trace-ratio", "1"][..]].concat();
+        let input = if command[0] == "produce" { "one" } else { "" };
+        let id = printed_id(&run(&cluster, &arguments, input), line);
+        let found = |ended: &Ended| ended.code == Some(0) && !spans(&ended.json(), span).is_empty();
+        until(&cluster, &["trace", &id, "-o", "json"], found).await;
+    }
+
+    let untraced = run(&cluster, &["produce", TOPIC, "-v", "--trace-ratio", "0"], "two");
+    assert!(untraced.code == Some(0) && !untraced.errors.contains("trace "), "{untraced:?}");
+    let unknown = run(&cluster, &["trace", "orders/0@1"], "");
+    assert_eq!(unknown.code, Some(3), "{unknown:?}");
+    cluster.assert_healthy();
+}

@@ -5,7 +5,7 @@ use crate::environment::Environment;
 use crate::exit::Failed;
 use crate::profile::{Profile, Profiles};
 use crate::progress::Progress;
-use flotilla_client::traces::{Exporter, Traces};
+use flotilla_client::traces::{Exporter, Origin, Span, SpanSink, Traces};
 use flotilla_client::{Client, Options, Tls, Token};
 use flotilla_types::time::SystemClock;
 use flotilla_types::{Clock, endpoint};
@@ -188,25 +188,40 @@ impl Session {
         Ok(url.filter(|url| !url.is_empty()))
     }
 
-    /// Connects. With a collector, its calls are traced from here on.
+    /// Connects. With a collector or a trace ratio, the client's calls are traced, and `--verbose` prints the id of each
+    /// trace that it starts.
     pub async fn client(&self) -> Result<Client, Failed> {
+        self.connect(self.is_verbose()).await
+    }
+
+    /// Like [`Session::client`], for commands that have their own output for `--verbose`.
+    pub(crate) async fn quiet_client(&self) -> Result<Client, Failed> {
+        self.connect(false).await
+    }
+
+    async fn connect(&self, prints_ids: bool) -> Result<Client, Failed> {
         let (endpoints, mut options) = self.settings()?;
         if options.token.is_some() && options.tls.is_none() && !self.is_terse {
             warn_of_plain_text(&endpoints);
         }
-        if let (Some(collector), ratio) = self.traces()? {
-            let exporter = match self.exporter.get() {
-                Some(exporter) => exporter,
-                None => {
-                    let started = Exporter::start(&collector, SERVICE);
-                    let started =
-                        started.map_err(|error| Failed::Usage(format!("--otlp: {}", error.message())))?;
-                    self.exporter.get_or_init(|| started)
-                }
-            };
-            options.traces = Traces::to(exporter.sink()).ratio(ratio.unwrap_or(1.0)).client_id("flotilla");
+        let (collector, ratio) = self.traces()?;
+        let exporter =
+            collector.map(|collector| self.exporter(&collector).map(Exporter::sink)).transpose()?;
+        if exporter.is_some() || ratio.is_some_and(|ratio| ratio > 0.0) {
+            let sink = Arc::new(Sink { exporter, prints_ids });
+            options.traces = Traces::to(sink).ratio(ratio.unwrap_or(1.0)).client_id("flotilla");
         }
         Ok(Client::connect(endpoints, options).await?)
+    }
+
+    /// The exporter that all clients of this command share.
+    fn exporter(&self, collector: &str) -> Result<&Exporter, Failed> {
+        if let Some(exporter) = self.exporter.get() {
+            return Ok(exporter);
+        }
+        let started = Exporter::start(collector, SERVICE);
+        let started = started.map_err(|error| Failed::Usage(format!("--otlp: {}", error.message())))?;
+        Ok(self.exporter.get_or_init(|| started))
     }
 
     /// Sends the last spans, within a second. Lost spans are reported only with `--verbose`: the command itself has not
@@ -233,6 +248,35 @@ impl Session {
     /// Whether progress lines are wanted.
     pub fn shows_progress(&self) -> bool {
         !self.global.no_progress
+    }
+}
+
+/// Receives this command's spans. Without an exporter they are dropped, but their contexts still reach the nodes, which
+/// record their own part of each trace.
+#[derive(Debug)]
+struct Sink {
+    exporter: Option<Arc<dyn SpanSink>>,
+    prints_ids: bool,
+}
+
+impl SpanSink for Sink {
+    fn admits(&self, origin: Origin) -> bool {
+        self.exporter.as_ref().is_none_or(|exporter| exporter.admits(origin))
+    }
+
+    fn record(&self, span: Span) {
+        if self.prints_ids && span.parent.is_none() {
+            eprintln!("trace {}: {}", span.context.trace, span.name);
+        }
+        if let Some(exporter) = &self.exporter {
+            exporter.record(span);
+        }
+    }
+
+    fn malformed(&self) {
+        if let Some(exporter) = &self.exporter {
+            exporter.malformed();
+        }
     }
 }
 
