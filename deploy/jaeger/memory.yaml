@@ -26,6 +26,9 @@ extensions:
   jaeger_query:
     storage:
       traces: newest
+    ui:
+      # Directory with the UI files, for a build that does not embed them. Empty for a released Jaeger.
+      assets_path: "${env:JAEGER_PAGE_FILES:-}"
     # The page, and what it asks.
     http:
       endpoint: "${env:JAEGER_HOST:-127.0.0.1}:${env:JAEGER_PAGE_PORT:-16686}"
