@@ -9,7 +9,15 @@ use std::path::Path;
 fn the_demonstration_gives_every_line_back() {
     let jaeger = provided::jaeger();
     let told = demonstrated(jaeger.as_deref());
-    assert_eq!(told.contains("Jaeger has it too"), jaeger.is_some(), "{told}");
+    let expected = match jaeger {
+        Some(jaeger) if provided::is_released_jaeger(&jaeger) => "It serves its own UI",
+        Some(_) if provided::jaeger_ui_files().is_some() => "It serves the UI of Jaeger 1.31.0",
+        _ => "No Jaeger UI is available",
+    };
+    assert!(told.contains(expected), "{expected}: {told}");
+    // Only Jaeger has the client's spans.
+    assert_eq!(told.contains("send parting"), expected.starts_with("It serves"), "{told}");
+    assert!(!told.contains("/trace/"), "without --keep there is nothing to link to: {told}");
 }
 
 /// Runs it with this Jaeger or without any, and gives what it told.

@@ -31,6 +31,7 @@ mod identity;
 mod input;
 mod interop;
 mod jaeger;
+mod jaeger_ui;
 mod lag;
 mod logs;
 mod metrics;

@@ -35,11 +35,13 @@ impl Jaeger {
         let host = format!("{}.1", own_network());
         let log = tempfile::Builder::new().prefix("flotilla-jaeger-").tempdir().expect("temporary directory");
         let out = std::fs::File::create(log.path().join("log")).expect("within a new directory");
+        let ui_files = provided::jaeger_ui_files().filter(|_| !provided::is_released_jaeger(&program));
         let mut command = Command::new(program);
         command
             .arg("--config")
             .arg(crate::root().join("deploy/jaeger/memory.yaml"))
             .env("JAEGER_HOST", &host)
+            .env("JAEGER_PAGE_FILES", ui_files.unwrap_or_default())
             .stdin(Stdio::null())
             .stdout(out.try_clone().expect("a file handle can be doubled"))
             .stderr(out);
@@ -61,6 +63,12 @@ impl Jaeger {
             tokio::time::sleep(LOOK).await;
         }
         panic!("Jaeger is not ready after {PROGRESS:?}\n{}", self.log());
+    }
+
+    /// Whether it serves the real UI, not a placeholder.
+    pub fn has_ui(&self) -> bool {
+        http_get(&self.page, "/")
+            .is_some_and(|(status, body)| status == 200 && body.contains("jaeger-ui-root"))
     }
 
     /// What it printed.

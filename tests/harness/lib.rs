@@ -16,6 +16,7 @@
 
 pub mod bank;
 pub mod binaries;
+pub mod browser;
 pub mod capabilities;
 pub mod checkers;
 pub mod child;

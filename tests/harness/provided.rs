@@ -3,14 +3,49 @@
 use crate::binaries::{self, Binaries};
 use crate::settings;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Set to 1 where nothing may be left out: a program that is missing is a failure then. `scripts/check` sets it.
 pub const REQUIRED: &str = "FLOTILLA_TEST_REQUIRED";
 
-/// A real Jaeger: what `FLOTILLA_TEST_JAEGER` names, else the one that was built once. With `none` it goes on without.
+/// A real Jaeger: `FLOTILLA_TEST_JAEGER`, else a released Jaeger 2 on the `PATH`, else the build of `deploy/jaeger`. With
+/// `none` the test runs without one.
 pub fn jaeger() -> Option<PathBuf> {
-    program("a Jaeger", "FLOTILLA_TEST_JAEGER", "jaeger/jaeger")
+    const VARIABLE: &str = "FLOTILLA_TEST_JAEGER";
+    let installed = settings::text(VARIABLE).is_none().then(|| on_path("jaeger")).flatten();
+    installed
+        .filter(|path| is_released_jaeger(path))
+        .or_else(|| program("a Jaeger", VARIABLE, "jaeger/jaeger"))
+}
+
+/// Whether this is a release of Jaeger 2, which embeds its UI.
+pub fn is_released_jaeger(jaeger: &Path) -> bool {
+    let version = Command::new(jaeger).arg("version").output();
+    version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("\"gitVersion\":\"v2."))
+}
+
+/// The UI files for a Jaeger that is not a release, if `scripts/prepare-jaeger` has extracted them.
+pub fn jaeger_ui_files() -> Option<PathBuf> {
+    Some(cache().join("jaeger-ui")).filter(|directory| directory.join("index.html").is_file())
+}
+
+/// Chromium: `FLOTILLA_TEST_CHROMIUM`, else the one on the `PATH`. With `none` the test is skipped.
+pub fn chromium() -> Option<PathBuf> {
+    const VARIABLE: &str = "FLOTILLA_TEST_CHROMIUM";
+    if settings::text(VARIABLE).is_some() {
+        return program("Chromium", VARIABLE, "");
+    }
+    let found = ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(on_path);
+    if found.is_none() {
+        absent("Chromium", &format!("it is not on the PATH, and {VARIABLE} is not set"));
+    }
+    found
+}
+
+fn on_path(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    std::env::split_paths(&path).map(|directory| directory.join(name)).find(|file| file.is_file())
 }
 
 /// A Python with the packages of `tests/interop`: what `FLOTILLA_TEST_PYTHON` names, else the one that was made once. With
