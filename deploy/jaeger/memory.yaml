@@ -1,8 +1,8 @@
-# One Jaeger that keeps traces in memory, for tests, the demonstration and a look on one machine:
+# A single Jaeger instance with in-memory storage, for tests, the demo and local use:
 #
 #     jaeger --config deploy/jaeger/memory.yaml
 #
-# Where it listens comes from the environment, so that many can run beside each other.
+# Environment variables set the listen addresses, so that several instances can run on one machine.
 service:
   extensions: [jaeger_storage, jaeger_query]
   pipelines:
@@ -10,7 +10,7 @@ service:
       receivers: [otlp]
       exporters: [jaeger_storage_exporter]
   telemetry:
-    # Its own figures would listen on a port of their own.
+    # Disabled because Jaeger's own metrics would need another port.
     metrics:
       level: none
     logs:
@@ -21,7 +21,7 @@ extensions:
     backends:
       newest:
         memory:
-          # The oldest give way.
+          # The oldest traces are evicted first.
           max_traces: 100000
   jaeger_query:
     storage:
@@ -29,7 +29,7 @@ extensions:
     ui:
       # Directory with the UI files, for a build that does not embed them. Empty for a released Jaeger.
       assets_path: "${env:JAEGER_PAGE_FILES:-}"
-    # The page, and what it asks.
+    # The UI and the HTTP query API.
     http:
       endpoint: "${env:JAEGER_HOST:-127.0.0.1}:${env:JAEGER_PAGE_PORT:-16686}"
     grpc:
@@ -38,7 +38,7 @@ extensions:
 receivers:
   otlp:
     protocols:
-      # What `telemetry.traces.endpoint` of a node names.
+      # Set `telemetry.traces.endpoint` of each node to this address.
       grpc:
         endpoint: "${env:JAEGER_HOST:-127.0.0.1}:${env:JAEGER_OTLP_PORT:-4317}"
 

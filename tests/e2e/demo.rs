@@ -45,11 +45,19 @@ fn demonstrated(jaeger: Option<&Path>) -> String {
     let progress = String::from_utf8_lossy(&done.stderr);
     assert!(done.status.success(), "{told}\n{progress}");
     assert_eq!(told.matches("byte for byte").count(), 2, "by itself and by a group: {told}");
-    for scene in ["Three consumers share", "was killed with SIGKILL. Its partitions", "Consumer 4 joined"] {
+    for scene in [
+        "Three consumers in group \"readers\" share",
+        "was killed with SIGKILL. Its partitions",
+        "Consumer 4 joined",
+    ] {
         assert!(told.contains(scene), "{scene}: {told}");
     }
-    assert!(told.contains("killed with SIGKILL 3 times and started again. The totals are exact"), "{told}");
-    for scene in ["Jobs 7 17 27 37 came again", "Job 13 was given up after two attempts", "all 40 are"] {
+    assert!(told.contains("killed with SIGKILL 3 times and restarted. The totals are exact"), "{told}");
+    for scene in [
+        "Jobs 7 17 27 37 were redelivered",
+        "Job 13 was dead-lettered after two attempts",
+        "All 40 jobs completed",
+    ] {
         assert!(told.contains(scene), "{scene}: {told}");
     }
     for hop in
