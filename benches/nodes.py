@@ -57,7 +57,7 @@ class Nodes:
         """The report of a load of which no record may be lost."""
         report: dict[str, Any] = self.flotilla("bench", "produce", topic, *words)
         if report["failed"] or report["unknown"]:
-            sys.exit(f"records were refused or lost: {report}")
+            sys.exit(f"records were rejected or lost: {report}")
         return report
 
     def pids(self) -> list[int]:

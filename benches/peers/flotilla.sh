@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Flotilla: three nodes on loopback, with the settings they have by default (but for the free disk they ask for).
+# Flotilla: three nodes on loopback, with default settings except for the free disk space thresholds.
 #   flotilla.sh install | start [tls] | stop | status | clean | pids
 #   flotilla.sh topic NAME PARTS | drop NAME PARTS | leader NAME
 # An acknowledgement always means a majority has synced, so there is one mode.
@@ -44,7 +44,7 @@ leader() { P_ -mode leader -topic "$1" | sed -n 's/.*"leader":\([0-9]*\).*/\1/p'
 topic() { P_ -mode create -topic "$1" -parts "$2" >/dev/null; }
 drop() { P_ -mode drop -topic "$1" -parts "$2" >/dev/null; }
 urls() { echo "$URLS"; }
-version() { echo "Flotilla $(git -C "$ROOT" describe --always --dirty 2>/dev/null || echo of unknown commit)"; }
+version() { echo "Flotilla $(git -C "$ROOT" describe --always --dirty 2>/dev/null || echo '(unknown commit)')"; }
 victim() { local l; l=$(leader "$1"); echo "$l $(cat "$FLOTILLA_STATE/node-$l/pid") $URLS"; }
 node() { "$CLUSTER" up 2>/dev/null; }
 c=${1:-help}; shift || true

@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
-"""Runs Flotilla and its peers one after the other, round by round, and writes a page of medians.
+"""Benchmarks Flotilla and the other servers in rounds, and writes a page of medians.
 
-Called by scripts/bench, which installs what is needed. In each round every server is started anew with
-empty data, does the same work, and is removed; who comes first changes from round to round. A run during
-which the disk or the neighbours were not quiet is marked and repeated. All runs, also the marked ones, are
-kept as lines of JSON beside the page's figures.
+Called by scripts/bench, which installs the prerequisites. In each round, every server starts with empty data,
+runs the same workloads, and is removed. The order of the servers rotates. A run with a slow disk or with
+CPU load from other processes is marked as noisy and repeated. All runs, including noisy ones, are saved as JSON lines.
 """
 import argparse, json, os, platform, re, socket, statistics, subprocess, sys, time
 
@@ -14,7 +13,7 @@ PROBE = os.path.join(WORK, "bin", "probe")
 
 # name: script, mode, driver, how it stands in the tables, what an acknowledgement means
 SERVERS = {
-    "flotilla": ("flotilla.sh", "", "flotilla", "Flotilla", "synced on a majority before every answer"),
+    "flotilla": ("flotilla.sh", "", "flotilla", "Flotilla", "synced on a majority before every acknowledgement"),
     "flotilla-rust": ("flotilla.sh", "", "flotilla", "Flotilla, Rust client", "the same; the load comes from `flotilla bench`"),
     "flotilla-tls": ("flotilla.sh", "tls", "flotilla", "Flotilla, Rust client, TLS", "the same; with TLS between nodes too"),
     "kafka-fsync": ("kafka.sh", "fsync", "kafka", "Kafka, fsync per append",
@@ -32,16 +31,16 @@ ASIDE = ("flotilla-tls",)
 
 a = argparse.ArgumentParser(description=__doc__.splitlines()[0])
 a.add_argument("--rounds", type=int, default=3)
-a.add_argument("--seconds", type=float, default=20, help="of a throughput run")
+a.add_argument("--seconds", type=float, default=20, help="duration of a throughput run")
 a.add_argument("--latency-seconds", type=float, default=20)
 a.add_argument("--idle-seconds", type=float, default=30)
 a.add_argument("--servers", default=",".join(s for s in SERVERS if s not in ASIDE))
-a.add_argument("--works", default="", help="only these, by letter")
-a.add_argument("--repeats", type=int, default=2, help="of a run that was not quiet")
+a.add_argument("--works", default="", help="comma-separated workloads to run, such as a1,b")
+a.add_argument("--repeats", type=int, default=2, help="maximum repeats of a noisy run")
 a.add_argument("--page", required=True)
-a.add_argument("--runs", required=True, help="file for one line of JSON a run")
+a.add_argument("--runs", required=True, help="output file with one JSON line per run")
 a.add_argument("--command", default="scripts/bench")
-a.add_argument("--page-only", action="store_true", help="write the page from the runs that are there")
+a.add_argument("--page-only", action="store_true", help="write the page from the existing --runs file")
 o = a.parse_args()
 S, L = o.seconds, o.latency_seconds
 
@@ -52,13 +51,13 @@ WORKS = {
     "a1": ("Batched produce, 1 partition, 4,000 records in flight", RATE),
     "a12": ("Batched produce, 12 partitions, 1,000 records in flight each", RATE),
     "c": ("One record in flight", [("msg_per_s", "records/s", 0)] + TIMES[:2]),
-    "b": ("Produce at 1,000 records/s, from due to acknowledged", TIMES),
-    "e": ("End to end at 1,000 records/s, from due to read", TIMES),
+    "b": ("Produce at 1,000 records/s, from scheduled send to acknowledgement", TIMES),
+    "e": ("End to end at 1,000 records/s, from scheduled send to consumption", TIMES),
     "d1": ("Catch-up read, 1 partition", RATE),
     "d12": ("Catch-up read, 12 partitions", RATE),
     "h1": ("Work queue, 1 worker, 4,000 records between send and acknowledgement", RATE),
     "h50": ("Work queue, 50 workers, 4,000 records between send and acknowledgement", RATE),
-    "i": ("Work queue, 50 workers at 1,000 records/s, from due to acknowledged by a worker", TIMES),
+    "i": ("Work queue, 50 workers at 1,000 records/s, from scheduled send to worker acknowledgement", TIMES),
     "f": ("Leader killed (SIGKILL) at 200 records/s", [("longest_ack_gap_ms", "longest gap ms", 0), ("p99_ms", "p99 ms", 1)]),
     "g": ("Idle with 100 partitions", [("cpu_pct", "CPU % of a core, per node", 2), ("rss_mb", "memory MB, per node", 0)]),
 }
@@ -71,9 +70,9 @@ HELD = 2000
 wanted = [w for w in o.works.split(",") if w] or list(WORKS)
 servers = [s for s in o.servers.split(",") if s]
 for s in servers:
-    s in SERVERS or sys.exit(f"no server {s!r}; there are {', '.join(SERVERS)}")
+    s in SERVERS or sys.exit(f"unknown server {s!r}; valid servers: {', '.join(SERVERS)}")
 for w in wanted:
-    w in WORKS or sys.exit(f"no work {w!r}; there is {', '.join(WORKS)}")
+    w in WORKS or sys.exit(f"unknown workload {w!r}; valid workloads: {', '.join(WORKS)}")
 
 
 def say(text):
@@ -174,11 +173,11 @@ def noise(run, calm):
     why, wall = [], run["wall_s"]
     before, after = run["disk_fsync_us_before_after"]
     if max(before, after) > 2 * calm:
-        why.append(f"disk {before}/{after} us, calm {calm}")
+        why.append(f"fsync {before}/{after} us, {calm} us when idle")
     if run["foreign_cpu_s"] > 0.1 * wall:
-        why.append(f"others used {100 * run['foreign_cpu_s'] / wall:.0f} % of a core")
+        why.append(f"other processes used {100 * run['foreign_cpu_s'] / wall:.0f} % of a core")
     if run["steal_s"] > 0.05 * wall:
-        why.append(f"{100 * run['steal_s'] / wall:.0f} % stolen")
+        why.append(f"{100 * run['steal_s'] / wall:.0f} % CPU steal")
     return why
 
 
@@ -238,7 +237,7 @@ def listening(urls, within=60):
                 break
             except OSError:
                 if time.time() > end:
-                    raise RuntimeError(f"{host}:{port} takes no connections {within} s after the restart")
+                    raise RuntimeError(f"{host}:{port} does not accept connections {within} s after the restart")
                 time.sleep(0.1)
 
 
@@ -296,7 +295,7 @@ def all_rounds():
                         note("run", server=server, work=work, round=round_, attempt=attempt, noisy=why, failed=bad, **run)
                         shown = ", ".join(f"{title} {run['probe'][key]:.{digits}f}" for key, title, digits in WORKS[work][1]
                                           if not bad and key in run["probe"])
-                        say(f"  {work}: {shown or bad}{'  NOT QUIET: ' + ', '.join(why) if why else ''}")
+                        say(f"  {work}: {shown or bad}{'  NOISY: ' + ', '.join(why) if why else ''}")
                         if not why:
                             break
                         time.sleep(min(5, S))
@@ -339,16 +338,16 @@ def page():
     versions = {l["server"]: l["version"] for l in lines if l["kind"] == "version"}
     runs = [l for l in lines if l["kind"] == "run"]
     here = [s for s in SERVERS if any(r["server"] == s for r in runs)]
-    out = ["Three nodes, the load and one disk share one machine, so these figures compare servers under equal conditions. They are no measure of what each "
-           "can do on machines of its own.", ""]
+    out = ["Three nodes and the load generator share one machine and one disk. These figures compare the servers under equal conditions; they do not show "
+           "what each can do on dedicated machines.", ""]
     out += [f"- When: {m['at']}, commit {m['commit']}", f"- Command: `{m['command']}`",
             f"- Machine: {m['cpu']}, {m['cores']} cores, {m['memory_gib']} GiB, Linux {m['kernel']}, {m['filesystem']}; "
-            f"one synced append of 4 KiB takes {m['calm']} µs when the disk is calm",
-            f"- Each figure: median of {m['rounds']} rounds (lowest–highest). Records of 1 KiB that do not compress, replication 3; runs of {m['seconds']:g} s, "
-            f"latency runs of {m['latency_seconds']:g} s. Every server is started anew in each round and is alone while it runs; who is first changes.",
-            "- A run during which a synced append took twice as long, or others used more than a tenth of a core, is not counted if it could be repeated in quiet; "
-            "† marks figures from runs that were not quiet. Latency counts from when a record was due.", ""]
-    out += ["| server | version | acknowledged means |", "| --- | --- | --- |"]
+            f"a synced 4 KiB append takes {m['calm']} µs on the idle disk",
+            f"- Each figure is the median of {m['rounds']} rounds (lowest–highest). Records are 1 KiB and incompressible; the replication factor is 3. Throughput runs last {m['seconds']:g} s, "
+            f"latency runs {m['latency_seconds']:g} s. The servers run one at a time, in rotating order, and start empty in each round.",
+            "- A run is noisy if fsync latency doubled or other processes used more than a tenth of a core. Noisy runs are repeated; "
+            "† marks figures for which the repeats were noisy too. Latency is measured from a record's scheduled send time.", ""]
+    out += ["| server | version | durability at acknowledgement |", "| --- | --- | --- |"]
     out += [f"| {SERVERS[s][3]} | {versions.get(s, '?')} | {SERVERS[s][4]} |" for s in here]
 
     def counted(server, work):
@@ -374,13 +373,13 @@ def page():
             continue
         key, _, digits = figures[0]
         ours = figure("flotilla-rust" if work in QUEUES else "flotilla", work, key, digits)[0]
-        out += ["", f"### {title}", "", f"| server | {' | '.join(t for _, t, _ in figures)} | Flotilla's {figures[0][1]} is |",
+        out += ["", f"### {title}", "", f"| server | {' | '.join(t for _, t, _ in figures)} | Flotilla / server ({figures[0][1]}) |",
                 "| --- |" + " ---: |" * (len(figures) + 1)]
         for s in (s for s in here if does(s, work)):
             theirs = figure(s, work, key, digits)[0]
             ratio = f"{ours / theirs:.2f} ×" if ours and theirs and not s.startswith("flotilla") else ""
             out.append(f"| {SERVERS[s][3]} | {' | '.join(figure(s, work, k, d)[1] for k, _, d in figures)} | {ratio} |")
-    out += ["", "### Cost", "", "During batched produce to 12 partitions (all three nodes together; written: the node that wrote most).", "",
+    out += ["", "### Cost", "", "Measured during batched produce to 12 partitions. Server CPU is the sum of all three nodes; bytes written are those of the node that wrote most.", "",
             "| server | CPU seconds per million records, servers | client | peak memory MB, largest node | bytes written per payload byte |", "| --- | ---: | ---: | ---: | ---: |"]
     for s in here:
         rs, mark = counted(s, "a12")
@@ -393,14 +392,14 @@ def page():
     troubles = [f"- {SERVERS[r['server']][3]}, {r['work']}, round {r['round'] + 1}: {r.get('failed') or r.get('why')}" for r in lines
                 if r["kind"] == "broken" or r["kind"] == "run" and r["failed"]]
     noisy = sum(bool(r["noisy"]) for r in runs)
-    out += ["", "### Runs", "", f"{len(runs)} runs, {noisy} of them not quiet."]
+    out += ["", "### Runs", "", f"{len(runs)} runs, {noisy} of them noisy."]
     fs = [x for r in runs for x in r["disk_fsync_us_before_after"]]
     if fs:
-        out.append(f"The disk's own synced append before and after runs: median {statistics.median(fs):,.0f} µs ({min(fs):,}–{max(fs):,}).")
-    out += ["", "Not counted because they failed:", "", *troubles] if troubles else []
-    out += ["", "Settings are those of `benches/peers/*.sh`; the load generator for all of them is `benches/peers/probe`. NATS has a stream and RabbitMQ a queue "
-            "where others have a partition. Reading a RabbitMQ queue removes what was read. A record of a work queue ends when the server has confirmed the "
-            "worker's acknowledgement; RabbitMQ confirms none, so there it ends when that is sent.", ""]
+        out.append(f"Disk fsync latency before and after the runs: median {statistics.median(fs):,.0f} µs ({min(fs):,}–{max(fs):,}).")
+    out += ["", "Failed runs, which are excluded:", "", *troubles] if troubles else []
+    out += ["", "The server settings are in `benches/peers/*.sh`, and the load generator is `benches/peers/probe`. A NATS stream or a RabbitMQ queue "
+            "takes the place of a partition. Consuming from a RabbitMQ queue deletes the records. A work queue record is complete when the server confirms the "
+            "worker's acknowledgement; RabbitMQ does not confirm acknowledgements, so its records are complete when the acknowledgement is sent.", ""]
     # The rest of the page has other figures and stays as it is.
     begin, end = "<!-- comparison: written by scripts/bench -->", "<!-- end of comparison -->"
     before = open(o.page).read() if os.path.exists(o.page) else "# Comparison with other servers\n\n"

@@ -45,7 +45,7 @@ func (d *flotillaDrv) any(ctx context.Context, f func(context.Context, *grpc.Cli
 		last = err
 		pause(ctx, 50*time.Millisecond)
 	}
-	return fmt.Errorf("no node answers: %w", last)
+	return fmt.Errorf("no node responds: %w", last)
 }
 
 func pause(ctx context.Context, d time.Duration) {
@@ -87,7 +87,7 @@ func (d *flotillaDrv) led(ctx context.Context, topic string) error {
 			}
 			return nil
 		}
-		return fmt.Errorf("no topic %s", topic)
+		return fmt.Errorf("topic %s does not exist", topic)
 	})
 }
 

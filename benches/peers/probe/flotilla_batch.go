@@ -52,16 +52,16 @@ func appendRecord(body, value []byte) []byte {
 func eachValue(b *pb.RecordBatch, skip int64, f func([]byte)) error {
 	raw, ok := b.Body.(*pb.RecordBatch_Records)
 	if !ok {
-		return fmt.Errorf("a batch without plain records at offset %d", b.BaseOffset)
+		return fmt.Errorf("the batch at offset %d has no uncompressed records", b.BaseOffset)
 	}
 	body := raw.Records
 	if b.Crc32C == nil || *b.Crc32C != checksum(b, body) {
-		return fmt.Errorf("wrong checksum of the batch at offset %d", b.BaseOffset)
+		return fmt.Errorf("checksum mismatch in the batch at offset %d", b.BaseOffset)
 	}
 	for i := int64(0); len(body) > 0; i++ {
 		num, typ, n := protowire.ConsumeTag(body)
 		if n < 0 || num != 1 || typ != protowire.BytesType {
-			return fmt.Errorf("what is no record in the batch at offset %d", b.BaseOffset)
+			return fmt.Errorf("malformed record in the batch at offset %d", b.BaseOffset)
 		}
 		rec, m := protowire.ConsumeBytes(body[n:])
 		if m < 0 {

@@ -40,15 +40,15 @@ var (
 	urls     = flag.String("urls", "", "comma-separated server addresses")
 	topic    = flag.String("topic", "t", "topic / stream / queue name")
 	parts    = flag.Int("parts", 1, "partitions (nats: streams, amqp: queues)")
-	isQueue  = flag.Bool("queue", false, "create it for -mode queue: what is acknowledged is removed (nats)")
+	isQueue  = flag.Bool("queue", false, "create a work queue for -mode queue, which deletes acknowledged records (nats)")
 	replicas = flag.Int("replicas", 3, "replicas for -mode create")
 	mode     = flag.String("mode", "rate", "ready | create | drop | leader | rate | sync | tput | consume | e2e | queue | failover")
-	rate     = flag.Int("rate", 1000, "records per second (rate, e2e, queue, failover); queue: 0 = as many as workers take")
+	rate     = flag.Int("rate", 1000, "records per second (rate, e2e, queue, failover); queue: 0 = unlimited")
 	secs     = flag.Float64("secs", 30, "seconds to run")
 	size     = flag.Int("size", 1024, "payload bytes")
 	window   = flag.Int("window", 1000, "records in flight per partition (tput, queue)")
-	workers  = flag.Int("workers", 1, "workers, each with a connection of its own (queue)")
-	held     = flag.Int("held", 100, "records that a worker has at once (queue)")
+	workers  = flag.Int("workers", 1, "number of workers, each with its own connection (queue)")
+	held     = flag.Int("held", 100, "maximum unacknowledged records per worker (queue)")
 	count    = flag.Int64("count", 0, "records to read (consume)")
 	killAt   = flag.Float64("kill-at", 5, "seconds into failover at which -kill-cmd runs")
 	killCmd  = flag.String("kill-cmd", "", "shell command that kills the leader")
@@ -106,7 +106,7 @@ func main() {
 	case "flotilla":
 		d, err = newFlotilla(us)
 	default:
-		err = fmt.Errorf("no driver %q", *driver)
+		err = fmt.Errorf("unknown driver %q", *driver)
 	}
 	die(err)
 	out := map[string]any{"driver": *driver, "mode": *mode, "parts": *parts, "size": *size}
@@ -116,7 +116,7 @@ func main() {
 	case "drop":
 		r, ok := d.(interface{ Drop(string, int) error })
 		if !ok {
-			die(fmt.Errorf("no -mode drop for this driver"))
+			die(fmt.Errorf("this driver does not support -mode drop"))
 		}
 		die(r.Drop(*topic, *parts))
 	case "ready":
@@ -124,13 +124,13 @@ func main() {
 			Ready(int, time.Duration) error
 		})
 		if !ok {
-			die(fmt.Errorf("no -mode ready for this driver"))
+			die(fmt.Errorf("this driver does not support -mode ready"))
 		}
 		die(r.Ready(*replicas, time.Duration(*secs*float64(time.Second))))
 	case "leader":
 		l, ok := d.(interface{ Leader(string) (int, error) })
 		if !ok {
-			die(fmt.Errorf("no -mode leader for this driver"))
+			die(fmt.Errorf("this driver does not support -mode leader"))
 		}
 		n, err := l.Leader(*topic)
 		die(err)
@@ -148,7 +148,7 @@ func main() {
 	case "queue":
 		runQueue(d, out)
 	default:
-		die(fmt.Errorf("no mode %q", *mode))
+		die(fmt.Errorf("unknown mode %q", *mode))
 	}
 	j, _ := json.Marshal(out)
 	fmt.Println(string(j))

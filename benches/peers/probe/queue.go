@@ -21,7 +21,7 @@ type Queue interface {
 func runQueue(d Driver, out map[string]any) {
 	q, ok := d.(Queue)
 	if !ok {
-		die(fmt.Errorf("no -mode queue for this driver"))
+		die(fmt.Errorf("this driver does not support -mode queue"))
 	}
 	p, err := d.Producer(*topic, *parts, *rate == 0)
 	die(err)
