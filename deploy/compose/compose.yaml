@@ -5,7 +5,7 @@
 #     export FLOTILLA_ENDPOINTS=127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403
 #
 # Grafana: http://127.0.0.1:3000, Jaeger: http://127.0.0.1:16686, Prometheus: http://127.0.0.1:9090.
-# Nothing is published beyond loopback. `down -v` removes the records too; then INIT=1 is due again.
+# Ports are published on loopback only. `down -v` also deletes the records; the next start then needs INIT=1 again.
 name: flotilla
 
 x-node: &node
@@ -14,7 +14,7 @@ x-node: &node
     context: ../..
     dockerfile: deploy/docker/Dockerfile
   restart: on-failure
-  # Answers in flight, leadership to others, store closed.
+  # Time to finish requests in flight, transfer leadership and close the store.
   stop_grace_period: 30s
   read_only: true
   tmpfs: [/tmp]
@@ -24,7 +24,7 @@ x-node: &node
     nofile: 65536
     core: 0
 
-# The others are ordinary users in their images, and need no more either.
+# The other services run as unprivileged users in their images and need no further privileges either.
 x-least: &least
   restart: on-failure
   cap_drop: [ALL]
@@ -66,7 +66,7 @@ services:
     <<: *least
     image: ${GRAFANA_IMAGE:-grafana/grafana:latest}
     environment:
-      # Read-only for everything that reaches loopback.
+      # Read-only access for any client that can reach the loopback port.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
       GF_AUTH_DISABLE_LOGIN_FORM: "true"

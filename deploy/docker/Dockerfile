@@ -1,12 +1,12 @@
-# A node and the command line in a small image. Build it from the root of the repository:
+# A small image with the server and the CLI. Build it from the root of the repository:
 #
 #     docker build -f deploy/docker/Dockerfile -t flotilla .
 #
-# With binaries that were built elsewhere (on the same Debian or an older one), nothing is compiled:
+# To skip compilation and use binaries built elsewhere (on the same Debian release or an older one), run:
 #
 #     docker build -f deploy/docker/Dockerfile --build-arg BINARIES=given -t flotilla .
 #
-# takes them from target/release.
+# This copies them from target/release.
 ARG BINARIES=build
 ARG DEBIAN=bookworm
 
@@ -34,9 +34,9 @@ COPY deploy/docker/start deploy/docker/healthy /usr/lib/flotilla/
 COPY deploy/config/node.toml /etc/flotilla/node.toml
 USER 7400:7400
 VOLUME /var/lib/flotilla
-# Clients, nodes, health and metrics.
+# Ports for clients, peers, and health checks and metrics.
 EXPOSE 7401 7501 7601
-# Alive, not ready: a node that waits for others must not be restarted for it.
+# Checks liveness, not readiness: a node that is waiting for other nodes must not be restarted.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=60s --retries=6 CMD ["/usr/lib/flotilla/healthy"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/lib/flotilla/start"]

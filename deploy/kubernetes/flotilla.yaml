@@ -1,8 +1,8 @@
-# Three nodes in the namespace that this is applied to. The image is the one of deploy/docker/Dockerfile.
+# A three-node cluster in the current namespace. Build the image from deploy/docker/Dockerfile.
 #
 #     kubectl apply -f deploy/kubernetes/flotilla.yaml
-#     kubectl set env statefulset/flotilla INIT=      # once all pods are ready: from now on an empty volume is
-#                                                     # a lost one, and its node refuses to start
+#     kubectl set env statefulset/flotilla INIT=      # once all pods are ready; an empty volume then means
+#                                                     # lost data, and its node refuses to start
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -10,7 +10,7 @@ metadata:
   labels: { app: flotilla }
 data:
   node.toml: |
-    # node_id comes from the pod's ordinal. Whatever is not set here is as in deploy/config/node.toml.
+    # node_id is derived from the pod's ordinal. Other defaults are shown in deploy/config/node.toml.
     node_id = 1
     cluster_id = "c1a5f0de-6b7e-4f0a-8f3e-2f0b6d9a1b52"
     initial_nodes = [
@@ -23,7 +23,7 @@ data:
     client = "0.0.0.0:7401"
     peer = "0.0.0.0:7501"
     http = "0.0.0.0:7601"
-    # Every pod that reaches the port for clients may do everything. Remove this once [tls] and [auth] are set.
+    # Every pod that can reach the client port has full access. Remove this once [tls] and [auth] are configured.
     insecure = true
 
     [limits]
@@ -33,7 +33,7 @@ data:
     [log]
     format = "json"
 ---
-# Headless: every node has a name of its own, also while it is not ready, because nodes need each other to become so.
+# Headless service: each node has a DNS name even before it is ready, because nodes need each other to become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -48,7 +48,8 @@ spec:
     - { name: peer, port: 7501 }
     - { name: http, port: 7601 }
 ---
-# Nodes trust each other's calls, so only they reach the port for nodes. The cluster's network plugin has to know policies.
+# Nodes trust each other's requests, so only they may reach the peer port. The network plugin must support
+# NetworkPolicy.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -66,7 +67,7 @@ spec:
       ports:
         - { port: 7501 }
 ---
-# A majority stays whatever is drained on purpose.
+# Keeps a majority of the nodes running during voluntary disruptions.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -84,7 +85,8 @@ metadata:
 spec:
   serviceName: flotilla
   replicas: 3
-  # Nodes wait for each other, so all start at once; updates go one by one, each waits for the last to be ready.
+  # Nodes wait for each other, so all pods start in parallel. Updates replace one pod at a time and wait for
+  # readiness.
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }
   minReadySeconds: 10
@@ -96,7 +98,7 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "7601"
     spec:
-      # Answers in flight, leadership to others, store closed.
+      # Time to finish requests in flight, transfer leadership and close the store.
       terminationGracePeriodSeconds: 40
       automountServiceAccountToken: false
       securityContext:
@@ -108,7 +110,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
-          # Two nodes on one machine would be lost together.
+          # Two nodes on the same host would fail together.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector: { matchLabels: { app: flotilla } }
@@ -121,12 +123,12 @@ spec:
         - name: node
           image: flotilla
           imagePullPolicy: IfNotPresent
-          # flotilla-0 is node 1. The shell is replaced, so that SIGTERM reaches the node.
+          # flotilla-0 is node 1. exec replaces the shell, so that the node receives SIGTERM.
           command: ["/bin/sh", "-c"]
           args: ["export FLOTILLA_NODE_ID=$((${HOSTNAME##*-} + 1)); exec /usr/lib/flotilla/start"]
           env:
             - { name: INIT, value: "1" }
-            # Within the volume, so that the node owns it whatever the file system put beside it.
+            # A subdirectory of the volume, so that the node owns it regardless of what else the file system contains.
             - { name: FLOTILLA_DATA_DIR, value: /var/lib/flotilla/data }
           ports:
             - { name: client, containerPort: 7401 }
@@ -139,12 +141,12 @@ spec:
           resources:
             requests: { cpu: "1", memory: 2Gi }
             limits: { memory: 2Gi }
-          # Reading a long log at start is no death.
+          # Allows time to read a long log at startup.
           startupProbe:
             httpGet: { path: /healthz, port: http }
             periodSeconds: 2
             failureThreshold: 150
-          # Alive, not ready: a node that waits for others must not be restarted for it.
+          # Checks liveness, not readiness: a node that is waiting for other nodes must not be restarted.
           livenessProbe:
             httpGet: { path: /healthz, port: http }
             periodSeconds: 5

@@ -1,4 +1,4 @@
-# What each alert waits for, and what it lets pass. `promtool test rules deploy/prometheus/alerts.test.yml` runs it.
+# Tests when each alert fires and when it does not. Run `promtool test rules deploy/prometheus/alerts.test.yml`.
 rule_files:
   - alerts.yml
 
@@ -45,49 +45,49 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: flotilla, node: '3' }
             exp_annotations:
-              summary: "A node does not answer."
+              summary: "A node is not responding to scrapes."
               runbook: docs/operating/alerts.md#flotillanodedown
       - eval_time: 30m
         alertname: FlotillaNoLeader
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: "Partitions have no leader: nothing is read from them or written to them."
+              summary: "Partitions have no leader and are unavailable for reads and writes."
               runbook: docs/operating/alerts.md#flotillanoleader
       - eval_time: 30m
         alertname: FlotillaUnderReplicated
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: "Replicas do not keep up: fewer copies than asked for."
+              summary: "Partitions are under-replicated: some replicas are out of sync."
               runbook: docs/operating/alerts.md#flotillaunderreplicated
       - eval_time: 30m
         alertname: FlotillaShardBroken
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: "A shard stopped for good on a node: its state or log contradicts itself."
+              summary: "A shard has stopped permanently on a node because its state or log is inconsistent."
               runbook: docs/operating/alerts.md#flotillashardbroken
       - eval_time: 30m
         alertname: FlotillaQuarantined
         exp_alerts:
           - exp_labels: { severity: critical, node: '2' }
             exp_annotations:
-              summary: "A node serves no data: its store may have lost some."
+              summary: "A node is quarantined because its store may have lost data."
               runbook: docs/operating/alerts.md#flotillaquarantined
       - eval_time: 2m
         alertname: FlotillaDamage
         exp_alerts:
           - exp_labels: { severity: critical, node: '2' }
             exp_annotations:
-              summary: "What was read from a disk is not what was written."
+              summary: "Corrupt data was read from a disk."
               runbook: docs/operating/alerts.md#flotilladamage
       - eval_time: 30m
         alertname: FlotillaSlowSync
         exp_alerts:
           - exp_labels: { severity: warning, node: '2' }
             exp_annotations:
-              summary: "A disk takes long to sync: everything acknowledged waits for it."
+              summary: "High fsync latency on a disk is delaying acknowledgements."
               runbook: docs/operating/alerts.md#flotillaslowsync
       - eval_time: 30m
         alertname: FlotillaDiskErrors
@@ -108,42 +108,42 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, node: '2' }
             exp_annotations:
-              summary: "A node refuses records: its disk is full."
+              summary: "A node is rejecting records because its disk is full."
               runbook: docs/operating/alerts.md#flotilladiskfull
       - eval_time: 30m
         alertname: FlotillaGroupBehind
         exp_alerts:
           - exp_labels: { severity: warning, group: slow }
             exp_annotations:
-              summary: "A group is far behind."
+              summary: "A group has high consumer lag."
               runbook: docs/operating/alerts.md#flotillagroupbehind
       - eval_time: 30m
         alertname: FlotillaGroupLate
         exp_alerts:
           - exp_labels: { severity: warning, group: slow }
             exp_annotations:
-              summary: "A group has not read what was appended five minutes ago."
+              summary: "A group's oldest unconsumed record is more than five minutes old."
               runbook: docs/operating/alerts.md#flotillagrouplate
       - eval_time: 30m
         alertname: FlotillaGroupUnknown
         exp_alerts:
           - exp_labels: { severity: warning, group: slow }
             exp_annotations:
-              summary: "Nobody can say how far a group is behind in some partitions."
+              summary: "A group's lag is unknown for some partitions."
               runbook: docs/operating/alerts.md#flotillagroupunknown
       - eval_time: 30m
         alertname: FlotillaQueueLate
         exp_alerts:
           - exp_labels: { severity: warning, group: slow, topic: orders }
             exp_annotations:
-              summary: "Workers have not done a record that was appended an hour ago."
+              summary: "A queue group's oldest unsettled record is more than an hour old."
               runbook: docs/operating/alerts.md#flotillaqueuelate
       - eval_time: 30m
         alertname: FlotillaDeadLetters
         exp_alerts:
           - exp_labels: { severity: warning, cause: REJECTED }
             exp_annotations:
-              summary: "Workers have given records up."
+              summary: "Records have been dead-lettered."
               runbook: docs/operating/alerts.md#flotilladeadletters
       - eval_time: 30m
         alertname: FlotillaDeadLettersNotStored
@@ -157,42 +157,42 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: "A transaction has been open for longer than any may be."
+              summary: "A transaction has been open for longer than the maximum timeout."
               runbook: docs/operating/alerts.md#flotillatransactionstuck
       - eval_time: 30m
         alertname: FlotillaProduceFailing
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: "More than one batch in twenty is not acknowledged."
+              summary: "More than 5% of produced batches are failing."
               runbook: docs/operating/alerts.md#flotillaproducefailing
       - eval_time: 30m
         alertname: FlotillaProduceSlow
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: "One batch in a hundred takes more than half a second."
+              summary: "The p99 produce latency is above 500 ms."
               runbook: docs/operating/alerts.md#flotillaproduceslow
       - eval_time: 30m
         alertname: FlotillaElections
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: "Leaders fall silent again and again."
+              summary: "Unresponsive leaders are causing repeated elections."
               runbook: docs/operating/alerts.md#flotillaelections
       - eval_time: 30m
         alertname: FlotillaSpansDropped
         exp_alerts:
           - exp_labels: { severity: info, reason: export }
             exp_annotations:
-              summary: "Spans are lost. Records are not."
+              summary: "Spans are being dropped. Records are not affected."
               runbook: docs/operating/alerts.md#flotillaspansdropped
       - eval_time: 30m
         alertname: FlotillaMetricsNotTaken
         exp_alerts:
           - exp_labels: { severity: info, node: '1' }
             exp_annotations:
-              summary: "A collector does not take metrics. Records are not concerned."
+              summary: "Metric exports to the collector are failing. Records are not affected."
               runbook: docs/operating/alerts.md#flotillametricsnottaken
       - eval_time: 30m
         alertname: FlotillaCertificateExpires
@@ -214,7 +214,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, node: '2' }
             exp_annotations:
-              summary: "What was read from a disk is not what was written."
+              summary: "Corrupt data was read from a disk."
               runbook: docs/operating/alerts.md#flotilladamage
 
   - name: a sound cluster, a group that reads late and catches up, and a leader that moved
@@ -303,7 +303,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: "The time of a log is ahead of the clocks."
+              summary: "A shard's log time is ahead of the cluster time."
               runbook: docs/operating/alerts.md#flotillalogtimeahead
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }

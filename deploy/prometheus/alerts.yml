@@ -1,4 +1,4 @@
-# Rules for Prometheus. Each alert names its runbook. `promtool check rules deploy/prometheus/alerts.yml` reads them.
+# Prometheus alert rules, each with a runbook. Validate them with `promtool check rules deploy/prometheus/alerts.yml`.
 groups:
   - name: flotilla
     rules:
@@ -8,7 +8,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A node does not answer."
+          summary: "A node is not responding to scrapes."
           runbook: docs/operating/alerts.md#flotillanodedown
       - alert: FlotillaNoLeader
         expr: 'max(flotilla_leaderless_partitions) > 0'
@@ -16,7 +16,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Partitions have no leader: nothing is read from them or written to them."
+          summary: "Partitions have no leader and are unavailable for reads and writes."
           runbook: docs/operating/alerts.md#flotillanoleader
       - alert: FlotillaUnderReplicated
         expr: 'sum(flotilla_under_replicated_partitions) > 0'
@@ -24,7 +24,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Replicas do not keep up: fewer copies than asked for."
+          summary: "Partitions are under-replicated: some replicas are out of sync."
           runbook: docs/operating/alerts.md#flotillaunderreplicated
       - alert: FlotillaShardBroken
         expr: 'sum(flotilla_broken_shards) > 0 or sum(flotilla_raft_shards_broken) > 0'
@@ -32,7 +32,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A shard stopped for good on a node: its state or log contradicts itself."
+          summary: "A shard has stopped permanently on a node because its state or log is inconsistent."
           runbook: docs/operating/alerts.md#flotillashardbroken
       - alert: FlotillaQuarantined
         expr: 'max by (node) (flotilla_quarantined) > 0'
@@ -40,7 +40,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A node serves no data: its store may have lost some."
+          summary: "A node is quarantined because its store may have lost data."
           runbook: docs/operating/alerts.md#flotillaquarantined
       - alert: FlotillaDamage
         expr: 'increase(flotilla_store_corrupt_rows_total[10m]) > 0 or increase(flotilla_corrupt_reads_total[10m]) > 0 or flotilla_server_damaged_shards > 0'
@@ -48,7 +48,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "What was read from a disk is not what was written."
+          summary: "Corrupt data was read from a disk."
           runbook: docs/operating/alerts.md#flotilladamage
       - alert: FlotillaSlowSync
         expr: 'histogram_quantile(0.99, sum by (le, node) (rate(flotilla_store_sync_seconds_bucket[5m]))) > 0.05'
@@ -56,7 +56,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A disk takes long to sync: everything acknowledged waits for it."
+          summary: "High fsync latency on a disk is delaying acknowledgements."
           runbook: docs/operating/alerts.md#flotillaslowsync
       - alert: FlotillaDiskErrors
         expr: 'max by (node) (flotilla_disk_measurement_failed) > 0 or sum by (node) (rate(flotilla_store_read_errors_total[1m])) > 0'
@@ -80,7 +80,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A node refuses records: its disk is full."
+          summary: "A node is rejecting records because its disk is full."
           runbook: docs/operating/alerts.md#flotilladiskfull
       - alert: FlotillaGroupBehind
         expr: 'max by (group) (flotilla_group_lag_records) > 100000'
@@ -88,7 +88,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A group is far behind."
+          summary: "A group has high consumer lag."
           runbook: docs/operating/alerts.md#flotillagroupbehind
       - alert: FlotillaGroupLate
         expr: 'max by (group) (flotilla_group_lag_seconds) > 300'
@@ -96,7 +96,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A group has not read what was appended five minutes ago."
+          summary: "A group's oldest unconsumed record is more than five minutes old."
           runbook: docs/operating/alerts.md#flotillagrouplate
       - alert: FlotillaGroupUnknown
         expr: 'max by (group) (flotilla_group_lag_unknown_partitions) > 0'
@@ -104,7 +104,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Nobody can say how far a group is behind in some partitions."
+          summary: "A group's lag is unknown for some partitions."
           runbook: docs/operating/alerts.md#flotillagroupunknown
       - alert: FlotillaQueueLate
         expr: 'max by (group, topic) (flotilla_queue_oldest_age_seconds{group!="__dead_letters"}) > 3600'
@@ -112,7 +112,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Workers have not done a record that was appended an hour ago."
+          summary: "A queue group's oldest unsettled record is more than an hour old."
           runbook: docs/operating/alerts.md#flotillaqueuelate
       - alert: FlotillaDeadLetters
         expr: 'sum by (cause) (increase(flotilla_queue_dead_letters_total[15m])) > 0'
@@ -120,7 +120,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Workers have given records up."
+          summary: "Records have been dead-lettered."
           runbook: docs/operating/alerts.md#flotilladeadletters
       - alert: FlotillaDeadLettersNotStored
         expr: 'sum by (node) (increase(flotilla_queue_dead_letter_failures_total[10m])) > 20'
@@ -136,7 +136,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A transaction has been open for longer than any may be."
+          summary: "A transaction has been open for longer than the maximum timeout."
           runbook: docs/operating/alerts.md#flotillatransactionstuck
       - alert: FlotillaProduceFailing
         expr: 'sum(rate(flotilla_produce_errors_total{reason!~"NOT_LEADER|LEADER_NOT_AVAILABLE"}[5m])) > 0.05 * sum(rate(flotilla_produce_requests_total[5m]))'
@@ -144,7 +144,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "More than one batch in twenty is not acknowledged."
+          summary: "More than 5% of produced batches are failing."
           runbook: docs/operating/alerts.md#flotillaproducefailing
       - alert: FlotillaProduceSlow
         expr: 'histogram_quantile(0.99, sum by (le) (rate(flotilla_produce_stage_seconds_bucket{stage="total"}[5m]))) > 0.5'
@@ -152,16 +152,17 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "One batch in a hundred takes more than half a second."
+          summary: "The p99 produce latency is above 500 ms."
           runbook: docs/operating/alerts.md#flotillaproduceslow
       - alert: FlotillaElections
-        # Minutes with such elections, not elections: a node that leads many partitions and falls silent once makes many.
+        # Counts minutes with such elections: a single outage of a node that leads many partitions causes many
+        # elections.
         expr: 'count_over_time((sum(increase(flotilla_raft_elections_total{cause="silent"}[1m])) > 0)[10m:1m]) > 3'
         for: 0s
         labels:
           severity: warning
         annotations:
-          summary: "Leaders fall silent again and again."
+          summary: "Unresponsive leaders are causing repeated elections."
           runbook: docs/operating/alerts.md#flotillaelections
       - alert: FlotillaSpansDropped
         expr: 'sum by (reason) (increase(flotilla_trace_spans_dropped_total[10m])) > 0'
@@ -169,7 +170,7 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "Spans are lost. Records are not."
+          summary: "Spans are being dropped. Records are not affected."
           runbook: docs/operating/alerts.md#flotillaspansdropped
       - alert: FlotillaMetricsNotTaken
         expr: 'sum by (node) (increase(flotilla_metrics_exports_total{result="failed"}[10m])) > 5'
@@ -177,7 +178,7 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "A collector does not take metrics. Records are not concerned."
+          summary: "Metric exports to the collector are failing. Records are not affected."
           runbook: docs/operating/alerts.md#flotillametricsnottaken
       - alert: FlotillaCertificateExpires
         expr: 'flotilla_server_certificate_expires_seconds - time() < 7 * 86400 and flotilla_server_certificate_expires_seconds > 0'
@@ -217,7 +218,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The time of a log is ahead of the clocks."
+          summary: "A shard's log time is ahead of the cluster time."
           runbook: docs/operating/alerts.md#flotillalogtimeahead
       - alert: FlotillaQueueDelaysRetention
         expr: 'sum by (group, topic) (flotilla_queue_past_retention_records) > 0'

@@ -1,5 +1,5 @@
-# Scrapes three nodes and loads the alert rules. `node` is what dashboards and alerts tell nodes apart by.
-# Start Prometheus with --enable-feature=exemplar-storage to keep the traces that latency histograms point to.
+# Scrapes three nodes and loads the alert rules. Dashboards and alerts identify nodes by the `node` label. Start
+# Prometheus with --enable-feature=exemplar-storage to keep the links from latency histograms to traces.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s

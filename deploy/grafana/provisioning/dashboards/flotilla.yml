@@ -1,4 +1,4 @@
-# Dashboards come from files; the files are the truth.
+# Dashboards are provisioned from files, which are the source of truth.
 apiVersion: 1
 providers:
   - name: flotilla

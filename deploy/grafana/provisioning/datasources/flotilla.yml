@@ -1,4 +1,4 @@
-# Where dashboards get their figures, and where exemplars lead.
+# Data sources for the dashboards' metrics and for the traces that exemplars link to.
 apiVersion: 1
 datasources:
   - name: Prometheus
