@@ -16,13 +16,13 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {
     /// The cluster wants to know who calls.
-    #[error("call has neither a token nor a certificate, and this cluster wants to know who calls")]
+    #[error("authentication is required, but the request has neither a token nor a client certificate")]
     NoToken,
     /// The credentials are of no form that this version takes.
-    #[error("authorization is not Bearer and one token")]
+    #[error("authorization header must be Bearer followed by one token")]
     Malformed,
     /// No token has this id and secret.
-    #[error("token is not known")]
+    #[error("token is unknown")]
     UnknownToken,
     /// The token was valid.
     #[error("token {0} has expired")]
@@ -31,7 +31,7 @@ pub enum Denied {
     #[error("token {0} was revoked")]
     Revoked(TokenId),
     /// A token of the OpenID provider does not count here.
-    #[error("token of the OpenID provider {why}")]
+    #[error("OpenID token {why}")]
     Provided {
         /// For programs.
         cause: &'static str,
@@ -39,10 +39,10 @@ pub enum Denied {
         why: &'static str,
     },
     /// The token may be right, but the node cannot find out.
-    #[error("node cannot get the keys of the OpenID provider now")]
+    #[error("node cannot fetch the OpenID provider's keys at the moment")]
     NoKeys,
     /// This node has just started, or serves no data.
-    #[error("node does not know the tokens and access rules of the cluster now")]
+    #[error("the cluster's tokens and ACLs are not available on this node at the moment")]
     NotReady,
     /// No rule allows it.
     #[error("{principal} may not {operation} {resource}")]
@@ -55,7 +55,9 @@ pub enum Denied {
         resource: String,
     },
     /// Whoever could make a token while nobody is asked for one would keep it when everybody is.
-    #[error("tokens and access rules are for administrators with a token, also while others need none")]
+    #[error(
+        "managing tokens and ACLs requires an administrator's token, even when authentication is not required"
+    )]
     NoAdministrator,
 }
 

@@ -189,12 +189,16 @@ impl Admin {
                 Some((node, _)) => {
                     self.ask(node, Call::Trim { shard: placed.shard, before: trim.before }).await
                 }
-                None => Err(Error::NoLeader("it is being elected".to_owned())),
+                None => Err(Error::NoLeader("a leader election is in progress".to_owned())),
             };
             may_be_applied |= matches!(answer, Err(Error::OutcomeUnknown(_)));
             match answer {
                 Ok(Answer::Trimmed { log_start }) => return Ok(log_start),
-                Ok(other) => return Err(Error::OutcomeUnknown(format!("the leader answered {other:?}"))),
+                Ok(other) => {
+                    return Err(Error::OutcomeUnknown(format!(
+                        "unexpected response from the leader: {other:?}"
+                    )));
+                }
                 // A trim repeated is a trim: trying again is always safe.
                 Err(
                     Error::NoLeader(_)
@@ -231,7 +235,11 @@ impl Admin {
                 .counted(self.ask_controller(Call::AllocateProducerIds { count: PRODUCER_ID_BLOCK }).await)?
             {
                 Answer::ProducerIds { first, count } if count > 0 => *block = (first, count),
-                other => return Err(Error::OutcomeUnknown(format!("the controller answered {other:?}"))),
+                other => {
+                    return Err(Error::OutcomeUnknown(format!(
+                        "unexpected response from the controller: {other:?}"
+                    )));
+                }
             }
         }
         let (id, left) = *block;
@@ -242,7 +250,9 @@ impl Admin {
     async fn ask_topic(&self, call: Call) -> Result<(Topic, LogIndex), Error> {
         match self.ask_controller(call).await? {
             Answer::Topic { topic, version } => Ok((topic, version)),
-            other => Err(Error::OutcomeUnknown(format!("the controller answered {other:?}"))),
+            other => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the controller: {other:?}")))
+            }
         }
     }
 
@@ -253,9 +263,13 @@ impl Admin {
         let asked = tokio::time::timeout(FRESH_WAIT, self.ask_controller(Call::Version)).await;
         let version = match asked {
             Ok(Ok(Answer::Version { version })) => version,
-            Ok(Ok(other)) => return Err(Error::OutcomeUnknown(format!("the controller answered {other:?}"))),
+            Ok(Ok(other)) => {
+                return Err(Error::OutcomeUnknown(format!(
+                    "unexpected response from the controller: {other:?}"
+                )));
+            }
             Ok(Err(error)) => return Err(error),
-            Err(_) => return Err(Error::ControllerAway(format!("no answer within {FRESH_WAIT:?}"))),
+            Err(_) => return Err(Error::ControllerAway(format!("no response within {FRESH_WAIT:?}"))),
         };
         if self.await_version(version, FRESH_WAIT).await {
             self.has_caught_up.store(true, Ordering::Relaxed);
@@ -263,7 +277,7 @@ impl Admin {
         }
         let here = self.routes().version;
         Err(Error::ControllerAway(format!(
-            "this node knows its log up to {here}, it is at {version}: ask another node"
+            "this node has applied the controller's log up to {here} of {version}: try another node"
         )))
     }
 

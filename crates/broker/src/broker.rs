@@ -230,7 +230,7 @@ impl Broker {
         let begun = self.clock.monotonic();
         while self.admission.in_flight() > 0 {
             if self.clock.monotonic().since(begun) > self.config.drain_timeout {
-                tracing::warn!(bytes = self.admission.in_flight(), "answers still in flight after draining");
+                tracing::warn!(bytes = self.admission.in_flight(), "requests still in flight after draining");
                 return;
             }
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;

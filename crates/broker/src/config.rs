@@ -275,7 +275,7 @@ impl Config {
         ];
         for (key, value, most) in sizes {
             if !(batch..=most).contains(&value) {
-                let expected = "at least the largest batch, 8MiB, and not absurdly much";
+                let expected = "at least 8MiB (the maximum batch size) and within the supported range";
                 return Err(InvalidConfig { key, value: value.to_string(), expected });
             }
         }

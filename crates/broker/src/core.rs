@@ -223,7 +223,7 @@ impl Core {
             let best = replicas.iter().filter(|r| r.voter && r.node != own).max_by_key(|r| r.matched);
             if let Some(best) = best {
                 let moved = handle.transfer_leadership(best.node).await;
-                tracing::warn!(%shard, to = %best.node, ?moved, "leadership leaves a replica that cannot be read");
+                tracing::warn!(%shard, to = %best.node, ?moved, "transferring leadership away from an unreadable replica");
             }
         });
     }

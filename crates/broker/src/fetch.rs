@@ -310,7 +310,7 @@ impl Reader {
         if at < now.log_start {
             return out_of_range(at, &now);
         }
-        let lost = Error::Corrupt { shard: reading.shard.id(), at, why: "the index has a hole".to_owned() };
+        let lost = Error::Corrupt { shard: reading.shard.id(), at, why: "the index has a gap".to_owned() };
         self.corrupt_read(reading.shard.id(), Some(&lost));
         lost
     }

@@ -52,7 +52,7 @@ pub enum ForwardError {
         why: String,
     },
     /// It was sent, but no answer came: the outcome is unknown.
-    #[error("node {node} did not answer: {why}")]
+    #[error("node {node} did not respond: {why}")]
     NoAnswer {
         /// Which node.
         node: NodeId,
@@ -122,7 +122,7 @@ impl Peers {
             Ok(Ok(answer)) => decode_answer(&answer),
             Ok(Err(error @ ForwardError::Unreachable { .. })) => Err(Error::Unreachable(error.to_string())),
             Ok(Err(error)) => Err(Error::OutcomeUnknown(error.to_string())),
-            Err(_) => Err(Error::OutcomeUnknown(format!("node {node} did not answer in time"))),
+            Err(_) => Err(Error::OutcomeUnknown(format!("node {node} did not respond in time"))),
         }
     }
 }
@@ -152,8 +152,8 @@ pub(crate) fn encode_answer<A: Serialize>(answer: Result<A, Failure>) -> Bytes {
 }
 
 pub(crate) fn decode_answer<A: DeserializeOwned>(bytes: &[u8]) -> Result<A, Error> {
-    let answer: Result<A, FailureDto> =
-        decode(bytes).map_err(|why| Error::OutcomeUnknown(format!("the answer cannot be read: {why}")))?;
+    let answer: Result<A, FailureDto> = decode(bytes)
+        .map_err(|why| Error::OutcomeUnknown(format!("the response cannot be decoded: {why}")))?;
     answer.map_err(|failure| {
         let failure = Failure::from(&failure);
         match failure.reason {

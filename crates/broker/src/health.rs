@@ -115,7 +115,7 @@ fn check_nodes(
     let is_majority_lost = (running.len() + silent.len()) * 2 >= members.len();
     let non_members = reports.values().flat_map(|report| report.non_members.iter().copied()).collect();
     let problems: Vec<String> = [
-        ("no answer from", silent),
+        ("no response from", silent),
         ("out of service (see quarantine)", running),
         ("in initial_nodes but not a member (nodes cannot be added)", non_members),
     ]
@@ -126,7 +126,7 @@ fn check_nodes(
     })
     .collect();
     if problems.is_empty() {
-        return check("nodes", Status::Healthy, format!("all {} answer", members.len()));
+        return check("nodes", Status::Healthy, format!("all {} respond", members.len()));
     }
     let status = if is_majority_lost { Status::Unhealthy } else { Status::Degraded };
     check("nodes", status, format!("of {} nodes, {}", members.len(), problems.join("; ")))
@@ -140,7 +140,8 @@ fn check_controller(core: &Core) -> Check {
         None => check(
             "controller",
             Status::Unhealthy,
-            "it has no leader: topics cannot be created or changed, records flow".to_owned(),
+            "it has no leader: topics cannot be created or changed; producing and consuming continue"
+                .to_owned(),
         ),
     }
 }
@@ -151,7 +152,7 @@ fn check_coordinators(core: &Core, reports: &BTreeMap<NodeId, NodeReport>) -> Ch
         Some((status, why)) => check("coordinators", status, why),
         None => {
             let count = core.routes().coordinators.len();
-            check("coordinators", Status::Healthy, format!("each of {count} has a leader"))
+            check("coordinators", Status::Healthy, format!("all {count} have a leader"))
         }
     }
 }
@@ -166,7 +167,8 @@ pub(crate) fn groups_away(core: &Core) -> Option<String> {
 fn coordinators_without(core: &Core, led: impl Fn(&PartitionRoute) -> bool) -> Option<(Status, String)> {
     let routes = core.routes();
     if routes.coordinators.is_empty() {
-        let why = "not placed yet: groups can be used once the controller has a leader and knows its nodes";
+        let why = "not assigned to nodes yet: groups become available once the controller has a leader \
+            and the nodes have registered";
         return Some((Status::Degraded, why.to_owned()));
     }
     let away: Vec<&PartitionRoute> = routes.coordinators.iter().filter(|placed| !led(placed)).collect();
@@ -179,14 +181,14 @@ fn coordinators_without(core: &Core, led: impl Fn(&PartitionRoute) -> bool) -> O
         silent.into_iter().filter(|node| !core.is_online(*node)).map(|node| node.to_string()).collect();
     let advice = match silent.is_empty() {
         true => {
-            "a majority of their nodes is there: wait for an election, then look at broken_shards".to_owned()
+            "a majority of their nodes is online: wait for an election, then check broken_shards".to_owned()
         }
-        false => format!("start the nodes that carry them and do not answer: {}", silent.join(", ")),
+        false => format!("start the unreachable nodes that host them: {}", silent.join(", ")),
     };
     let (away, all, shards) = (away.len(), routes.coordinators.len(), shards.join(", "));
     let why = format!(
-        "{away} of {all} have no leader that can be reached (shards {shards}): members of their groups go on reading, \
-             but nobody joins, and offsets are not stored; {advice}"
+        "{away} of {all} have no reachable leader (shards {shards}): members of their groups keep \
+         consuming, but no member can join and offsets cannot be committed; {advice}"
     );
     Some((Status::Unhealthy, why))
 }
@@ -215,13 +217,13 @@ fn check_leaders(states: &[PartitionState]) -> Check {
         "leaders",
         bad,
         Status::Unhealthy,
-        ("every partition has one", "have no leader that can be reached"),
+        ("every partition has a leader", "have no reachable leader"),
     )
 }
 
 fn check_replicas(states: &[PartitionState]) -> Check {
     let bad = states.iter().filter(|state| state.is_under_replicated());
-    let words = ("every replica is there and caught up", "lack a replica that is there and caught up");
+    let words = ("all replicas are online and in sync", "have a replica that is offline or out of sync");
     check_partitions("under_replicated", bad, Status::Degraded, words)
 }
 
@@ -248,7 +250,7 @@ fn check_disks(reports: &BTreeMap<NodeId, NodeReport>, limits: &DiskConfig) -> C
             match r.disk {
                 DiskState::Normal => free,
                 DiskState::NearlyFull | DiskState::Full => format!(
-                    "{free}, it takes records again from {} on: delete topics or lower their retention",
+                    "{free}, writes resume at {} free: delete topics or lower their retention",
                     mib(limits.resume_free(r.disk_total))
                 ),
             }
@@ -278,7 +280,7 @@ fn check_broken(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
             lines.push(format!("shard {shard} on node {node}: {why}"));
         }
         for (shard, peer, why) in &report.reverted {
-            lines.push(format!("shard {shard} on node {peer}, as node {node} noticed: {why}"));
+            lines.push(format!("shard {shard} on node {peer}, as reported by node {node}: {why}"));
         }
     }
     match lines.is_empty() {
@@ -293,7 +295,7 @@ fn check_orphans(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
         .map(|r| {
             let shards: Vec<String> = r.orphans.iter().map(ToString::to_string).collect();
             let shards = listed(&shards, ", ");
-            format!("node {}: shards [{shards}] belong to no topic and are left alone", r.node)
+            format!("node {}: shards [{shards}] belong to no topic and are not deleted automatically", r.node)
         })
         .collect();
     match lines.is_empty() {
@@ -320,10 +322,10 @@ fn check_access(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let open: Vec<String> =
         reports.values().filter(|report| report.is_open).map(|report| report.node.to_string()).collect();
     let detail = match open.is_empty() {
-        true => "every caller from another machine says who it is".to_owned(),
+        true => "all clients on other hosts must authenticate".to_owned(),
         false => format!(
-            "whoever reaches these nodes may do everything, without saying who they are: {}; auth.mode = \"required\" \
-             and TLS change that",
+            "these nodes allow full access without authentication: {}; set auth.mode = \"required\" and \
+             enable TLS",
             open.join(", ")
         ),
     };
@@ -378,10 +380,7 @@ mod tests {
         );
         let nearly = told(DiskState::NearlyFull, 11);
         assert_eq!(nearly.status, Status::Degraded);
-        assert!(
-            nearly.detail.contains("11GiB of 100GiB free, it takes records again from 12GiB on"),
-            "{nearly:?}"
-        );
+        assert!(nearly.detail.contains("11GiB of 100GiB free, writes resume at 12GiB free"), "{nearly:?}");
     }
 
     #[tokio::test(start_paused = true)]
@@ -407,7 +406,7 @@ mod tests {
         let out = BTreeMap::from([(NodeId(3), "an old copy".to_owned())]);
         let nodes = check_nodes(&[1, 2, 3].map(NodeId), &reports, &out);
         assert_eq!(nodes.status, Status::Unhealthy);
-        assert_eq!(nodes.detail, "of 3 nodes, no answer from: 1; out of service (see quarantine): 3");
+        assert_eq!(nodes.detail, "of 3 nodes, no response from: 1; out of service (see quarantine): 3");
         assert_eq!(check_quarantine(&reports, &out).detail, "node 3: an old copy");
         reports.values_mut().for_each(|report| report.non_members = vec![NodeId(4)]);
         let nodes = check_nodes(&[NodeId(2)], &reports, &BTreeMap::new());

@@ -124,49 +124,49 @@ flotilla_types::metrics! {
     /// The metrics themselves.
     pub struct Inner;
 
-    produce_requests: Counter = register("flotilla_produce_requests", "Batches that arrived");
+    produce_requests: Counter = register("flotilla_produce_requests", "Batches received in produce requests");
     produce_errors: Family<ReasonLabel, Counter> =
         register("flotilla_produce_errors", "Batches not acknowledged, by reason");
-    produce_bytes: Counter = register_with_unit("flotilla_produce", "Bodies of acknowledged batches", Unit::Bytes);
+    produce_bytes: Counter = register_with_unit("flotilla_produce", "Body bytes of acknowledged batches", Unit::Bytes);
     produce_records: Counter = register("flotilla_produce_records", "Records acknowledged");
-    produce_duplicates: Counter = register("flotilla_produce_duplicates", "Batches that were in the log already");
+    produce_duplicates: Counter = register("flotilla_produce_duplicates", "Duplicate batches that were already in the log");
     produce_stage_seconds: Family<StageLabel, Seconds> =
-        register_with_unit("flotilla_produce_stage", "Time of acknowledged batches by stage", Unit::Seconds);
+        register_with_unit("flotilla_produce_stage", "Latency of acknowledged batches, by stage", Unit::Seconds);
     produce_in_flight_bytes: Gauge =
-        register_with_unit("flotilla_produce_in_flight", "Produce bytes between arrival and outcome", Unit::Bytes);
+        register_with_unit("flotilla_produce_in_flight", "Produce bytes in flight", Unit::Bytes);
     produce_in_flight_batches: Gauge =
-        register("flotilla_produce_in_flight_batches", "Batches proposed and without outcome");
+        register("flotilla_produce_in_flight_batches", "Proposed batches in flight");
     produce_abandoned: Counter =
         register("flotilla_produce_abandoned", "Proposed batches whose caller stopped waiting");
-    shed: Family<BoundLabel, Counter> = register("flotilla_shed", "Requests answered OVERLOADED, by bound");
+    shed: Family<BoundLabel, Counter> = register("flotilla_shed", "Requests rejected with OVERLOADED, by limit");
     quota_waits: Family<BoundLabel, Counter> =
-        register("flotilla_quota_waits", "Calls that waited because their caller was ahead of its quota, by what it limits");
+        register("flotilla_quota_waits", "Requests throttled by a quota, by quota type");
     fetch_requests: Counter = register("flotilla_fetch_requests", "Fetches");
-    fetch_errors: Family<ReasonLabel, Counter> = register("flotilla_fetch_errors", "Partitions not served, by reason");
-    fetch_bytes: Counter = register_with_unit("flotilla_fetch", "Bodies of batches given out", Unit::Bytes);
+    fetch_errors: Family<ReasonLabel, Counter> = register("flotilla_fetch_errors", "Partition fetches that failed, by reason");
+    fetch_bytes: Counter = register_with_unit("flotilla_fetch", "Body bytes of fetched batches", Unit::Bytes);
     fetch_stage_seconds: Family<StageLabel, Seconds> =
-        register_with_unit("flotilla_fetch_stage", "Time of fetches by stage: wait, read, total", Unit::Seconds);
+        register_with_unit("flotilla_fetch_stage", "Fetch latency by stage: wait, read, total", Unit::Seconds);
     fetch_age_seconds: Seconds =
-        register_with_unit("flotilla_fetch_age", "Time from the append of a batch until it is given out, once per hand-out", Unit::Seconds);
-    fetch_records: Counter = register("flotilla_fetch_records", "Records given out");
+        register_with_unit("flotilla_fetch_age", "Time from the append of a batch to its delivery, observed once per delivery", Unit::Seconds);
+    fetch_records: Counter = register("flotilla_fetch_records", "Records fetched");
     fetch_waits: Counter = register("flotilla_fetch_waits", "Fetches that had to wait");
-    fetch_waiting: Gauge = register("flotilla_fetch_waiting", "Fetches waiting now");
+    fetch_waiting: Gauge = register("flotilla_fetch_waiting", "Fetches currently waiting");
     fetch_reads: Family<SourceLabel, Counter> =
         register("flotilla_fetch_reads", "Reads of one partition, from memory (tail) or disk (store)");
-    pool_waiting: Gauge = register("flotilla_pool_waiting", "Reads and checks that wait for a thread");
-    tail_bytes: Gauge = register_with_unit("flotilla_tail", "Recent batches in memory", Unit::Bytes);
-    tail_evicted: Counter = register("flotilla_tail_evicted", "Batches that left memory to make room");
+    pool_waiting: Gauge = register("flotilla_pool_waiting", "Reads and validations waiting for a pool thread");
+    tail_bytes: Gauge = register_with_unit("flotilla_tail", "Size of the in-memory cache of recent batches", Unit::Bytes);
+    tail_evicted: Counter = register("flotilla_tail_evicted", "Batches evicted from the in-memory cache");
     corrupt_reads: Counter = register("flotilla_corrupt_reads", "Reads from disk whose checksum did not match");
     shards: Gauge = register("flotilla_shards", "Shards that run on this node");
     leaders: Gauge = register("flotilla_leaders", "Shards that this node leads");
     leaderless_partitions: Gauge =
-        register("flotilla_leaderless_partitions", "Partitions without a leader that this node reaches");
+        register("flotilla_leaderless_partitions", "Partitions without a leader that is reachable from this node");
     broken_shards: Gauge =
-        register("flotilla_broken_shards", "Shards that stopped on this node because their state or log contradicts itself");
+        register("flotilla_broken_shards", "Shards stopped on this node because their state or log is inconsistent");
     orphan_shards: Gauge =
-        register("flotilla_orphan_shards", "Shards on disk that no topic claims; never deleted automatically");
+        register("flotilla_orphan_shards", "Shards on disk that belong to no topic; never deleted automatically");
     quarantined: Gauge =
-        register("flotilla_quarantined", "1 if this node serves no data, because its store may have lost some");
+        register("flotilla_quarantined", "1 if this node is quarantined because its store may have lost data");
     feature_level: Gauge = register("flotilla_feature_level", "Feature level of the cluster, as this node has stored it");
     feature_level_supported: Gauge =
         register("flotilla_feature_level_supported", "Highest feature level that this node's build supports");
@@ -177,88 +177,88 @@ flotilla_types::metrics! {
     clock_offset_seconds: Fraction =
         register_with_unit("flotilla_clock_offset", "This node's clock minus the cluster time", Unit::Seconds);
     log_time_ahead_seconds: Gauge =
-        register_with_unit("flotilla_log_time_ahead", "Furthest that the log time of a shard led here is ahead of the cluster time", Unit::Seconds);
-    disk_state: Gauge = register("flotilla_disk_state", "0 normal, 1 nearly full, 2 full");
+        register_with_unit("flotilla_log_time_ahead", "Maximum lead of log time over cluster time among the shards that this node leads", Unit::Seconds);
+    disk_state: Gauge = register("flotilla_disk_state", "Disk state: 0 normal, 1 nearly full, 2 full");
     disk_measurement_failed: Gauge =
         register("flotilla_disk_measurement_failed", "1 if the last measurement of the disk failed");
-    disk_free_bytes: Gauge = register_with_unit("flotilla_disk_free", "Free on the store's file system", Unit::Bytes);
+    disk_free_bytes: Gauge = register_with_unit("flotilla_disk_free", "Free space on the store's file system", Unit::Bytes);
     disk_size_bytes: Gauge = register_with_unit("flotilla_disk_size", "Size of the store's file system", Unit::Bytes);
-    disk_used_bytes: Gauge = register_with_unit("flotilla_disk_used", "What the store takes of it", Unit::Bytes);
+    disk_used_bytes: Gauge = register_with_unit("flotilla_disk_used", "Disk space used by the store", Unit::Bytes);
     under_replicated_partitions: Gauge =
-        register("flotilla_under_replicated_partitions", "Partitions led here of which a voter has been behind for ten seconds");
+        register("flotilla_under_replicated_partitions", "Partitions led by this node with a voter that has lagged for ten seconds");
     follower_lag_entries: Newest<PeerLabel, Gauge> =
-        register("flotilla_follower_lag_entries", "Most log entries that a replica on a node is behind a partition led here");
+        register("flotilla_follower_lag_entries", "Maximum replica lag in log entries, by peer, among the partitions led by this node");
     follower_lag_seconds: Newest<PeerLabel, Fraction> =
-        register_with_unit("flotilla_follower_lag", "Longest time that a replica on a node has been behind a partition led here", Unit::Seconds);
-    trims: Counter = register("flotilla_trims", "Log starts moved by retention");
-    leaders_moved: Counter = register("flotilla_leaders_moved", "Leaders moved for balance");
-    forwarded: Counter = register("flotilla_forwarded", "Control calls passed to another node");
+        register_with_unit("flotilla_follower_lag", "Maximum replica lag in time, by peer, among the partitions led by this node", Unit::Seconds);
+    trims: Counter = register("flotilla_trims", "Times retention advanced a log start offset");
+    leaders_moved: Counter = register("flotilla_leaders_moved", "Leadership transfers for load balancing");
+    forwarded: Counter = register("flotilla_forwarded", "Control requests forwarded to another node");
     admin_errors: Family<ReasonLabel, Counter> =
-        register("flotilla_admin_errors", "Administrators' calls that failed, by reason");
+        register("flotilla_admin_errors", "Failed admin requests, by reason");
     groups: Family<StateLabel, Gauge> = register("flotilla_groups", "Groups that this node coordinates, by state");
-    group_members: Gauge = register("flotilla_group_members", "Members of these groups");
+    group_members: Gauge = register("flotilla_group_members", "Members of the groups that this node coordinates");
     group_changes: Family<CauseLabel, Counter> =
-        register("flotilla_group_changes", "Changes of groups by cause; each raises a group's epoch, but for acknowledged");
+        register("flotilla_group_changes", "Group changes by cause; every cause except acknowledged increments the group epoch");
     group_rebalance_seconds: Seconds =
-        register_with_unit("flotilla_group_rebalance", "Time from the first change until every member owns what it is to own", Unit::Seconds);
+        register_with_unit("flotilla_group_rebalance", "Rebalance duration: from the first change until every member owns its target assignment", Unit::Seconds);
     group_heartbeats_held: Gauge =
         register("flotilla_group_heartbeats_held", "Heartbeats held by this node as coordinator");
     group_forwards_held: Gauge =
-        register("flotilla_group_forwards_held", "Heartbeats held that were passed to another node");
-    group_commits: Counter = register("flotilla_group_offset_commits", "Offsets stored");
+        register("flotilla_group_forwards_held", "Held heartbeats that were forwarded to another node");
+    group_commits: Counter = register("flotilla_group_offset_commits", "Offsets committed");
     group_errors: Family<ReasonLabel, Counter> =
-        register("flotilla_group_errors", "Calls about groups, and offset commits, that failed, by reason");
+        register("flotilla_group_errors", "Failed group requests and offset commits, by reason");
     group_events_dropped: Counter =
-        register("flotilla_group_events_dropped", "Changes of groups that were not told of, because too many came at once");
+        register("flotilla_group_events_dropped", "Group changes that were not reported because too many occurred at once");
     group_lag: Newest<GroupLabel, Gauge> =
-        register("flotilla_group_lag_records", "Records not consumed, of the groups coordinated here with the largest lag; of partitions whose lag is known");
+        register("flotilla_group_lag_records", "Consumer lag in records, for the most lagging groups that this node coordinates; excludes partitions with unknown lag");
     group_lag_seconds: Newest<GroupLabel, Fraction> =
-        register_with_unit("flotilla_group_lag", "Age of the oldest record not consumed, of the groups coordinated here with the largest lag; of partitions whose lag is known", Unit::Seconds);
+        register_with_unit("flotilla_group_lag", "Age of the oldest unconsumed record, for the most lagging groups that this node coordinates; excludes partitions with unknown lag", Unit::Seconds);
     group_lag_unknown: Newest<GroupLabel, Gauge> =
-        register("flotilla_group_lag_unknown_partitions", "Partitions of a group whose leaders cannot be asked: what waits there is not in its lag");
+        register("flotilla_group_lag_unknown_partitions", "Partitions of a group whose lag is unknown because their leader is unreachable; not included in the group's lag");
     group_partition_lag: Newest<GroupPartitionLabels, Gauge> =
-        register("flotilla_group_partition_lag_records", "Records of a partition not consumed, of the partitions with the largest lag of the groups that are shown");
+        register("flotilla_group_partition_lag_records", "Consumer lag in records per partition, for the most lagging partitions of the reported groups");
     group_partition_lag_seconds: Newest<GroupPartitionLabels, Fraction> =
-        register_with_unit("flotilla_group_partition_lag", "Age of the oldest record of a partition not consumed, of the same partitions", Unit::Seconds);
+        register_with_unit("flotilla_group_partition_lag", "Age of the oldest unconsumed record per partition, for the most lagging partitions of the reported groups", Unit::Seconds);
     group_epoch: Newest<GroupLabel, Gauge> =
-        register("flotilla_group_epoch", "Epoch of a group: rises with its members, subscriptions, topics and seeks");
+        register("flotilla_group_epoch", "Group epoch; increases when members, subscriptions or topics change, and on seeks");
     group_size: Newest<GroupLabel, Gauge> = register("flotilla_group_size", "Members of a group");
-    events_dropped: Counter = register("flotilla_events_dropped", "Events that a watcher did not take in time");
+    events_dropped: Counter = register("flotilla_events_dropped", "Events dropped because a watcher did not read them in time");
     transactional_ids: Gauge = register("flotilla_transactional_ids", "Transactional ids that this node coordinates");
     transactions_open: Gauge =
-        register("flotilla_transactions_open", "Transactions that this node coordinates and that are not decided");
+        register("flotilla_transactions_open", "Open transactions that this node coordinates");
     transactions_ending: Gauge =
-        register("flotilla_transactions_ending", "Transactions that are decided and of which not every partition and group knows");
+        register("flotilla_transactions_ending", "Committed or aborted transactions whose markers have not reached every partition and group");
     transaction_oldest_age_seconds: Gauge =
-        register_with_unit("flotilla_transaction_oldest_age", "Age of the oldest transaction coordinated here that is not over", Unit::Seconds);
+        register_with_unit("flotilla_transaction_oldest_age", "Age of the oldest incomplete transaction that this node coordinates", Unit::Seconds);
     transactions_ended: Family<CauseLabel, Counter> =
-        register("flotilla_transactions_ended", "Transactions decided, by cause: committed, or what aborted them");
+        register("flotilla_transactions_ended", "Transactions ended, by cause: committed, or the reason for the abort");
     transaction_end_seconds: Seconds =
-        register_with_unit("flotilla_transaction_end", "Time of a call that ends a transaction", Unit::Seconds);
+        register_with_unit("flotilla_transaction_end", "Latency of requests that commit or abort a transaction", Unit::Seconds);
     transaction_errors: Family<ReasonLabel, Counter> =
-        register("flotilla_transaction_errors", "Calls about transactions that failed, by reason");
+        register("flotilla_transaction_errors", "Failed transaction requests, by reason");
     stable_offset_distance: Gauge =
-        register("flotilla_stable_offset_distance_records", "Most records of one partition led here that wait for the end of a transaction");
+        register("flotilla_stable_offset_distance_records", "Maximum number of records blocked by an open transaction in a partition led by this node");
     fetch_aborted_records: Counter =
-        register("flotilla_fetch_aborted_records", "Records of aborted transactions that were kept from readers");
-    queue_deliveries: Counter = register("flotilla_queue_deliveries", "Records handed to workers");
+        register("flotilla_fetch_aborted_records", "Records of aborted transactions that were filtered out of fetches");
+    queue_deliveries: Counter = register("flotilla_queue_deliveries", "Records delivered to workers");
     queue_settlements: Family<OutcomeLabel, Counter> =
         register("flotilla_queue_settlements", "Records that workers settled, by outcome");
     queue_leases_expired: Counter =
-        register("flotilla_queue_leases_expired", "Leases that ended before their worker settled the record");
+        register("flotilla_queue_leases_expired", "Leases that expired before the worker settled the record");
     queue_dead_letters: Family<CauseLabel, Counter> =
         register("flotilla_queue_dead_letters", "Dead letters stored, by cause");
     queue_dead_letters_failed: Counter =
-        register("flotilla_queue_dead_letter_failures", "Tries to store dead letters that failed and are repeated");
+        register("flotilla_queue_dead_letter_failures", "Failed attempts to store dead letters; they are retried");
     queue_dropped: Family<CauseLabel, Counter> =
         register("flotilla_queue_dropped_records", "Records deleted before a queue group settled them, by cause: size or trim");
     queue_past_retention: Newest<GroupPartitionLabels, Gauge> =
-        register("flotilla_queue_past_retention_records", "Records that a queue group keeps past the retention time, of partitions led here");
-    queue_waiting: Gauge = register("flotilla_queue_waiting", "Workers that wait for a record");
+        register("flotilla_queue_past_retention_records", "Records that a queue group keeps past the retention time, in partitions led by this node");
+    queue_waiting: Gauge = register("flotilla_queue_waiting", "Workers waiting for a record");
     queue_depth: Newest<QueueDepthLabels, Gauge> =
-        register("flotilla_queue_depth_records", "Records of a queue group that are not settled, by state, of partitions led here");
+        register("flotilla_queue_depth_records", "Unsettled records of a queue group, by state, in partitions led by this node");
     queue_oldest_age_seconds: Newest<GroupPartitionLabels, Fraction> =
-        register_with_unit("flotilla_queue_oldest_age", "Age of the oldest record of a queue group that is not settled, of partitions led here", Unit::Seconds);
+        register_with_unit("flotilla_queue_oldest_age", "Age of the oldest unsettled record of a queue group, in partitions led by this node", Unit::Seconds);
 }
 
 impl Metrics {

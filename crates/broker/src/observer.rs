@@ -142,7 +142,7 @@ impl Observer for BrokerObserver {
     }
 
     fn broken(&self, shard: ShardId, why: &str) {
-        tracing::error!(%shard, why, "shard stopped on this node: its state or log contradicts itself");
+        tracing::error!(%shard, why, "shard stopped on this node: its state or log is inconsistent");
         let mut broken = self.notices.broken.lock();
         broken.insert(shard, why.to_owned());
         self.metrics.broken_shards.set(broken.len() as i64);
@@ -154,7 +154,7 @@ impl Observer for BrokerObserver {
     }
 
     fn fatal(&self, shard: ShardId, why: &str) {
-        tracing::error!(%shard, why, "consensus cannot go on in this process");
+        tracing::error!(%shard, why, "Raft cannot continue in this process");
         (self.on_fatal)(why);
     }
 }

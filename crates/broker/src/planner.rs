@@ -47,10 +47,10 @@ async fn set_up(admin: &Admin) {
     let command = Command::Bootstrap { cluster: admin.info.cluster, nodes: admin.info.initial.clone() };
     match admin.command(command).await {
         Ok(_) => {
-            tracing::info!(cluster = %admin.info.cluster, "cluster is set up");
+            tracing::info!(cluster = %admin.info.cluster, "cluster bootstrapped");
             initialize_level(admin).await;
         }
-        Err(error) => tracing::warn!(%error, "cluster is not set up yet"),
+        Err(error) => tracing::warn!(%error, "cannot bootstrap the cluster yet"),
     }
 }
 
@@ -71,8 +71,8 @@ async fn place_coordinators(admin: &Admin) {
     let count = admin.config.groups.coordinators;
     let Some(placement) = placement::place(&candidates, count, replication) else { return };
     match admin.command(Command::PlaceCoordinators { placement, now: admin.clock.wall() }).await {
-        Ok(_) => tracing::info!(count, replication, "coordinators are placed"),
-        Err(error) => tracing::warn!(%error, "coordinators are not placed yet"),
+        Ok(_) => tracing::info!(count, replication, "coordinators assigned to nodes"),
+        Err(error) => tracing::warn!(%error, "coordinators are not assigned to nodes yet"),
     }
 }
 
@@ -136,9 +136,9 @@ async fn balance(admin: &Admin, now: Monotonic, online_since: &BTreeMap<NodeId, 
         match moved {
             Ok(_) => {
                 admin.metrics.leaders_moved.inc();
-                tracing::info!(shard, %from, %to, "leader moved for balance");
+                tracing::info!(shard, %from, %to, "leadership transferred for load balancing");
             }
-            Err(error) => tracing::warn!(shard, %from, %to, %error, "leader not moved"),
+            Err(error) => tracing::warn!(shard, %from, %to, %error, "leadership transfer failed"),
         }
     }
 }

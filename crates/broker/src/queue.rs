@@ -189,7 +189,7 @@ impl QueueManager {
         self.forget_deleted(&(shard, group.clone())).await;
         let command = Command::Configure { group: group.clone(), policy, now: self.clock.wall() };
         self.configure_queue(&led, command).await?;
-        tracing::info!(%group, topic = %place.topic, partition = %place.partition, "queue group made");
+        tracing::info!(%group, topic = %place.topic, partition = %place.partition, "queue group created");
         Ok(is_new)
     }
 
@@ -207,7 +207,7 @@ impl QueueManager {
     fn led_place(&self, id: ShardId) -> Result<(TopicPartition, Arc<flotilla_raft::Shard>), Error> {
         let routes = self.routes();
         let Some((topic, partition, _)) = routes.of_shard(id) else {
-            return Err(Error::Unavailable(format!("shard {id} carries no partition that this node knows")));
+            return Err(Error::Unavailable(format!("shard {id} holds no partition known to this node")));
         };
         let located = self.locate(&routes, &topic.name, partition, Some(topic.id))?;
         let place = TopicPartition { topic: topic.name.clone(), topic_id: topic.id, partition };
@@ -263,9 +263,11 @@ impl QueueManager {
                 flotilla_machine::queue::Outcome::Refused(refusal) => Err(refusal.into()),
                 outcome => Ok(outcome),
             },
-            Ok(Ok(other)) => Err(Error::OutcomeUnknown(format!("the partition answered {other:?}"))),
+            Ok(Ok(other)) => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the partition: {other:?}")))
+            }
             Ok(Err(error)) => Err(partition::refused(error)),
-            Err(_) => Err(Error::OutcomeUnknown("no outcome in time".to_owned())),
+            Err(_) => Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
         }
     }
 }

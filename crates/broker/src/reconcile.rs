@@ -95,11 +95,11 @@ impl Reconciler {
             .for_each_concurrent(STARTS_AT_ONCE, |(shard, wanted)| async move {
                 let voters = wanted.initial.then(|| wanted.replicas.clone());
                 let Some(kind) = Kind::of(*shard) else {
-                    return tracing::error!(%shard, "intent names a shard of no kind");
+                    return tracing::error!(%shard, "desired state contains a shard of unknown kind");
                 };
                 match host.start_shard(*shard, kind, voters).await {
                     Ok(_) => tracing::debug!(%shard, "shard started"),
-                    Err(error) => tracing::error!(%shard, %error, "shard does not start"),
+                    Err(error) => tracing::error!(%shard, %error, "cannot start shard"),
                 }
             })
             .await;
@@ -140,7 +140,7 @@ impl Reconciler {
             if !orphans.is_empty() {
                 let first = &orphans[..orphans.len().min(ORPHANS_LOGGED)];
                 let count = orphans.len();
-                tracing::warn!(count, orphans = ?first, "shards on disk that no topic claims; they are left alone");
+                tracing::warn!(count, orphans = ?first, "found shards on disk that belong to no topic; they are not deleted");
             }
             self.metrics.orphan_shards.set(orphans.len() as i64);
             *known = orphans;
@@ -160,18 +160,18 @@ impl Reconciler {
             Ok(Ok(shards)) => {
                 *self.stored.lock() = Stored { listed_at: Some(now), shards: shards.into_iter().collect() };
             }
-            Ok(Err(error)) => tracing::error!(%error, "shards on disk cannot be listed"),
+            Ok(Err(error)) => tracing::error!(%error, "cannot list the shards on disk"),
             Err(_) => {}
         }
     }
 
     async fn remove(&self, host: &Arc<Host>, shard: ShardId) {
-        tracing::info!(%shard, "removing a shard that is not wanted here any more");
+        tracing::info!(%shard, "removing a shard that is no longer assigned to this node");
         match host.destroy_shard(shard).await {
             Ok(()) => {
                 self.stored.lock().shards.remove(&shard);
             }
-            Err(error) => tracing::error!(%shard, %error, "shard cannot be removed"),
+            Err(error) => tracing::error!(%shard, %error, "cannot remove shard"),
         }
         self.tail.forget(shard);
         self.admission.forget(shard);
@@ -229,8 +229,8 @@ impl Reconciler {
             };
             match done {
                 Ok(Ok(())) => tracing::info!(shard = %id, ?step, "replicas changed"),
-                Ok(Err(error)) => tracing::warn!(shard = %id, ?step, %error, "replicas not changed yet"),
-                Err(_) => tracing::warn!(shard = %id, ?step, "replicas not changed in time"),
+                Ok(Err(error)) => tracing::warn!(shard = %id, ?step, %error, "cannot change replicas yet"),
+                Err(_) => tracing::warn!(shard = %id, ?step, "replica change timed out"),
             }
         }
     }

@@ -107,7 +107,7 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
         followers.note(queues.info.id, replicas.iter().zip(lags));
         let mut memory = before.remove(&placed.shard).unwrap_or_default();
         if let Err(error) = retain(queues, &shard, topic, &mut memory).await {
-            tracing::warn!(shard = %placed.shard, %error, "retention waits for another round");
+            tracing::warn!(shard = %placed.shard, %error, "retention postponed to the next round");
         }
         memories.insert(placed.shard, memory);
         for (group, records) in queues.past_retention(&shard) {
@@ -263,7 +263,7 @@ fn propose_quietly(reader: &Reader, shard: &Shard, command: Command) {
     let id = shard.id();
     reader.runtime.spawn(async move {
         if let Err(error) = proposal.await {
-            tracing::debug!(shard = %id, %error, "housekeeping waits for another round");
+            tracing::debug!(shard = %id, %error, "housekeeping postponed to the next round");
         }
     });
 }

@@ -79,10 +79,10 @@ impl Chain {
             };
         };
         if last.index.get().checked_add(1) != Some(at.index.get()) {
-            return Err(Broken::new(format!("entry {at} follows {last}, there is a hole")));
+            return Err(Broken::new(format!("entry {at} follows {last}: the log has a gap")));
         }
         if at.term < last.term {
-            return Err(Broken::new(format!("entry {at} follows {last}, terms went back")));
+            return Err(Broken::new(format!("entry {at} follows {last}: the term decreased")));
         }
         Ok(())
     }

@@ -192,7 +192,7 @@ impl Controller {
         let outcome = match self.dispatch(at.index, command, &mut changes) {
             Ok(outcome) => outcome,
             Err(_) if !changes.is_empty() || self.head != before => {
-                return Err(Broken::new(format!("command at {at} was refused half way")));
+                return Err(Broken::new(format!("command at {at} was rejected after it was partly applied")));
             }
             Err(refusal) => Outcome::Refused(refusal),
         };
@@ -325,7 +325,7 @@ fn allocate(next: &mut ProducerId, count: u32) -> Result<Outcome, Refusal> {
         _ => Err(Refusal::Invalid {
             field: "count",
             value: count.to_string(),
-            expected: "expected 1 to 100000 producer ids, as long as there are any",
+            expected: "expected 1 to 100000 producer ids, within the remaining id range",
         }),
     }
 }

@@ -24,13 +24,13 @@ impl<'a> Reader<'a> {
     }
 
     fn bytes(&mut self, len: usize) -> Result<&'a [u8], Bad> {
-        let (taken, rest) = self.0.split_at_checked(len).ok_or(Bad("cut short"))?;
+        let (taken, rest) = self.0.split_at_checked(len).ok_or(Bad("truncated data"))?;
         self.0 = rest;
         Ok(taken)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Bad> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or(Bad("cut short"))?;
+        let (taken, rest) = self.0.split_first_chunk().ok_or(Bad("truncated data"))?;
         self.0 = rest;
         Ok(*taken)
     }
@@ -39,11 +39,11 @@ impl<'a> Reader<'a> {
     /// invalid.
     fn len(&mut self) -> Result<usize, Bad> {
         let len = u32::take(self)? as usize;
-        if len <= self.0.len() { Ok(len) } else { Err(Bad("a length beyond the end")) }
+        if len <= self.0.len() { Ok(len) } else { Err(Bad("a length that exceeds the data")) }
     }
 
     pub fn end(self) -> Result<(), Bad> {
-        if self.0.is_empty() { Ok(()) } else { Err(Bad("bytes after the end")) }
+        if self.0.is_empty() { Ok(()) } else { Err(Bad("trailing bytes")) }
     }
 }
 
@@ -148,7 +148,11 @@ impl Field for Duration {
 
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
         let (secs, nanos) = (u64::take(reader)?, u32::take(reader)?);
-        if nanos < 1_000_000_000 { Ok(Self::new(secs, nanos)) } else { Err(Bad("a second of nanoseconds")) }
+        if nanos < 1_000_000_000 {
+            Ok(Self::new(secs, nanos))
+        } else {
+            Err(Bad("a nanosecond field of one second or more"))
+        }
     }
 }
 
@@ -168,7 +172,7 @@ impl Field for TopicName {
     }
 
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        Self::new(take_text(reader)?).map_err(|_| Bad("a topic name against the rule"))
+        Self::new(take_text(reader)?).map_err(|_| Bad("an invalid topic name"))
     }
 }
 
@@ -179,7 +183,7 @@ fn put_text(text: &str, out: &mut Vec<u8>) {
 
 fn take_text<'a>(reader: &mut Reader<'a>) -> Result<&'a str, Bad> {
     let len = reader.len()?;
-    std::str::from_utf8(reader.bytes(len)?).map_err(|_| Bad("a text that is not UTF-8"))
+    std::str::from_utf8(reader.bytes(len)?).map_err(|_| Bad("a string that is not UTF-8"))
 }
 
 impl<T: Field> Field for Option<T> {
@@ -277,7 +281,7 @@ impl Field for ResourcePattern {
     }
 
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        take_text(reader)?.parse().map_err(|_| Bad("a resource that breaks the rule"))
+        take_text(reader)?.parse().map_err(|_| Bad("an invalid resource"))
     }
 }
 
@@ -292,7 +296,7 @@ impl Field for BatchHeader {
         // Absent fields must be zero: one value, one encoding.
         let mut again = Vec::with_capacity(Self::ENCODED_LEN);
         header.encode(&mut again);
-        if again == bytes { Ok(header) } else { Err(Bad("a batch header with stray bytes")) }
+        if again == bytes { Ok(header) } else { Err(Bad("a batch header with trailing bytes")) }
     }
 }
 
@@ -303,7 +307,7 @@ macro_rules! names {
                 self.as_str().to_owned().put(out);
             }
             fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-                Self::new(&String::take(reader)?).map_err(|_| Bad("a name that breaks the rule"))
+                Self::new(&String::take(reader)?).map_err(|_| Bad("an invalid name"))
             }
         }
     )*};

@@ -250,7 +250,7 @@ impl Groups {
 
     /// Rows come in key order: groups before their members, members before their partitions.
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
-        let unknown = |what: &str| Broken::new(format!("state row {:?} of no {what}", row.kind));
+        let unknown = |what: &str| Broken::new(format!("state row {:?} belongs to no {what}", row.kind));
         match row.kind {
             RowKind::Group => {
                 self.all.insert(group_id(&row)?, Group::new(row.value()?));

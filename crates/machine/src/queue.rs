@@ -207,7 +207,7 @@ impl Queues {
     }
 
     fn loaded(&mut self, group: &GroupId) -> Result<&mut Queue, Broken> {
-        let unknown = || Broken::new(format!("state row of {group}, a queue group that is not there"));
+        let unknown = || Broken::new(format!("state row refers to unknown queue group {group}"));
         self.0.get_mut(group).ok_or_else(unknown)
     }
 

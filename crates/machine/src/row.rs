@@ -153,7 +153,8 @@ impl<'a> Row<'a> {
     pub fn read(key: &'a [u8], value: &'a [u8]) -> Result<Self, Broken> {
         let (number, id) = key.split_first().ok_or_else(|| Broken::new("a state row has an empty key"))?;
         let kind = RowKind::ALL.into_iter().find(|kind| *kind as u8 == *number);
-        let kind = kind.ok_or_else(|| Broken::new(format!("state row kind {number} is unknown here")))?;
+        let kind =
+            kind.ok_or_else(|| Broken::new(format!("state row kind {number} is unknown to this build")))?;
         Ok(Self { kind, id, value })
     }
 
@@ -167,7 +168,7 @@ impl<'a> Row<'a> {
                 value.map_err(|bad| Broken::new(format!("state row {kind:?} has {}", bad.0)))
             }
             Some((version, _)) => {
-                Err(Broken::new(format!("state row {kind:?} has version {version}, unknown here")))
+                Err(Broken::new(format!("state row {kind:?} has version {version}, unknown to this build")))
             }
             None => Err(Broken::new(format!("state row {kind:?} is empty"))),
         }

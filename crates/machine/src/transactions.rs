@@ -151,7 +151,7 @@ impl Transactions {
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
-        let unknown = |id| Broken::new(format!("state row of {id}, a transactional id that is not there"));
+        let unknown = |id| Broken::new(format!("state row refers to unknown transactional id {id}"));
         match row.kind {
             RowKind::Transaction => {
                 let (id, head) = (transactional_id(&row, row.id)?, row.value::<Head>()?);

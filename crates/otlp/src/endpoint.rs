@@ -2,7 +2,7 @@
 
 /// An endpoint that is none.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("collector {endpoint:?} is no address for OTLP over gRPC, expected http://host:4317: {why}")]
+#[error("collector {endpoint:?} is not a valid OTLP/gRPC endpoint, expected http://host:4317: {why}")]
 pub struct InvalidEndpoint {
     endpoint: String,
     why: String,
@@ -17,9 +17,9 @@ impl InvalidEndpoint {
     pub(crate) fn check(endpoint: &str) -> Result<(), Self> {
         let rest = endpoint
             .strip_prefix("http://")
-            .ok_or_else(|| Self::new(endpoint, "it is no http:// address"))?;
+            .ok_or_else(|| Self::new(endpoint, "it does not start with http://"))?;
         if rest.trim_end_matches('/').is_empty() {
-            return Err(Self::new(endpoint, "it names no host"));
+            return Err(Self::new(endpoint, "it has no host"));
         }
         Ok(())
     }

@@ -100,9 +100,11 @@ impl Collector {
             let endpoint = &self.endpoint;
             match &sent {
                 Err(why) if !failing => {
-                    tracing::warn!(endpoint, why, "metrics do not reach the collector");
+                    tracing::warn!(endpoint, why, "cannot export metrics to the collector");
                 }
-                Ok(()) if failing => tracing::info!(endpoint, "the collector takes metrics again"),
+                Ok(()) if failing => {
+                    tracing::info!(endpoint, "metrics export to the collector has recovered")
+                }
                 _ => {}
             }
             failing = sent.is_err();
@@ -122,14 +124,14 @@ impl Collector {
         let request = ExportMetricsServiceRequest { resource_metrics: vec![of_process] };
         let answer = timeout(CALL_MAX, self.client.export(request))
             .await
-            .map_err(|_| format!("no answer within {CALL_MAX:?}"))?
+            .map_err(|_| format!("no response within {CALL_MAX:?}"))?
             .map_err(|status| status.to_string())?;
         self.told = times.now;
         match answer.into_inner().partial_success {
             Some(ExportMetricsPartialSuccess { rejected_data_points, error_message })
                 if rejected_data_points > 0 =>
             {
-                Err(format!("{rejected_data_points} points are refused: {error_message}"))
+                Err(format!("{rejected_data_points} data points were rejected: {error_message}"))
             }
             _ => Ok(()),
         }
@@ -139,7 +141,7 @@ impl Collector {
 /// What a registry shows on its page.
 fn shown(registry: &Registry, times: Times) -> Result<Vec<Metric>, String> {
     let mut page = String::new();
-    encode(&mut page, registry).map_err(|_| "a metric cannot be written down".to_owned())?;
+    encode(&mut page, registry).map_err(|_| "a metric cannot be encoded".to_owned())?;
     page::read(&page).and_then(|families| convert::families(&families, times)).map_err(|why| why.to_string())
 }
 

@@ -91,7 +91,7 @@ impl Collector {
         match tokio::time::timeout(CALL_MAX, self.exporter.export(spans)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("no answer within {CALL_MAX:?}")),
+            Err(_) => Err(format!("no response within {CALL_MAX:?}")),
         }
     }
 }
@@ -143,9 +143,9 @@ impl Outgoing {
             let endpoint = &collector.endpoint;
             match &sent {
                 Err(why) if !failing => {
-                    tracing::warn!(endpoint, why, "the collector does not take traces; they are dropped");
+                    tracing::warn!(endpoint, why, "cannot export traces to the collector; spans are dropped");
                 }
-                Ok(()) if failing => tracing::info!(endpoint, "the collector takes traces again"),
+                Ok(()) if failing => tracing::info!(endpoint, "trace export to the collector has recovered"),
                 _ => {}
             }
             failing = sent.is_err();

@@ -105,7 +105,7 @@ impl Reader {
     pub fn membership(&mut self) -> Result<Membership, Malformed> {
         let configs = (0..self.count(4)?).map(|_| self.nodes()).collect::<Result<Vec<_>, _>>()?;
         Membership::new(configs, empty_nodes(self.nodes()?))
-            .map_err(|_| Malformed("the membership contradicts itself"))
+            .map_err(|_| Malformed("the membership is inconsistent"))
     }
 
     pub fn end(&self) -> Result<(), Malformed> {

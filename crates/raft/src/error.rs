@@ -14,15 +14,15 @@ pub enum ProposeError {
     },
     /// This node leads but has not heard from a majority lately, or too many commands are waiting. Retry here
     /// after a pause.
-    #[error("the shard cannot take commands now: {why}")]
+    #[error("the shard cannot accept commands now: {why}")]
     Unavailable { why: &'static str },
     /// This node leads and a majority of the replicas is reachable, but their disks are behind. Retry here
     /// after a pause.
-    #[error("a majority of the replicas is there, and has not synced in time what it was sent")]
+    #[error("a majority of the replicas is reachable but did not sync its entries in time")]
     Overloaded,
     /// The command was written to this node's log, then leadership or the node was lost. The command may
     /// still be applied, at most once.
-    #[error("leadership was lost after the command was written; it may yet be applied")]
+    #[error("leadership was lost after the command was written; it may still be applied")]
     OutcomeUnknown {
         /// The present leader, as far as this node knows.
         leader: Option<(NodeId, Term)>,
@@ -58,11 +58,11 @@ pub enum Error {
         /// The leader, as far as this node knows.
         leader: Option<(NodeId, Term)>,
     },
-    #[error("node {node} is no voter of shard {shard}")]
+    #[error("node {node} is not a voter of shard {shard}")]
     NotVoter { shard: ShardId, node: NodeId },
     /// The replica lacks too much of the log to lead: until it had everything, the shard would take no
     /// writes. Retry later.
-    #[error("node {node} lacks {entries} entries of shard {shard}, too many to lead it now")]
+    #[error("node {node} is {entries} entries behind, too far to become the leader of shard {shard} now")]
     Lagging { shard: ShardId, node: NodeId, entries: u64 },
     /// The stored data of the shard contradicts itself, or was written by a newer build.
     #[error("shard {shard} is broken on this node: {why}")]
@@ -71,7 +71,7 @@ pub enum Error {
     #[error("shard {shard} cannot be read now: {why}")]
     Unreadable { shard: ShardId, why: String },
     /// The operation was started and did not finish in time. It may still finish.
-    #[error("shard {shard}: {what} has not happened within {ms} ms")]
+    #[error("shard {shard}: {what} did not complete within {ms} ms")]
     TimedOut { shard: ShardId, what: &'static str, ms: u64 },
     #[error("shard {shard}: {why}")]
     Refused { shard: ShardId, why: String },

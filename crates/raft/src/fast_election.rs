@@ -106,7 +106,7 @@ impl Host {
         let elections = led.into_iter().map(|shard| self.replace_leader(shard, leader, ending));
         let elected = futures::future::join_all(elections).await.into_iter().filter(|led| *led).count();
         let took_ms = self.clock.monotonic().since(begun).as_millis() as u64;
-        tracing::info!(%leader, ?ending, shards = count, elected, took_ms, "shards of a node elect");
+        tracing::info!(%leader, ?ending, shards = count, elected, took_ms, "held elections for the shards of a lost leader");
     }
 
     /// Takes part in the election of `leader`'s successor. Returns true if there is a new leader.

@@ -230,7 +230,7 @@ impl Host {
             if shard.log.last().is_none() && !shard.is_stopped() {
                 shard.note_cause(Cause::First);
                 if let Err(error) = shard.raft.initialize(voters).await {
-                    tracing::debug!(shard = %shard.id(), %error, "not initialised here");
+                    tracing::debug!(shard = %shard.id(), %error, "shard not initialized on this node");
                 }
             }
         });
@@ -307,7 +307,7 @@ impl Host {
     pub fn set_full(&self, is_full: bool) {
         if self.is_full.swap(is_full, Ordering::AcqRel) != is_full {
             self.links.metrics.full.set(i64::from(is_full));
-            tracing::warn!(is_full, "whether the disk has room for records has changed");
+            tracing::warn!(is_full, "disk-full state changed");
         }
     }
 

@@ -150,7 +150,7 @@ impl Host {
             return Err(Refusal::Full);
         }
         let (name, mut request) = wire::read_append(frame).map_err(|error| {
-            tracing::warn!(%from, shard = %shard.id(), %error, "an append frame is refused");
+            tracing::warn!(%from, shard = %shard.id(), %error, "append frame rejected");
             Refusal::Malformed
         })?;
         let entries = request.entries.iter().map(|entry| entry.log_id);
@@ -299,7 +299,7 @@ impl Host {
         if piece.total_bytes > SNAPSHOT_MAX_BYTES {
             if piece.offset == 0 {
                 let (bytes, max) = (piece.total_bytes, SNAPSHOT_MAX_BYTES);
-                tracing::error!(%from, shard = %shard.id(), bytes, max, "a snapshot is too large: this replica stays behind");
+                tracing::error!(%from, shard = %shard.id(), bytes, max, "snapshot is too large: this replica cannot catch up");
             }
             return Err(Refusal::Malformed);
         }

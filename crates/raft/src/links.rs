@@ -52,11 +52,11 @@ struct Asked {
 pub(crate) enum CallError {
     #[error("unreachable: {0}")]
     Unreachable(String),
-    #[error("no answer within {} ms", .0.as_millis())]
+    #[error("no response within {} ms", .0.as_millis())]
     TimedOut(Duration),
     #[error("refused: {0}")]
     Refused(Refusal),
-    #[error("the answer is not to the question")]
+    #[error("the response does not match the request")]
     UnexpectedAnswer,
 }
 

@@ -188,7 +188,7 @@ impl LogStore {
     fn check_start(&self, from: u64, entries: Vec<Entry>) -> io::Result<Vec<Entry>> {
         match entries.first().map(|first| first.log_id.index) {
             Some(first) if first != from => {
-                let why = format!("the log begins at {first}, and consensus asked for {from}");
+                let why = format!("the log starts at {first}, but Raft requested {from}");
                 self.inner.health.break_down(why.clone());
                 Err(io::Error::other(why))
             }

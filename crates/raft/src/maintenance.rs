@@ -48,8 +48,8 @@ impl Host {
         let now = self.clock.monotonic();
         let silent = self.links.table.lock().newly_silent(now, self.links.config.liveness_timeout());
         for (peer, silence) in silent {
-            tracing::warn!(%peer, ?silence, "a peer is silent");
-            self.resume_shards_with(peer, "a peer is silent");
+            tracing::warn!(%peer, ?silence, "peer is not responding");
+            self.resume_shards_with(peer, "peer is not responding");
             self.peer_silent(peer, silence);
         }
         if let Some(idle) = self.links.config.quiesce_after() {
@@ -93,10 +93,10 @@ impl Host {
         };
         let news = self.links.table.lock().hear(from, frame, self.clock.monotonic());
         if news.restarted {
-            self.resume_shards_with(from, "a peer has started again");
+            self.resume_shards_with(from, "peer restarted");
         }
         if news.spoke_again {
-            tracing::info!(peer = %from, "a peer that was silent is heard again");
+            tracing::info!(peer = %from, "peer is responding again");
         }
         if news.returned {
             // The peer may have lost what it knew, and has to learn that this node hears it.
@@ -147,7 +147,7 @@ impl Host {
         }
         self.forget(|from, _| from == peer);
         if self.links.table.lock().lose(peer) {
-            self.resume_shards_with(peer, "the connection to a peer is lost");
+            self.resume_shards_with(peer, "connection to a peer lost");
             self.peer_silent(peer, Duration::ZERO);
         }
     }
@@ -356,8 +356,8 @@ impl Host {
             shard.stop().await;
         } else if !shard.is_stopped() {
             let running = shard.raft.metrics().borrow_watched().running_state.clone();
-            let why = running.err().map_or_else(|| "consensus stopped".to_owned(), |fatal| fatal.to_string());
-            tracing::error!(shard = %shard.id(), why, "consensus cannot go on");
+            let why = running.err().map_or_else(|| "Raft stopped".to_owned(), |fatal| fatal.to_string());
+            tracing::error!(shard = %shard.id(), why, "Raft cannot continue");
             self.observer().fatal(shard.id(), &why);
         }
     }

@@ -48,7 +48,7 @@ impl Shard {
         if leader == Some(to) {
             Ok(())
         } else {
-            Err(Error::TimedOut { shard, what: "the transfer of leadership", ms: wait.as_millis() as u64 })
+            Err(Error::TimedOut { shard, what: "the leadership transfer", ms: wait.as_millis() as u64 })
         }
     }
 

@@ -49,19 +49,19 @@ flotilla_types::metrics! {
     #[derive(Clone)]
     pub struct Metrics in sub_registry_with_prefix("flotilla_raft");
 
-    shards: Gauge = register("shards", "Shards that run here");
+    shards: Gauge = register("shards", "Shards running on this node");
     shards_resting: Gauge = register("shards_resting", "Quiesced shards");
     shards_led: Gauge = register("shards_led", "Shards that this node leads and can serve");
-    shards_broken: Gauge = register("shards_broken", "Shards here that stopped for good");
+    shards_broken: Gauge = register("shards_broken", "Shards permanently stopped on this node");
     wakes: Counter = register("wakes", "Times a quiesced shard resumed");
-    leader_changes: Counter = register("leader_changes", "Times a shard here got another leader");
+    leader_changes: Counter = register("leader_changes", "Leader changes of the shards on this node");
     elections: Family<CauseLabel, Counter> = register("elections", "Elections won by this node, by cause");
     read_barriers: Counter = register("read_barriers", "Round trips to a majority that confirmed leadership for reads");
     frames_malformed: Counter = register("frames_malformed", "Frames that were damaged or malformed");
-    frames_refused_busy: Counter = register("frames_refused_busy", "Frames refused because too much was waiting");
-    frames_refused_full: Counter = register("frames_refused_full", "Frames with records refused because the disk is full");
-    full: Gauge = register("full", "1 while records of other leaders are refused: the disk is full");
-    snapshots_installed: Counter = register("snapshots_installed", "Snapshots installed here");
-    reversions: Counter = register("reversions", "Answers of a peer that had lost what it had acknowledged");
-    cache_bytes: Gauge = register_with_unit("cache", "Recent entries in memory", Unit::Bytes);
+    frames_refused_busy: Counter = register("frames_refused_busy", "Frames rejected because too many were queued");
+    frames_refused_full: Counter = register("frames_refused_full", "Frames with records rejected because the disk is full");
+    full: Gauge = register("full", "1 while records from other leaders are rejected because the disk is full");
+    snapshots_installed: Counter = register("snapshots_installed", "Snapshots installed on this node");
+    reversions: Counter = register("reversions", "Responses from a peer that had lost acknowledged entries");
+    cache_bytes: Gauge = register_with_unit("cache", "Size of the in-memory cache of recent entries", Unit::Bytes);
 }

@@ -311,7 +311,7 @@ impl RaftNetworkV2<Types> for Peer {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let unreachable = |why: String| StreamingError::Unreachable(Unreachable::new(&AnyError::error(why)));
         let Some(at) = snapshot.meta.last_log_id else {
-            return Err(unreachable("a snapshot of nothing".into()));
+            return Err(unreachable("an empty snapshot".into()));
         };
         let links = &self.network.links;
         if links.transport.state(self.to) != PeerState::Up {

@@ -183,7 +183,7 @@ pub(crate) fn write_result(
         Err(ClientWriteError::LogEntryDiscarded(to)) => {
             Err(ProposeError::OutcomeUnknown { leader: known(&to) })
         }
-        Err(_) => Err(ProposeError::Unavailable { why: "consensus refused the command" }),
+        Err(_) => Err(ProposeError::Unavailable { why: "Raft rejected the command" }),
     })
 }
 

@@ -38,7 +38,7 @@ const REGAIN_ROUNDS: u32 = 3;
 /// Pause between these attempts.
 const REGAIN_PAUSE: Duration = Duration::from_millis(20);
 
-const NO_MAJORITY: ProposeError = ProposeError::Unavailable { why: "the leader does not hear a majority" };
+const NO_MAJORITY: ProposeError = ProposeError::Unavailable { why: "the leader cannot reach a majority" };
 
 /// A command on its way to consensus. Resolves to true if consensus accepted it.
 type Sent = Pin<Box<dyn Future<Output = bool> + Send>>;
@@ -123,7 +123,7 @@ impl Shard {
         } else {
             waiting
                 .caller
-                .answer(Err(ProposeError::Unavailable { why: "too many commands wait for consensus" }));
+                .answer(Err(ProposeError::Unavailable { why: "too many commands are waiting for Raft" }));
         }
         proposal
     }
@@ -354,7 +354,7 @@ impl Shard {
             let Released { ready, overtaken } = gate.open();
             for waiting in overtaken {
                 waiting.caller.answer(Err(ProposeError::Unavailable {
-                    why: "a later command was written while the leader did not hear a majority",
+                    why: "a later command was written while the leader could not reach a majority",
                 }));
             }
             for waiting in ready {

@@ -148,7 +148,7 @@ pub(crate) fn read_append(frame: &Frame) -> Result<(u64, AppendEntriesRequest<Ty
     for index in (first..).take(count) {
         let log_id = header.log_id()?;
         if log_id.index != index {
-            return Err(Malformed("entries leave a hole"));
+            return Err(Malformed("entries have a gap"));
         }
         let payload = match header.u8()? {
             BLANK => EntryPayload::Blank,
@@ -248,7 +248,7 @@ pub(crate) fn read_snapshot(frame: &Frame) -> Result<(SnapshotPiece, Bytes), Mal
     header.end()?;
     match frame.payloads.as_slice() {
         [bytes] => Ok((piece, bytes.clone())),
-        _ => Err(Malformed("a snapshot's piece is one payload")),
+        _ => Err(Malformed("a snapshot chunk must have exactly one payload")),
     }
 }
 
@@ -258,15 +258,15 @@ pub(crate) fn read_snapshot(frame: &Frame) -> Result<(SnapshotPiece, Bytes), Mal
 pub(crate) enum Refusal {
     #[error("unknown shard")]
     UnknownShard = 1,
-    #[error("the shard stops")]
+    #[error("the shard is stopping")]
     Stopped = 2,
     #[error("the frame is malformed or damaged")]
     Malformed = 3,
-    #[error("too much is waiting")]
+    #[error("too many frames are queued")]
     Busy = 4,
     #[error("the shard is quiesced and its leader is alive")]
     Quiesced = 5,
-    #[error("its disk has no room for records")]
+    #[error("its disk has no space for records")]
     Full = 6,
 }
 
@@ -344,7 +344,7 @@ pub(crate) fn read_answer(frame: &Frame) -> Result<Answer, Malformed> {
             6 => Refusal::Full,
             _ => return Err(Malformed("unknown refusal")),
         }),
-        _ => return Err(Malformed("unknown answer")),
+        _ => return Err(Malformed("unknown response")),
     };
     header.end().map(|()| answer)
 }

@@ -88,7 +88,7 @@ async fn commands_keep_their_order_when_the_queue_of_consensus_is_full() {
                 (applied, last) = (applied + 1, now);
             }
             Err(error) => {
-                assert!(error.to_string().contains("too many commands wait for consensus"), "{error}");
+                assert!(error.to_string().contains("too many commands are waiting for Raft"), "{error}");
                 refused += 1;
             }
         }

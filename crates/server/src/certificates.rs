@@ -37,15 +37,12 @@ pub async fn keep(
             Ok(false) => {}
             Ok(true) => {
                 read("taken");
-                tracing::info!("new certificates are in use; connections that stand go on");
+                tracing::info!("certificates reloaded; existing connections stay open");
             }
             Err(error) => {
                 read("failed");
                 let setting = error.part.setting();
-                tracing::error!(
-                    setting,
-                    "new certificates cannot be used, and the old ones stay in use: {error}"
-                );
+                tracing::error!(setting, "cannot load the new certificates; keeping the old ones: {error}");
             }
         }
     }

@@ -17,29 +17,29 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, Parser)]
 #[command(name = "flotilla-server", version, about)]
 pub struct Arguments {
-    /// The configuration file; deploy/config/node.toml shows every setting
+    /// Configuration file; deploy/config/node.toml describes every setting
     #[arg(long, value_name = "FILE", env = "FLOTILLA_CONFIG")]
     pub config: Option<PathBuf>,
 
-    /// Create a store in an empty data directory, for the first start of a new cluster; use --init=all. Without it an
-    /// empty directory is refused: it may be a disk that was lost, or not mounted
+    /// Create a store in an empty data directory, for the first start of a new cluster; use --init=all.
+    /// Without this flag an empty directory is rejected, because its disk may be lost or not mounted
     #[arg(long, value_name = "NODES", num_args = 0..=1, require_equals = true, default_missing_value = "majority")]
     pub init: Option<Init>,
 
-    /// Print the effective settings as TOML, secrets masked, and end
+    /// Print the effective settings as TOML, with secrets masked, and exit
     #[arg(long)]
     pub check_config: bool,
 
-    /// One node for trying things out: no configuration needed, replication factor 1, data in --data-dir or
-    /// a temporary directory that is removed at the end
+    /// Run a single development node: no configuration needed, replication factor 1, data in --data-dir or in
+    /// a temporary directory that is removed on exit
     #[arg(long, conflicts_with = "init")]
     pub dev: bool,
 
-    /// Where everything is kept (data_dir)
+    /// Data directory (overrides data_dir)
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 
-    /// Any setting, as in the file: --set limits.connections=100 (repeatable)
+    /// Override a setting, for example --set limits.connections=100 (repeatable)
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
     pub settings: Vec<(String, String)>,
 }
@@ -62,8 +62,8 @@ fn setting(text: &str) -> Result<(String, String), String> {
 pub fn run(arguments: Arguments) -> u8 {
     for name in ignored_variables(environment()) {
         eprintln!(
-            "flotilla-server: {name} is no setting and is ignored (deploy/config/node.toml has them, with __ between \
-             table and key)"
+            "flotilla-server: ignoring {name}, which is not a setting (see deploy/config/node.toml; \
+             separate table and key with __)"
         );
     }
     let (config, temporary) = match settings(&arguments) {
@@ -148,7 +148,7 @@ fn remove(temporary: Option<&Path>) {
         && let Err(error) = std::fs::remove_dir_all(directory)
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        eprintln!("flotilla-server: {} stays behind: {error}", directory.display());
+        eprintln!("flotilla-server: cannot remove {}: {error}", directory.display());
     }
 }
 
@@ -161,7 +161,7 @@ fn temporary_directory() -> PathBuf {
 async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary: Option<&Path>) -> u8 {
     let mut signals = match Signals::listen() {
         Ok(signals) => signals,
-        Err(error) => return refused(&format!("cannot take signals: {error}"), exit::FAILED),
+        Err(error) => return refused(&format!("cannot install signal handlers: {error}"), exit::FAILED),
     };
     // A directory that was made for this process is not made again.
     let mut again =
@@ -171,7 +171,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
         again.settings.push(("store.ballast_max_bytes".to_owned(), ballast));
     }
     if let Err(error) = reload::on_hangup(config.clone(), levels, move || Ok(settings(&again)?.0)) {
-        return refused(&format!("cannot take signals: {error}"), exit::FAILED);
+        return refused(&format!("cannot install signal handlers: {error}"), exit::FAILED);
     }
     let mut startup = match arguments.init {
         Some(Init::All) => Startup::InitAll,
@@ -190,7 +190,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
                     return refused(&error.to_string(), if is_setting { exit::USAGE } else { exit::FAILED });
                 }
             },
-            name = signals.next() => return refused(&format!("{name} during start"), exit::FAILED),
+            name = signals.next() => return refused(&format!("received {name} during startup"), exit::FAILED),
         };
         if arguments.dev {
             announce(&node, scheme, &config.data_dir);
@@ -204,14 +204,14 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
             Err(exclusion) => startup = node.quarantine(exclusion).await,
         }
     };
-    tracing::info!("{name}: stopping; once more ends the process at once");
+    tracing::info!("{name}: stopping; a second signal exits immediately");
     tokio::select! {
         () = node.stop() => {
             tracing::info!("stopped");
             exit::CLEAN
         }
         name = signals.next() => {
-            tracing::warn!("{name} again: ending without handing anything over");
+            tracing::warn!("{name} again: exiting without transferring leadership");
             remove(temporary);
             exit::now(exit::FAILED)
         }

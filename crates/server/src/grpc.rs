@@ -117,7 +117,7 @@ fn count<N: Copy + std::fmt::Display, U: TryFrom<N>>(field: &'static str, number
 }
 
 const STOPPING: &str = "node is stopping";
-const TOKEN_ENDED: &str = "token or certificate of the stream has ended";
+const TOKEN_ENDED: &str = "the stream's token or certificate is no longer valid";
 /// Control calls are small.
 const CONTROL_MESSAGE_BYTES: usize = 1 << 20;
 /// The most offsets of one commit, or settlements of one call, with what is said about each.

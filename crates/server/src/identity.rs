@@ -44,10 +44,10 @@ pub struct Identity {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// Another protocol came first.
-    #[error("the first packet carries no hello")]
+    #[error("the first packet contains no handshake")]
     Missing,
     /// Too old or too new.
-    #[error("wire version {theirs} is not supported, supported are {OLDEST_WIRE_VERSION} to {WIRE_VERSION}")]
+    #[error("wire version {theirs} is not supported, expected {OLDEST_WIRE_VERSION} to {WIRE_VERSION}")]
     Version {
         /// As sent.
         theirs: u32,
@@ -63,7 +63,7 @@ pub enum Refused {
         ours: ClusterId,
     },
     /// Meant for another node: two nodes' addresses are mixed up.
-    #[error("node {node} wants node {wanted}, this is node {ours}: an address is wrong")]
+    #[error("node {node} expected node {wanted}, but this is node {ours}: an address is wrong")]
     Target {
         /// The node that sent the hello.
         node: u32,
@@ -73,7 +73,7 @@ pub enum Refused {
         ours: NodeId,
     },
     /// Two processes with one id.
-    #[error("node {0} calls itself by this node's id")]
+    #[error("node {0} has the same id as this node")]
     Myself(NodeId),
     /// A number that no node has.
     #[error("node {0} is not among the nodes of this cluster")]

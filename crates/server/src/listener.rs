@@ -175,7 +175,7 @@ pub async fn serve(
             Ok(accepted) => accepted,
             Err(error) => {
                 // Out of descriptors, most likely: waiting is all that helps, and spinning would not.
-                tracing::warn!(listener = shared.settings.name, "cannot accept: {error}");
+                tracing::warn!(listener = shared.settings.name, "cannot accept a connection: {error}");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -195,7 +195,7 @@ pub async fn serve(
         tracing::info!(
             listener = shared.settings.name,
             left = tasks.len(),
-            "closing connections that did not end"
+            "closing the remaining connections"
         );
     }
     tasks.shutdown().await;

@@ -92,9 +92,9 @@ flotilla_types::metrics! {
     /// The metrics themselves.
     pub struct Inner;
 
-    connections: Family<ListenerLabel, Gauge> = register("flotilla_server_connections", "Connections that stand");
+    connections: Family<ListenerLabel, Gauge> = register("flotilla_server_connections", "Open connections");
     connections_plaintext: Family<ListenerLabel, Gauge> =
-        register("flotilla_server_connections_plaintext", "Connections without TLS that stand");
+        register("flotilla_server_connections_plaintext", "Open plaintext connections");
     connections_accepted: Family<ListenerLabel, Counter> =
         register("flotilla_server_connections_accepted", "Connections accepted since start");
     connections_refused: Family<ListenerLabel, Counter> =
@@ -104,48 +104,48 @@ flotilla_types::metrics! {
     memory_limit: Gauge =
         register_with_unit("flotilla_server_memory_limit", "Memory available to the process at its start; 0 if unknown", Unit::Bytes);
     handshakes_failed: Family<ListenerLabel, Counter> =
-        register("flotilla_server_handshakes_failed", "Connections that were refused at the greeting: no TLS, no certificate, or no HTTP/2 in time");
+        register("flotilla_server_handshakes_failed", "Connections rejected during the handshake: no TLS, no certificate, or no HTTP/2 preface in time");
     connections_idle_closed: Family<ListenerLabel, Counter> =
         register("flotilla_server_connections_idle_closed", "Connections closed because of limits.idle_timeout");
     receive_window: Family<ListenerLabel, Gauge> =
-        register_with_unit("flotilla_server_receive_window", "Bytes that the connections may send ahead of what is read", Unit::Bytes);
+        register_with_unit("flotilla_server_receive_window", "Total HTTP/2 receive window granted to connections", Unit::Bytes);
     certificate_expires: Gauge =
-        register_with_unit("flotilla_server_certificate_expires", "When the node's certificate expires, since 1970; 0 without TLS", Unit::Seconds);
+        register_with_unit("flotilla_server_certificate_expires", "Expiry of the node's certificate as Unix time; 0 without TLS", Unit::Seconds);
     certificate_reads: Family<ResultLabel, Counter> =
-        register("flotilla_server_certificate_reads", "Times that files of the tls table had changed, by whether they could be used");
+        register("flotilla_server_certificate_reads", "Reloads of changed TLS files, by result");
     call_seconds: Family<CallLabel, Seconds> =
-        register_with_unit("flotilla_server_call", "Time of unary calls, failed ones too; some wait on purpose", Unit::Seconds);
+        register_with_unit("flotilla_server_call", "Latency of unary calls, including failed calls and long polls", Unit::Seconds);
     call_errors: Family<ErrorLabels, Counter> =
-        register("flotilla_server_call_errors", "Calls answered with an error, by call and reason");
+        register("flotilla_server_call_errors", "Calls that returned an error, by call and reason");
     callers: Family<CallerLabel, Counter> =
-        register("flotilla_server_callers", "Calls by who makes them; none are counted while auth.mode is off");
-    produce_streams: Gauge = register("flotilla_server_produce_streams", "Produce streams that stand");
+        register("flotilla_server_callers", "Calls by type of caller; not counted while auth.mode is off");
+    produce_streams: Gauge = register("flotilla_server_produce_streams", "Open produce streams");
     link_up: Family<LinkLabels, Gauge> =
-        register("flotilla_server_link_up", "1 where the connection to a node stands");
+        register("flotilla_server_link_up", "1 if the connection to a peer is established");
     link_losses: Family<LinkLabels, Counter> =
-        register("flotilla_server_link_losses", "Connections to a node that were lost");
+        register("flotilla_server_link_losses", "Peer connections lost");
     link_sent: Family<LinkLabels, Counter> =
-        register_with_unit("flotilla_server_link_sent", "Bytes of frames given to the connection", Unit::Bytes);
+        register_with_unit("flotilla_server_link_sent", "Bytes of frames sent to a peer", Unit::Bytes);
     link_packets: Family<LinkLabels, Counter> =
-        register("flotilla_server_link_packets", "Packets given to the connection");
-    link_frames: Family<LinkLabels, Counter> = register("flotilla_server_link_frames", "Frames in those packets");
+        register("flotilla_server_link_packets", "Packets sent to a peer");
+    link_frames: Family<LinkLabels, Counter> = register("flotilla_server_link_frames", "Frames sent to a peer");
     link_queue: Family<LinkLabels, Gauge> =
-        register_with_unit("flotilla_server_link_queue", "Bytes of frames that wait for the connection", Unit::Bytes);
+        register_with_unit("flotilla_server_link_queue", "Bytes of frames queued for a peer", Unit::Bytes);
     trace_requests: Family<TraceLabels, Counter> =
-        register("flotilla_trace_requests", "Requests that were to be traced on this node, by why and whether they were");
+        register("flotilla_trace_requests", "Requests selected for tracing on this node, by origin and result");
     trace_spans: Counter = register("flotilla_trace_spans", "Spans recorded");
-    trace_exported: Counter = register("flotilla_trace_spans_exported", "Spans that the collector took");
+    trace_exported: Counter = register("flotilla_trace_spans_exported", "Spans exported to the collector");
     trace_dropped: Family<TraceDropLabel, Counter> =
-        register("flotilla_trace_spans_dropped", "Spans lost to the cap per second, to a full queue, or to a collector that did not take them");
+        register("flotilla_trace_spans_dropped", "Spans dropped because of the rate limit, a full queue or a failed export");
     trace_malformed: Counter = register("flotilla_trace_malformed", "Trace contexts that were malformed and ignored");
-    trace_queue: Gauge = register("flotilla_trace_queue_spans", "Spans that wait for the collector");
+    trace_queue: Gauge = register("flotilla_trace_queue_spans", "Spans queued for export");
     metrics_exports: Family<ResultLabel, Counter> =
-        register("flotilla_metrics_exports", "Times all metrics were sent to the collector, by result");
+        register("flotilla_metrics_exports", "Metric exports to the collector, by result");
     peer_received: Counter =
-        register_with_unit("flotilla_server_peer_received", "Bytes of frames from other nodes", Unit::Bytes);
+        register_with_unit("flotilla_server_peer_received", "Bytes of frames received from peers", Unit::Bytes);
     damaged_shards: Gauge =
         register("flotilla_server_damaged_shards", "Shards with corrupt data on this disk, including those found before a restart");
-    peer_refused: Counter = register("flotilla_server_peer_refused", "Hellos of other nodes that were refused");
+    peer_refused: Counter = register("flotilla_server_peer_refused", "Peer handshakes rejected");
 }
 
 impl Metrics {
@@ -173,7 +173,7 @@ impl Metrics {
     /// Adds them to the page.
     pub fn register(&self, registry: &mut Registry) {
         let version = vec![("version", env!("CARGO_PKG_VERSION"))];
-        registry.register("flotilla_build", "What runs here", Info::new(version));
+        registry.register("flotilla_build", "Information about this node and its build", Info::new(version));
         // A rate has a beginning only where it was 0 once.
         for reason in ["rate", "queue", "export"] {
             drop(self.trace_dropped.get_or_create(&TraceDropLabel { reason }));

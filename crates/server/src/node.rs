@@ -91,7 +91,8 @@ pub enum StartError {
     },
     /// A new node would do what anybody on another machine wants.
     #[error(
-        "{why}. A new node that other machines can reach needs [tls] and auth.mode = \"required\", or listen.insecure = true if all of them may do everything"
+        "{why}. Refusing to initialize a node that other hosts can reach: configure [tls] and auth.mode \
+         = \"required\", or set listen.insecure = true to give all of them full access"
     )]
     Exposed {
         /// How, and what changes it.

@@ -142,7 +142,7 @@ impl PeerTransport {
     fn link(&self, peer: NodeId) -> Result<Arc<Link>, Unreachable> {
         let supported = self.shared.registry.levels().check(peer);
         supported.map_err(|refused| Unreachable { node: peer, why: refused.to_string() })?;
-        let unknown = || Unreachable { node: peer, why: "no such node is known".to_owned() };
+        let unknown = || Unreachable { node: peer, why: "unknown node".to_owned() };
         self.links.read().get(&peer).cloned().ok_or_else(unknown)
     }
 }

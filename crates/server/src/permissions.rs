@@ -13,7 +13,7 @@ pub fn check(path: &Path) {
     if let Some(mode) = open_to_others(path, USE) {
         let path = path.display();
         tracing::warn!(
-            "everybody on this machine can use {path}, whose mode is {mode:o}: chmod o-rwx {path}"
+            "{path} has mode {mode:o} and is accessible to all users on this host: chmod o-rwx {path}"
         );
     }
 }
@@ -23,7 +23,7 @@ pub fn check_trusted(path: &Path) {
     if let Some(mode) = open_to_others(path, CHANGE) {
         let path = path.display();
         tracing::warn!(
-            "everybody on this machine can change {path}, whose mode is {mode:o}: chmod o-w {path}"
+            "{path} has mode {mode:o} and is writable by all users on this host: chmod o-w {path}"
         );
     }
 }

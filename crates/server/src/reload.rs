@@ -34,22 +34,22 @@ fn take(running: &Config, wanted: &Config, levels: &Levels) {
         running.differing_keys(wanted).into_iter().filter(|key| key != AT_ONCE).collect();
     if !later.is_empty() {
         let keys = later.join(", ");
-        tracing::warn!(keys, "changed in the configuration, and not in this node before it is started again");
+        tracing::warn!(keys, "changed settings take effect only after a restart");
     }
     let level = wanted.log.level.as_str();
     // Said while it can be seen: before the change where that makes the node quieter, else after it.
     let said = tracing::enabled!(Level::INFO);
     if said {
-        tracing::info!(log_level = level, "log.level was read again");
+        tracing::info!(log_level = level, "log.level reloaded");
     }
     match levels.set(level) {
         Ok(()) if said => {}
-        Ok(()) => tracing::info!(log_level = level, "log.level was read again"),
+        Ok(()) => tracing::info!(log_level = level, "log.level reloaded"),
         Err(why) => refuse(&why),
     }
 }
 
 /// An error, so that a node that tells of nothing less tells of this too.
 fn refuse(why: &str) {
-    tracing::error!(why, "the configuration was not read again: everything stays as it is");
+    tracing::error!(why, "cannot reload the configuration; keeping the current settings");
 }

@@ -28,7 +28,8 @@ pub(crate) fn fit(config: &mut Config, metrics: &Metrics) -> u32 {
     if let Some(limit) = getrlimit(Resource::Fsize).current {
         tracing::warn!(
             limit,
-            "the size of files is limited, and the node ends when a file reaches it; remove the limit (ulimit -f)"
+            "the file size is limited, and the node exits when a file reaches the limit; remove it \
+             (ulimit -f)"
         );
     }
     http

@@ -39,11 +39,11 @@ pub(crate) fn keep(directory: &Directory, max: u64) {
         Ok(Some(bytes))
     });
     match made {
-        Ok(Some(bytes)) => tracing::info!(path = %path.display(), bytes, "room is kept for a full disk"),
+        Ok(Some(bytes)) => tracing::info!(path = %path.display(), bytes, "created the ballast file"),
         Ok(None) => {
-            tracing::warn!(path = %path.display(), "too little room to keep some for a full disk");
+            tracing::warn!(path = %path.display(), "not enough free space for a ballast file");
         }
-        Err(error) => tracing::warn!(path = %path.display(), %error, "no room is kept for a full disk"),
+        Err(error) => tracing::warn!(path = %path.display(), %error, "cannot create the ballast file"),
     }
 }
 

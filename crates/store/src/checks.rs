@@ -191,7 +191,7 @@ pub(crate) fn self_test(
     }
     std::fs::remove_file(&path).map_err(io_error("remove", &path))?;
     if slowest > SYNC_SLOW {
-        tracing::warn!(?slowest, path = %directory.root().display(), "syncs are slow on this disk");
+        tracing::warn!(?slowest, path = %directory.root().display(), "fsync is slow on this disk");
     }
     Ok(slowest)
 }

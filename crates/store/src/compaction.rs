@@ -87,7 +87,7 @@ impl Reclaimer {
             };
             log.reclaim(shard, upto);
             metrics.compactions.inc();
-            tracing::debug!(%shard, %upto, "compacted what was purged");
+            tracing::debug!(%shard, %upto, "compacted purged data");
             self.state.lock().busy = false;
             self.changed.notify_all();
             let mut left = pause;
@@ -159,7 +159,7 @@ impl Idle {
         for rows in families {
             if let Err(error) = db.flush_cf(rows) {
                 // RocksDB refuses flushes while it closes. `background_error` tells of one that failed.
-                tracing::debug!(%error, "an idle memory table is not flushed");
+                tracing::debug!(%error, "cannot flush an idle memtable");
             }
         }
     }
@@ -171,7 +171,7 @@ fn background_error(db: &DB) -> Option<String> {
     match db.property_int_value(properties::BACKGROUND_ERRORS) {
         Ok(None | Some(0)) => None,
         Ok(Some(count)) => Some(format!("{count} flushes or compactions failed")),
-        Err(error) => Some(format!("ask for background errors: {error}")),
+        Err(error) => Some(format!("query background errors: {error}")),
     }
 }
 

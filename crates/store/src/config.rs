@@ -100,9 +100,13 @@ impl Config {
         })?;
         let sync = self.sync_timeout;
         let bounds = Duration::from_secs(1)..=Duration::from_secs(600);
-        require("store.sync_timeout", bounds.contains(&sync), || format!("{sync:?} is not 1s to 10m"))?;
+        require("store.sync_timeout", bounds.contains(&sync), || {
+            format!("{sync:?} is not between 1s and 10m")
+        })?;
         let jobs = self.background_jobs;
-        require("store.background_jobs", (1..=64).contains(&jobs), || format!("{jobs} is not 1 to 64"))?;
+        require("store.background_jobs", (1..=64).contains(&jobs), || {
+            format!("{jobs} is not between 1 and 64")
+        })?;
         let percent = self.blob_gc_percent;
         require("store.blob_gc_percent", percent <= 100, || format!("{percent} is more than 100"))?;
         let pause = self.compaction_pause;
@@ -111,7 +115,7 @@ impl Config {
         })?;
         let files = self.files_open_max;
         require("store.files_open_max", (64..=1 << 30).contains(&files), || {
-            format!("{files} is not 64 or more")
+            format!("{files} is less than 64")
         })
     }
 

@@ -50,7 +50,7 @@ pub(crate) fn quiesce(db: &Arc<DB>) {
     let mut options = WaitForCompactOptions::default();
     options.set_abort_on_pause(true);
     if let Err(error) = db.wait_for_compact(&options) {
-        tracing::debug!(%error, "compactions were cut short");
+        tracing::debug!(%error, "compactions were interrupted");
     }
 }
 

@@ -42,18 +42,19 @@ impl Directory {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(OpenError::Empty(root.to_owned()));
             }
-            other => other.map_err(io_error("look at", root))?,
+            other => other.map_err(io_error("inspect", root))?,
         };
         if metadata.permissions().mode() & 0o077 != 0 && holds_nothing_foreign(root)? {
             let path = root.display();
             match fs::set_permissions(root, fs::Permissions::from_mode(DIRECTORY_MODE)) {
                 Ok(()) => {
-                    tracing::warn!(%path, "others could read the data directory; it is closed to them now");
+                    tracing::warn!(%path, "the data directory was accessible to other users; restricted its permissions");
                 }
                 // The root of a mounted volume often belongs to another user.
                 Err(error) => tracing::warn!(
                     %path, %error,
-                    "others can read the data directory, and this user cannot close it to them; use a directory within it"
+                    "the data directory is accessible to other users, and this user cannot change its \
+                     permissions; use a subdirectory"
                 ),
             }
         }

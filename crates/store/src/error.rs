@@ -44,7 +44,8 @@ pub enum ReadError {
 pub enum OpenError {
     /// RocksDB is compiled for instructions that this processor does not have.
     #[error(
-        "this program needs a processor with {0}; for another one, compile it without CXXFLAGS in .cargo/config.toml"
+        "this build requires a CPU with {0}; for other CPUs, compile it without CXXFLAGS in \
+         .cargo/config.toml"
     )]
     Processor(&'static str),
     /// There is no store, and creating one was not requested.
@@ -54,14 +55,14 @@ pub enum OpenError {
     )]
     Empty(PathBuf),
     /// The directory for a new store holds other files.
-    #[error("{} is not empty and holds no store of ours ({found}); choose another directory", path.display())]
+    #[error("{} is not empty and holds no Flotilla store ({found}); choose another directory", path.display())]
     NotOurs {
         path: PathBuf,
         /// One of those files.
         found: String,
     },
     /// The store belongs to another node or cluster than the configuration says.
-    #[error("{} belongs to {found}, but the configuration says {expected}", path.display())]
+    #[error("{} belongs to {found}, but the configuration specifies {expected}", path.display())]
     WrongIdentity { path: PathBuf, found: String, expected: String },
     #[error("{} is in use by another process", .0.display())]
     Locked(PathBuf),
@@ -76,7 +77,7 @@ pub enum OpenError {
     #[error("{what} {}: {source}", path.display())]
     Io { what: &'static str, path: PathBuf, source: std::io::Error },
     /// The disk has no room to open the store.
-    #[error("{why}; make room, or delete {}, which is kept for this, and start again", ballast.display())]
+    #[error("{why}; free some disk space, or delete the ballast file {}, and start again", ballast.display())]
     Full { why: String, ballast: PathBuf },
     /// The database could not be opened, for a reason that is not damage.
     #[error("open the database in {}: {why}", path.display())]

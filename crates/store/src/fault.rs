@@ -36,11 +36,14 @@ impl Faults {
     pub(crate) fn from_environment() -> Result<Self, String> {
         match std::env::var(Self::VARIABLE) {
             Ok(text) if cfg!(feature = "mutants") => {
-                tracing::warn!(faults = text, "this build makes faults on demand; records may be lost");
+                tracing::warn!(
+                    faults = text,
+                    "fault injection is enabled in this build; records may be lost"
+                );
                 Self::parse(&text)
             }
             Ok(text) if !text.is_empty() => {
-                tracing::warn!(faults = text, "this build makes no faults; the variable is ignored");
+                tracing::warn!(faults = text, "this build has no fault injection; the variable is ignored");
                 Ok(Self::default())
             }
             _ => Ok(Self::default()),
@@ -82,7 +85,7 @@ impl Faults {
 }
 
 fn refused(word: &str) -> String {
-    format!("{word:?} is none of fail-sync-after=N, delay-sync-ms=N")
+    format!("{word:?} is not one of fail-sync-after=N, delay-sync-ms=N")
 }
 
 #[cfg(test)]

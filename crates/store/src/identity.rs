@@ -24,7 +24,7 @@ pub struct Identity {
 pub enum BadIdentity {
     #[error("it has {0} bytes instead of {len}", len = Identity::ENCODED_LEN)]
     Length(usize),
-    #[error("it does not start with its magic")]
+    #[error("it does not start with the magic number")]
     Magic,
     #[error("its checksum does not match")]
     Checksum,

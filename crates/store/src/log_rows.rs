@@ -54,7 +54,8 @@ impl LogRows {
     }
 
     fn index_of(&self, shard: ShardId, key: &[u8]) -> Result<LogIndex, ReadError> {
-        let misplaced = || self.reader.corrupt(shard, None, WHAT, "its key is no entry's".to_owned());
+        let misplaced =
+            || self.reader.corrupt(shard, None, WHAT, "its key is not a valid entry key".to_owned());
         entry::index_of(key).ok_or_else(misplaced)
     }
 
@@ -120,7 +121,7 @@ impl LogRows {
         while let Some((key, value)) = iterator.item() {
             let index = self.index_of(shard, key)?;
             if let Some(before) = rows.last().filter(|row| row.id.index.next() != index) {
-                let why = format!("the one after {} is missing: a log has no holes", before.id.index);
+                let why = format!("the entry after {} is missing: the log has a gap", before.id.index);
                 return Err(self.reader.corrupt(shard, Some(index), WHAT, why));
             }
             let (row, extent) = self.decode(shard, index, value)?;

@@ -175,7 +175,7 @@ impl LogWriter {
         options.set_sync(outcome == Sync::Done);
         self.db.write_opt(batch, &options).map_err(|error| format!("write a batch: {error}"))?;
         if outcome == Sync::Failed {
-            return Err("sync a batch: a fault made on demand".to_owned());
+            return Err("sync a batch: injected fault".to_owned());
         }
         Ok(())
     }

@@ -121,7 +121,7 @@ fn decode(slot: &[u8], store: StoreId) -> Result<u64, &'static str> {
         return Err("its checksum does not match");
     }
     if slot[..8] != MAGIC || word(24) != word(40) {
-        return Err("it is no marker");
+        return Err("it is not a marker file");
     }
     if slot[8..24] != *store.0.as_bytes() {
         return Err("it belongs to another store");

@@ -15,7 +15,7 @@ flotilla_types::metrics! {
     writes: Counter = register("writes", "Writes in batches");
     bytes: Counter = register_with_unit("written", "Bytes in batches", Unit::Bytes);
     // 0.1 ms to 3.3 s.
-    sync_seconds: Histogram = register_with_unit("sync", "Time a synced batch took", Unit::Seconds),
+    sync_seconds: Histogram = register_with_unit("sync", "Latency of writing and syncing a batch", Unit::Seconds),
         Histogram::new(exponential_buckets(0.000_1, 2.0, 16));
     // 256 B to 16 MiB.
     batch_bytes: Histogram = register_with_unit("batch", "Size of a batch", Unit::Bytes),
@@ -24,10 +24,10 @@ flotilla_types::metrics! {
         Histogram::new(exponential_buckets(1.0, 2.0, 12));
     queue_writes: Gauge = register("queue_writes", "Writes waiting for the writer");
     queue_bytes: Gauge = register_with_unit("queue", "Bytes waiting for the writer", Unit::Bytes);
-    corrupt_rows: Counter = register("corrupt_rows", "Rows read that were damaged");
+    corrupt_rows: Counter = register("corrupt_rows", "Corrupt rows read");
     read_errors: Counter = register("read_errors", "Reads that failed with an I/O error");
     markers: Counter = register("markers", "Durable-tail markers written");
     compactions: Counter = register("compactions", "Compactions after purges");
     self_test_seconds: Gauge<f64, std::sync::atomic::AtomicU64> =
-        register_with_unit("self_test", "Slowest sync of the self-test at the start", Unit::Seconds);
+        register_with_unit("self_test", "Slowest fsync of the startup self-test", Unit::Seconds);
 }

@@ -126,7 +126,7 @@ fn check_and_open(
         Found::Finished(identity) => {
             check_identity(&identity, expected)?;
             if init {
-                tracing::info!(%identity, "the store exists already; opening it");
+                tracing::info!(%identity, "the store already exists; opening it");
             }
             identity
         }
@@ -207,7 +207,7 @@ fn raise_format(directory: &Directory, identity: Identity) -> Result<Identity, O
     }
     let raised = Identity { format: Identity::FORMAT, ..identity };
     directory::write_durably(&directory.identity(), &raised.encode())?;
-    tracing::info!(from = identity.format, to = raised.format, "the data directory has a newer format now");
+    tracing::info!(from = identity.format, to = raised.format, "upgraded the format of the data directory");
     Ok(raised)
 }
 
@@ -255,7 +255,7 @@ fn finish(
     marker::create(&directory.marker(), identity.store, number, clock.wall())?;
     directory::sync_directory(&path)?;
     directory::rename_durably(&directory.unfinished_identity(), &directory.identity())?;
-    tracing::info!(%identity, path = %directory.root().display(), "made a new store");
+    tracing::info!(%identity, path = %directory.root().display(), "created a new store");
     Ok(identity)
 }
 

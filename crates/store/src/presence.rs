@@ -65,7 +65,7 @@ impl Pinned {
     fn check(&self) -> Result<(), String> {
         match metadata(&self.path)? {
             Some(found) if (found.dev(), found.ino()) != self.inode => {
-                Err(lost(&self.path, "is another file"))
+                Err(lost(&self.path, "is a different file"))
             }
             _ => Ok(()),
         }

@@ -27,10 +27,10 @@ pub enum Defect {
     #[error("the identity file is unreadable: {0}")]
     IdentityUnreadable(String),
     /// File and database belong to different stores.
-    #[error("the identity file says {file}, the database says {database}")]
+    #[error("the identity file has {file}, but the database has {database}")]
     IdentitiesDiffer { file: String, database: String },
     /// The marker is missing or damaged, so it is unknown how far the log must reach.
-    #[error("the durable-tail marker cannot be believed: {0}")]
+    #[error("the durable-tail marker is invalid: {0}")]
     Marker(String),
     /// Synced batches are missing.
     #[error("the log ends at batch {found}, but batch {marker} was synced: acknowledged records are missing")]
@@ -53,7 +53,7 @@ pub enum Defect {
         /// Last row or purge point.
         end: Option<LogIndex>,
     },
-    #[error("shard {shard} has a hole in its log: {found} follows {after:?}", after = after.map(LogIndex::get))]
+    #[error("shard {shard} has a gap in its log: {found} follows {after:?}", after = after.map(LogIndex::get))]
     Hole {
         shard: ShardId,
         /// Last entry before the hole, or the purge point.

@@ -226,7 +226,8 @@ impl Reader {
     ) -> Result<(), ReadError> {
         let (first, last) = shards.into_inner();
         self.scan(first, family::LOG, PART, &part::key(first, 0), part::keys_end(last), |key, value| {
-            let misplaced = || self.corrupt(first, None, PART, "its key names no segment".to_owned());
+            let misplaced =
+                || self.corrupt(first, None, PART, "its key is not a valid segment key".to_owned());
             let (shard, segment) = part::of_key(key).ok_or_else(misplaced)?;
             Ok(each(segment, self.decode_part(shard, segment, value)?))
         })

@@ -305,7 +305,7 @@ impl Store for RocksStore {
             let purged =
                 self.read(|| self.reader.marks(shard))?.purged.map_or(LogIndex(0), |purged| purged.upto);
             if purged.next() < found {
-                let why = format!("everything from {start} on is missing: a log has no holes");
+                let why = format!("all entries from {start} on are missing: the log has a gap");
                 return Err(self.reader.corrupt(shard, Some(found), "a log entry", why));
             }
         }
@@ -379,7 +379,7 @@ impl Store for RocksStore {
                 .watch("a write of the marker", || self.marker.finish(number))
                 .map_err(|why| WriteError::Failed(why.into())),
             (_, Some(error)) => Err(error),
-            (None, None) => Err(WriteError::Failed("the writer is gone".into())),
+            (None, None) => Err(WriteError::Failed("the log writer has exited".into())),
         };
         self.watchdog.stop();
         let _ = threads.watchdog.join();
@@ -400,7 +400,7 @@ impl Drop for RocksStore {
             return;
         }
         if let Err(error) = self.close() {
-            tracing::warn!(%error, "the store was dropped without a clean end");
+            tracing::warn!(%error, "the store was dropped without a clean shutdown");
         }
     }
 }

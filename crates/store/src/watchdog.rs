@@ -81,7 +81,7 @@ impl Watchdog {
             if let Some(name) = self.find_hanging() {
                 let timeout = duration::format(self.timeout);
                 return Err(format!(
-                    "the disk hangs: {name} takes longer than store.sync_timeout, {timeout}"
+                    "the disk is unresponsive: {name} takes longer than store.sync_timeout, {timeout}"
                 ));
             }
             self.changed.wait_while_for(&mut stopped, |stopped| !*stopped, self.timeout / CHECKS);

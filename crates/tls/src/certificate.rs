@@ -22,7 +22,7 @@ pub(crate) fn pair(certificate: &Pem<'_>, key: &Pem<'_>) -> Result<CertifiedKey,
     let chain = certificate.certificates()?;
     CertifiedKey::from_der(chain, key.key()?, provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => key.unusable(
-            "the key does not belong to the certificate, or not to the first one in its file: its own comes first",
+            "the key does not match the first certificate in the file; the key's certificate must come first",
         ),
         rustls::Error::InvalidCertificate(why) => {
             certificate.unusable(format!("the certificate {}", of_certificate(&why)))

@@ -63,7 +63,7 @@ impl ClientTls {
         let mut current = self.current.lock();
         match load(&self.files, Some(&current)) {
             Ok(loaded) => *current = loaded,
-            Err(error) => tracing::warn!(%error, "certificates were not read again"),
+            Err(error) => tracing::warn!(%error, "cannot reload the certificates"),
         }
         Arc::clone(&current.config)
     }
@@ -89,7 +89,7 @@ fn load(files: &ClientFiles, before: Option<&Loaded>) -> Result<Loaded, Unusable
         (Some(certificate), Some(key)) => {
             let own = pair(certificate, key)?;
             if expires(&own) < UnixTime::now().as_secs() {
-                return Err(certificate.unusable("the certificate is expired"));
+                return Err(certificate.unusable("the certificate has expired"));
             }
             Some(Arc::new(own))
         }
@@ -104,8 +104,7 @@ fn of_machine() -> Result<RootCertStore, Unusable> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() {
-        let why =
-            "this machine trusts no authority (package ca-certificates): name a file with the right one";
+        let why = "this host has no trusted CA certificates (package ca-certificates): specify a CA file";
         return Err(Unusable::new(Part::Authorities, Path::new(""), why));
     }
     Ok(roots)

@@ -58,7 +58,8 @@ impl Config {
             Some(part) => Err(Unusable::new(
                 part,
                 Path::new(""),
-                "not set, and TLS needs tls.certificate, tls.key and tls.ca (`flotilla cert` makes all three)",
+                "not set, but TLS requires tls.certificate, tls.key and tls.ca (`flotilla cert` creates \
+                 all three)",
             )),
             None => Ok(()),
         }

@@ -81,9 +81,12 @@ impl Connector {
             Err(ConnectError::Tls(trouble)) if self.takes_plain => {
                 let server = self.address.as_str();
                 if trouble.cause == Cause::NoTls {
-                    tracing::info!(server, "reached without TLS, which it does not speak yet");
+                    tracing::info!(server, "connected in plaintext, because the peer does not use TLS yet");
                 } else {
-                    tracing::warn!(server, "reached without TLS, because tls.require is \"none\": {trouble}");
+                    tracing::warn!(
+                        server,
+                        "connected in plaintext, because tls.require is \"none\": {trouble}"
+                    );
                 }
                 Ok(Stream::Plain(self.reach().await?))
             }
@@ -103,7 +106,7 @@ impl Connector {
         let connector = TlsConnector::from((self.current)());
         let greeted = match server_name(&self.address) {
             Some(name) => connector.connect(name, stream).await,
-            None => Err(io::Error::other(format!("{:?} names no host", self.address))),
+            None => Err(io::Error::other(format!("{:?} has no host", self.address))),
         };
         self.ended.forget();
         match greeted {

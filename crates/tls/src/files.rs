@@ -66,8 +66,7 @@ pub(crate) struct Pem<'f> {
     bytes: Vec<u8>,
 }
 
-const DAMAGED: &str =
-    "damaged: a line is cut off, or has a character that does not belong there; copy the file again";
+const DAMAGED: &str = "damaged: a line is truncated or contains an invalid character; copy the file again";
 
 impl<'f> Pem<'f> {
     pub(crate) fn read(part: Part, file: &'f Path) -> Result<Self, Unusable> {
@@ -83,7 +82,11 @@ impl<'f> Pem<'f> {
         let bytes = read.map_err(|error| {
             // Whoever sets the contents instead of the path must not find a key in the log.
             if file.to_string_lossy().contains("-----BEGIN") {
-                return Unusable::new(part, Path::new(""), "has the contents of a file, expected its path");
+                return Unusable::new(
+                    part,
+                    Path::new(""),
+                    "contains the contents of a file, expected its path",
+                );
             }
             Unusable::new(part, file, error.to_string())
         })?;
@@ -116,9 +119,9 @@ impl<'f> Pem<'f> {
             return Ok(found);
         }
         Err(self.unusable(if text.contains("PRIVATE KEY-----") {
-            "has a private key and no certificate: are two files mixed up?"
+            "contains a private key but no certificate: are the two files swapped?"
         } else {
-            "has no certificate, which begins with -----BEGIN CERTIFICATE-----"
+            "contains no certificate, expected -----BEGIN CERTIFICATE-----"
         }))
     }
 
@@ -126,16 +129,16 @@ impl<'f> Pem<'f> {
         let text = self.text()?;
         if text.contains("ENCRYPTED") {
             return Err(self.unusable(
-                "the key has a password, and nobody can be asked for it; remove it with `openssl pkey`",
+                "the key is encrypted, which is not supported; remove the password with `openssl pkey`",
             ));
         }
         match PrivateKeyDer::pem_slice_iter(text.as_bytes()).next() {
             Some(Ok(key)) => Ok(key),
             Some(Err(_)) => Err(self.unusable(DAMAGED)),
             None if text.contains("BEGIN CERTIFICATE-----") => {
-                Err(self.unusable("has a certificate and no private key: are two files mixed up?"))
+                Err(self.unusable("contains a certificate but no private key: are the two files swapped?"))
             }
-            None => Err(self.unusable("has no private key, which begins with -----BEGIN PRIVATE KEY-----")),
+            None => Err(self.unusable("contains no private key, expected -----BEGIN PRIVATE KEY-----")),
         }
     }
 
@@ -197,10 +200,10 @@ mod tests {
             (pem(Part::Key, cut).key().unwrap_err(), "damaged"),
             (pem(Part::Key, issued.key.replace('M', "?")).key().unwrap_err(), "damaged"),
             (pem(Part::Key, locked).key().unwrap_err(), "password"),
-            (pem(Part::Key, issued.certificate.clone()).key().unwrap_err(), "mixed up"),
+            (pem(Part::Key, issued.certificate.clone()).key().unwrap_err(), "files swapped"),
             (pem(Part::Key, "").key().unwrap_err(), "no private key"),
             (pem(Part::Key, vec![0x30, 0x82, 1, 2]).key().unwrap_err(), "openssl pkey -inform der"),
-            (pem(Part::Certificate, issued.key.clone()).certificates().unwrap_err(), "mixed up"),
+            (pem(Part::Certificate, issued.key.clone()).certificates().unwrap_err(), "files swapped"),
             (pem(Part::Certificate, "hello").certificates().unwrap_err(), "no certificate"),
         ] {
             let said = wrong.to_string();
@@ -210,6 +213,6 @@ mod tests {
         let missing = Pem::read(Part::Key, Path::new("/no/such.key")).err().unwrap();
         assert!(missing.to_string().starts_with("/no/such.key: No such file"), "{missing}");
         let pasted = Pem::read(Part::Key, Path::new(&issued.key)).err().unwrap();
-        assert_eq!(pasted.to_string(), "has the contents of a file, expected its path");
+        assert_eq!(pasted.to_string(), "contains the contents of a file, expected its path");
     }
 }

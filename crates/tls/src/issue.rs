@@ -74,7 +74,7 @@ impl Authority {
         let then = UnixTime::since_unix_epoch(Duration::from_secs(authority.valid.start));
         for_servers(tried.der(), &[], &roots, then).map_err(|_| {
             key.unusable(format!(
-                "is not the key of {}, or `flotilla cert ca` has not made them",
+                "is not the key of {}, or the pair was not created by `flotilla cert ca`",
                 certificate.display()
             ))
         })?;
@@ -139,7 +139,7 @@ impl Authority {
 fn params(name: &str, hosts: &[String], valid: &Range<u64>) -> Result<CertificateParams, String> {
     let is_host = |host: &str| ServerName::try_from(host.strip_prefix("*.").unwrap_or(host)).is_ok();
     if let Some(odd) = hosts.iter().find(|host| !is_host(host)) {
-        return Err(format!("{odd:?} is no host: expected a name or an address, without a port"));
+        return Err(format!("{odd:?} is not a valid host: expected a name or an address, without a port"));
     }
     let mut params = CertificateParams::new(hosts.to_vec()).map_err(|error| error.to_string())?;
     let at = |seconds| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
@@ -159,7 +159,7 @@ impl Issued {
     pub fn save(&self, directory: &Path, name: &str, replace: bool) -> std::io::Result<[PathBuf; 2]> {
         let paths = ["crt", "key"].map(|end| directory.join(format!("{name}.{end}")));
         if !replace && let Some(there) = paths.iter().find(|path| path.exists()) {
-            let why = format!("{} is there already", there.display());
+            let why = format!("{} already exists", there.display());
             return Err(std::io::Error::new(std::io::ErrorKind::AlreadyExists, why));
         }
         std::fs::create_dir_all(directory)?;
@@ -242,7 +242,7 @@ mod tests {
     fn what_is_no_host_is_refused() {
         for odd in ["node-1:7401", "https://node-1", "a b", ""] {
             let refused = authority().node("a", &[odd.to_owned()]).unwrap_err();
-            assert!(refused.contains("is no host"), "{refused}");
+            assert!(refused.contains("is not a valid host"), "{refused}");
         }
     }
 }

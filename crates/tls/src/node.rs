@@ -92,7 +92,8 @@ impl NodeTls {
         match addresses.iter().find(is_lost) {
             None => Ok(()),
             Some(address) => {
-                let why = format!("the certificate is not for {address}, where others reach the node");
+                let why =
+                    format!("the certificate is not valid for {address}, the node's advertised address");
                 Err(Unusable::new(Part::Certificate, &self.config.certificate, why))
             }
         }
@@ -156,7 +157,7 @@ impl Loaded {
                 other => format!("cannot be used: {other}"),
             };
             certificate.unusable(format!(
-                "the certificate {why} (tls.ca is {}; `flotilla cert node` makes one)",
+                "the certificate {why} (tls.ca is {}; create one with `flotilla cert node`)",
                 config.ca.display()
             ))
         })?;

@@ -57,31 +57,31 @@ impl Trouble {
 
     /// What a server that takes no plain text says to who speaks it.
     pub fn tls_wanted() -> Self {
-        let said = "the server wants TLS: connect with TLS and trust the authority of its certificate";
+        let said = "the server requires TLS: connect with TLS and trust the CA that signed its certificate";
         Self::new(Cause::TlsWanted, said)
     }
 
     /// What a server says to who comes without the certificate that it asks for.
     pub fn certificate_wanted() -> Self {
-        let said = "the server wants a certificate, signed by an authority that its tls.ca has";
+        let said = "the server requires a client certificate signed by a CA in its tls.ca";
         Self::new(Cause::CertificateWanted, said)
     }
 
     /// Why greeting a server failed.
     pub(crate) fn of_server(error: &io::Error) -> Self {
         match tls_error(error) {
-            Some(rustls::Error::InvalidMessage(_)) => Self::new(Cause::NoTls, "the server speaks no TLS"),
+            Some(rustls::Error::InvalidMessage(_)) => Self::new(Cause::NoTls, "the server does not use TLS"),
             Some(rustls::Error::InvalidCertificate(why)) => {
                 let unknown = matches!(why, CertificateError::UnknownIssuer | CertificateError::BadSignature);
                 let cause = if unknown { Cause::NotTrusted } else { Cause::BadCertificate };
                 Self::new(cause, format!("the server's certificate {}", of_certificate(why)))
             }
             Some(rustls::Error::AlertReceived(alert)) => Self::of_alert(*alert),
-            Some(other) => Self::new(Cause::Other, format!("no TLS with the server: {other}")),
+            Some(other) => Self::new(Cause::Other, format!("TLS handshake with the server failed: {other}")),
             // It took the greeting for something else that is damaged.
             None if is_ended(error) => Self::new(
                 Cause::NoTls,
-                "the server speaks no TLS, it seems: it closed the connection at the greeting",
+                "the server does not seem to use TLS: it closed the connection during the handshake",
             ),
             None => Self::new(Cause::Other, error.to_string()),
         }
@@ -107,9 +107,9 @@ impl Trouble {
             | AlertDescription::DecryptError
             | AlertDescription::AccessDenied => Self::new(
                 Cause::CertificateRefused,
-                format!("the server refuses this side's certificate: {alert:?}"),
+                format!("the server rejected the client certificate: {alert:?}"),
             ),
-            _ => Self::new(Cause::Other, format!("the server refuses TLS: {alert:?}")),
+            _ => Self::new(Cause::Other, format!("the server rejected the TLS handshake: {alert:?}")),
         }
     }
 }
@@ -118,7 +118,9 @@ impl Trouble {
 pub(crate) fn of_caller(error: &io::Error) -> String {
     match tls_error(error) {
         Some(rustls::Error::InvalidCertificate(why)) => format!("its certificate {}", of_certificate(why)),
-        Some(rustls::Error::AlertReceived(alert)) => format!("it refuses this node's certificate: {alert:?}"),
+        Some(rustls::Error::AlertReceived(alert)) => {
+            format!("it rejected this node's certificate: {alert:?}")
+        }
         Some(other) => other.to_string(),
         None => error.to_string(),
     }
@@ -128,25 +130,25 @@ pub(crate) fn of_caller(error: &io::Error) -> String {
 pub(crate) fn of_certificate(error: &CertificateError) -> String {
     match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "is signed by no authority that is trusted here".to_owned()
+            "is not signed by a trusted CA".to_owned()
         }
         CertificateError::ExpiredContext { time, not_after } => {
             format!("expired {} ago", rough(time.as_secs().saturating_sub(not_after.as_secs())))
         }
         CertificateError::NotValidYetContext { time, not_before } => {
             let wait = rough(not_before.as_secs().saturating_sub(time.as_secs()));
-            format!("is valid only in {wait}: is a clock wrong?")
+            format!("is not valid for another {wait}: check the clocks")
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
             let names = if presented.is_empty() { "nothing".to_owned() } else { presented.join(", ") };
-            format!("is not for {}, but for {names}", expected.to_str())
+            format!("is not valid for {}, only for {names}", expected.to_str())
         }
         CertificateError::InvalidPurposeContext { required, .. } => {
-            format!("is not for this use: its extended key usage lacks {required}")
+            format!("is not valid for this purpose: its extended key usage lacks {required}")
         }
         // What `openssl req -x509` makes.
         other if format!("{other:?}").contains("CaUsedAsEndEntity") => {
-            "is an authority's own: expected one that an authority has signed".to_owned()
+            "is a CA certificate: expected a certificate signed by a CA".to_owned()
         }
         other => format!("cannot be used: {other}"),
     }

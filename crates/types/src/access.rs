@@ -57,7 +57,7 @@ impl FromStr for Operation {
         found.ok_or_else(|| {
             let text: String = text.chars().take(40).collect();
             let known = Self::ALL.map(Self::name).join(", ");
-            format!("{text:?} is no operation, expected {known}")
+            format!("{text:?} is not a valid operation, expected {known}")
         })
     }
 }
@@ -244,7 +244,7 @@ impl ResourcePattern {
         if kind == ResourceKind::Cluster {
             return match name {
                 "" => Ok(Self { kind, name: String::new() }),
-                _ => Err("there is one cluster, expected no name for it".to_owned()),
+                _ => Err("the cluster resource takes no name".to_owned()),
             };
         }
         let checked = match name.strip_suffix('*') {
@@ -304,8 +304,8 @@ impl FromStr for ResourcePattern {
         let Some((kind, name)) = ResourceKind::ALL.iter().find_map(named) else {
             let text: String = text.chars().take(80).collect();
             return Err(format!(
-                "{text:?} is no resource, expected cluster, topic:NAME, group:NAME or transactional_id:NAME, with a * \
-                 at the end for a prefix"
+                "{text:?} is not a valid resource, expected cluster, topic:NAME, group:NAME or \
+                 transactional_id:NAME, with a * at the end for a prefix"
             ));
         };
         Self::new(kind, name)

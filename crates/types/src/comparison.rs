@@ -30,7 +30,7 @@ impl Comparison {
     /// Splits a condition into its sign and its bound.
     pub fn split(text: &str) -> Result<(Self, &str), String> {
         let found = SIGNS.iter().find_map(|(sign, means)| Some((*means, text.strip_prefix(sign)?.trim())));
-        found.ok_or_else(|| format!("{text:?} begins with none of > >= < <= ="))
+        found.ok_or_else(|| format!("{text:?} does not start with one of > >= < <= ="))
     }
 
     /// Whether it holds for a value.

@@ -8,7 +8,7 @@ use std::io::Read;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecompressError {
     /// The body would grow beyond the bound: a zip bomb, or a batch that must be split.
-    #[error("body of {compressed} bytes grows beyond {limit} bytes when decompressed")]
+    #[error("body of {compressed} bytes exceeds {limit} bytes when decompressed")]
     TooLarge {
         /// Bytes as sent.
         compressed: usize,
@@ -92,17 +92,17 @@ pub fn check_frame(compression: Compression, body: &[u8]) -> Result<(), Decompre
 /// Walks from block to block, as the specification of the format describes them.
 fn check_lz4(body: &[u8]) -> Result<(), &'static str> {
     const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
-    const CUT: &str = "the frame is cut short";
+    const CUT: &str = "the frame is truncated";
     const CHECKSUM_BYTES: usize = 4;
     let flags = match body {
         [a, b, c, d, flags, ..] if [*a, *b, *c, *d] == MAGIC => *flags,
-        _ => return Err("it does not begin as an LZ4 frame"),
+        _ => return Err("it does not start with an LZ4 frame header"),
     };
     let has = |bit: u8| flags & (1 << bit) != 0;
     if !has(5) {
         return Err(
-            "its blocks are linked, which not every language reads: compress with independent blocks \
-            (block_linked=False, LZ4F_blockIndependent)",
+            "its blocks are linked, which some LZ4 libraries cannot read: compress with independent \
+             blocks (block_linked=False, LZ4F_blockIndependent)",
         );
     }
     let content_size = if has(3) { 8 } else { 0 };
@@ -122,7 +122,7 @@ fn check_lz4(body: &[u8]) -> Result<(), &'static str> {
     match body.len().cmp(&at) {
         std::cmp::Ordering::Less => Err(CUT),
         std::cmp::Ordering::Equal => Ok(()),
-        std::cmp::Ordering::Greater => Err("something follows its frame"),
+        std::cmp::Ordering::Greater => Err("there are trailing bytes after the frame"),
     }
 }
 
@@ -154,7 +154,9 @@ mod tests {
                 assert!(check(&frame[..cut]).is_err(), "cut at {cut} of {}", frame.len());
             }
             assert!(
-                check(&[&frame[..], &[0]].concat()).unwrap_err().ends_with("something follows its frame")
+                check(&[&frame[..], &[0]].concat())
+                    .unwrap_err()
+                    .ends_with("there are trailing bytes after the frame")
             );
         }
         assert_eq!(check(&compress(Compression::Lz4, &body)), Ok(()));

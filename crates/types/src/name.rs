@@ -23,7 +23,7 @@ pub enum InvalidName {
         max: usize,
     },
     /// A character outside the set. The name is shown escaped.
-    #[error("name {name:?} has {character:?} at byte {at}, allowed are A-Z a-z 0-9 . _ -")]
+    #[error("name {name:?} has {character:?} at byte {at}, expected only A-Z a-z 0-9 . _ -")]
     Character {
         /// The name as given (at most 249 bytes).
         name: String,

@@ -26,7 +26,7 @@ pub fn check(name: &str) -> Result<(), String> {
     if name.is_empty() || name.len() > NAME_MAX || !is_visible || name.trim() != name || name == "*" {
         let name: String = name.chars().take(80).collect();
         return Err(format!(
-            "{name:?} is no name of a principal, expected 1 to {NAME_MAX} visible ASCII characters"
+            "{name:?} is not a valid principal name, expected 1 to {NAME_MAX} visible ASCII characters"
         ));
     }
     // Logs show these for the other two kinds.

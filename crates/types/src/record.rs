@@ -22,7 +22,7 @@ pub enum WalkError {
         at: usize,
     },
     /// The header's count and the body differ.
-    #[error("batch says {said} records, its body holds {found}")]
+    #[error("batch header declares {said} records, but the body has {found}")]
     Count {
         /// `record_count`.
         said: u32,
@@ -47,7 +47,7 @@ pub enum WalkError {
     #[error("batch has more than {max} records", max = limits::BATCH_MAX_RECORDS)]
     TooManyRecords,
     /// Producers leave `offset_delta` absent.
-    #[error("record {index} sets offset_delta, which only the broker may")]
+    #[error("record {index} sets offset_delta, which only the broker may set")]
     OffsetDelta {
         /// Its place in the batch.
         index: u32,
@@ -194,7 +194,7 @@ impl<'a> Cursor<'a> {
     fn varint(&mut self) -> Result<u64, WalkError> {
         let mut number = 0u64;
         for shift in (0..64).step_by(7) {
-            let &byte = self.bytes.get(self.at).ok_or_else(|| self.malformed("cut short"))?;
+            let &byte = self.bytes.get(self.at).ok_or_else(|| self.malformed("truncated data"))?;
             self.at += 1;
             number |= u64::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
@@ -206,7 +206,7 @@ impl<'a> Cursor<'a> {
 
     fn take(&mut self, len: usize) -> Result<&'a [u8], WalkError> {
         let end = self.at.checked_add(len).filter(|end| *end <= self.bytes.len());
-        let end = end.ok_or_else(|| self.malformed("cut short"))?;
+        let end = end.ok_or_else(|| self.malformed("truncated data"))?;
         let taken = &self.bytes[self.at..end];
         self.at = end;
         Ok(taken)
@@ -277,7 +277,7 @@ mod tests {
         let huge = [0x0a, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
         assert!(matches!(
             walk(&huge, 1, &mut |_, _: &[u8]| ()),
-            Err(WalkError::Malformed { why: "cut short", .. })
+            Err(WalkError::Malformed { why: "truncated data", .. })
         ));
         let endless = [0xffu8; 40];
         assert!(walk(&endless, 1, &mut |_, _: &[u8]| ()).is_err());

@@ -41,7 +41,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
         let character = character.map_err(|half| {
             format!(
-                "line {line} has half a character ({:#06x}): the file is damaged",
+                "line {line} has an unpaired UTF-16 surrogate ({:#06x}): the file is damaged",
                 half.unpaired_surrogate()
             )
         })?;
@@ -51,7 +51,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
     if rest.is_empty() {
         Ok(text)
     } else {
-        Err(format!("line {line} ends in half a character: the file is cut off"))
+        Err(format!("line {line} ends in an incomplete character: the file is truncated"))
     }
 }
 
@@ -90,8 +90,8 @@ mod tests {
                 "line 3 has the byte 0xfc, which is not UTF-8; convert it: iconv -f WINDOWS-1252 -t UTF-8",
             ),
             (b"\xef\xbb\xbf\xe2\x82", "line 1 has the byte 0xe2"),
-            (b"\xff\xfea\0\n\0b", "line 2 ends in half a character"),
-            (b"\xff\xfea\0\n\0\x00\xd8b\0", "line 2 has half a character (0xd800)"),
+            (b"\xff\xfea\0\n\0b", "line 2 ends in an incomplete character"),
+            (b"\xff\xfea\0\n\0\x00\xd8b\0", "line 2 has an unpaired UTF-16 surrogate (0xd800)"),
             (b"a\0b\0", "iconv -f UTF-16LE -t UTF-8"),
             (b"\0a\0b", "iconv -f UTF-16BE -t UTF-8"),
             (b"\xff\xfe\0\0a\0\0\0", "iconv -f UTF-32 -t UTF-8"),

@@ -34,7 +34,7 @@ pub enum NoAnswer {
     #[error("{0}")]
     Away(String),
     /// The answer is larger than what is wanted.
-    #[error("the answer has more than {0} bytes, the limit")]
+    #[error("the response exceeds the limit of {0} bytes")]
     TooLarge(usize),
 }
 

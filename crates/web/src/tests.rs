@@ -52,12 +52,12 @@ async fn a_server_with_tls_is_asked_if_its_certificate_is_trusted() {
 
     let large = "x".repeat(LIMIT + 1);
     let (got, _) = tokio::join!(server.get("", LIMIT), serve(&large));
-    assert_eq!(got.unwrap_err().to_string(), "the answer has more than 16 bytes, the limit");
+    assert_eq!(got.unwrap_err().to_string(), "the response exceeds the limit of 16 bytes");
 
     let other = Authority::new(today).unwrap();
     let [ca, _] = other.own().save(home.path(), "other", false).unwrap();
     let stranger = WebServer::new(url, ClientFiles { ca: Some(ca), ..ClientFiles::default() }).unwrap();
     let (got, _) = tokio::join!(stranger.get("", LIMIT), serve("{}"));
     let told = got.unwrap_err().to_string();
-    assert!(told.contains("signed by no authority that is trusted here"), "{told}");
+    assert!(told.contains("not signed by a trusted CA"), "{told}");
 }

@@ -3,7 +3,7 @@
 use hyper::Uri;
 use std::fmt;
 
-const WRONG_PORT: &str = "has no port from 1 to 65535";
+const WRONG_PORT: &str = "has no valid port (1 to 65535)";
 
 /// `http://host:port/path` or `https://host:port/path`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,16 +19,16 @@ pub struct Url {
 impl Url {
     /// An error says what is wrong with `text`, which it does not repeat.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
-        let uri = text.parse::<Uri>().map_err(|_| "is no URL")?;
+        let uri = text.parse::<Uri>().map_err(|_| "is not a valid URL")?;
         let is_tls = match uri.scheme_str() {
             Some("http") => false,
             Some("https") => true,
             _ => return Err("does not begin with http:// or https://"),
         };
         let authority =
-            uri.authority().filter(|authority| !authority.host().is_empty()).ok_or("names no host")?;
+            uri.authority().filter(|authority| !authority.host().is_empty()).ok_or("has no host")?;
         if authority.as_str().contains('@') {
-            return Err("has a user's name, which is not supported");
+            return Err("contains a user name, which is not supported");
         }
         let port = match &authority.as_str()[authority.host().len()..] {
             "" if is_tls => 443,
@@ -104,12 +104,12 @@ mod tests {
         assert_eq!(Url::parse("http://a").unwrap().target(""), "/");
         for (text, why) in [
             ("login.example:443", "does not begin with http:// or https://"),
-            ("file:///etc/keys", "is no URL"),
+            ("file:///etc/keys", "is not a valid URL"),
             ("ftp://login.example", "does not begin with http:// or https://"),
-            ("https://me:secret@login.example", "has a user's name, which is not supported"),
+            ("https://me:secret@login.example", "contains a user name, which is not supported"),
             ("https://login.example:0", WRONG_PORT),
             ("https://login.example:84430", WRONG_PORT),
-            ("http://a b", "is no URL"),
+            ("http://a b", "is not a valid URL"),
         ] {
             assert_eq!(Url::parse(text), Err(why), "{text}");
         }

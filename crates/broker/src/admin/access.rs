@@ -238,13 +238,17 @@ impl Admin {
     async fn change_access(&self, change: Change) -> Result<(Changed, Vec<NodeId>), Error> {
         let changed = match self.counted(self.ask_controller(Call::Access(Box::new(change))).await)? {
             Answer::Access(changed) => *changed,
-            other => return Err(Error::OutcomeUnknown(format!("the controller answered {other:?}"))),
+            other => {
+                return Err(Error::OutcomeUnknown(format!(
+                    "unexpected response from the controller: {other:?}"
+                )));
+            }
         };
         let unreached = self.spread(changed.version).await;
         if !unreached.is_empty() {
             tracing::warn!(
                 ?unreached,
-                "access has changed, and nodes that could not be told go by the old state"
+                "access change committed; unreachable nodes apply the old rules until they reconnect"
             );
         }
         Ok((changed, unreached))
@@ -267,7 +271,7 @@ impl Admin {
         if self.await_version(version, TOLD_WAIT).await {
             Ok(Answer::Done { version })
         } else {
-            Err(Error::ControllerAway("this node is behind its log".to_owned()))
+            Err(Error::ControllerAway("this node has not caught up with the controller's log".to_owned()))
         }
     }
 
@@ -319,7 +323,8 @@ impl Admin {
 
 impl Changed {
     fn token(self) -> Result<TokenInfo, Error> {
-        self.token.ok_or_else(|| Error::OutcomeUnknown("the controller named no token".to_owned()))
+        self.token
+            .ok_or_else(|| Error::OutcomeUnknown("the controller's response contains no token".to_owned()))
     }
 }
 

@@ -162,7 +162,7 @@ impl Admin {
 
     async fn trim_here(&self, id: ShardId, before: Option<Offset>) -> Result<Answer, Error> {
         let shard = self.confirmed_shard(id).await;
-        let shard = shard.ok_or_else(|| Error::NoLeader("it moved".to_owned()))?;
+        let shard = shard.ok_or_else(|| Error::NoLeader("leadership moved".to_owned()))?;
         let end = shard.progress().high_watermark;
         let log_start = before.unwrap_or(end);
         if log_start > end {
@@ -188,14 +188,16 @@ impl Admin {
             Applied::TrimRefused { next_offset } => {
                 Err(Error::OffsetOutOfRange { asked: log_start.get(), end: next_offset.get() })
             }
-            other => Err(Error::OutcomeUnknown(format!("the partition answered {other:?} to a trim"))),
+            other => Err(Error::OutcomeUnknown(format!(
+                "unexpected response from the partition to a trim: {other:?}"
+            ))),
         }
     }
 
     /// Hands over the leadership of a shard that this node leads.
     async fn transfer_here(&self, id: ShardId, to: Option<NodeId>) -> Result<Answer, Error> {
         let shard = self.confirmed_shard(id).await;
-        let shard = shard.ok_or_else(|| Error::NoLeader("it moved".to_owned()))?;
+        let shard = shard.ok_or_else(|| Error::NoLeader("leadership moved".to_owned()))?;
         let own = self.info.id;
         if to == Some(own) {
             return Ok(self.done());
@@ -210,7 +212,7 @@ impl Admin {
             let node = to.unwrap_or(own).get();
             return Err(Error::NotTransferable {
                 node,
-                why: "it is no reachable voter of the partition".to_owned(),
+                why: "it is not a reachable voter of the partition".to_owned(),
             });
         };
         let moved = tokio::time::timeout(self.config.forward_timeout, shard.transfer_leadership(best)).await;
@@ -220,7 +222,9 @@ impl Admin {
                 Err(Error::Lagging { node: node.get(), entries })
             }
             Ok(Err(error)) => Err(Error::NotTransferable { node: best.get(), why: error.to_string() }),
-            Err(_) => Err(Error::OutcomeUnknown("leadership did not move in time; it may yet".to_owned())),
+            Err(_) => Err(Error::OutcomeUnknown(
+                "the leadership transfer timed out and may still complete".to_owned(),
+            )),
         }
     }
 
@@ -248,7 +252,9 @@ impl Admin {
                 Ok(Answer::Version { version })
             }
             Ok(Err(error)) => Err(self.away(error)),
-            Err(_) => Err(Error::ControllerAway("its majority did not answer in time".to_owned())),
+            Err(_) => {
+                Err(Error::ControllerAway("a majority of its replicas did not respond in time".to_owned()))
+            }
         }
     }
 
@@ -258,7 +264,9 @@ impl Admin {
         match self.outcome(&controller, Entry::Controller(command)).await? {
             Applied::Controller(Outcome::Refused(refusal)) => Err(refused(refusal)),
             Applied::Controller(outcome) => Ok(outcome),
-            other => Err(Error::OutcomeUnknown(format!("the controller answered {other:?}"))),
+            other => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the controller: {other:?}")))
+            }
         }
     }
 
@@ -271,7 +279,7 @@ impl Admin {
         match tokio::time::timeout(self.config.forward_timeout, proposal).await {
             Ok(Ok(outcome)) => Ok(outcome),
             Ok(Err(error)) => Err(self.away(error)),
-            Err(_) => Err(Error::OutcomeUnknown("no outcome in time".to_owned())),
+            Err(_) => Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
         }
     }
 
@@ -339,7 +347,7 @@ fn usable(intent: &Controller) -> u32 {
 
 pub(super) fn look<T>(controller: &Shard, look: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
     let looked = controller.read(|shard| shard.controller().map(look));
-    looked.ok_or_else(|| Error::Refused("shard 0 is no controller".to_owned()))
+    looked.ok_or_else(|| Error::Refused("shard 0 is not a controller".to_owned()))
 }
 
 fn same(name: &TopicName, found: TopicId, asked: Option<TopicId>) -> Result<(), Error> {
@@ -358,7 +366,7 @@ fn check_count(config: &TopicConfig, before: u32, after: u32) -> Result<(), Erro
         return Err(Error::invalid(
             "partition_count",
             after,
-            format!("expected at least {before}, as it is"),
+            format!("expected at least the current count, {before}"),
         ));
     }
     validate::partition_count(after)?;
@@ -382,5 +390,5 @@ fn refused(refusal: Refusal) -> Error {
 }
 
 fn unexpected(outcome: &Outcome) -> Error {
-    Error::OutcomeUnknown(format!("the controller answered {outcome:?}"))
+    Error::OutcomeUnknown(format!("unexpected response from the controller: {outcome:?}"))
 }

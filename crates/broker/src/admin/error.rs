@@ -35,7 +35,7 @@ pub enum Error {
         name: String,
     },
     /// There is one of that name.
-    #[error("topic {0} exists already")]
+    #[error("topic {0} already exists")]
     Exists(String),
     /// The topic was deleted and made again.
     #[error("topic {name} has id {found}, not {asked}")]
@@ -48,7 +48,7 @@ pub enum Error {
         asked: String,
     },
     /// More replicas than nodes to hold them.
-    #[error("replication factor {wanted} needs as many reachable nodes, there are {nodes}")]
+    #[error("replication factor {wanted} exceeds the number of reachable nodes, {nodes}")]
     NotEnoughNodes {
         /// Asked for.
         wanted: u32,
@@ -59,7 +59,7 @@ pub enum Error {
     #[error("disk is nearly full on node {0}")]
     DiskFull(u32),
     /// The partition's leader is elsewhere or nowhere.
-    #[error("partition has no leader that can be reached: {0}")]
+    #[error("partition has no reachable leader: {0}")]
     NoLeader(String),
     /// A trim waited too long for a replay of dead letters.
     #[error("dead letters are being replayed into the partition; retry when the replay has finished")]
@@ -74,7 +74,7 @@ pub enum Error {
     #[error("outcome unknown: {0}")]
     OutcomeUnknown(String),
     /// The offset is not in the partition.
-    #[error("offset {asked} is beyond the end, {end}")]
+    #[error("offset {asked} is beyond the end offset {end}")]
     OffsetOutOfRange {
         /// Asked for.
         asked: u64,
@@ -82,7 +82,7 @@ pub enum Error {
         end: u64,
     },
     /// The replica cannot lead.
-    #[error("leadership cannot go to node {node}: {why}")]
+    #[error("cannot transfer leadership to node {node}: {why}")]
     NotTransferable {
         /// Asked for.
         node: u32,
@@ -90,7 +90,7 @@ pub enum Error {
         why: String,
     },
     /// The replica lacks too much to lead at once. Nothing was done.
-    #[error("node {node} lacks {entries} entries of the partition, too many to lead it now")]
+    #[error("node {node} is {entries} entries behind, too far to become the partition's leader now")]
     Lagging {
         /// Asked for.
         node: u32,

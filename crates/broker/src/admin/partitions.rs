@@ -309,7 +309,9 @@ fn page_token(token: &str) -> Result<Option<(TopicName, PartitionId)>, Error> {
         .rsplit_once('/')
         .and_then(|(name, number)| Some((TopicName::new(name).ok()?, PartitionId(number.parse().ok()?))));
     let shown: String = token.chars().take(80).collect();
-    read.map(Some).ok_or_else(|| Error::invalid("page_token", shown, "expected one that a page gave"))
+    read.map(Some).ok_or_else(|| {
+        Error::invalid("page_token", shown, "expected the next_page_token of a previous response")
+    })
 }
 
 #[cfg(test)]

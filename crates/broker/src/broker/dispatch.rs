@@ -53,7 +53,9 @@ impl Broker {
         task.spawn_on(async move { self.carry_out(from, &request, carried).await }, &runtime);
         match task.join_next().await {
             Some(Ok(answer)) => answer,
-            _ => refused(&admin::Error::OutcomeUnknown("the node stopped while it answered".to_owned())),
+            _ => refused(&admin::Error::OutcomeUnknown(
+                "the node stopped while handling the request".to_owned(),
+            )),
         }
     }
 

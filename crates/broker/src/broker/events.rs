@@ -91,7 +91,7 @@ fn dropped(core: &Core, count: u64) -> Event {
         time: core.clock.wall(),
         kind: kind::EVENTS_DROPPED.to_owned(),
         node: core.info.id,
-        message: format!("{count} events were lost, because they were not taken in time"),
+        message: format!("{count} events were dropped because the watcher did not read them in time"),
         attributes: vec![("count".to_owned(), count.to_string())],
     }
 }

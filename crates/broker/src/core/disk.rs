@@ -24,7 +24,7 @@ impl Core {
         let Some(measured) = self.pool.run_unqueued(move || store.disk()).await else { return };
         if self.disk.set_error(measured.as_ref().err().cloned()) {
             match &measured {
-                Ok(_) => tracing::info!("the disk can be measured again"),
+                Ok(_) => tracing::info!("free disk space can be measured again"),
                 Err(why) => tracing::error!(why, "free disk space is unknown"),
             }
         }
@@ -34,17 +34,17 @@ impl Core {
         if news {
             let free = usage.free;
             match state {
-                DiskState::Normal => tracing::info!(free, "disk has room again"),
+                DiskState::Normal => tracing::info!(free, "disk has enough free space again"),
                 DiskState::NearlyFull => {
                     tracing::warn!(
                         free,
                         limit = self.disk.soft_limit(),
-                        "disk is nearly full: produce is refused"
+                        "disk is nearly full: produce requests are rejected"
                     );
                 }
                 DiskState::Full => {
                     let limit = self.config.disk.hard(usage.total);
-                    tracing::error!(free, limit, "disk is full: no appends at all");
+                    tracing::error!(free, limit, "disk is full: all appends are rejected");
                 }
             }
         }

@@ -123,7 +123,7 @@ impl Core {
                 let mut message = format!("{what}: led by node {node} in term {term}");
                 if let Some((node, _)) = was.filter(|(was, _)| *was != node) {
                     attributes.push(("previous".to_owned(), node.to_string()));
-                    let _ = write!(message, ", before by node {node}");
+                    let _ = write!(message, ", previously by node {node}");
                 }
                 self.publish_event(self.clock.wall(), kind::LEADER_CHANGE, message, attributes);
             };

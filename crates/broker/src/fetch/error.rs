@@ -17,7 +17,7 @@ pub enum Error {
     #[error(transparent)]
     Route(#[from] RouteError),
     /// The log does not hold this offset.
-    #[error("offset {asked} is out of range, valid is {log_start} to {high_watermark}")]
+    #[error("offset {asked} is out of range, the valid range is {log_start} to {high_watermark}")]
     OutOfRange {
         /// Asked for.
         asked: Offset,
@@ -30,7 +30,7 @@ pub enum Error {
     #[error("leadership could not be confirmed in time")]
     Unconfirmed,
     /// More than one request may ask for.
-    #[error("request names {asked} partitions, limit {limit}")]
+    #[error("request has {asked} partitions, limit {limit}")]
     TooManyPartitions {
         /// Asked for.
         asked: usize,
@@ -38,7 +38,7 @@ pub enum Error {
         limit: usize,
     },
     /// More reads wait than the pool allows.
-    #[error("reads from disk are at their limit: {0} waiting")]
+    #[error("too many pending disk reads: {0} waiting")]
     Overloaded(usize),
     /// The disk did not give back what was written.
     #[error("shard {shard} cannot be read at {at}: {why}")]

@@ -118,7 +118,7 @@ impl Reader {
     pub(super) fn corrupt_read(&self, shard: ShardId, error: Option<&Error>) {
         self.metrics.corrupt_reads.inc();
         let why = error.map(ToString::to_string).unwrap_or_default();
-        tracing::error!(%shard, why, "bytes on disk are not what was written: another replica should lead");
+        tracing::error!(%shard, why, "data on disk is corrupt: another replica should become the leader");
         self.suspect(shard, &why);
     }
 
@@ -153,7 +153,7 @@ fn read_blocking(
     let mut batches = Vec::with_capacity(rows.len());
     for row in rows {
         if row.base_offset != next {
-            return Err(corrupt(next, "the index has a hole"));
+            return Err(corrupt(next, "the index has a gap"));
         }
         next = row.end_offset();
         let entry = entries.remove(&row.log_index);
@@ -163,7 +163,7 @@ fn read_blocking(
             break;
         };
         let Ok(Command::Append(append)) = Command::decode(&entry.header) else {
-            return Err(corrupt(row.base_offset, "the index points to an entry that is no batch"));
+            return Err(corrupt(row.base_offset, "the index points to an entry that is not a batch"));
         };
         if append.batch.record_count != row.record_count || entry.id.term != row.term {
             return Err(corrupt(row.base_offset, "the index and the entry differ"));

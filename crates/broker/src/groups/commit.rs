@@ -46,7 +46,9 @@ impl GroupCoordinator {
                 }
                 Ok(failures)
             }
-            other => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?}"))),
+            other => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+            }
         }
     }
 
@@ -94,7 +96,7 @@ impl GroupCoordinator {
                 }
                 Ok(other) => {
                     return Err(Error::OutcomeUnknown(format!(
-                        "the coordinator answered {other:?} to a commit"
+                        "unexpected response from the coordinator to a commit: {other:?}"
                     )));
                 }
                 Err(refusal) => return Err(Error::Rules(Box::new(refusal))),
@@ -117,7 +119,7 @@ impl GroupCoordinator {
         match self.decide(&group, &shard, command).await?.answer {
             Ok(Decided::TransactionEnded { .. }) => Ok(()),
             Ok(other) => Err(Error::OutcomeUnknown(format!(
-                "the coordinator answered {other:?} to a transaction's end"
+                "unexpected response from the coordinator when ending a transaction: {other:?}"
             ))),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
@@ -149,12 +151,12 @@ impl GroupCoordinator {
             let failure = match ends.get(&target.shard) {
                 Some(end) if asked.offset as u64 > end.high_watermark => {
                     let message =
-                        format!("offset {} is beyond the end, {}", asked.offset, end.high_watermark);
+                        format!("offset {} is beyond the end offset {}", asked.offset, end.high_watermark);
                     Failure::new(Reason::OffsetOutOfRange, message).with("high_watermark", end.high_watermark)
                 }
                 None if above(&entry) => Failure::new(
                     Reason::LeaderNotAvailable,
-                    "the partition's leader cannot say where the log ends",
+                    "cannot get the end offset from the partition's leader",
                 )
                 .retry_after(LEADER_PAUSE),
                 _ => return true,

@@ -20,7 +20,7 @@ impl GroupCoordinator {
         self.serving().map_err(Error::Quarantined)?;
         let wait = context.remaining(self.clock.monotonic(), self.config.forward_timeout);
         let Some(shard) = self.coordinators(wait).await.and_then(|count| group.coordinator(count)) else {
-            let why = "coordinators are not placed yet".to_owned();
+            let why = "coordinators are not assigned to nodes yet".to_owned();
             return Err(Error::Loading { group: group.clone(), why });
         };
         self.ask_coordinator_shard(context, shard, group, call).await
@@ -114,7 +114,7 @@ impl GroupCoordinator {
                 }
                 Ok(*answer)
             }
-            other => Err(Error::OutcomeUnknown(format!("node {node} answered {other:?}"))),
+            other => Err(Error::OutcomeUnknown(format!("unexpected response from node {node}: {other:?}"))),
         }
     }
 

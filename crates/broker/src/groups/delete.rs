@@ -14,7 +14,9 @@ impl GroupCoordinator {
                 tracing::info!(%group, force, client = %context.client, "group deleted");
                 Ok(())
             }
-            other => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?}"))),
+            other => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+            }
         }
     }
 
@@ -35,7 +37,9 @@ impl GroupCoordinator {
                 tracing::info!(%group, %topic, offsets, client = %context.client, "offsets deleted");
                 Ok(offsets)
             }
-            other => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?}"))),
+            other => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+            }
         }
     }
 
@@ -56,9 +60,9 @@ impl GroupCoordinator {
         let command = Command::DeleteOffsets { group: group.clone(), topic: id, partitions, now };
         match self.decide(&group, &shard, command).await?.answer {
             Ok(Decided::OffsetsDeleted { offsets }) => Ok(offsets),
-            Ok(other) => {
-                Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?} to a deletion")))
-            }
+            Ok(other) => Err(Error::OutcomeUnknown(format!(
+                "unexpected response from the coordinator to a deletion: {other:?}"
+            ))),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
     }

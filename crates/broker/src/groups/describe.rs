@@ -35,7 +35,9 @@ impl GroupCoordinator {
         let call = Call::Get { group: group.clone() };
         match self.counted_group(self.ask_coordinator(context, &group, call).await)? {
             Answer::Group(group) => Ok(*group),
-            other => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?}"))),
+            other => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+            }
         }
     }
 

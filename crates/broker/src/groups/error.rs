@@ -37,7 +37,7 @@ pub enum Error {
         leader: Option<LeaderHint>,
     },
     /// The group has no coordinator now. Nothing was done.
-    #[error("group {group} has no coordinator now: {why}")]
+    #[error("coordinator of group {group} is unavailable: {why}")]
     Loading {
         /// Which group.
         group: GroupId,

@@ -49,7 +49,9 @@ impl GroupCoordinator {
         let call = Call::Explain { group: group.clone() };
         match self.counted_group(self.ask_coordinator(context, &group, call).await)? {
             Answer::Explained(findings) => Ok(findings),
-            other => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?}"))),
+            other => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+            }
         }
     }
 
@@ -74,7 +76,8 @@ impl GroupCoordinator {
             }
             for PendingTransaction { id, producer, epoch, touched_at } in groups.pendings(id) {
                 let detail = format!(
-                    "transaction {id} (producer {producer}, epoch {epoch}) has stored offsets and is not decided"
+                    "transaction {id} (producer {producer}, epoch {epoch}) has pending offsets and is \
+                     not committed or aborted yet"
                 );
                 find(None, cause::OPEN_TRANSACTION, detail, Some(touched_at));
             }
@@ -96,21 +99,24 @@ impl GroupCoordinator {
                 let at = Some((&stand.topic, stand.partition));
                 let leader = stand.leader.filter(|leader| self.is_online(*leader));
                 if leader.is_none() {
-                    find(at, cause::NO_LEADER, "it has no leader that can be reached".to_owned(), None);
+                    find(at, cause::NO_LEADER, "it has no reachable leader".to_owned(), None);
                 }
                 if group.members().is_empty() {
                     continue;
                 }
                 if !topics.contains(&stand.topic) {
-                    let detail = "the group has an offset of it, but no member subscribes to its topic";
+                    let detail =
+                        "the group has a committed offset for it, but no member subscribes to its topic";
                     find(at, cause::NOT_SUBSCRIBED, detail.to_owned(), None);
                     continue;
                 }
                 let Some(owner) = &stand.owner else {
                     let target = group.target_of(stand.topic_id, stand.partition);
                     let detail = match target {
-                        Some(target) => format!("it is to be member {target}'s, which has not got it yet"),
-                        None => "no member is to have it".to_owned(),
+                        Some(target) => {
+                            format!("it is being assigned to member {target}, which has not received it yet")
+                        }
+                        None => "it is not assigned to any member".to_owned(),
                     };
                     find(at, cause::UNASSIGNED, detail, None);
                     continue;
@@ -125,7 +131,7 @@ impl GroupCoordinator {
                     let detail = format!("member {owner} has not revoked it yet; its next owner is {next}");
                     find(at, cause::UNREVOKED, detail, None);
                 } else if member.away() {
-                    let detail = format!("member {owner} is away and is expected back");
+                    let detail = format!("member {owner} has left temporarily and is expected to rejoin");
                     find(at, cause::AWAY, detail, None);
                 } else {
                     let committed = group.offset(stand.topic_id, stand.partition);
@@ -145,7 +151,8 @@ impl GroupCoordinator {
                 continue;
             };
             let detail = format!(
-                "transaction {id} (producer {producer}, epoch {epoch}) is open: {records} records wait for its end"
+                "transaction {id} (producer {producer}, epoch {epoch}) is open: {records} records are \
+                 blocked until it ends"
             );
             findings.push(Finding {
                 partition: Some((stand.topic.clone(), stand.partition)),
@@ -161,8 +168,10 @@ impl GroupCoordinator {
             let silent = committed_at.map_or(waits, |at| now.saturating_sub(at));
             if position.lag.is_some_and(|lag| lag > 0) && waits > SILENCE_MS && silent > SILENCE_MS {
                 let lag = position.lag.unwrap_or(0);
-                let detail =
-                    format!("member {owner} owns it, {lag} records wait, nothing was committed lately");
+                let detail = format!(
+                    "member {owner} owns it and {lag} records are waiting, but no offset was \
+                        committed recently"
+                );
                 let since = Some(now.saturating_sub(silent));
                 findings.push(Finding {
                     partition: Some(key),

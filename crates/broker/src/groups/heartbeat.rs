@@ -47,7 +47,9 @@ impl GroupCoordinator {
         client.answered();
         match self.counted_group(answer)? {
             Answer::Heartbeat(answer) => Ok(answer),
-            other => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?}"))),
+            other => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+            }
         }
     }
 
@@ -82,7 +84,7 @@ impl GroupCoordinator {
         let wanted = heartbeat
             .subscription
             .as_ref()
-            .ok_or_else(|| Error::invalid("subscription", "", "expected when joining"))?;
+            .ok_or_else(|| Error::invalid("subscription", "", "required when joining"))?;
         let subscription = self.subscription(wanted)?;
         let metadata = self.topic_metadata(&subscription)?;
         self.check_name(shard, &key.group).await?;
@@ -119,7 +121,9 @@ impl GroupCoordinator {
         let outcome = self.decide(&key.group, shard, Command::Join(Box::new(join))).await?;
         match outcome.answer {
             Ok(Decided::Member(assignment)) => self.tell(shard, key, *assignment),
-            Ok(other) => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?} to a join"))),
+            Ok(other) => Err(Error::OutcomeUnknown(format!(
+                "unexpected response from the coordinator to a join: {other:?}"
+            ))),
             Err(refusal) => {
                 let is_member = look(shard, |groups| {
                     groups.get(&key.group).is_some_and(|group| group.members().contains_key(&key.member))
@@ -238,9 +242,9 @@ impl GroupCoordinator {
                 }
                 self.tell(shard, key, *assignment)
             }
-            Ok(other) => {
-                Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?} to a heartbeat")))
-            }
+            Ok(other) => Err(Error::OutcomeUnknown(format!(
+                "unexpected response from the coordinator to a heartbeat: {other:?}"
+            ))),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
     }

@@ -69,14 +69,14 @@ impl GroupCoordinator {
             match self.decide(&label, shard, command.clone()).await.map(|outcome| outcome.answer) {
                 Ok(Ok(Answer::OffsetsExpired { groups, offsets, more })) => {
                     if groups > 0 || offsets > 0 {
-                        tracing::info!(shard = %id, groups, offsets, "offsets that are not used any more are forgotten");
+                        tracing::info!(shard = %id, groups, offsets, "deleted expired offsets");
                     }
                     if !more {
                         return;
                     }
                 }
                 other => {
-                    tracing::warn!(shard = %id, ?other, "offsets are not forgotten yet");
+                    tracing::warn!(shard = %id, ?other, "cannot delete expired offsets yet");
                     return;
                 }
             }

@@ -72,7 +72,7 @@ impl GroupCoordinator {
             Ok(Err(error)) => Err(self.group_away(group, error)),
             Err(_) => Err(Error::Loading {
                 group: group.clone(),
-                why: "its majority did not answer in time".to_owned(),
+                why: "a majority of its replicas did not respond in time".to_owned(),
             }),
         }
     }
@@ -92,9 +92,11 @@ impl GroupCoordinator {
         let proposal = self.propose_as("decide", shard, Entry::Group(command));
         match tokio::time::timeout(self.config.forward_timeout, proposal).await {
             Ok(Ok(Applied::Group(outcome))) => Ok(*outcome),
-            Ok(Ok(other)) => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?}"))),
+            Ok(Ok(other)) => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+            }
             Ok(Err(error)) => Err(self.group_away(group, error)),
-            Err(_) => Err(Error::OutcomeUnknown("no outcome in time".to_owned())),
+            Err(_) => Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
         }
     }
 
@@ -124,7 +126,7 @@ impl GroupCoordinator {
 /// Looks at the groups of a coordinator.
 pub(super) fn look<T>(shard: &Shard, look: impl FnOnce(&Rules) -> T) -> Result<T, Error> {
     let looked = shard.read(|state| state.coordinator().map(|coordinator| look(coordinator.groups())));
-    looked.ok_or_else(|| Error::OutcomeUnknown(format!("shard {} is no coordinator", shard.id())))
+    looked.ok_or_else(|| Error::OutcomeUnknown(format!("shard {} is not a coordinator", shard.id())))
 }
 
 impl Local {

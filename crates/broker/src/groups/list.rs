@@ -98,7 +98,8 @@ impl ListGroups {
     /// The group that the page before ended with.
     pub(crate) fn after(&self) -> Result<Option<GroupId>, Error> {
         let token = self.page_token.as_str();
-        let wrong = |_| Error::invalid("page_token", token, "expected one that a page gave");
+        let wrong =
+            |_| Error::invalid("page_token", token, "expected the next_page_token of a previous response");
         if token.is_empty() { Ok(None) } else { GroupId::new(token).map(Some).map_err(wrong) }
     }
 }
@@ -115,7 +116,7 @@ impl GroupCoordinator {
         let coordinators: Vec<ShardId> = self.routes().coordinators.iter().map(|c| c.shard).collect();
         let label = GroupId::new("all").expect("it follows the rule of names");
         if coordinators.is_empty() {
-            let why = "coordinators are not placed yet".to_owned();
+            let why = "coordinators are not assigned to nodes yet".to_owned();
             return Err(Error::Loading { group: label, why });
         }
         // Each is asked for a whole page: all of it may be of one.
@@ -128,7 +129,9 @@ impl GroupCoordinator {
         let mut more = false;
         for answer in try_join_all(asked).await? {
             let Answer::Listed { groups: some, more: has_more } = answer else {
-                return Err(Error::OutcomeUnknown(format!("a coordinator answered {answer:?}")));
+                return Err(Error::OutcomeUnknown(format!(
+                    "unexpected response from a coordinator: {answer:?}"
+                )));
             };
             groups.extend(some);
             more |= has_more;

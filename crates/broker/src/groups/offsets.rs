@@ -30,7 +30,9 @@ impl GroupCoordinator {
         };
         match self.counted_group(answer)? {
             Answer::Fetched(fetched) => Ok(fetched),
-            other => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?}"))),
+            other => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+            }
         }
     }
 
@@ -87,7 +89,8 @@ impl GroupCoordinator {
         found.retain(|(place, _)| !held.contains(place));
         for ((topic, partition), transaction) in unstable {
             let Some(topic) = names.get(&topic) else { continue };
-            let message = format!("transaction {transaction} has stored an offset and is not decided");
+            let message =
+                format!("transaction {transaction} has a pending offset and is not committed or aborted yet");
             let failure = Failure::new(Reason::UnstableOffsetCommit, message)
                 .with("transactional_id", transaction)
                 .retry_after(UNSTABLE_PAUSE);

@@ -82,12 +82,12 @@ fn build(text: &str) -> Result<Regex, String> {
         .build()
         .map_err(|error| match error {
             regex::Error::CompiledTooBig(_) => {
-                format!("is too costly: it needs more than {PROGRAM_MAX} bytes compiled")
+                format!("is too complex: its compiled size exceeds {PROGRAM_MAX} bytes")
             }
             error => {
                 // The library draws where it went wrong, over several lines; the last one says what.
                 let text = error.to_string();
-                format!("is no pattern: {}", text.lines().last().unwrap_or_default().trim())
+                format!("is not a valid pattern: {}", text.lines().last().unwrap_or_default().trim())
             }
         })
 }
@@ -148,13 +148,13 @@ mod tests {
     fn what_costs_too_much_or_is_no_pattern_is_refused() {
         for (bad, why) in [
             ("", "expected a pattern"),
-            ("(", "is no pattern"),
-            ("a)|(b", "is no pattern"),
-            (r"(\w{200}){200}", "is too costly"),
-            (&"(".repeat(900), "is no pattern"),
+            ("(", "is not a valid pattern"),
+            ("a)|(b", "is not a valid pattern"),
+            (r"(\w{200}){200}", "is too complex"),
+            (&"(".repeat(900), "is not a valid pattern"),
             (&"a".repeat(2000), "limit 1024"),
-            ("a(?=b)", "is no pattern"),
-            (r"(a)\1", "is no pattern"),
+            ("a(?=b)", "is not a valid pattern"),
+            (r"(a)\1", "is not a valid pattern"),
         ] {
             let error = Pattern::new(bad).unwrap_err();
             assert!(error.contains(why) && !error.contains('\n'), "{bad}: {error}");

@@ -208,7 +208,7 @@ impl GroupCoordinator {
             });
             if let Ok(Some(waits_for)) = waits_for {
                 let seconds = since.as_secs();
-                tracing::warn!(%group, cause, waits_for, seconds, "group has not settled yet");
+                tracing::warn!(%group, cause, waits_for, seconds, "group is still rebalancing");
             }
         }
     }

@@ -32,11 +32,13 @@ impl GroupCoordinator {
             Answer::Sought(seeked) => {
                 if !dry {
                     tracing::info!(%group, partitions = seeked.moves.len(), failed = seeked.errors.len(),
-                        client = %context.client, "group's positions moved");
+                        client = %context.client, "group offsets reset");
                 }
                 Ok(seeked)
             }
-            other => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?}"))),
+            other => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+            }
         }
     }
 
@@ -67,7 +69,7 @@ impl GroupCoordinator {
             let Some(end) = ends.get(&stand.shard) else {
                 let failure = Failure::new(
                     Reason::LeaderNotAvailable,
-                    "the partition's leader cannot say where the log begins and ends",
+                    "cannot get the start and end offsets from the partition's leader",
                 );
                 seeked.errors.push(failed(&stand, failure.retry_after(LEADER_PAUSE)));
                 continue;
@@ -105,7 +107,9 @@ impl GroupCoordinator {
                 }
                 Ok(seeked)
             }
-            Ok(other) => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?} to a seek"))),
+            Ok(other) => Err(Error::OutcomeUnknown(format!(
+                "unexpected response from the coordinator to a seek: {other:?}"
+            ))),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
     }
@@ -178,7 +182,7 @@ impl GroupCoordinator {
         // Boxed, because a coordinator may ask itself.
         match Box::pin(asked).await? {
             Answer::Fetched(fetched) => Ok(fetched.offsets),
-            other => Err(Error::OutcomeUnknown(format!("a coordinator answered {other:?}"))),
+            other => Err(Error::OutcomeUnknown(format!("unexpected response from a coordinator: {other:?}"))),
         }
     }
 }
@@ -198,19 +202,21 @@ fn target(to: &SeekTo, stand: &Stand, end: &End, goal: Option<&OffsetCommit>) ->
             Some(from) => Ok((from as i64).saturating_add(*by)),
             None => Err(Failure::new(
                 Reason::InvalidArgument,
-                "shift_by needs an offset to start from, and nothing was committed",
+                "shift_by requires a committed offset, but there is none",
             )
             .with("field", "shift_by")),
         },
         SeekTo::LikeGroup(_) | SeekTo::Offsets(_) => match goal {
             Some(goal) if goal.topic_id.is_some_and(|id| id != stand.topic_id) => Err(Failure::new(
                 Reason::UnknownTopicOrPartition,
-                format!("topic {} has another id than the offset is for", stand.topic),
+                format!("the offset belongs to a different id of topic {}", stand.topic),
             )
             .with("topic_id", stand.topic_id.to_wire())),
             Some(goal) => Ok(goal.offset),
-            None => Err(Failure::new(Reason::InvalidArgument, "there is no offset to go to for it")
-                .with("field", "partitions")),
+            None => {
+                Err(Failure::new(Reason::InvalidArgument, "there is no target offset for this partition")
+                    .with("field", "partitions"))
+            }
         },
     }
 }
@@ -249,7 +255,7 @@ fn check(seek: &Seek) -> Result<(), Error> {
         }
     }
     if matches!(&seek.to, SeekTo::LikeGroup(other) if *other == seek.group) {
-        return Err(Error::invalid("like_group", seek.group.as_str(), "expected another group"));
+        return Err(Error::invalid("like_group", seek.group.as_str(), "expected a different group"));
     }
     Ok(())
 }

@@ -43,14 +43,14 @@ impl GroupCoordinator {
             };
             let Some(metadata) = metadata else { continue };
             let topics: Vec<_> = metadata.topics.keys().take(10).map(ToString::to_string).collect();
-            tracing::info!(shard = %id, as_of = %metadata.as_of, topics = topics.join(", "), "groups are told of topics");
+            tracing::info!(shard = %id, as_of = %metadata.as_of, topics = topics.join(", "), "updated the topic metadata of groups");
             let counts = [metadata.topics.len(), metadata.patterns.len(), metadata.gone.len()];
             // There may be more.
             told &= !counts.contains(&TOLD_AT_ONCE);
             let label = GroupId::new("topics").expect("it follows the rule of names");
             let command = Command::TopicsChanged { metadata, now: self.clock.wall() };
             if let Err(error) = self.decide(&label, &shard, command).await {
-                tracing::warn!(shard = %id, %error, "groups do not know of topics yet");
+                tracing::warn!(shard = %id, %error, "cannot update the topic metadata of groups yet");
                 told = false;
             }
         }

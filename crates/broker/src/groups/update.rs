@@ -25,7 +25,9 @@ impl GroupCoordinator {
                 tracing::info!(%group, paused_until = until, %client, "group updated");
                 Ok(*described)
             }
-            other => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?}"))),
+            other => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+            }
         }
     }
 
@@ -50,9 +52,9 @@ impl GroupCoordinator {
                 self.local.memory.wake(shard.id(), &group);
                 self.describe_here(&group).await
             }
-            Ok(other) => {
-                Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?} to an update")))
-            }
+            Ok(other) => Err(Error::OutcomeUnknown(format!(
+                "unexpected response from the coordinator to an update: {other:?}"
+            ))),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
     }

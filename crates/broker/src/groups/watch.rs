@@ -76,7 +76,7 @@ impl GroupCoordinator {
         });
         let (members, unsettled) = members.unwrap_or_default();
         self.resume_rebalances(shard, unsettled);
-        tracing::info!(shard = %shard.id(), %term, members = members.len(), "coordinates groups");
+        tracing::info!(shard = %shard.id(), %term, members = members.len(), "became group coordinator");
         for (key, unrevoked) in members {
             self.local.memory.expect(&key, now);
             self.local.memory.arm_if_absent(Timer::Session(key.clone()), session);
@@ -149,7 +149,7 @@ impl GroupCoordinator {
             Ok(true) => self.local.memory.forget(&key),
             Ok(false) => {}
             Err(error) => {
-                tracing::warn!(group = %key.group, member = %key.member, %error, "member is not removed yet");
+                tracing::warn!(group = %key.group, member = %key.member, %error, "cannot remove the member yet");
                 if self.local.memory.arm_if_absent(timer, self.clock.monotonic().plus(AGAIN_AFTER)) {
                     self.local.nudge();
                 }

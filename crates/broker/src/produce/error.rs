@@ -21,10 +21,10 @@ pub enum Error {
     #[error(transparent)]
     Route(#[from] RouteError),
     /// Leadership went while the batch waited; it was not written.
-    #[error("node is no longer leader of the partition")]
+    #[error("node is no longer the leader of the partition")]
     LeaderMoved(Option<LeaderHint>),
     /// The partition takes no writes right now.
-    #[error("partition cannot take writes now: {0}")]
+    #[error("partition cannot accept writes now: {0}")]
     Unavailable(String),
     /// More bytes than the topic allows.
     #[error("batch has {bytes} bytes, limit {limit}")]
@@ -38,7 +38,7 @@ pub enum Error {
     #[error("batch header: {0}")]
     Header(&'static str),
     /// The checksum does not match the bytes.
-    #[error("batch crc32c is {said:#010x}, its bytes give {found:#010x}")]
+    #[error("batch crc32c is {said:#010x}, but the computed checksum is {found:#010x}")]
     Checksum {
         /// As in the batch.
         said: u32,
@@ -58,7 +58,7 @@ pub enum Error {
     #[error(transparent)]
     Overloaded(#[from] Overloaded),
     /// The replicas' disks are behind.
-    #[error("partition cannot take writes now: {why}")]
+    #[error("partition cannot accept writes now: {why}")]
     Behind {
         /// For people.
         why: String,
@@ -66,7 +66,7 @@ pub enum Error {
         retry_after: Duration,
     },
     /// No room on the disk.
-    #[error("disk of node is nearly full: {free} bytes free, limit {limit}")]
+    #[error("node's disk is nearly full: {free} bytes free, limit {limit}")]
     DiskFull {
         /// Bytes free.
         free: u64,
@@ -74,13 +74,13 @@ pub enum Error {
         limit: u64,
     },
     /// The time was over before the batch was proposed.
-    #[error("deadline passed before the batch was proposed")]
+    #[error("deadline exceeded before the batch was proposed")]
     TooLate,
     /// Decided by the partition itself.
     #[error("{0}")]
     Refused(Refusal),
     /// Proposed, but no outcome came in time: it is unknown.
-    #[error("no outcome within {0:?}, the batch may yet be appended")]
+    #[error("timed out after {0:?}; the batch may still be appended")]
     TimedOut(Duration),
     /// Proposed, then leadership was lost before the outcome was known.
     #[error("outcome unknown: {0}")]
@@ -115,7 +115,7 @@ impl Error {
             Self::Refused(Refusal::MessageIdsKnown { known }) => known
                 .iter()
                 .map(|known| {
-                    let message = format!("message id is known already, first at {}", known.first_offset);
+                    let message = format!("duplicate message id, first stored at {}", known.first_offset);
                     let failure = Failure::new(Reason::AlreadyExists, message);
                     RecordError { index: known.record, failure: failure.with("offset", known.first_offset) }
                 })

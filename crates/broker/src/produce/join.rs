@@ -49,7 +49,9 @@ impl Writer {
         if open.as_ref().is_some_and(|open| *open != holder.id) {
             // Whose it is, the caller may not know.
             let Holder { id, producer, .. } = &holder;
-            let message = format!("producer {producer} has another transaction open here, not one of {id}");
+            let message = format!(
+                "producer {producer} has an open transaction in this partition that does not belong to {id}"
+            );
             return Err(Error::Transaction(Box::new(Failure::new(Reason::InvalidTxnState, message))));
         }
         let joins = &self.transactions.local.joins;

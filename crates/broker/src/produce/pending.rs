@@ -127,7 +127,9 @@ impl InFlight {
                 Ok(Answer { base_offset, append_time, log_start, duplicate })
             }
             Ok(Outcome::AppendRefused(refusal)) => Err(Error::Refused(refusal)),
-            Ok(other) => Err(Error::OutcomeUnknown(format!("the partition answered {other:?} to an append"))),
+            Ok(other) => Err(Error::OutcomeUnknown(format!(
+                "unexpected response from the partition to an append: {other:?}"
+            ))),
             Err(ProposeError::NotLeader { leader }) => {
                 Err(Error::LeaderMoved(self.writer.routes().hint(leader)))
             }

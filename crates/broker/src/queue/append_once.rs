@@ -61,11 +61,15 @@ impl QueueManager {
                 }
                 Outcome::AppendRefused(Refusal::TooManyMessageIds { limit, .. }) if remembers => {
                     // To wait would hold up the queue for hours. A crash in this very moment may double a record.
-                    tracing::warn!(topic = %place.topic, limit, "more records than can be remembered are appended");
+                    tracing::warn!(topic = %place.topic, limit, "deduplication limit reached; appending records without deduplication");
                     remembers = false;
                 }
                 Outcome::AppendRefused(refusal) => return Err(Error::Remote(Box::new(refusal.describe()))),
-                other => return Err(Error::OutcomeUnknown(format!("the partition answered {other:?}"))),
+                other => {
+                    return Err(Error::OutcomeUnknown(format!(
+                        "unexpected response from the partition: {other:?}"
+                    )));
+                }
             }
         }
         Ok(())
@@ -98,7 +102,7 @@ impl QueueManager {
         let proposal = shard.propose(Command::Append(append), body.into());
         match tokio::time::timeout(self.config.forward_timeout, proposal).await {
             Ok(outcome) => outcome.map_err(refused),
-            Err(_) => Err(Error::OutcomeUnknown("no outcome in time".to_owned())),
+            Err(_) => Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
         }
     }
 

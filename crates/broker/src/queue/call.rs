@@ -182,7 +182,7 @@ impl QueueManager {
         loop {
             let answer = match self.leader_of(shard)? {
                 Some(node) => self.ask_queue(node, call.clone(), limit).await,
-                None => Err(Error::Unavailable("it has no leader now".to_owned())),
+                None => Err(Error::Unavailable("it currently has no leader".to_owned())),
             };
             match answer {
                 Err(error) if error.is_elsewhere() && self.clock.monotonic().since(begun) < limit => {
@@ -203,7 +203,7 @@ impl QueueManager {
             Some((_, _, placed)) => Ok(self.who_leads(placed)),
             // It was given out, and no topic has it any more.
             None if id < routes.next_shard => {
-                let why = "the record's partition does not exist any more";
+                let why = "the record's partition no longer exists";
                 let failure = Failure::new(Reason::UnknownTopicOrPartition, why).action(Action::Fail);
                 Err(Error::Remote(Box::new(failure)))
             }
@@ -214,5 +214,5 @@ impl QueueManager {
 
 /// A node that answers another question.
 pub(super) fn unexpected(answer: &dyn std::fmt::Debug) -> Error {
-    Error::OutcomeUnknown(format!("the partition's leader answered {answer:?}"))
+    Error::OutcomeUnknown(format!("unexpected response from the partition's leader: {answer:?}"))
 }

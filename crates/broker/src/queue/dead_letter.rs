@@ -136,7 +136,9 @@ impl QueueManager {
             Err(error) if error.describe().reason == Reason::AlreadyExists => {}
             Err(error) => return Err(error.into()),
         }
-        find().ok_or_else(|| Error::Unavailable(format!("topic {name} was made and is not known here yet")))
+        find().ok_or_else(|| {
+            Error::Unavailable(format!("topic {name} was created but is not yet known to this node"))
+        })
     }
 
     /// Counts dead letters, and makes their spans: from their death to now.
@@ -152,7 +154,7 @@ impl QueueManager {
             let cause = death.cause.name();
             self.metrics.queue_dead_letters.get_or_create(&CauseLabel { cause }).inc();
             tracing::info!(group = %queue.group, topic = %queue.place.topic, partition = %queue.place.partition,
-                %offset, cause, failures = state.failures, "record became a dead letter");
+                %offset, cause, failures = state.failures, "record dead-lettered");
             let parts = record::Parts::read(&letter.record).ok();
             let context = parts.and_then(|parts| Carried::read(parts.traceparent?).context());
             let Some(begun) = context.and_then(|context| self.tracer.begin(Some(context), 0.0)) else {

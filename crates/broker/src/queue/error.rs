@@ -34,7 +34,7 @@ pub enum Error {
     #[error("{0}")]
     Rules(Box<Refusal>),
     /// This node led the partition when the call began.
-    #[error("node is no longer leader of the partition")]
+    #[error("node is no longer the leader of the partition")]
     Moved,
     /// The worker has opened another stream for the partition since.
     #[error("worker has a newer stream for the partition")]
@@ -54,7 +54,9 @@ pub enum Error {
     #[error("group {0} is a consumer group, not a queue group")]
     OtherType(GroupId),
     /// The group is in use.
-    #[error("queue group {group} is in use: {workers} workers are connected, {records} records are in work")]
+    #[error(
+        "queue group {group} is in use: {workers} workers are connected, {records} records are in flight"
+    )]
     InUse {
         /// Which group.
         group: GroupId,

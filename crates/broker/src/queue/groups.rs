@@ -129,13 +129,13 @@ impl QueueManager {
         }
         let shards = self.shards_of(topics.into_iter())?;
         if shards.is_empty() {
-            let expected = "the topics that the group is to be made in";
+            let expected = "the topics in which to create the group";
             return Err(Error::invalid("group.topics", "", expected));
         }
         let policy = PolicyDto::from(&update.policy);
         let call = |shard| Call::Configure { group: update.group.clone(), shard, policy: policy.clone() };
         self.call_all(&shards, call).await?;
-        tracing::info!(group = %update.group, client = %context.client, "policy of queue group set");
+        tracing::info!(group = %update.group, client = %context.client, "queue group policy set");
         let found = self.get_queue_group(context, &update.group).await?;
         found.ok_or_else(|| Refusal::UnknownGroup(update.group.clone()).into())
     }
@@ -185,7 +185,9 @@ impl QueueManager {
             let call = PeerCall::Queue(Box::new(Call::Policy { group: group.clone(), shard }));
             match self.peers.ask_within::<_, Answer>(node, &call, NAME_CHECK_MAX).await {
                 Ok(Answer::Policy(policy)) => policy,
-                _ => return Err(Error::Unavailable(format!("node {node} does not tell the group's policy"))),
+                _ => {
+                    return Err(Error::Unavailable(format!("node {node} did not return the group's policy")));
+                }
             }
         };
         Ok(policy.map(Policy::from))

@@ -152,7 +152,7 @@ impl QueuePartition {
     /// Lets the leader hand out an open record that it has passed by. The record gets a new delivery id, because a
     /// worker may still have it.
     async fn find(self: Arc<Self>, missed: (Offset, LogIndex)) {
-        tracing::debug!(group = %self.group, offset = %missed.0, "an open record was passed by");
+        tracing::debug!(group = %self.group, offset = %missed.0, "an unsettled record was skipped");
         if self.settle_all(vec![released(missed)]).await.is_ok() {
             self.table.lock().look_again(missed.0);
             self.notify();
@@ -184,7 +184,7 @@ impl QueuePartition {
                     table.lose(lease.holder, offset, since);
                 }
                 Err(error) => {
-                    tracing::debug!(group = %self.group, %offset, %error, "a lease is not ended yet");
+                    tracing::debug!(group = %self.group, %offset, %error, "cannot expire a lease yet");
                 }
             }
         }

@@ -118,7 +118,11 @@ impl Filter {
 /// Refuses a group's name that stands for something else.
 pub(super) fn check_group(group: &GroupId) -> Result<(), Error> {
     if group.as_str() == LETTERS_GROUP {
-        return Err(Error::invalid("group_id", group.as_str(), "another name, this one is for dead letters"));
+        return Err(Error::invalid(
+            "group_id",
+            group.as_str(),
+            "a different name; this one is reserved for dead letters",
+        ));
     }
     Ok(())
 }

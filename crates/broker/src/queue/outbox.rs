@@ -29,7 +29,8 @@ impl QueuePartition {
     pub(super) async fn settle(self: &Arc<Self>, settlements: Vec<Settlement>) -> Vec<Answer> {
         let count = settlements.len();
         let Some(answers) = self.enqueue(settlements) else {
-            let full = || Err(Error::Full { what: "settlements wait at the partition", limit: WAITING_MAX });
+            let full =
+                || Err(Error::Full { what: "pending settlements for the partition", limit: WAITING_MAX });
             return (0..count).map(|_| full()).collect();
         };
         let stopping = |_| Err(Error::OutcomeUnknown("the node is stopping".to_owned()));

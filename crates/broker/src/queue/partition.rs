@@ -225,7 +225,7 @@ impl QueuePartition {
                 Ok(Ok(Applied::Queue(outcome))) => *outcome,
                 Ok(Ok(other)) => return Err(unexpected(&other)),
                 Ok(Err(error)) => return Err(refused(error)),
-                Err(_) => return Err(Error::OutcomeUnknown("no outcome in time".to_owned())),
+                Err(_) => return Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
             };
             match outcome {
                 Outcome::Settled(settled) => {

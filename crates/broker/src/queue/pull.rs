@@ -127,7 +127,7 @@ impl QueueManager {
             Box::pin(async move {
                 let limit = most + self.config.forward_timeout;
                 if let Err(error) = self.ask_queue(node, wait, limit).await {
-                    tracing::debug!(%node, %error, "a leader does not say when there are records");
+                    tracing::debug!(%node, %error, "cannot wait for records at a partition leader");
                     tokio::time::sleep(PAUSE).await;
                 }
             })
@@ -244,13 +244,13 @@ impl QueueManager {
         for (number, settlement) in settlements.into_iter().enumerate() {
             match DeliveryId::decode(&settlement.id) {
                 None => {
-                    let expected = "one that came with a record";
-                    let invalid = Error::invalid("delivery_id", "none of ours", expected);
+                    let expected = "an id that was delivered with a record";
+                    let invalid = Error::invalid("delivery_id", "malformed", expected);
                     answers[number] = Some(invalid.describe());
                 }
                 Some(id) if id.group != DeliveryId::of_group(group) => {
-                    let expected = "one that came with a record of this group";
-                    let invalid = Error::invalid("delivery_id", "of another group", expected);
+                    let expected = "an id that was delivered with a record of this group";
+                    let invalid = Error::invalid("delivery_id", "from another group", expected);
                     answers[number] = Some(invalid.describe());
                 }
                 Some(id) => {
@@ -289,7 +289,7 @@ pub(super) struct Waiting<'a>(&'a prometheus_client::metrics::gauge::Gauge);
 impl<'a> Waiting<'a> {
     fn enter(gauge: &'a prometheus_client::metrics::gauge::Gauge) -> Result<Self, Error> {
         if gauge.get() >= WAITING_MAX {
-            return Err(Error::Full { what: "workers wait on the node", limit: WAITING_MAX as usize });
+            return Err(Error::Full { what: "waiting workers on the node", limit: WAITING_MAX as usize });
         }
         gauge.inc();
         Ok(Self(gauge))

@@ -53,7 +53,7 @@ impl QueueManager {
                 if_settled.min(first_unsettled.unwrap_or(if_settled)).max(by_size.safe_end(shard));
             let log_start =
                 Some(log_start.min(progress.high_watermark)).filter(|to| *to > progress.log_start)?;
-            tracing::debug!(shard = %shard.id(), from = %progress.log_start, to = %log_start, "retention moves the log start");
+            tracing::debug!(shard = %shard.id(), from = %progress.log_start, to = %log_start, "retention advances the log start offset");
             Some(log_start)
         };
         let Some((trim, proposal)) = self.propose_log_start(shard, now, choose) else { return false };
@@ -61,7 +61,9 @@ impl QueueManager {
         self.runtime.spawn(async move {
             match proposal.await {
                 Ok(_) => core.report_dropped(&shard, &trim, DropCause::Size),
-                Err(error) => tracing::debug!(shard = %shard.id(), %error, "a trim waits for the next round"),
+                Err(error) => {
+                    tracing::debug!(shard = %shard.id(), %error, "trim postponed to the next round")
+                }
             }
         });
         true

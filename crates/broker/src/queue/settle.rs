@@ -57,7 +57,7 @@ impl QueueManager {
                 Err(error) => confirmed.clone().and(Err(error)),
                 Ok(None) => confirmed.clone(),
                 Ok(Some(_)) => {
-                    let no_answer = || Err(Error::OutcomeUnknown("there is no answer".to_owned()));
+                    let no_answer = || Err(Error::OutcomeUnknown("no response was received".to_owned()));
                     let settled = decided.next().unwrap_or_else(no_answer);
                     self.record_settlement(&queue, (id, said.outcome), &settled, (begun, trace));
                     settled.map(|_| ())

@@ -29,7 +29,7 @@ pub enum RouteError {
         asked: TopicId,
     },
     /// Another node leads, or no leader is known.
-    #[error("node is not leader of {topic} partition {partition}")]
+    #[error("node is not the leader of {topic} partition {partition}")]
     NotLeader {
         /// Which topic.
         topic: TopicName,
@@ -39,7 +39,7 @@ pub enum RouteError {
         leader: Option<LeaderHint>,
     },
     /// The caller's leader epoch is over.
-    #[error("leader epoch {asked} of {topic} partition {partition} is over, now {now}")]
+    #[error("leader epoch {asked} of {topic} partition {partition} is stale, the current epoch is {now}")]
     FencedEpoch {
         /// Which topic.
         topic: TopicName,
@@ -53,7 +53,9 @@ pub enum RouteError {
         leader: Option<LeaderHint>,
     },
     /// The caller knows a later leader epoch than this node.
-    #[error("leader epoch {asked} of {topic} partition {partition} is not known here, now {now}")]
+    #[error(
+        "leader epoch {asked} of {topic} partition {partition} is unknown to this node, whose epoch is {now}"
+    )]
     UnknownEpoch {
         /// Which topic.
         topic: TopicName,

@@ -21,7 +21,7 @@ impl TransactionCoordinator {
         self.serving().map_err(Error::Quarantined)?;
         let wait = context.remaining(self.clock.monotonic(), self.config.forward_timeout);
         let Some(shard) = self.coordinators(wait).await.and_then(|count| id.coordinator(count)) else {
-            let why = "coordinators are not placed yet".to_owned();
+            let why = "coordinators are not assigned to nodes yet".to_owned();
             return Err(Error::Loading { id: id.clone(), why });
         };
         self.ask_transaction_shard(context, shard, id, call).await
@@ -49,7 +49,7 @@ impl TransactionCoordinator {
                 tokio::select! {
                     answer = asked => answered(answer),
                     () = self.is_deposed(shard, node), if call.is_repeatable() => {
-                        Err(Error::OutcomeUnknown(format!("node {node} does not lead the coordinator any more")))
+                        Err(Error::OutcomeUnknown(format!("node {node} is no longer the coordinator's leader")))
                     }
                 }
             };
@@ -69,7 +69,7 @@ fn answered(answer: Result<PeerAnswer, forward::Error>) -> Result<Answer, Error>
     match answer? {
         PeerAnswer::Transaction(answer) => Ok(*answer),
         other @ PeerAnswer::Marked(_) => {
-            Err(Error::OutcomeUnknown(format!("the coordinator's node answered {other:?}")))
+            Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator's node: {other:?}")))
         }
     }
 }

@@ -208,7 +208,7 @@ impl TransactionCoordinator {
                 match traced(call.clone(), self.rule(id, &coordinator, command)).await {
                     Ok(Decided::Settled { complete: true }) => return,
                     Ok(_) => {}
-                    Err(error) => tracing::debug!(%id, %error, "a transaction's end is told again"),
+                    Err(error) => tracing::debug!(%id, %error, "retrying the completion of a transaction"),
                 }
             }
             tokio::time::sleep(pause).await;
@@ -245,7 +245,7 @@ impl TransactionCoordinator {
         for answer in join_all(calls).await {
             match answer {
                 Ok(shards) => told.extend(shards),
-                other => tracing::debug!(?other, "a transaction's end is told again"),
+                other => tracing::debug!(?other, "retrying the completion of a transaction"),
             }
         }
         told
@@ -279,7 +279,7 @@ impl TransactionCoordinator {
         match self.peers.ask(node, &PeerCall::Mark { marks }).await? {
             PeerAnswer::Marked(shards) => Ok(shards),
             other @ PeerAnswer::Transaction(_) => {
-                Err(admin::Error::OutcomeUnknown(format!("node {node} answered {other:?}")))
+                Err(admin::Error::OutcomeUnknown(format!("unexpected response from node {node}: {other:?}")))
             }
         }
     }
@@ -295,7 +295,7 @@ impl TransactionCoordinator {
             match self.groups.ask_coordinator(&Context::internal(), &group, call).await {
                 Ok(groups::Answer::TransactionEnded) => Some(group),
                 other => {
-                    tracing::debug!(%group, ?other, "a transaction's end is told again");
+                    tracing::debug!(%group, ?other, "retrying the completion of a transaction");
                     None
                 }
             }
@@ -314,11 +314,11 @@ impl TransactionCoordinator {
         let command = Command::TimeOut { id: id.clone(), epoch, now: self.clock.wall() };
         match self.rule(&id, &coordinator, command).await {
             Ok(Decided::TimedOut) => {
-                tracing::warn!(%id, %epoch, timeout_ms, "transaction took too long and is aborted");
+                tracing::warn!(%id, %epoch, timeout_ms, "transaction timed out and was aborted");
             }
             Ok(_) => {}
             Err(error) => {
-                tracing::warn!(%id, %error, "transaction that took too long is not aborted yet");
+                tracing::warn!(%id, %error, "cannot abort a timed-out transaction yet");
                 let at = self.clock.monotonic().plus(AGAIN_AFTER);
                 let mut state = self.local.state.lock();
                 if state.led.contains_key(&shard) {

@@ -23,7 +23,7 @@ pub enum Error {
         expected: String,
     },
     /// No producer holds or held this id.
-    #[error("transactional id {0} is not known")]
+    #[error("transactional id {0} is unknown")]
     NotFound(TransactionalId),
     /// The coordinator's leader is another node. Nothing was done.
     #[error("transactional id {id} is coordinated by another node")]
@@ -34,7 +34,7 @@ pub enum Error {
         leader: Option<LeaderHint>,
     },
     /// The id has no coordinator now. Nothing was done.
-    #[error("transactional id {id} has no coordinator now: {why}")]
+    #[error("coordinator of transactional id {id} is unavailable: {why}")]
     Loading {
         /// Which id.
         id: TransactionalId,

@@ -28,13 +28,13 @@ impl TransactionCoordinator {
             loop {
                 match self.rule(&nobody, &coordinator, Command::Forget { retention_ms, now }).await {
                     Ok(Decided::Forgotten { ids, more }) => {
-                        tracing::info!(%shard, ids, "transactional ids that were long idle are forgotten");
+                        tracing::info!(%shard, ids, "deleted expired transactional ids");
                         if !more {
                             break;
                         }
                     }
                     other => {
-                        tracing::warn!(%shard, ?other, "idle transactional ids are not forgotten yet");
+                        tracing::warn!(%shard, ?other, "cannot delete expired transactional ids yet");
                         break;
                     }
                 }

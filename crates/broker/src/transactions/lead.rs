@@ -135,7 +135,9 @@ impl TransactionCoordinator {
                 Call::Join { holder, partitions, groups } => {
                     self.join_once(&shard, holder, partitions, groups).await
                 }
-                other => Err(Error::OutcomeUnknown(format!("{other:?} is not waited with"))),
+                other => {
+                    Err(Error::OutcomeUnknown(format!("unexpected request on the waiting path: {other:?}")))
+                }
             };
             match answer {
                 Err(error) if error.is_concurrent() && !left().is_zero() => {}
@@ -165,7 +167,7 @@ impl TransactionCoordinator {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(self.transaction_away(id, error)),
             Err(_) => {
-                let why = "its majority did not answer in time".to_owned();
+                let why = "a majority of its replicas did not respond in time".to_owned();
                 Err(Error::Loading { id: id.clone(), why })
             }
         }
@@ -183,9 +185,11 @@ impl TransactionCoordinator {
             Ok(Ok(Applied::Transaction(outcome))) => {
                 outcome.answer.map_err(|refusal: Refusal| Error::Rules(Box::new(refusal)))
             }
-            Ok(Ok(other)) => Err(Error::OutcomeUnknown(format!("the coordinator answered {other:?}"))),
+            Ok(Ok(other)) => {
+                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+            }
             Ok(Err(error)) => Err(self.transaction_away(id, error)),
-            Err(_) => Err(Error::OutcomeUnknown("no outcome in time".to_owned())),
+            Err(_) => Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
         }
     }
 
@@ -217,7 +221,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 /// Looks at the transactions of a coordinator.
 pub(super) fn look<T>(shard: &Shard, look: impl FnOnce(&Rules) -> T) -> Result<T, Error> {
     let looked = shard.read(|state| state.coordinator().map(|coordinator| look(coordinator.transactions())));
-    looked.ok_or_else(|| Error::OutcomeUnknown(format!("shard {} is no coordinator", shard.id())))
+    looked.ok_or_else(|| Error::OutcomeUnknown(format!("shard {} is not a coordinator", shard.id())))
 }
 
 /// A transaction as people see it, by the node that decides it.
@@ -268,7 +272,7 @@ pub(super) fn check_timeout(asked: Option<Duration>) -> Result<u32, Error> {
 }
 
 pub(super) fn unexpected(answer: &Answer) -> Error {
-    Error::OutcomeUnknown(format!("the coordinator answered {answer:?}"))
+    Error::OutcomeUnknown(format!("unexpected response from the coordinator: {answer:?}"))
 }
 
 /// As its span is named.
@@ -282,5 +286,5 @@ const fn step(command: &Command) -> &'static str {
 }
 
 fn odd(answer: &Decided) -> Error {
-    Error::OutcomeUnknown(format!("the coordinator decided {answer:?}"))
+    Error::OutcomeUnknown(format!("unexpected decision from the coordinator: {answer:?}"))
 }

@@ -84,16 +84,15 @@ impl TransactionCoordinator {
         list.filter.parse::<Filter>()?;
         let after = match list.page_token.as_str() {
             "" => None,
-            token => Some(
-                TransactionalId::new(token)
-                    .map_err(|_| Error::invalid("page_token", token, "expected one that a page gave"))?,
-            ),
+            token => Some(TransactionalId::new(token).map_err(|_| {
+                Error::invalid("page_token", token, "expected the next_page_token of a previous response")
+            })?),
         };
         let size = if list.page_size == 0 { PAGE_DEFAULT } else { list.page_size.min(PAGE_MAX) };
         let coordinators: Vec<ShardId> = self.routes().coordinators.iter().map(|c| c.shard).collect();
         let nobody = TransactionalId::new("all").expect("it follows the rule of names");
         if coordinators.is_empty() {
-            let why = "coordinators are not placed yet".to_owned();
+            let why = "coordinators are not assigned to nodes yet".to_owned();
             return Err(Error::Loading { id: nobody, why });
         }
         // Each is asked for a whole page: all of it may be of one.

@@ -34,7 +34,7 @@ impl TransactionCoordinator {
                 match tokio::time::timeout(limit, proposal).await {
                     Ok(Ok(Outcome::TransactionEnded { .. })) => Some(mark.shard),
                     other => {
-                        tracing::debug!(shard = %mark.shard, %producer, ?other, "a transaction's end is not written yet");
+                        tracing::debug!(shard = %mark.shard, %producer, ?other, "cannot write a transaction marker yet");
                         None
                     }
                 }

@@ -172,7 +172,7 @@ impl Access {
         }
         let before = self.rule(principal, resource);
         if before.is_empty() && self.rules.values().map(BTreeMap::len).sum::<usize>() >= RULES_MAX {
-            return Err(Refusal::LimitReached { what: "access rules", limit: RULES_MAX as u64 });
+            return Err(Refusal::LimitReached { what: "ACLs", limit: RULES_MAX as u64 });
         }
         self.put_rule(principal, resource, before.and(operations), changes);
         Ok(Outcome::AccessSet)
@@ -273,7 +273,7 @@ impl Access {
         let resource: ResourcePattern = resource.parse().map_err(|_| row.bad_key())?;
         let operations: Operations = row.value()?;
         if operations.is_empty() {
-            return Err(Broken::new("an access rule allows nothing"));
+            return Err(Broken::new("an ACL has no operations"));
         }
         self.rules.entry(principal.to_owned()).or_default().insert(resource, operations);
         Ok(())

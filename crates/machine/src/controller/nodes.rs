@@ -58,7 +58,7 @@ impl Nodes {
 
     /// Adds the initial nodes.
     pub fn bootstrap(&mut self, specs: &[NodeSpec], changes: &mut ChangeSet) -> Result<(), Refusal> {
-        let expected = "expected at least one node, each once";
+        let expected = "expected at least one node and no duplicates";
         let ids: std::collections::BTreeSet<_> = specs.iter().map(|spec| spec.id).collect();
         if specs.is_empty() || ids.len() != specs.len() {
             return Err(invalid("nodes", list(specs.iter().map(|spec| spec.id)), expected));

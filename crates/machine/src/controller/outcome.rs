@@ -88,23 +88,23 @@ pub enum Refusal {
     /// The data directory belongs to another node id.
     #[error("store {store} belongs to node {owner}, not to node {given}")]
     StoreTaken { store: StoreId, owner: NodeId, given: NodeId },
-    #[error("node {node} is not known")]
+    #[error("node {node} is unknown")]
     NodeUnknown { node: NodeId },
     /// The node was removed permanently; its id is never used again.
     #[error("node {node} is retired, its id cannot be used again")]
     NodeRetired { node: NodeId },
     /// Move its replicas away first.
-    #[error("node {node} still carries {replicas} replicas")]
+    #[error("node {node} still hosts {replicas} replicas")]
     NodeInUse { node: NodeId, replicas: usize },
     #[error("{field} is {value}, {expected}")]
     Invalid { field: &'static str, value: String, expected: &'static str },
     #[error(transparent)]
     InvalidConfig(#[from] InvalidConfig),
-    #[error("{what} would be more than the limit {limit}")]
+    #[error("{what} would exceed the limit of {limit}")]
     LimitReached { what: &'static str, limit: u64 },
-    #[error("topic {name} exists")]
+    #[error("topic {name} already exists")]
     TopicExists { name: TopicName, topic: TopicId },
-    #[error("topic {topic} is not known")]
+    #[error("topic {topic} is unknown")]
     TopicUnknown { topic: TopicId },
     /// The number of partitions has changed since the command was planned.
     #[error("topic {topic} has {actual} partitions, expected {expected}")]
@@ -115,12 +115,12 @@ pub enum Refusal {
     #[error("replicas of shard {shard} are not where the plan expects them")]
     PlacementChanged { shard: ShardId },
     /// Levels never fall: state of the higher one may exist.
-    #[error("feature {name} has level {current}, it cannot fall to {given}")]
+    #[error("feature {name} has level {current} and cannot be lowered to {given}")]
     FeatureLevelFalls { name: String, current: u32, given: u32 },
-    #[error("token {id} is not known")]
+    #[error("token {id} is unknown")]
     TokenUnknown { id: TokenId },
     /// Ids are random, so this is another request's token.
-    #[error("token {id} exists")]
+    #[error("token {id} already exists")]
     TokenExists { id: TokenId },
 }
 

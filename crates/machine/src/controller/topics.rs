@@ -333,7 +333,7 @@ impl Topics {
             loaded += 1;
         }
         if loaded != self.shards.len() {
-            return Err(Broken::new("two shards carry the same partition"));
+            return Err(Broken::new("two shards hold the same partition"));
         }
         Ok(())
     }

@@ -223,7 +223,9 @@ impl Group {
             for (topic, partitions) in &member.holding.target {
                 for partition in partitions {
                     if let Some(other) = self.targets.insert((*topic, *partition), id.clone()) {
-                        return Err(format!("members {other} and {id} are both to own {topic}-{partition}"));
+                        return Err(format!(
+                            "members {other} and {id} are both assigned {topic}-{partition}"
+                        ));
                     }
                 }
             }

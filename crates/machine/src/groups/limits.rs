@@ -82,7 +82,7 @@ pub(super) fn check_topic_metadata(metadata: &TopicMetadata) -> Result<(), Refus
         metadata.topics.len().saturating_add(metadata.patterns.len()).saturating_add(metadata.gone.len());
     if things > TOPIC_METADATA_MAX {
         return Err(Refusal::LimitReached {
-            what: "topics and patterns seen at once",
+            what: "topics and patterns in one metadata update",
             limit: TOPIC_METADATA_MAX as u64,
         });
     }

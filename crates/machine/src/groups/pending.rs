@@ -168,7 +168,7 @@ impl Groups {
             return Err(Refusal::Invalid {
                 field: "epoch",
                 value,
-                expected: "expected one with a successor",
+                expected: "expected an epoch below the maximum",
             });
         };
         let key = (id.clone(), producer);

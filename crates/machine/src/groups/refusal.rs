@@ -23,7 +23,10 @@ pub enum Refusal {
         current: GroupEpoch,
     },
     /// The member owns the partition since a later epoch, or a seek moved it since.
-    #[error("partition {partition} of topic {topic} is assigned since epoch {assigned}, sent was {given}")]
+    #[error(
+        "partition {partition} of topic {topic} was assigned in epoch {assigned}, but the request \
+        has epoch {given}"
+    )]
     Stale {
         topic: TopicId,
         partition: PartitionId,
@@ -37,7 +40,7 @@ pub enum Refusal {
     /// Another member has this instance id and has not left.
     #[error("instance {instance} is held by member {holder}, which has not left")]
     InstanceHeld { instance: InstanceId, holder: MemberId },
-    #[error("assignor {name} is not known, expected \"uniform\" or \"range\"")]
+    #[error("assignor {name} is unknown, expected \"uniform\" or \"range\"")]
     UnsupportedAssignor {
         /// Escaped and cut.
         name: String,
@@ -50,10 +53,10 @@ pub enum Refusal {
     #[error("group {group} has members that subscribe to topic {topic}")]
     Subscribed { group: GroupId, topic: TopicName },
     /// The transaction has ended here, or the producer has begun a later one.
-    #[error("group {group} knows producer {producer} in epoch {current}, sent was {given}")]
+    #[error("producer {producer} has epoch {current} in group {group}, but the request has epoch {given}")]
     TransactionOver { group: GroupId, producer: ProducerId, given: ProducerEpoch, current: ProducerEpoch },
     /// The marker of this producer's earlier transaction has not arrived here yet.
-    #[error("group {group} still has offsets of producer {producer} in epoch {open}")]
+    #[error("group {group} still has pending offsets of producer {producer} in epoch {open}")]
     OlderTransactionOpen {
         group: GroupId,
         producer: ProducerId,
@@ -74,7 +77,7 @@ pub enum Refusal {
         value: String,
         expected: &'static str,
     },
-    #[error("{what} would be more than the limit {limit}")]
+    #[error("{what} would exceed the limit of {limit}")]
     LimitReached { what: &'static str, limit: u64 },
 }
 

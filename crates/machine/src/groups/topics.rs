@@ -287,7 +287,7 @@ impl Topics {
 
     pub fn load_known(&mut self, name: TopicName, known: Known) -> Result<(), String> {
         if known.info.as_ref().is_some_and(|info| info.partitions > TOPIC_MAX_PARTITIONS) {
-            return Err(format!("topic {name} has more partitions than there can be"));
+            return Err(format!("topic {name} has more partitions than the maximum"));
         }
         if let Some(info) = &known.info
             && let Some(other) = self.names.insert(info.id, name.clone())
@@ -308,10 +308,10 @@ impl Topics {
     /// An error names a topic or pattern without a subscriber: members and topics contradict each other.
     pub fn check_loaded(&self) -> Result<(), String> {
         if let Some(name) = self.known.keys().find(|name| !self.wanted(name)) {
-            return Err(format!("topic {name} is known and no member wants it"));
+            return Err(format!("topic {name} is tracked, but no member subscribes to it"));
         }
         match self.patterns.keys().find(|pattern| !self.by_pattern.contains_key(*pattern)) {
-            Some(pattern) => Err(format!("pattern {pattern:?} is known and no member has it")),
+            Some(pattern) => Err(format!("pattern {pattern:?} is tracked, but no member subscribes to it")),
             None => Ok(()),
         }
     }

@@ -12,7 +12,7 @@ const ROOM_RETRY: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// A producer with the same id and a newer epoch has appended.
-    #[error("producer {producer} has epoch {current} here, the batch has {given}")]
+    #[error("producer {producer} has epoch {current} in this partition, but the batch has epoch {given}")]
     InvalidProducerEpoch {
         producer: ProducerId,
         given: ProducerEpoch,
@@ -25,20 +25,29 @@ pub enum Refusal {
     #[error("producer {producer} sent sequence {given}, expected {expected}")]
     OutOfOrderSequence { producer: ProducerId, given: Sequence, expected: Sequence },
     /// Nothing is known of this producer, and the batch is not its first.
-    #[error("producer {producer} is not known here and sent sequence {given}, expected 0")]
+    #[error("producer {producer} is unknown to this partition and sent sequence {given}, expected 0")]
     ProducerStateExpired { producer: ProducerId, given: Sequence },
     /// The batch belongs to a transaction that is not open here, and that its coordinator has not confirmed.
-    #[error("producer {producer} has no transaction of epoch {epoch} here that its coordinator confirmed")]
+    #[error(
+        "producer {producer} has no transaction of epoch {epoch} in this partition that its \
+        coordinator confirmed"
+    )]
     NotInTransaction { producer: ProducerId, epoch: ProducerEpoch },
     /// The producer has an open transaction, and the batch does not belong to it.
-    #[error("producer {producer} has a transaction of epoch {open} open here, the batch is in none")]
+    #[error(
+        "producer {producer} has an open transaction of epoch {open} in this partition, but the \
+        batch is not transactional"
+    )]
     TransactionOpen {
         producer: ProducerId,
         /// The transaction's epoch.
         open: ProducerEpoch,
     },
     /// The marker of the producer's earlier transaction has not arrived here yet.
-    #[error("producer {producer} still has its transaction of epoch {open} open here, given was {given}")]
+    #[error(
+        "producer {producer} still has an open transaction of epoch {open} in this partition, but \
+        the request has epoch {given}"
+    )]
     OlderTransactionOpen {
         /// The producer of the batch or the transaction's end.
         producer: ProducerId,
@@ -57,14 +66,15 @@ pub enum Refusal {
     },
     /// No producer has been idle for long enough to make room for this one.
     #[error(
-        "partition remembers {limit} producers and none has been idle for 5 minutes, limit {limit} (broker.producers_max)"
+        "partition tracks {limit} producers and none has been idle for 5 minutes, limit {limit} \
+         (broker.producers_max)"
     )]
     TooManyProducers { limit: u32 },
     /// The batch would have got another offset than the expected one.
     #[error("the next offset is {actual}, expected {expected}")]
     OffsetConflict { expected: Offset, actual: Offset },
     /// Some of the batch's records are in the log, but not all of them, or not side by side.
-    #[error("{} of the batch's message ids are known already", known.len())]
+    #[error("{} of the batch's message ids are duplicates", known.len())]
     MessageIdsKnown {
         /// Which ones, in record order.
         known: Vec<KnownMessageId>,
@@ -78,7 +88,7 @@ pub enum Refusal {
         second: u32,
     },
     /// No room for the batch's message ids until older ones leave the window.
-    #[error("partition remembers {known} message ids, limit {limit}")]
+    #[error("partition tracks {known} message ids, limit {limit}")]
     TooManyMessageIds {
         /// Number of ids remembered now.
         known: usize,

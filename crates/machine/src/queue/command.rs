@@ -193,7 +193,7 @@ impl Field for End {
                 reason: Field::take(r)?,
                 delivered_at: Field::take(r)?,
             },
-            _ => return Err(Bad("an end of a hand-out unknown to this build")),
+            _ => return Err(Bad("a delivery outcome unknown to this build")),
         })
     }
 }

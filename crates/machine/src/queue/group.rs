@@ -196,7 +196,7 @@ impl Queue {
                     && self.settled.len() >= RANGES_MAX
                     && self.settled.grows_by(offset, offset.next())
                 {
-                    let what = "pieces of settled records of the group in the partition";
+                    let what = "ranges of settled records of the group in the partition";
                     return Err(Refusal::Full { what, limit: RANGES_MAX });
                 }
                 self.close((offset, offset.next()), touched);
@@ -296,7 +296,7 @@ impl Queue {
             return Err(if is_dead { Refusal::Dead { offset } } else { Refusal::Open { offset } });
         }
         if self.returned.len() >= RETURNED_MAX {
-            let what = "records of the group in the partition that came back";
+            let what = "returned records of the group in the partition";
             return Err(Refusal::Full { what, limit: RETURNED_MAX });
         }
         let start = self.head.start;
@@ -417,7 +417,7 @@ impl Queue {
         if is_sound {
             Ok(())
         } else {
-            Err(Broken::new(format!("queue group {id} contradicts its partition")))
+            Err(Broken::new(format!("queue group {id} is inconsistent with its partition")))
         }
     }
 }

@@ -43,13 +43,13 @@ pub enum Refusal {
     #[error("queue group {0} does not exist in the partition")]
     UnknownGroup(GroupId),
     /// The record was handed out again since, or came back.
-    #[error("record {offset} is not in work under this delivery id any more")]
+    #[error("record {offset} is no longer in flight under this delivery id")]
     Stale {
         /// The record.
         offset: Offset,
     },
     /// A worker settled the record, or an operator did.
-    #[error("record {offset} is settled already, by this worker or another")]
+    #[error("record {offset} is already settled, by this worker or another")]
     Settled {
         /// The record.
         offset: Offset,
@@ -73,7 +73,7 @@ pub enum Refusal {
         offset: Offset,
     },
     /// A bound of the partition is reached.
-    #[error("{what} would be more than the limit {limit}")]
+    #[error("{what} would exceed the limit of {limit}")]
     Full {
         /// Of what there are too many.
         what: &'static str,

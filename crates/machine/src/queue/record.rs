@@ -74,6 +74,6 @@ impl Field for Cause {
 
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
         let number = u8::take(reader)?;
-        Self::ALL.into_iter().find(|cause| *cause as u8 == number).ok_or(Bad("a cause of no known number"))
+        Self::ALL.into_iter().find(|cause| *cause as u8 == number).ok_or(Bad("a cause unknown to this build"))
     }
 }

@@ -9,11 +9,12 @@ pub enum Refusal {
     #[error("transactional id {id} does not exist")]
     Unknown { id: TransactionalId },
     /// The id was idle for so long that it was forgotten: the producer has to ask for a new identity.
-    #[error("transactional id {id} is not known (any more), its producer starts anew")]
+    #[error("transactional id {id} is unknown or has expired; initialize the producer again")]
     Forgotten { id: TransactionalId },
     /// A newer holder has the id.
     #[error(
-        "transactional id {id} is held by producer {producer} since epoch {since}, sent was producer {given} epoch {epoch}"
+        "transactional id {id} is held by producer {producer} since epoch {since}, but the request has \
+         producer {given} epoch {epoch}"
     )]
     Fenced {
         id: TransactionalId,
@@ -24,10 +25,10 @@ pub enum Refusal {
         since: ProducerEpoch,
     },
     /// The epoch belongs to a transaction that has ended, or to none that ever began.
-    #[error("transactional id {id} is in epoch {current}, sent was {given}")]
+    #[error("transactional id {id} is in epoch {current}, but the request has epoch {given}")]
     WrongEpoch { id: TransactionalId, given: ProducerEpoch, current: ProducerEpoch },
     /// The coordinator aborted the transaction because it took too long.
-    #[error("transaction of {id} in epoch {epoch} took more than {timeout_ms} ms and was aborted")]
+    #[error("transaction of {id} in epoch {epoch} exceeded its timeout of {timeout_ms} ms and was aborted")]
     TimedOut { id: TransactionalId, epoch: ProducerEpoch, timeout_ms: u32 },
     /// An operator aborted the transaction.
     #[error("transaction of {id} in epoch {epoch} was aborted by an operator")]
@@ -44,7 +45,7 @@ pub enum Refusal {
     NoProducerId { id: TransactionalId },
     #[error("{field} is {value}, expected {expected}")]
     Invalid { field: &'static str, value: u64, expected: &'static str },
-    #[error("{what} would be more than the limit {limit}")]
+    #[error("{what} would exceed the limit of {limit}")]
     LimitReached { what: &'static str, limit: usize },
 }
 

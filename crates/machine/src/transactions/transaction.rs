@@ -168,7 +168,7 @@ impl Field for State {
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
         let number = u8::take(reader)?;
         let state = Self::ALL.into_iter().find(|state| *state as u8 == number);
-        state.ok_or(Bad("a state of a transaction unknown to this build"))
+        state.ok_or(Bad("a transaction state unknown to this build"))
     }
 }
 
@@ -180,7 +180,7 @@ impl Field for Cause {
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
         let number = u8::take(reader)?;
         let cause = Self::ALL.into_iter().find(|cause| *cause as u8 == number);
-        cause.ok_or(Bad("an end of a transaction unknown to this build"))
+        cause.ok_or(Bad("a transaction outcome unknown to this build"))
     }
 }
 

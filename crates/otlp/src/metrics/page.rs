@@ -10,7 +10,7 @@ pub(super) use sample::{Exemplar, Label, Sample};
 
 /// A line that is not understood.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {number} of the metrics page is not understood, {why}: {text:?}")]
+#[error("cannot parse line {number} of the metrics page, {why}: {text:?}")]
 pub struct Broken {
     /// From 1.
     pub number: usize,
@@ -117,14 +117,14 @@ pub(super) fn read(page: &str) -> Result<Vec<Family<'_>>, Broken> {
 fn begin<'a>(line: Line<'a>, told: &'a str, lines: &mut Lines<'a>) -> Result<Family<'a>, Broken> {
     let (name, help) = told.split_once(' ').ok_or_else(|| line.broken("expected a name and a text"))?;
     if !is_name(name) {
-        return Err(line.broken(format!("{name:?} is no name")));
+        return Err(line.broken(format!("{name:?} is not a valid name")));
     }
     let line = lines.next()?;
     let told =
         line.text.strip_prefix("# TYPE ").ok_or_else(|| line.broken("expected # TYPE after # HELP"))?;
     let word = about(line, told, name)?;
     let kind = Kind::of(word)
-        .ok_or_else(|| line.broken(format!("{word:?} is none of counter, gauge, histogram, info")))?;
+        .ok_or_else(|| line.broken(format!("{word:?} is not one of counter, gauge, histogram, info")))?;
     Ok(Family { name, help, unit: "", kind, samples: Vec::new() })
 }
 

@@ -143,5 +143,5 @@ async fn a_collector_that_hangs_or_is_gone_costs_a_bounded_time() {
     }
     let (_, hanging) = (&listener, format!("http://{}", listener.local_addr().unwrap()));
     let why = collector(&hanging).export(&Registry::default()).await.unwrap_err();
-    assert!(why.contains("no answer within"), "{why}");
+    assert!(why.contains("no response within"), "{why}");
 }

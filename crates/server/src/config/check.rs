@@ -53,7 +53,7 @@ fn check_collector(key: &str, endpoint: &str) -> Result<(), InvalidConfig> {
         .parse::<http::Uri>()
         .is_ok_and(|uri| uri.scheme_str() == Some("http") && uri.authority().is_some());
     if !endpoint.is_empty() && !is_uri {
-        return Err(invalid(key, format!("{endpoint:?}"), "http://host:port, or nothing"));
+        return Err(invalid(key, format!("{endpoint:?}"), "http://host:port, or an empty string"));
     }
     Ok(())
 }
@@ -117,7 +117,7 @@ impl Config {
             return Err(invalid(
                 "initial_nodes",
                 format!("a list without node {me}"),
-                "this node's own entry too",
+                "an entry for this node",
             ));
         }
         for (place, node) in self.initial_nodes.iter().enumerate() {
@@ -125,10 +125,10 @@ impl Config {
                 return Err(invalid("initial_nodes.node_id", node.node_id, "1 to 2147483647"));
             }
             if self.initial_nodes[..place].iter().any(|other| other.node_id == node.node_id) {
-                return Err(invalid("initial_nodes.node_id", node.node_id, "each id once"));
+                return Err(invalid("initial_nodes.node_id", node.node_id, "unique ids"));
             }
             if self.initial_nodes[..place].iter().any(|other| other.peer == node.peer) {
-                return Err(invalid("initial_nodes.peer", &node.peer, "each address once"));
+                return Err(invalid("initial_nodes.peer", &node.peer, "unique addresses"));
             }
         }
         Ok(())
@@ -155,7 +155,8 @@ impl Config {
                 return Err(invalid(key, format!("{address:?}"), expected));
             };
             if is_told && (port == 0 || listens_everywhere(address)) {
-                let expected = "host:port as others reach the node; listen is where it listens";
+                let expected =
+                    "the host:port at which other hosts reach the node; the bind address belongs in listen";
                 return Err(invalid(key, format!("{address:?}"), expected));
             }
         }
@@ -242,7 +243,7 @@ impl Config {
         let connections = limits.receive_bytes.0 / u64::from(least);
         if u64::from(limits.connections) > connections {
             let expected = format!(
-                "at most {connections}: each may send {} ahead, and limits.receive_bytes is {}",
+                "at most {connections}: each connection may buffer {}, and limits.receive_bytes is {}",
                 ByteSize(u64::from(least)),
                 limits.receive_bytes
             );

@@ -47,14 +47,14 @@ pub(super) fn read(file: &Path) -> Result<Vec<Given>, String> {
 
 /// `:12: not TOML: …`.
 fn not_toml(lines: &Lines<'_>, error: &toml::de::Error) -> String {
-    let Some(span) = error.span() else { return format!(": not TOML: {}", error.message()) };
+    let Some(span) = error.span() else { return format!(": invalid TOML: {}", error.message()) };
     let line = lines.number(span.start);
     let lookalike = lines.text(line).chars().find(|letter| LOOKALIKES.contains(letter));
     let hint = lookalike.map_or_else(String::new, |letter| {
         let code = u32::from(letter);
-        format!("; the line has {letter:?} (U+{code:04X}), write a plain quote or blank instead")
+        format!("; the line contains {letter:?} (U+{code:04X}), use an ASCII quote or space instead")
     });
-    format!(":{line}: not TOML: {}{hint}", error.message())
+    format!(":{line}: invalid TOML: {}{hint}", error.message())
 }
 
 /// Puts in the line of each key.

@@ -169,13 +169,13 @@ fn lowercase(value: &Value) -> Value {
 fn whole_path(value: &Value, home: Option<&str>) -> Result<Value, &'static str> {
     let Some(path) = value.as_str() else { return Ok(value.clone()) };
     if path.starts_with('$') {
-        return Err("variables are not replaced here, write the whole path");
+        return Err("variables are not expanded, use the full path");
     }
     let Some(rest) = path.strip_prefix('~') else { return Ok(value.clone()) };
     if !rest.is_empty() && !rest.starts_with('/') {
-        return Err("only ~/ is known, write the whole path");
+        return Err("only ~/ is expanded, use the full path");
     }
-    let home = home.filter(|home| !home.is_empty()).ok_or("HOME is not set, write the whole path")?;
+    let home = home.filter(|home| !home.is_empty()).ok_or("HOME is not set, use the full path")?;
     Ok(Value::String(format!("{}{rest}", home.trim_end_matches('/'))))
 }
 
@@ -191,7 +191,7 @@ fn unknown(given: &Given, defaults: &Table) -> String {
         Some(known) => format!("; did you mean {known}?"),
         None => beside(key, defaults).unwrap_or_default(),
     };
-    format!("{place}: {shown} is no setting{hint}")
+    format!("{place}: {shown} is not a setting{hint}")
 }
 
 /// What the table has that the key was put in.

@@ -187,24 +187,24 @@ fn errors_name_the_line_the_value_and_what_to_do() {
     for (text, said) in [
         (
             "\n[limits]\nconections = 5",
-            ":3: limits.conections is no setting; did you mean limits.connections?",
+            ":3: limits.conections is not a setting; did you mean limits.connections?",
         ),
-        ("Node_ID = 5", ":1: Node_ID is no setting; did you mean node_id?"),
-        ("connections = 5", ":1: connections is no setting; did you mean limits.connections?"),
-        ("colour = 5", ":1: colour is no setting"),
-        ("[tls]\ncafile = \"a\"", ":2: tls.cafile is no setting; tls has ca, certificate, key, require"),
-        ("[TLS]\nca = \"a\"", ":1: TLS is no setting; did you mean tls?"),
+        ("Node_ID = 5", ":1: Node_ID is not a setting; did you mean node_id?"),
+        ("connections = 5", ":1: connections is not a setting; did you mean limits.connections?"),
+        ("colour = 5", ":1: colour is not a setting"),
+        ("[tls]\ncafile = \"a\"", ":2: tls.cafile is not a setting; tls has ca, certificate, key, require"),
+        ("[TLS]\nca = \"a\"", ":1: TLS is not a setting; did you mean tls?"),
         ("limits = 5", ":1: limits is a table, not a setting: write [limits] above its settings"),
         ("[limits]\ndeadline = \"7 parsecs\"", ":2: limits.deadline is \"7 parsecs\": duration"),
         ("[limits]\nmessage_bytes = \"10 MB\"", ":2: limits.message_bytes is \"10 MB\": size"),
         ("[limits]\nconnections = 10.5", ":2: limits.connections is 10.5: "),
         ("rack = 1.10", ":1: rack is 1.1: "),
         ("initial_nodes = [\n{ id = 1 }]", ":1: initial_nodes is "),
-        ("data_dir = \"~bob/data\"", ":1: data_dir is \"~bob/data\": only ~/ is known, write the whole path"),
-        ("data_dir = \"$HOME/data\"", ":1: data_dir is \"$HOME/data\": variables are not replaced here"),
-        ("node_id = 1\nnode_id = 2", ":2: not TOML: duplicate key"),
-        ("node_id = 1\nrack = \u{201c}a\u{201d}", ":2: not TOML: "),
-        ("node_id = 1\nrack = \u{201c}a\u{201d}", "(U+201C), write a plain quote or blank instead"),
+        ("data_dir = \"~bob/data\"", ":1: data_dir is \"~bob/data\": only ~/ is expanded, use the full path"),
+        ("data_dir = \"$HOME/data\"", ":1: data_dir is \"$HOME/data\": variables are not expanded"),
+        ("node_id = 1\nnode_id = 2", ":2: invalid TOML: duplicate key"),
+        ("node_id = 1\nrack = \u{201c}a\u{201d}", ":2: invalid TOML: "),
+        ("node_id = 1\nrack = \u{201c}a\u{201d}", "(U+201C), use an ASCII quote or space instead"),
         (&SOUND.replace("= 10", "= 0"), ":10: limits.connections is 0, expected at least 1"),
         (
             &SOUND.replace("127.0.0.1:7502", "https://node-2:7502"),
@@ -305,7 +305,10 @@ fn an_openid_provider_is_set_as_a_whole_and_its_keys_are_looked_at() {
     ];
     assert!(refused(&whole[..2]).starts_with("auth.openid.audience: not set"));
     let told = refused(&whole);
-    assert!(told.starts_with(&format!("--set: auth.openid.keys: {path}: is no JSON Web Key Set")), "{told}");
+    assert!(
+        told.starts_with(&format!("--set: auth.openid.keys: {path}: is not a JSON Web Key Set")),
+        "{told}"
+    );
 }
 
 #[test]
@@ -330,7 +333,7 @@ fn files_of_tls_are_looked_at_with_the_settings_that_name_them() {
     assert!(printed.contains(&key) && !printed.contains("PRIVATE KEY"), "{printed}");
 
     let refused = checked(&whole[..2]).unwrap_err();
-    assert!(refused.starts_with("tls.ca: not set, and TLS needs "), "{refused}");
+    assert!(refused.starts_with("tls.ca: not set, but TLS requires "), "{refused}");
     let refused = checked(&[whole[0], ("tls.key", "/no/such.key"), whole[2]]).unwrap_err();
     assert!(refused.starts_with("--set: tls.key: /no/such.key: No such file"), "{refused}");
     let refused = checked(&[whole[3]]).unwrap_err();

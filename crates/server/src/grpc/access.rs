@@ -14,7 +14,10 @@ use std::time::Duration;
 /// A new token: the whole for its user, and what the cluster is to know.
 pub(super) fn new_token(lifetime: Option<Duration>) -> Result<(Token, NewToken), Invalid> {
     if lifetime.is_some_and(|lifetime| lifetime.is_zero()) {
-        return Err(Invalid::new("lifetime", "is 0s, expected more, or nothing for a token without an end"));
+        return Err(Invalid::new(
+            "lifetime",
+            "is 0s, expected a positive duration; omit it for a token that never expires",
+        ));
     }
     let token = Token::random();
     let new = NewToken { id: token.id(), hash: hash(&token), lifetime };
@@ -40,7 +43,7 @@ pub(super) fn list(filter: &str, size: i32, page_token: String) -> Result<ListAc
 
 pub(super) fn quota(wire: v1::Quota) -> Result<(String, Quota), Invalid> {
     if !wire.client_id.is_empty() {
-        let why = "is not supported: a quota is for all clients of a principal";
+        let why = "is not supported: a quota applies to all clients of a principal";
         return Err(Invalid { reason: Reason::UnsupportedVersion, ..Invalid::new("quota.client_id", why) });
     }
     let quota = Quota {
@@ -63,7 +66,7 @@ pub(super) fn quota_to_wire((principal, quota): (String, Quota)) -> v1::Quota {
 
 pub(super) fn rule(acl: v1::Acl) -> Result<Rule, Invalid> {
     if acl.deny {
-        let why = "is not supported: what no rule allows is refused";
+        let why = "is not supported: anything that no ACL allows is denied";
         return Err(Invalid { reason: Reason::UnsupportedVersion, ..Invalid::new("acl.deny", why) });
     }
     let (resource, operations) = (resource(acl.resource_type, &acl.resource)?, operations(&acl.operations)?);
@@ -73,7 +76,9 @@ pub(super) fn rule(acl: v1::Acl) -> Result<Rule, Invalid> {
 /// What is taken from a rule: the operations named, or all.
 pub(super) fn rule_to_delete(wire: &v1::DeleteAclRequest) -> Result<Rule, Invalid> {
     let rule = Rule::from_id(&wire.acl_id);
-    let rule = rule.ok_or_else(|| Invalid::new("acl_id", "is none that CreateAcl or ListAcls gave"))?;
+    let rule = rule.ok_or_else(|| {
+        Invalid::new("acl_id", "is not a valid ACL id; CreateAcl and ListAcls return the ids")
+    })?;
     if wire.operations.is_empty() {
         return Ok(rule);
     }

@@ -76,7 +76,7 @@ impl AdminTokens {
         }
         // Whoever sets the token instead of its file must not find it in the log.
         if file.to_str().is_some_and(|text| Token::parse(text).is_some()) {
-            return Err("has a token, expected the path of a file with tokens".to_owned());
+            return Err("contains a token, expected the path of a token file".to_owned());
         }
         read(file).map(Self).map_err(|why| format!("{}: {why}", file.display()))
     }
@@ -92,12 +92,13 @@ fn read(file: &Path) -> Result<Arc<[TokenHash]>, String> {
     let lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
     // What a line has may be a secret with a slip, so it is not shown.
     let token = |(number, line): (usize, &str)| {
-        Token::parse(line)
-            .ok_or_else(|| format!("line {number} is no token; `flotilla token generate` makes one"))
+        Token::parse(line).ok_or_else(|| {
+            format!("line {number} is not a valid token; create one with `flotilla token generate`")
+        })
     };
     let tokens = lines.map(token).collect::<Result<Vec<Token>, String>>()?;
     if tokens.is_empty() {
-        return Err("has no token; `flotilla token generate` makes one".to_owned());
+        return Err("contains no token; create one with `flotilla token generate`".to_owned());
     }
     Ok(tokens.iter().map(hash).collect())
 }
@@ -242,12 +243,15 @@ mod tests {
         assert!(!AdminTokens::read(&Auth::default()).unwrap().has(&hash(&one)), "no file, no administrator");
         let cut = &one.reveal()[..80];
         let refused = tokens(cut).unwrap_err();
-        assert!(refused.contains("line 1 is no token") && !refused.contains(&cut[30..]), "{refused}");
-        assert!(tokens("\n").unwrap_err().contains("has no token"));
+        assert!(
+            refused.contains("line 1 is not a valid token") && !refused.contains(&cut[30..]),
+            "{refused}"
+        );
+        assert!(tokens("\n").unwrap_err().contains("contains no token"));
         let missing = Auth { admin_token_file: "/no/such.token".into(), ..Auth::default() };
         assert!(AdminTokens::read(&missing).unwrap_err().starts_with("/no/such.token: No such file"));
         let pasted = Auth { admin_token_file: one.reveal().into(), ..Auth::default() };
         let refused = AdminTokens::read(&pasted).unwrap_err();
-        assert_eq!(refused, "has a token, expected the path of a file with tokens");
+        assert_eq!(refused, "contains a token, expected the path of a token file");
     }
 }

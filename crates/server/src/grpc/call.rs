@@ -111,8 +111,10 @@ impl Calls {
             }
             Ok(Err(error)) => error.describe(),
             Err(_) => {
-                let failure =
-                    Failure::new(Reason::RequestTimedOut, format!("{call} was not done before its deadline"));
+                let failure = Failure::new(
+                    Reason::RequestTimedOut,
+                    format!("{call} did not complete before its deadline"),
+                );
                 if changes == Changes::State { failure.outcome_unknown() } else { failure }
             }
         };

@@ -15,7 +15,7 @@ pub async fn answer(request: Request<axum::body::Body>) -> Response<axum::body::
     let status = if LATER.contains(&service) {
         status::comes_later(&shown, "")
     } else {
-        tonic::Status::unimplemented(format!("there is no call {shown}"))
+        tonic::Status::unimplemented(format!("unknown method {shown}"))
     };
     status.into_http::<tonic::body::Body>().map(axum::body::Body::new).into_response()
 }

@@ -71,9 +71,9 @@ pub fn from_error(error: &impl Describe) -> Status {
 /// A call that this version does not have.
 pub fn comes_later(call: &str, instead: &str) -> Status {
     let message = if instead.is_empty() {
-        format!("{call} comes in a later version")
+        format!("{call} is not implemented in this version")
     } else {
-        format!("{call} comes in a later version, {instead}")
+        format!("{call} is not implemented in this version, {instead}")
     };
     from_failure(&Failure::new(Reason::UnsupportedVersion, message).with("call", call))
 }

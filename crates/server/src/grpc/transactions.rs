@@ -169,7 +169,7 @@ fn claim(id: Option<i64>, epoch: Option<i64>) -> Result<Option<(ProducerId, Prod
         (Some(id), Some(epoch)) => {
             Ok(Some((ProducerId(count("producer_id", id)?), ProducerEpoch(count("producer_epoch", epoch)?))))
         }
-        _ => Err(Invalid::new("producer_id", "comes with producer_epoch, or neither of the two")),
+        _ => Err(Invalid::new("producer_id", "and producer_epoch must both be set or both be omitted")),
     }
 }
 

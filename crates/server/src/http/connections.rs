@@ -19,8 +19,8 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// What plain HTTP gets here. The status tells a health check that the node lives.
 const TLS_WANTED: &[u8] =
-    b"HTTP/1.1 426 Upgrade Required\r\nUpgrade: TLS/1.2\r\nConnection: Upgrade, close\r\n\
-    Content-Type: text/plain\r\nContent-Length: 28\r\n\r\nthis port wants https://...\n";
+    b"HTTP/1.1 426 Upgrade Required\r\nUpgrade: TLS/1.2\r\nConnection: Upgrade, close\r\nContent-Type: \
+        text/plain\r\nContent-Length: 28\r\n\r\nthis port requires https://\n";
 
 /// Accepts connections until `stop`. Beyond `limit` it closes the oldest one, not the newest: idle connections must not lock
 /// out a liveness probe.
@@ -44,7 +44,7 @@ pub(super) async fn serve(
         let (stream, remote) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(listener = "http", "cannot accept: {error}");
+                tracing::warn!(listener = "http", "cannot accept a connection: {error}");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }

@@ -53,7 +53,7 @@ impl Exclusion {
         if !matches!(self, Self::NotMember { .. })
             && let Err(error) = files::write(&data_dir.join(FILE), &format!("{store}\n{why}\n"))
         {
-            tracing::error!("the quarantine may not outlast a restart: {error}");
+            tracing::error!("the quarantine may not survive a restart: {error}");
         }
         why
     }

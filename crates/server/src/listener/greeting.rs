@@ -74,8 +74,8 @@ fn log(shared: &Shared, remote: SocketAddr, why: &str) {
     let from = remote.ip();
     tracing::warn!(
         %from,
-        "refused a node: {why}; each needs a certificate of an authority that the others have in tls.ca, and \
-         tls.require = \"none\" while some have none"
+        "refused a node: {why}; every node needs a certificate signed by a CA in the other nodes' \
+         tls.ca; set tls.require = \"none\" until all have one"
     );
 }
 

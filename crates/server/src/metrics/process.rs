@@ -34,13 +34,13 @@ impl Collector for Process {
         let cpu = Duration::new(cpu.tv_sec.max(0).unsigned_abs(), cpu.tv_nsec.max(0) as u32);
         let (seconds, bytes) = (Unit::Seconds, Unit::Bytes);
         let cpu = ConstCounter::new(cpu.as_secs_f64());
-        show("process_cpu", "Processor time of all threads", Some(&seconds), &cpu)?;
+        show("process_cpu", "CPU time of all threads", Some(&seconds), &cpu)?;
         let started = ConstGauge::new(self.started.as_secs_f64());
-        show("process_start_time", "When the process started, since 1970", Some(&seconds), &started)?;
+        show("process_start_time", "Start time of the process as Unix time", Some(&seconds), &started)?;
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let memory = [
-            ("process_resident_memory", "Memory in use, with what is mapped", "VmRSS:"),
-            ("process_virtual_memory", "Addresses in use", "VmSize:"),
+            ("process_resident_memory", "Resident memory, including mapped files", "VmRSS:"),
+            ("process_virtual_memory", "Virtual memory size", "VmSize:"),
         ];
         for (name, help, line) in memory {
             if let Some(size) = size(&status, line) {
@@ -53,7 +53,7 @@ impl Collector for Process {
             show("process_open_fds", "Open file descriptors", None, &ConstGauge::new(open))?;
         }
         if let Some(most) = getrlimit(Resource::Nofile).current {
-            show("process_max_fds", "Most file descriptors it may open", None, &ConstGauge::new(most))?;
+            show("process_max_fds", "Maximum number of open file descriptors", None, &ConstGauge::new(most))?;
         }
         Ok(())
     }

@@ -122,7 +122,8 @@ pub(super) async fn start(mut config: Config, startup: Startup) -> Result<Node, 
     if config.initial_nodes.is_empty() && addresses.client.ip().is_unspecified() {
         tracing::warn!(
             client = own.client,
-            "clients are told this address, which leads to the node on its own machine only: initial_nodes says where others reach it"
+            "the advertised client address is reachable only from this host: set an address that other \
+             hosts can reach in initial_nodes"
         );
     }
     let listed =
@@ -302,13 +303,15 @@ fn why_exposed(config: &Config, at: &Addresses) -> Option<&'static str> {
     let is_near = |address: SocketAddr| address.ip().to_canonical().is_loopback();
     if !asks_clients(config) && !is_near(at.client) {
         return Some(
-            "whoever reaches this node may do everything, without saying who they are: auth.mode = \"required\" changes that",
+            "authentication is not required and other hosts can reach the client port; set auth.mode = \
+             \"required\"",
         );
     }
     // What nodes ask each other needs no rule.
     let knows_nodes = config.tls.is_on() && config.tls.require != Require::None;
     (!knows_nodes && !is_near(at.peer)).then_some(
-        "whoever reaches the port for nodes may do everything, as if it were a node: TLS changes that, unless tls.require is \"none\"",
+        "other hosts can reach the peer port and act as a node without authentication; enable TLS, with \
+         tls.require other than \"none\"",
     )
 }
 
@@ -405,7 +408,7 @@ mod tests {
                 config.tls = flotilla_tls::Config { certificate: "node.crt".into(), require, ..config.tls };
             }
             let at = Addresses { client, peer, http: far };
-            why_exposed(&config, &at).map(|why| why.starts_with("whoever reaches this node"))
+            why_exposed(&config, &at).map(|why| why.starts_with("authentication is not required"))
         };
         let (clients, nodes) = (Some(true), Some(false));
         for mode in [AuthMode::Off, AuthMode::Optional] {

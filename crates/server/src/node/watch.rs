@@ -26,7 +26,7 @@ pub(super) async fn readiness(broker: Arc<Broker>, pages: Pages, health: HealthR
             },
             None => Readiness::Not(match broker.controller_error() {
                 Some(why) => format!("this node's replica of the controller has stopped: {why}"),
-                None => "the cluster's controller has no leader that this node can reach".to_owned(),
+                None => "the cluster's controller has no leader that is reachable from this node".to_owned(),
             }),
         };
         if pages.set(readiness.clone()) {

@@ -99,7 +99,7 @@ impl Link {
     pub(super) fn moved_to(&self, endpoint: &str) {
         let mut known = self.endpoint.lock();
         if *known != endpoint {
-            tracing::info!(peer = %self.peer, from = %known, to = endpoint, "peer moved");
+            tracing::info!(peer = %self.peer, from = %known, to = endpoint, "peer address changed");
             endpoint.clone_into(&mut known);
         }
     }
@@ -395,15 +395,16 @@ impl Keeper {
             let packets = self.packets(queue, labels.clone()).take_until(ended);
             let mut receipts = client.exchange(packets).await.map_err(told)?.into_inner();
             let receipt = receipts.message().await.map_err(told)?;
-            let hello =
-                receipt.and_then(|receipt| receipt.hello).ok_or("the peer did not answer the hello")?;
+            let hello = receipt
+                .and_then(|receipt| receipt.hello)
+                .ok_or("the peer did not respond to the handshake")?;
             let expected = |node: NodeId| node == self.peer;
             self.shared.registry.check(&hello, expected).map_err(|refused| refused.to_string())?;
             Ok::<_, String>(receipts)
         };
         let receipts =
             tokio::time::timeout(settings.connect_timeout, connect).await.unwrap_or_else(|_| {
-                Err(format!("no hello from {address} within {:?}", settings.connect_timeout))
+                Err(format!("no handshake from {address} within {:?}", settings.connect_timeout))
             })?;
         Ok((converses, receipts))
     }

@@ -98,13 +98,13 @@ impl Peer for PeerService {
         let mut packets = request.into_inner();
         let first = tokio::time::timeout(shared.settings.connect_timeout, packets.message())
             .await
-            .map_err(|_| Status::deadline_exceeded("no hello in time"))??;
+            .map_err(|_| Status::deadline_exceeded("handshake timed out"))??;
         let hello = first.as_ref().and_then(|packet| packet.hello.as_ref());
         let from = self.greet(hello)?;
         let lane = match hello.map(wire::Hello::lane) {
             Some(wire::Lane::Control) => Lane::Control,
             Some(wire::Lane::Data) => Lane::Data,
-            _ => return Err(Status::failed_precondition("the hello names no lane")),
+            _ => return Err(Status::failed_precondition("the handshake specifies no lane")),
         };
         let greeting = wire::Receipt {
             hello: Some(shared.registry.hello(from, hello.map_or(wire::Lane::Control, wire::Hello::lane))),

@@ -37,13 +37,13 @@ pub fn filter(level: &str) -> Result<EnvFilter, String> {
         // Callers name the whole value.
         let odd = if words.len() > 1 { format!(", not {odd:?}") } else { String::new() };
         return Err(format!(
-            "one of {}, or targets with one as in info,flotilla_raft=debug{odd}",
+            "one of {}, or per-target levels such as info,flotilla_raft=debug{odd}",
             LEVELS.join(", ")
         ));
     }
     EnvFilter::builder()
         .parse(words.join(",") + &of_library(&words))
-        .map_err(|error| format!("a level, or targets with levels as in info,flotilla_raft=debug ({error})"))
+        .map_err(|error| format!("a level, or per-target levels such as info,flotilla_raft=debug ({error})"))
 }
 
 fn is_level(word: &str) -> bool {

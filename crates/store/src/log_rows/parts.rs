@@ -89,7 +89,7 @@ impl LogRows {
                     return tracing::warn!(segment, %error, "cannot compact a segment; retrying later");
                 }
                 Err(error) => {
-                    tracing::warn!(segment, %error, "a segment that is mostly purged stays");
+                    tracing::warn!(segment, %error, "keeping a mostly purged segment");
                     return self.segments.table().set_failed(segment);
                 }
             }

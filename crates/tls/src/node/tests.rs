@@ -81,13 +81,13 @@ async fn only_nodes_of_the_same_authority_come_in_by_the_port_for_nodes() {
     let stranger = stranger.open();
     let (arrival, _) = meet(&server, Port::Peer, |address| stranger.connector(address)).await;
     let refused = arrival.unwrap_err();
-    assert!(refused.contains("signed by no authority that is trusted here"), "{refused}");
+    assert!(refused.contains("not signed by a trusted CA"), "{refused}");
 
     for of_client in [ours.client("billing").unwrap(), without_uses(&ours)] {
         let with = client(&one, Some(&of_client));
         let (arrival, _) = meet(&server, Port::Peer, |address| with.connector(address)).await;
         let refused = arrival.unwrap_err();
-        assert!(refused.contains("not for this use"), "{refused}");
+        assert!(refused.contains("not valid for this purpose"), "{refused}");
     }
 
     let without = client(&one, None);
@@ -145,7 +145,7 @@ async fn a_client_is_told_in_words_what_is_wrong_with_a_server() {
     let (_, met) = tokio::join!(arrival, connector.call(Uri::default()));
     let Err(ConnectError::Tls(trouble)) = met else { panic!("it takes any name") };
     assert_eq!(trouble.cause, Cause::BadCertificate);
-    assert!(trouble.said.contains("is not for 127.0.0.2, but for "), "{trouble}");
+    assert!(trouble.said.contains("is not valid for 127.0.0.2, only for "), "{trouble}");
 
     // A server without TLS.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -233,22 +233,26 @@ fn files_that_can_never_work_are_refused_with_what_to_do() {
         (refused.part, refused.to_string())
     };
     let cases: [(Change<'_>, Part, &str); 9] = [
-        (&|files| files.config.key = "".into(), Part::Key, "TLS needs tls.certificate, tls.key and tls.ca"),
+        (
+            &|files| files.config.key = "".into(),
+            Part::Key,
+            "TLS requires tls.certificate, tls.key and tls.ca",
+        ),
         (&|files| files.config.key = "/no/such.key".into(), Part::Key, "/no/such.key: No such file"),
         (
             &|files| files.config.certificate.clone_from(&files.config.key),
             Part::Certificate,
-            "has a private key and no certificate",
+            "contains a private key but no certificate",
         ),
         (
             &|files| files.config.key.clone_from(&other.config.key),
             Part::Key,
-            "the key does not belong to the certificate",
+            "the key does not match the first certificate",
         ),
         (
             &|files| files.config.ca.clone_from(&foreign.config.ca),
             Part::Certificate,
-            "is signed by no authority that is trusted here (tls.ca is ",
+            "is not signed by a trusted CA (tls.ca is ",
         ),
         (&|files| files.replace(&expired()), Part::Certificate, "the certificate expired "),
         (
@@ -257,7 +261,7 @@ fn files_that_can_never_work_are_refused_with_what_to_do() {
             "lacks server authentication",
         ),
         (&|files| files.replace(&without_uses(&ours)), Part::Certificate, "lacks server authentication"),
-        (&|files| files.replace(ours.own()), Part::Certificate, "is an authority's own"),
+        (&|files| files.replace(ours.own()), Part::Certificate, "is a CA certificate"),
     ];
     for (change, part, why) in cases {
         let (of, said) = refused(change);

@@ -72,7 +72,7 @@ impl<'a> Parts<'a> {
                 }
                 (OFFSET_DELTA, Value::Number(_)) | (field::VALUE, Value::Bytes(_)) => {}
                 (OFFSET_DELTA..=field::EXPIRE_AT_MS, _) => {
-                    return Err(cursor.malformed("a field that is not of its type"));
+                    return Err(cursor.malformed("a field with the wrong wire type"));
                 }
                 _ => {}
             }
@@ -100,11 +100,11 @@ fn header(bytes: &[u8]) -> Result<(&str, &[u8]), WalkError> {
         match (number, value) {
             (HEADER_KEY, Value::Bytes(bytes)) => {
                 let text = std::str::from_utf8(bytes);
-                key = text.map_err(|_| cursor.malformed("a header's key that is not UTF-8"))?;
+                key = text.map_err(|_| cursor.malformed("a header key that is not UTF-8"))?;
             }
             (HEADER_VALUE, Value::Bytes(bytes)) => content = bytes,
             (HEADER_KEY | HEADER_VALUE, _) => {
-                return Err(cursor.malformed("a field that is not of its type"));
+                return Err(cursor.malformed("a field with the wrong wire type"));
             }
             _ => {}
         }

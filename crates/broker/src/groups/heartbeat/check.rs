@@ -7,11 +7,11 @@ use flotilla_types::limits;
 /// Refuses invalid requests without asking the coordinator.
 pub(super) fn check(heartbeat: &Heartbeat) -> Result<(), Error> {
     if heartbeat.leave == Some(Leave::Temporarily) && heartbeat.instance.is_none() {
-        return Err(Error::invalid("leave", "LEAVE_TEMPORARILY", "expected an instance_id with it"));
+        return Err(Error::invalid("leave", "LEAVE_TEMPORARILY", "requires an instance_id"));
     }
     let Some(subscription) = &heartbeat.subscription else {
         if heartbeat.member_epoch == 0 && heartbeat.leave.is_none() {
-            return Err(Error::invalid("subscription", "", "expected when joining"));
+            return Err(Error::invalid("subscription", "", "required when joining"));
         }
         return Ok(());
     };

@@ -181,7 +181,7 @@ impl GroupCoordinator {
             Err(error) if error.describe().reason == Reason::UnknownMemberId => None,
             Err(error) => {
                 let (member, node) = (&news.member, leader.0);
-                tracing::debug!(%member, %node, %error, "coordinator was not told that a client has gone away");
+                tracing::debug!(%member, %node, %error, "cannot notify the coordinator that a client disconnected");
                 Some((news, told))
             }
         }

@@ -116,7 +116,7 @@ async fn more_settlements_than_may_wait_are_refused_with_the_limit() {
     let many = vec![Decision::Reopen { offset: Offset(0) }; 50_001];
     let failure = queue.settle(many).await.remove(0).unwrap_err().describe();
     assert_eq!(failure.reason, Reason::Overloaded);
-    assert_eq!(failure.message, "too many settlements wait at the partition, the limit is 50000");
+    assert_eq!(failure.message, "too many pending settlements for the partition, the limit is 50000");
 }
 
 #[tokio::test(start_paused = true)]

@@ -187,7 +187,7 @@ fn a_histogram_that_lacks_a_line_or_has_one_too_many_is_refused_by_that_line() {
         ("h_bucket{le=\"1.0\",a=\"b\"} 1", "h_bucket{a=\"b\"} 1", 5, "a number as le"),
         ("le=\"1.0\"", "le=\"few\"", 5, "a number as le"),
         ("le=\"1.0\",a=\"b\"} 1", "le=\"1.0\",a=\"b\"} 3", 6, "the bucket below has more"),
-        ("h_count{a=\"b\"} 2", "h_count{a=\"b\"} 2.5", 4, "\"2.5\" is not the number"),
+        ("h_count{a=\"b\"} 2", "h_count{a=\"b\"} 2.5", 4, "\"2.5\" is not a valid number"),
         ("a=\"b\"} 1\n", "a=\"b\"} 1 # {trace_id=\"5\"} 1.0\n", 5, "trace_id has 32 hexadecimal digits"),
     ];
     for (is, becomes, line, why) in cases {

@@ -51,7 +51,7 @@ pub(super) fn read<'a>(line: Line<'a>, name: &str, ends: &[&'static str]) -> Res
     let (named, rest) = line.text.split_at(at);
     let after = named.strip_prefix(name);
     let end = after.and_then(|after| ends.iter().find(|end| **end == after));
-    let end = *end.ok_or_else(|| line.broken(format!("it is no sample of {name}")))?;
+    let end = *end.ok_or_else(|| line.broken(format!("it is not a sample of {name}")))?;
     let (labels, rest) = match rest.strip_prefix('{') {
         Some(rest) => labels(line, rest)?,
         None => (Vec::new(), rest),
@@ -94,7 +94,7 @@ fn labels<'a>(line: Line<'_>, mut rest: &'a str) -> Result<(Vec<Label>, &'a str)
         }
         let (key, after) = rest.split_once("=\"").ok_or_else(|| line.broken("expected a label or }"))?;
         if !is_name(key) || labels.iter().any(|(known, _)| known == key) {
-            return Err(line.broken(format!("{key:?} is no label, or is there twice")));
+            return Err(line.broken(format!("{key:?} is an invalid or duplicate label")));
         }
         let (value, after) = quoted(line, after)?;
         labels.push((key.to_owned(), value));
@@ -118,7 +118,7 @@ fn quoted<'a>(line: Line<'_>, text: &'a str) -> Result<(String, &'a str), Broken
         value.push(match escape.nth(1) {
             Some('n') => '\n',
             Some(same @ ('"' | '\\')) => same,
-            _ => return Err(line.broken("a backslash stands only before \\, \" and n")),
+            _ => return Err(line.broken("a backslash may only precede \\, \" and n")),
         });
         rest = escape.as_str();
     }
@@ -131,5 +131,5 @@ fn word<'a>(line: Line<'_>, rest: &'a str) -> Result<(&'a str, &'a str), Broken>
 }
 
 fn number<T: FromStr>(line: Line<'_>, text: &str) -> Result<T, Broken> {
-    text.parse().map_err(|_| line.broken(format!("{text:?} is not the number that belongs there")))
+    text.parse().map_err(|_| line.broken(format!("{text:?} is not a valid number here")))
 }

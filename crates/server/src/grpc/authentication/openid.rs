@@ -40,7 +40,7 @@ const SKEW_MS: TimestampMs = 60_000;
 const SHOWN_MAX: usize = 200;
 
 /// Why a token is refused whose key may be newer than those that the node knows.
-const UNKNOWN_KEY: &str = "is signed with a key that is not known";
+const UNKNOWN_KEY: &str = "is signed with an unknown key";
 
 const OF_RSA: &[Algorithm] = &[
     Algorithm::RS256,
@@ -118,7 +118,7 @@ impl Provider {
         }
         let claim = ("auth.openid.principal_claim", settings.principal_claim.is_empty());
         if let Some((key, _)) = needed.into_iter().chain([claim]).find(|(_, is_missing)| *is_missing) {
-            return Err((key, "not set, and tokens of an OpenID provider need it".to_owned()));
+            return Err((key, "not set, but required for OpenID tokens".to_owned()));
         }
         signatures::install();
         let source = Source::new(settings)?;
@@ -142,7 +142,7 @@ impl Provider {
     pub fn identify(&self, token: &str) -> Result<Caller, Refused> {
         let header = jsonwebtoken::decode_header(token).map_err(|error| match error.kind() {
             ErrorKind::InvalidToken => Refused::from(Denied::Malformed),
-            _ => refused("malformed", "has a header that cannot be read", shown(&error)),
+            _ => refused("malformed", "has a malformed header", shown(&error)),
         })?;
         let keys = self.keys.load();
         if keys.known.is_empty() {
@@ -172,24 +172,24 @@ impl Provider {
         let claim = &self.settings.principal_claim;
         let name = match others.get(claim).and_then(Value::as_str) {
             Some(name) => principal::check(name).map(|()| name),
-            None => Err("missing, or no text".to_owned()),
+            None => Err("missing, or not a string".to_owned()),
         };
         let name =
-            name.map_err(|why| refused("principal", "names no principal", format!("{claim}: {why}")))?;
+            name.map_err(|why| refused("principal", "has no valid principal", format!("{claim}: {why}")))?;
         Ok(Caller { principal: Principal::Named(name.into()), token: Some(ShownToken::Provided { ends_at }) })
     }
 
     fn refusal(&self, error: &Error) -> Refused {
         let Openid { issuer, audience, .. } = &self.settings;
         match error.kind() {
-            ErrorKind::InvalidSignature => refused("unknown", "has a wrong signature", shown(error)),
+            ErrorKind::InvalidSignature => refused("unknown", "has an invalid signature", shown(error)),
             ErrorKind::InvalidIssuer => {
-                refused("issuer", "is of another issuer", format!("iss is not {issuer}"))
+                refused("issuer", "has the wrong issuer", format!("iss is not {issuer}"))
             }
             ErrorKind::InvalidAudience => {
-                refused("audience", "is for another audience", format!("aud does not have {audience}"))
+                refused("audience", "has the wrong audience", format!("aud does not contain {audience}"))
             }
-            _ => refused("malformed", "lacks a claim, or has one of a wrong type", shown(error)),
+            _ => refused("malformed", "has a missing claim or a claim of the wrong type", shown(error)),
         }
     }
 
@@ -242,15 +242,15 @@ impl Provider {
                 Ok(is_new) => {
                     told = None;
                     if is_new {
-                        tracing::info!("new keys of the OpenID provider are in use");
+                        tracing::info!("loaded new keys of the OpenID provider");
                     }
                 }
                 Err(why) if told.as_ref() == Some(&why) => {}
                 Err(why) => {
                     let meanwhile = if self.keys.load().known.is_empty() {
-                        "no token of the provider is accepted"
+                        "all of its tokens are rejected"
                     } else {
-                        "the last ones stay in use"
+                        "the previous keys stay in use"
                     };
                     tracing::error!(
                         setting = "auth.openid.keys",
@@ -280,11 +280,11 @@ impl Keys {
         let text = read.and_then(|bytes| flotilla_types::text::decode(&bytes));
         let keys = text.and_then(|text| {
             let set: JwkSet = serde_json::from_str(&text).map_err(|error| {
-                format!("is no JSON Web Key Set, which the provider has at its jwks_uri: {error}")
+                format!("is not a JSON Web Key Set, such as the provider serves at its jwks_uri: {error}")
             })?;
             let known: Vec<Key> = set.keys.iter().filter_map(|key| Key::new(key, settings)).collect();
             if known.is_empty() {
-                return Err("has no public key for signatures: RSA, P-256, P-384 or Ed25519".to_owned());
+                return Err("contains no public signing key: RSA, P-256, P-384 or Ed25519".to_owned());
             }
             Ok(Self { text, known })
         });

@@ -30,7 +30,7 @@ fn update(wire: v1::UpdateGroupRequest) -> Result<UpdateQueue, Invalid> {
     let fields = convert::admin::mask_from_wire(wire.update_mask)?;
     if let Some(other) = fields.iter().find(|field| *field != POLICY) {
         let other: String = other.chars().take(64).collect();
-        return Err(Invalid::new("update_mask", format!("names {other:?}, expected queue_policy alone")));
+        return Err(Invalid::new("update_mask", format!("contains {other:?}, expected only queue_policy")));
     }
     let policy = group.queue_policy.ok_or_else(|| Invalid::missing("group.queue_policy"))?;
     let topics = group.topics.iter().map(|topic| convert::topic_name(topic));

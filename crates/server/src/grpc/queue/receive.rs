@@ -186,7 +186,7 @@ impl Worker {
                 let settled = async move { api.settle_each(&context, &group, settle.settlements).await };
                 self.settling.push_back(in_task(settled).boxed());
             }
-            Some(Request::Open(_)) => return Err(Invalid::new("open", "comes a second time")),
+            Some(Request::Open(_)) => return Err(Invalid::new("open", "was sent twice")),
             None => return Err(Invalid::missing("request")),
         }
         Ok(())

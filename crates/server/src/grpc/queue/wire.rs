@@ -101,7 +101,7 @@ pub fn list(wire: v1::ListDeadLettersRequest) -> Result<(GroupId, TopicName, Lis
         "" => Offset(0),
         token => {
             let read = token.parse().map(Offset);
-            read.map_err(|_| Invalid::new("page_token", "is not one that an answer had"))?
+            read.map_err(|_| Invalid::new("page_token", "is not a token from a previous response"))?
         }
     };
     let page_size = count("page_size", wire.page_size)?;

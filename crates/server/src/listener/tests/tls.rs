@@ -29,7 +29,7 @@ async fn a_client_without_tls_is_told_to_use_it() {
     let running = secured(&certificates, Require::Tls).await;
     let refused = check(endpoint(&running).connect().await.unwrap()).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::Unauthenticated, "{refused:?}");
-    assert!(refused.message().starts_with("the server wants TLS"), "{refused:?}");
+    assert!(refused.message().starts_with("the server requires TLS"), "{refused:?}");
     assert_eq!(running.metrics.handshakes_failed.get_or_create(&LABEL).get(), 1);
 
     let connector = certificates.client().connector(&running.address.to_string());
@@ -45,7 +45,7 @@ async fn a_client_without_a_certificate_is_told_to_bring_one() {
     let channel = endpoint(&running).connect_with_connector(connector).await.unwrap();
     let refused = check(channel).await.unwrap_err();
     assert_eq!(refused.code(), tonic::Code::Unauthenticated, "{refused:?}");
-    assert!(refused.message().starts_with("the server wants a certificate"), "{refused:?}");
+    assert!(refused.message().starts_with("the server requires a client certificate"), "{refused:?}");
 }
 
 /// Two days ahead, when the certificates of these tests have expired.

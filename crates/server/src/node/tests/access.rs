@@ -427,6 +427,6 @@ async fn a_token_of_an_openid_provider_says_who_calls() {
     ask_as_billing("flotilla").await.unwrap();
     let refused = ask_as_billing("reports").await.unwrap_err();
     let told = (refused.code(), refused.message());
-    assert_eq!(told, (Code::Unauthenticated, "token of the OpenID provider is for another audience"));
+    assert_eq!(told, (Code::Unauthenticated, "OpenID token has the wrong audience"));
     dev.node.stop().await;
 }

@@ -63,7 +63,7 @@ async fn a_node_without_a_certificate_that_is_trusted_is_refused() {
     let _serving = two.serve(listener);
     let label = crate::metrics::ListenerLabel { listener: "peer" };
     let foreign = secure_end(1, &Certificates::new(), Require::Tls);
-    for (stranger, why) in [(foreign, "signed by no authority"), (end(1), "the server wants TLS")] {
+    for (stranger, why) in [(foreign, "not signed by a trusted CA"), (end(1), "the server requires TLS")] {
         stranger.transport.learn(TWO, &at.to_string());
         stranger.start();
         let refused = two.metrics.handshakes_failed.get_or_create(&label).get();

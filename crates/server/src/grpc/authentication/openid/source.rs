@@ -28,18 +28,16 @@ impl Source {
         let Openid { keys, ca, .. } = settings;
         if !is_address(keys) {
             if !ca.as_os_str().is_empty() {
-                let why =
-                    "set, but auth.openid.keys is a file: only a provider that is asked has a certificate";
+                let why = "set, but auth.openid.keys is a file: a CA applies only to keys fetched from a URL";
                 return Err(("auth.openid.ca", why.to_owned()));
             }
             return Ok(Self::File(keys.into()));
         }
-        let refused = |why| {
-            ("auth.openid.keys", format!("{keys:?} {why}, expected a path or an address with https://"))
-        };
+        let refused =
+            |why| ("auth.openid.keys", format!("{keys:?} {why}, expected a path or an https:// URL"));
         let url = Url::parse(keys).map_err(refused)?;
         if !url.is_tls() && !endpoint::is_loopback(url.address()) {
-            return Err(refused("is not safe, because whoever is on the way could let anybody in"));
+            return Err(refused("is insecure, because an attacker on the network could replace the keys"));
         }
         let ca = Some(ca.clone()).filter(|ca| !ca.as_os_str().is_empty());
         let server = WebServer::new(url, ClientFiles { ca, ..ClientFiles::default() });
@@ -61,9 +59,9 @@ impl Source {
         };
         match timeout(ANSWER_TIMEOUT, server.get("", MAX_BYTES)).await {
             Ok(Ok((StatusCode::OK, body))) => Ok(body.into()),
-            Ok(Ok((status, _))) => Err(format!("answered {status}, expected 200 and the keys")),
+            Ok(Ok((status, _))) => Err(format!("returned {status}, expected 200 with the keys")),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("did not answer within {ANSWER_TIMEOUT:?}")),
+            Err(_) => Err(format!("did not respond within {ANSWER_TIMEOUT:?}")),
         }
     }
 

@@ -110,10 +110,10 @@ fn other_tokens_are_refused_and_the_log_says_more_than_the_client_hears() {
         assert_eq!(cause(&provider, &token), Some(expected), "{token}");
     }
     let refused = provider.identify(&issuer.token(&claims("aud", "reports"))).unwrap_err();
-    assert_eq!(refused.denied.to_string(), "token of the OpenID provider is for another audience");
-    assert_eq!(refused.why, format!("{}: aud does not have flotilla", refused.denied));
+    assert_eq!(refused.denied.to_string(), "OpenID token has the wrong audience");
+    assert_eq!(refused.why, format!("{}: aud does not contain flotilla", refused.denied));
     let refused = provider.identify(&other.token(&good())).unwrap_err();
-    assert!(refused.why.ends_with("a key that is not known: second, ES256"), "{}", refused.why);
+    assert!(refused.why.ends_with("an unknown key: second, ES256"), "{}", refused.why);
 }
 
 #[tokio::test]
@@ -132,7 +132,9 @@ async fn keys_are_replaced_with_their_file() {
     assert_eq!(without_id(), None);
 
     // What a page of errors leaves behind changes nothing.
-    for (broken, why) in [("<html>", "is no JSON Web Key Set"), (r#"{"keys":[]}"#, "has no public key")] {
+    for (broken, why) in
+        [("<html>", "is not a JSON Web Key Set"), (r#"{"keys":[]}"#, "contains no public signing key")]
+    {
         replace(broken);
         let told = provider.renew().await.unwrap_err();
         assert!(told.starts_with(&format!("{}: {why}", file.path().display())), "{told}");
@@ -171,7 +173,7 @@ async fn keys_at_an_address_are_asked_for_when_a_token_needs_them() {
     keys.send_replace(Some(json!({ "keys": [old.key()] })));
     let provider = Provider::open(&settings(&address), clock).unwrap().unwrap();
     let refused = provider.identify(&old.token(&good())).unwrap_err();
-    assert_eq!(refused.why, "node cannot get the keys of the OpenID provider now");
+    assert_eq!(refused.why, "node cannot fetch the OpenID provider's keys at the moment");
     assert_eq!(refused.denied.cause(), None, "the token may be right: clients try again");
 
     // The first call waits for the first answer.
@@ -189,7 +191,7 @@ async fn keys_at_an_address_are_asked_for_when_a_token_needs_them() {
 
     keys.send_replace(None);
     let told = provider.renew().await.unwrap_err();
-    assert_eq!(told, format!("{address}: answered 502 Bad Gateway, expected 200 and the keys"));
+    assert_eq!(told, format!("{address}: returned 502 Bad Gateway, expected 200 with the keys"));
     assert_eq!(cause(&provider, &new.token(&good())), None, "the last keys stay in use");
     let refused = provider.identify(&old.token(&good())).unwrap_err();
     let unsure = provider.refresh_for(&refused).await.unwrap_err();
@@ -222,8 +224,8 @@ fn an_address_is_one_that_nobody_on_the_way_can_change() {
     };
     assert_eq!(opened("https://login.example/jwks", ""), Ok(()));
     for (keys, ca, key, why) in [
-        ("http://login.example/jwks", "", "auth.openid.keys", "is not safe"),
-        ("ftp://login.example", "", "auth.openid.keys", "expected a path or an address with https://"),
+        ("http://login.example/jwks", "", "auth.openid.keys", "is insecure"),
+        ("ftp://login.example", "", "auth.openid.keys", "expected a path or an https:// URL"),
         ("https://login.example", "/no/such.crt", "auth.openid.ca", "/no/such.crt: No such file"),
         ("/etc/keys.json", "/etc/ca.crt", "auth.openid.ca", "auth.openid.keys is a file"),
     ] {
