@@ -1,10 +1,10 @@
-//! Access rules: which operations are allowed on which resources.
+//! ACLs: which operations are allowed on which resources.
 
 use crate::name::{self, InvalidName};
 use std::fmt;
 use std::str::FromStr;
 
-/// What is done with a resource.
+/// An operation on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Operation {
@@ -16,11 +16,11 @@ pub enum Operation {
     Create = 2,
     /// Delete the resource, or records and offsets of it.
     Delete = 3,
-    /// Change settings, positions and places.
+    /// Change settings, offsets and placement.
     Alter = 4,
-    /// See that it exists, and how it stands.
+    /// See that the resource exists and read its state.
     Describe = 5,
-    /// All of these. On the cluster: everything on every resource, tokens and access rules too.
+    /// All operations. On the cluster, it grants full access to every resource, including tokens and ACLs.
     Admin = 6,
 }
 
@@ -29,7 +29,7 @@ impl Operation {
     pub const ALL: [Self; 7] =
         [Self::Read, Self::Write, Self::Create, Self::Delete, Self::Alter, Self::Describe, Self::Admin];
 
-    /// As people write it.
+    /// The name used in text, such as `read`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -68,46 +68,47 @@ impl FromStr for Operation {
 pub struct Operations(u8);
 
 impl Operations {
-    /// One bit for each, for formats.
+    /// The set as a bit mask, for serialization.
     pub const fn bits(self) -> u8 {
         self.0
     }
 
-    /// Reads the number of [`Operations::bits`]; `None` if it has unknown bits.
+    /// The inverse of [`Operations::bits`]; `None` if unknown bits are set.
     pub const fn from_bits(bits: u8) -> Option<Self> {
         if bits >> Operation::ALL.len() == 0 { Some(Self(bits)) } else { None }
     }
 
-    /// Whether there is none.
+    /// Whether the set is empty.
     pub const fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// Whether this one was named.
+    /// Whether the set contains this exact operation.
     pub const fn has(self, operation: Operation) -> bool {
         self.0 & (1 << operation as u8) != 0
     }
 
-    /// Whether a rule with these allows `operation`: `admin` allows all, and each allows `describe`.
+    /// Whether an ACL with this set allows `operation`. `admin` implies all operations, and every operation
+    /// implies `describe`.
     pub const fn allow(self, operation: Operation) -> bool {
         self.has(operation)
             || self.has(Operation::Admin)
             || (matches!(operation, Operation::Describe) && !self.is_empty())
     }
 
-    /// These and the others.
+    /// The union of both sets.
     #[must_use]
     pub const fn and(self, others: Self) -> Self {
         Self(self.0 | others.0)
     }
 
-    /// These without the others.
+    /// This set without the operations in `others`.
     #[must_use]
     pub const fn without(self, others: Self) -> Self {
         Self(self.0 & !others.0)
     }
 
-    /// Each of them.
+    /// Iterates over the operations in the set.
     pub fn each(self) -> impl Iterator<Item = Operation> {
         Operation::ALL.into_iter().filter(move |operation| self.has(*operation))
     }
@@ -149,7 +150,7 @@ impl From<Operations> for String {
     }
 }
 
-/// What rules can be about. In the order of their names.
+/// The kinds of resource that an ACL can apply to, in alphabetical order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourceKind {
     /// The cluster as a whole: nodes, health, leaders, events, traces.
@@ -166,7 +167,7 @@ impl ResourceKind {
     /// Every kind.
     pub const ALL: [Self; 4] = [Self::Cluster, Self::Group, Self::Topic, Self::TransactionalId];
 
-    /// As people write it.
+    /// The name used in text, such as `topic`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
@@ -177,7 +178,7 @@ impl ResourceKind {
     }
 }
 
-/// What a call is about.
+/// The resource that a request accesses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resource<'a> {
     kind: ResourceKind,
@@ -192,12 +193,12 @@ impl<'a> Resource<'a> {
     pub const CLUSTER: Resource<'static> =
         Resource { kind: ResourceKind::Cluster, name: "", is_prefix: false };
 
-    /// A topic. Names are compared only, so they need not be checked.
+    /// A topic. The name is only compared, so it is not validated.
     pub fn topic(name: &'a str) -> Self {
         Self { kind: ResourceKind::Topic, name, is_prefix: false }
     }
 
-    /// Every topic whose name begins so, whether it exists or not.
+    /// All topics whose names start with `prefix`, whether or not they exist.
     pub fn topics(prefix: &'a str) -> Self {
         Self { is_prefix: true, ..Self::topic(prefix) }
     }
@@ -213,7 +214,7 @@ impl<'a> Resource<'a> {
     }
 }
 
-/// As a pattern that covers it.
+/// Formats the resource as a pattern that matches it.
 impl fmt::Display for Resource<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let end = if self.is_prefix { "*" } else { "" };
@@ -228,8 +229,8 @@ fn write_resource(f: &mut fmt::Formatter<'_>, kind: ResourceKind, name: &str, en
     }
 }
 
-/// What a rule is about: one resource, or all of a kind whose names begin alike. Written `cluster`, `topic:orders`,
-/// `group:billing-*`, `topic:*`.
+/// The resources that an ACL applies to: a single resource, or all of one kind with a name prefix. Examples:
+/// `cluster`, `topic:orders`, `group:billing-*`, `topic:*`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ResourcePattern {
@@ -239,7 +240,7 @@ pub struct ResourcePattern {
 }
 
 impl ResourcePattern {
-    /// Refuses a name that no resource of this kind can have.
+    /// Creates a pattern. Fails if the name is not valid for this kind of resource.
     pub fn new(kind: ResourceKind, name: &str) -> Result<Self, String> {
         if kind == ResourceKind::Cluster {
             return match name {
@@ -260,7 +261,7 @@ impl ResourcePattern {
         Ok(Self { kind, name: name.to_owned() })
     }
 
-    /// What it is about.
+    /// The kind of resource.
     pub fn kind(&self) -> ResourceKind {
         self.kind
     }
@@ -270,13 +271,13 @@ impl ResourcePattern {
         &self.name
     }
 
-    /// The resource that it names, or all whose names begin so.
+    /// The pattern as a resource: a single name or a prefix.
     pub fn resource(&self) -> Resource<'_> {
         let prefix = self.name.strip_suffix('*');
         Resource { kind: self.kind, name: prefix.unwrap_or(&self.name), is_prefix: prefix.is_some() }
     }
 
-    /// Whether it is about this resource, and about all that it stands for.
+    /// Whether the pattern matches `resource`. A prefix matches only if every name with that prefix does.
     pub fn covers(&self, resource: &Resource<'_>) -> bool {
         self.kind == resource.kind
             && match self.name.strip_suffix('*') {

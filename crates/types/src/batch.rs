@@ -5,11 +5,11 @@ use crate::id::{ProducerEpoch, ProducerId, Sequence};
 use crate::time::TimestampMs;
 use bytes::Bytes;
 
-/// How a body is compressed. The numbers are the contract's.
+/// The compression codec of a body. The numbers match the gRPC API.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(u8)]
 pub enum Compression {
-    /// As it is.
+    /// Uncompressed.
     #[default]
     None = 0,
     /// An LZ4 frame.
@@ -19,7 +19,7 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// Reads the contract's number.
+    /// Converts from the number used in the gRPC API.
     pub const fn from_number(number: u8) -> Option<Self> {
         match number {
             0 => Some(Self::None),
@@ -30,18 +30,18 @@ impl Compression {
     }
 }
 
-/// The producer of a batch, and the batch's place among those of that producer.
+/// The producer of a batch, and the batch's position in that producer's sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProducerStamp {
     /// The producer.
     pub id: ProducerId,
-    /// Its epoch when it made the batch.
+    /// The producer's epoch when it created the batch.
     pub epoch: ProducerEpoch,
     /// The sequence of the batch's first record.
     pub base_sequence: Sequence,
 }
 
-/// A batch's header. Offsets are not part of it: they live beside the batch, never inside.
+/// A batch's header. It contains no offsets, which are stored separately from the batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Records in the body, at least 1.
@@ -65,13 +65,13 @@ pub struct BatchHeader {
 pub struct Batch {
     /// Describes the body.
     pub header: BatchHeader,
-    /// A serialised `flotilla.v1.Records`, compressed as the header says. Shared, not copied.
+    /// A serialized `flotilla.v1.Records`, compressed as the header specifies. Shared, not copied.
     pub body: Bytes,
 }
 
 impl BatchHeader {
-    /// An uncompressed batch of so many records, without a producer, transaction or schema.
-    /// [`BatchHeader::with_checksum`] completes it.
+    /// The header of an uncompressed batch of `record_count` records, without a producer, transaction or
+    /// schema. [`BatchHeader::with_checksum`] completes it.
     pub const fn new(record_count: u32) -> Self {
         Self {
             record_count,
@@ -84,7 +84,7 @@ impl BatchHeader {
         }
     }
 
-    /// The CRC32C that the contract defines over this header's fields (but `crc32c`) and the body.
+    /// The CRC32C of this header's fields (except `crc32c`) and the body, as the gRPC API defines it.
     pub fn checksum(&self, body: &[u8]) -> u32 {
         let mut fields = [0u8; 42];
         let producer =
@@ -107,7 +107,7 @@ impl BatchHeader {
         self
     }
 
-    /// The same by its earlier name.
+    /// Former name of [`BatchHeader::with_checksum`].
     #[deprecated(note = "renamed to `with_checksum`")]
     #[must_use]
     pub fn seal(self, body: &[u8]) -> Self {
@@ -119,7 +119,7 @@ impl BatchHeader {
         self.crc32c == self.checksum(body)
     }
 
-    /// The same by its earlier name.
+    /// Former name of [`BatchHeader::verify`].
     #[deprecated(note = "renamed to `verify`")]
     pub fn is_sound(&self, body: &[u8]) -> bool {
         self.verify(body)

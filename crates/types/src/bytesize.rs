@@ -1,4 +1,4 @@
-//! Sizes as people write them: `64MiB`, `1GiB`, `500`, also as `64 mib`.
+//! Human-readable sizes: `64MiB`, `1GiB`, `500` or `64 mib`.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ const UNITS: [(&str, u64); 5] =
     [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("B", 1)];
 
 impl ByteSize {
-    /// As a size in memory.
+    /// The size as a `usize`.
     pub const fn get(self) -> usize {
         self.0 as usize
     }

@@ -1,5 +1,4 @@
-//! The rows that applying one command writes. `machine` makes them; `store` writes them without looking
-//! inside.
+//! The rows written by applying one command. `machine` creates them, and `store` writes them as opaque data.
 
 use crate::id::{ProducerEpoch, ProducerId};
 use crate::offset::{LogIndex, Offset};
@@ -39,7 +38,7 @@ impl IndexRow {
 pub struct StateWrite {
     /// Chosen by `machine`; the store puts the shard before it.
     pub key: Bytes,
-    /// The encoded row; absent = delete.
+    /// The encoded row, or `None` to delete it.
     pub value: Option<Bytes>,
 }
 

@@ -27,7 +27,7 @@ const SIGNS: [(&str, Comparison); 5] = [
 ];
 
 impl Comparison {
-    /// Splits a condition into its sign and its bound.
+    /// Splits a condition into its operator and its bound.
     pub fn split(text: &str) -> Result<(Self, &str), String> {
         let found = SIGNS.iter().find_map(|(sign, means)| Some((*means, text.strip_prefix(sign)?.trim())));
         found.ok_or_else(|| format!("{text:?} does not start with one of > >= < <= ="))
@@ -44,7 +44,8 @@ impl Comparison {
         }
     }
 
-    /// The same where the value may be unknown: an unknown value may be more than any bound, and is never known to be less.
+    /// Whether it may hold for a value that can be unknown. An unknown value may exceed any bound, and never
+    /// counts as less than one.
     pub fn may_hold<T: PartialOrd>(self, value: Option<&T>, bound: &T) -> bool {
         value.map_or(matches!(self, Self::More | Self::AtLeast), |value| self.holds(value, bound))
     }

@@ -7,7 +7,7 @@ use std::io::Read;
 /// Why a body could not be decompressed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecompressError {
-    /// The body would grow beyond the bound: a zip bomb, or a batch that must be split.
+    /// The decompressed body would exceed the limit: a zip bomb, or a batch that must be split.
     #[error("body of {compressed} bytes exceeds {limit} bytes when decompressed")]
     TooLarge {
         /// Bytes as sent.
@@ -15,10 +15,10 @@ pub enum DecompressError {
         /// The bound for a body of that size.
         limit: usize,
     },
-    /// The body is not what its batch says it is.
+    /// The body is not valid for the batch's compression codec.
     #[error("body is not valid {compression:?}: {why}")]
     Corrupt {
-        /// As the batch says.
+        /// The codec in the batch header.
         compression: Compression,
         /// The decoder's reason.
         why: String,
@@ -41,7 +41,7 @@ pub fn compress(compression: Compression, body: &[u8]) -> Vec<u8> {
 /// Speed over size: the producer compresses on its own critical path.
 const ZSTD_LEVEL: i32 = 1;
 
-/// The most bytes a body of `compressed` bytes may grow to.
+/// The maximum decompressed size of a body of `compressed` bytes.
 pub fn expansion_limit(compressed: usize) -> usize {
     compressed
         .saturating_mul(limits::BATCH_MAX_EXPANSION)
@@ -77,9 +77,8 @@ pub fn decompress(
     Ok(())
 }
 
-/// Refuses a body that a usual reader in some language would not take: an LZ4 frame whose blocks are linked,
-/// that is cut short, or that is followed by other bytes. For new bodies only; [`decompress`] still reads
-/// what is stored.
+/// Rejects a body that common decoders in some languages cannot read: an LZ4 frame that has linked blocks, is
+/// truncated, or has trailing bytes. This applies only to new bodies; [`decompress`] still reads stored ones.
 pub fn check_frame(compression: Compression, body: &[u8]) -> Result<(), DecompressError> {
     match compression {
         Compression::Lz4 => {

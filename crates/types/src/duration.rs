@@ -6,7 +6,8 @@ use std::time::Duration;
 
 const UNITS: [(&str, u64); 5] = [("ms", 1), ("s", 1_000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
 
-/// Reads a whole number with a unit, in any letter case, also with blanks and as `1_500ms`. A bare `0` needs no unit.
+/// Parses a whole number with a case-insensitive unit. Spaces and underscores (`1_500ms`) are allowed. A bare
+/// `0` needs no unit.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let refused = || format!("duration {text:?} is not a whole number with ms, s, m, h or d");
     let plain = text.trim().to_ascii_lowercase().replace('_', "");
@@ -21,7 +22,8 @@ pub fn parse(text: &str) -> Result<Duration, String> {
     number.checked_mul(unit).map(Duration::from_millis).ok_or_else(refused)
 }
 
-/// The largest unit that holds it exactly; below a millisecond is cut off.
+/// Formats with the largest unit that represents the duration exactly. Fractions of a millisecond are
+/// truncated.
 pub fn format(duration: Duration) -> String {
     let ms = duration.as_millis() as u64;
     let (name, unit) = UNITS

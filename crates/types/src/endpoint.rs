@@ -10,7 +10,7 @@ const DEFAULT_PORT: u16 = 7401;
 /// What is typed before an address that is to be reached with TLS.
 const TLS: &str = "https://";
 
-/// `host:port` out of what was typed, and whether `https://` before it asks for TLS.
+/// Returns the `host:port` in `text`, and whether an `https://` prefix requests TLS.
 pub fn parse(text: &str) -> Result<(&str, bool), String> {
     let (address, tls) = match text.strip_prefix(TLS) {
         Some(address) => (address.strip_suffix('/').unwrap_or(address), true),
@@ -19,7 +19,7 @@ pub fn parse(text: &str) -> Result<(&str, bool), String> {
     check(address).map(|()| (address, tls))
 }
 
-/// Whether `host:port` leads to this machine, so that nothing goes over the network.
+/// Whether `host:port` is a loopback address.
 pub fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
@@ -27,7 +27,7 @@ pub fn is_loopback(address: &str) -> bool {
         || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
-/// Refuses text that is not `host:port`, and suggests what was probably meant.
+/// Checks that `text` is `host:port`. The error suggests a correction.
 pub fn check(text: &str) -> Result<(), String> {
     let expected = |meant: &str| Err(format!("endpoint {text:?} is not host:port, expected {meant}"));
     if let Some((_, rest)) = text.split_once("://") {

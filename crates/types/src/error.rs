@@ -1,13 +1,13 @@
 //! What a failed call reports, and what its caller should do about it.
 //!
-//! Each operation has its own error enum with the facts inside. At the boundary of a node, [`Describe`] turns
-//! all of them into a [`Failure`]. Numbers are the contract's (`errors.proto`).
+//! Each operation has its own error enum with the details. At the node's API boundary, [`Describe`] converts
+//! each into a [`Failure`]. The numbers match the gRPC API (`errors.proto`).
 
 use crate::id::NodeId;
 use crate::offset::Term;
 use std::time::Duration;
 
-/// The text of an error and of all its causes. The outermost error alone often says little.
+/// Formats an error with all of its causes, because the outermost error alone is often uninformative.
 pub fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -18,7 +18,7 @@ pub fn with_causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Why a call failed. The numbers are the contract's.
+/// Why a call failed. The numbers match the gRPC API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(i32)]
 #[expect(missing_docs, reason = "docs/operating/errors.md has a section for each")]
@@ -116,7 +116,7 @@ impl Reason {
         Self::InvalidRecord,
     ];
 
-    /// The contract's spelling, without the enum's prefix: `NOT_LEADER`.
+    /// The name in the gRPC API, without the enum's prefix: `NOT_LEADER`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::InvalidArgument => "INVALID_ARGUMENT",
@@ -165,12 +165,12 @@ impl Reason {
         }
     }
 
-    /// Reads the contract's number.
+    /// Converts from the number used in the gRPC API.
     pub fn from_number(number: i32) -> Option<Self> {
         Self::ALL.into_iter().find(|reason| *reason as i32 == number)
     }
 
-    /// What the caller should do, where the operation does not say otherwise.
+    /// The default action for this reason. An operation may override it.
     pub const fn action(self) -> Action {
         match self {
             Self::NotLeader
@@ -200,27 +200,27 @@ impl Reason {
     }
 }
 
-/// What the caller should do. The numbers are the contract's.
+/// What the caller should do. The numbers match the gRPC API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(i32)]
 pub enum Action {
     /// Do not retry this call.
     Fail = 1,
-    /// The same call again, after the given pause.
+    /// Retry the same call after the given backoff.
     Retry = 2,
-    /// Go to the named leader, or refresh metadata; then retry.
+    /// Retry at the leader given in the error, or after refreshing metadata.
     RefreshMetadata = 3,
     /// Drop the assignment and join again.
     Rejoin = 4,
     /// Wait for the next heartbeat's epoch, then retry.
     RefreshMember = 5,
-    /// Abort the transaction, then go on.
+    /// Abort the transaction, then continue.
     AbortTransaction = 6,
     /// Request a producer identity again.
     ReinitProducer = 7,
 }
 
-/// The leader, as far as the answering node knows.
+/// The leader, as far as the responding node knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderHint {
     /// The node.
@@ -238,20 +238,20 @@ pub struct Failure {
     pub reason: Reason,
     /// What the caller should do.
     pub action: Action,
-    /// Lowercase, names the thing, the value and the limit, no full stop.
+    /// The error message: lowercase, without a full stop, with the subject, the value and the limit.
     pub message: String,
-    /// The pause before the next try.
+    /// The backoff before the next attempt.
     pub retry_after: Option<Duration>,
-    /// The leader to ask instead.
+    /// The leader to send the request to instead.
     pub leader: Option<LeaderHint>,
-    /// Facts for programs, by key.
+    /// Machine-readable details, by key.
     pub metadata: Vec<(&'static str, String)>,
     /// The request may still take effect. Retry only with the same producer sequence, or check first.
     pub outcome_unknown: bool,
 }
 
 impl Failure {
-    /// A failure of a request without effect, with the reason's usual action.
+    /// Creates a failure for a request that had no effect, with the reason's default action.
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self {
             reason,
@@ -264,25 +264,25 @@ impl Failure {
         }
     }
 
-    /// Adds a fact for programs.
+    /// Adds a metadata entry.
     pub fn with(mut self, key: &'static str, value: impl ToString) -> Self {
         self.metadata.push((key, value.to_string()));
         self
     }
 
-    /// Sets the pause before the next try.
+    /// Sets the backoff before the next attempt.
     pub fn retry_after(mut self, pause: Duration) -> Self {
         self.retry_after = Some(pause);
         self
     }
 
-    /// Names the leader to ask instead.
+    /// Sets the leader to send the request to instead.
     pub fn leader(mut self, leader: Option<LeaderHint>) -> Self {
         self.leader = leader;
         self
     }
 
-    /// Replaces the reason's usual action.
+    /// Overrides the reason's default action.
     pub fn action(mut self, action: Action) -> Self {
         self.action = action;
         self
@@ -294,7 +294,7 @@ impl Failure {
         self
     }
 
-    /// The same by its earlier name.
+    /// Former name of `outcome_unknown`.
     #[deprecated(note = "renamed to `outcome_unknown`")]
     pub fn indefinite(self) -> Self {
         self.outcome_unknown()

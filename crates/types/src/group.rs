@@ -16,7 +16,7 @@ macro_rules! named {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Refuses a name that breaks the rule.
+            /// Validates the name and wraps it.
             pub fn new(name: &str) -> Result<Self, InvalidName> {
                 name::check_len(name, $max)?;
                 Ok(Self(name.into()))
@@ -67,18 +67,19 @@ named! {
     MemberId, MEMBER_ID_MAX_LEN
 }
 named! {
-    /// A static member's name, which survives restarts of its process; the rule is that of groups.
+    /// A static member's name, which survives restarts of its process. It follows the rules for group names.
     InstanceId, crate::limits::NAME_MAX_LEN
 }
 
 number! {
-    /// Counts a group's changes, from 1; 0 = none yet. Each of its members, and each of their assignments, is
-    /// at one of its values. 64 bit, so it does not overflow.
+    /// A group's epoch, which counts its changes from 1; 0 means none yet. Every member and every assignment
+    /// has an epoch. It has 64 bits, so it does not overflow.
     GroupEpoch(u64)
 }
 
 impl ShardId {
-    /// The coordinator with this number, from 0. `None` where partitions begin.
+    /// The shard of the coordinator with this zero-based number. `None` if it would be in the range of
+    /// partitions.
     pub const fn coordinator(number: u32) -> Option<Self> {
         if number < Self::FIRST_PARTITION.get() - 1 { Some(Self(number + 1)) } else { None }
     }
@@ -90,8 +91,8 @@ impl ShardId {
 }
 
 impl GroupId {
-    /// The coordinator of this group, of `coordinators` in total. Part of the format: the group's state is
-    /// stored there. `None` if there are none, or more than there can be.
+    /// The coordinator of this group, out of `coordinators`. The mapping is part of the storage format,
+    /// because the group's state is stored there. `None` if `coordinators` is 0 or exceeds the maximum.
     pub fn coordinator(&self, coordinators: u32) -> Option<ShardId> {
         let hash = xxh3_64(self.as_str().as_bytes());
         ShardId::coordinator(hash.checked_rem(u64::from(coordinators))? as u32)

@@ -12,7 +12,7 @@ macro_rules! number {
         pub struct $name(pub $inner);
 
         impl $name {
-            /// The plain number, for formats and metrics.
+            /// The raw number, for serialization and metrics.
             pub const fn get(self) -> $inner {
                 self.0
             }
@@ -75,22 +75,22 @@ number! {
 impl ShardId {
     /// The shard that holds cluster metadata.
     pub const CONTROLLER: Self = Self(0);
-    /// Coordinators take 1 up to this, exclusive.
+    /// The first shard id of a partition. Coordinators use the ids from 1 up to this one, exclusive.
     pub const FIRST_PARTITION: Self = Self(1024);
 
-    /// Whether this shard carries a partition.
+    /// Whether this shard holds a partition.
     pub const fn is_partition(self) -> bool {
         self.0 >= Self::FIRST_PARTITION.0
     }
 }
 
 impl TopicId {
-    /// The contract's form: 16 hex digits.
+    /// The form used in the gRPC API: 16 hex digits.
     pub fn to_wire(self) -> String {
         format!("{:016x}", self.0)
     }
 
-    /// Reads the form of [`TopicId::to_wire`]; `None` for anything else.
+    /// The inverse of [`TopicId::to_wire`]; `None` for any other text.
     pub fn from_wire(text: &str) -> Option<Self> {
         (text.len() == 16 && text.bytes().all(|b| b.is_ascii_hexdigit()))
             .then(|| u64::from_str_radix(text, 16).ok().map(Self))
@@ -98,35 +98,35 @@ impl TopicId {
     }
 }
 
-/// A cluster, for its whole life. All its nodes are configured with the same id.
+/// The permanent id of a cluster. All of its nodes are configured with the same id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
 pub struct ClusterId(pub Uuid);
 
-/// One data directory, for its whole life: random, created when the directory is first used.
+/// The permanent id of a data directory, generated randomly when the directory is first used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
 pub struct StoreId(pub Uuid);
 
 impl ClusterId {
-    /// As a number, for formats.
+    /// The id as a number, for serialization.
     pub const fn get(self) -> u128 {
         self.0.as_u128()
     }
 
-    /// Reads the number of [`ClusterId::get`].
+    /// The inverse of [`ClusterId::get`].
     pub const fn from_number(number: u128) -> Self {
         Self(Uuid::from_u128(number))
     }
 }
 
 impl StoreId {
-    /// As a number, for formats.
+    /// The id as a number, for serialization.
     pub const fn get(self) -> u128 {
         self.0.as_u128()
     }
 
-    /// Reads the number of [`StoreId::get`].
+    /// The inverse of [`StoreId::get`].
     pub const fn from_number(number: u128) -> Self {
         Self(Uuid::from_u128(number))
     }

@@ -1,16 +1,17 @@
-//! The vocabulary: ids, names, offsets, record batches, errors, limits, and the traits for time and
-//! randomness.
+//! Shared types: ids, names, offsets, record batches, errors, limits, and the traits for time and randomness.
 //!
-//! It has everything that two crates must agree on and that is not a rule, a row or a wire message.
+//! This crate holds what several crates must agree on, except state machine rules, storage rows and wire
+//! messages.
 //!
 //! Start with [`id`] and [`offset`] (the numbers), then [`batch`] (the unit of append and fetch), [`change`]
 //! (the rows that applying a command writes) and [`error`] (what a failed call reports, and what to do about
 //! it).
 //!
-//! This crate does not know async or I/O. Its types derive serde's traits. The few protobuf bytes it reads, in
-//! [`record`], it walks by hand, because a batch is checked on the hot path and never decoded there.
+//! This crate has no async code or I/O. Its types derive serde's traits. [`record`] parses protobuf by hand,
+//! because batches are validated on the hot path without being decoded.
 //!
-//! [`mutant`] has bugs for the tests to find; only a build made for that can enable one.
+//! [`mutant`] defines deliberate bugs for mutation testing. Only a build with the `mutants` feature can
+//! enable one.
 //!
 //! # Invariants
 //!

@@ -4,7 +4,7 @@
 //! the compiler removes the mutants. The environment variable [`VARIABLE`] enables one of them for the whole
 //! process; without it such a build behaves as any other.
 //!
-//! Each mutant is a mistake that some queue has shipped. A test suite that does not find it has a hole.
+//! Each mutant is a bug that some message queue has shipped. A test suite that misses it has a gap.
 
 /// Name of the environment variable.
 pub const VARIABLE: &str = "FLOTILLA_MUTANT";
@@ -64,8 +64,8 @@ mutants! {
     RetryWithoutSequence = "retry_without_sequence": "a repeated batch gets a fresh sequence number",
 }
 
-/// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] names none, because a run without
-/// the intended bug would prove nothing.
+/// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] is not a mutant's name, because a
+/// run without the intended bug would prove nothing.
 #[cfg(feature = "mutants")]
 pub fn planted(mutant: Mutant) -> bool {
     static ALIVE: std::sync::LazyLock<Option<Mutant>> = std::sync::LazyLock::new(|| {

@@ -8,18 +8,18 @@ use std::fmt;
 #[serde(try_from = "String", into = "String")]
 pub struct TopicName(std::sync::Arc<str>);
 
-/// Why a name was refused.
+/// Why a name is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidName {
-    /// Nothing was given.
+    /// The name is empty.
     #[error("name is empty, expected 1 to {max} characters of A-Z a-z 0-9 . _ -", max = limits::NAME_MAX_LEN)]
     Empty,
     /// Longer than the limit.
     #[error("name has {len} bytes, limit {max}")]
     TooLong {
-        /// Bytes given.
+        /// The length of the name, in bytes.
         len: usize,
-        /// Most that are allowed.
+        /// The maximum length.
         max: usize,
     },
     /// A character outside the set. The name is shown escaped.
@@ -29,10 +29,10 @@ pub enum InvalidName {
         name: String,
         /// The first character that is not allowed.
         character: char,
-        /// Where it is.
+        /// The byte offset of that character.
         at: usize,
     },
-    /// `.` and `..` mean something to file systems and URLs.
+    /// `.` and `..` are reserved, because they have a special meaning in paths and URLs.
     #[error("name {name:?} is reserved")]
     Reserved {
         /// The name as given.
@@ -65,7 +65,7 @@ pub(crate) fn check_len(name: &str, max: usize) -> Result<(), InvalidName> {
 }
 
 impl TopicName {
-    /// Refuses a name that breaks the rule.
+    /// Validates the name and wraps it.
     pub fn new(name: &str) -> Result<Self, InvalidName> {
         check(name)?;
         Ok(Self(name.into()))

@@ -3,24 +3,24 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// The identity behind a connection. `server` determines it, `broker` decides what it may do.
+/// The identity behind a connection. `server` authenticates it, and `broker` authorizes its requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Principal {
-    /// The client did not authenticate; all that a cluster without access control knows.
+    /// The client did not authenticate. Without access control, every client is anonymous.
     Anonymous,
-    /// Whoever has a token from the node's own configuration: may do everything.
+    /// A client with an administrator token from the node's configuration. It has full access.
     Administrator,
     /// The subject of a certificate or token.
     Named(Arc<str>),
 }
 
-/// Longest name of a principal, in bytes.
+/// Maximum length of a principal's name, in bytes.
 pub const NAME_MAX: usize = 255;
 
 const ANONYMOUS: &str = "anonymous";
 const ADMINISTRATOR: &str = "administrator";
 
-/// Refuses a name that no principal can have. Subjects of certificates have blanks, so these are allowed.
+/// Validates a principal's name. Spaces are allowed, because certificate subjects contain them.
 pub fn check(name: &str) -> Result<(), String> {
     let is_visible = name.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ');
     if name.is_empty() || name.len() > NAME_MAX || !is_visible || name.trim() != name || name == "*" {

@@ -10,7 +10,7 @@ pub use parts::{Parts, add_bytes, add_header, add_number, field, headers, places
 use crate::limits;
 use crate::trace::Carried;
 
-/// Why a body was refused.
+/// Why a body is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WalkError {
     /// Not a serialised `Records`.
@@ -32,24 +32,24 @@ pub enum WalkError {
     /// One record is too large.
     #[error("record {index} has {bytes} bytes, limit {max}", max = limits::RECORD_MAX_BYTES)]
     RecordTooLarge {
-        /// Its place in the batch.
+        /// The record's index in the batch.
         index: u32,
-        /// Of its key, value, headers and message id.
+        /// The total size of its key, value, headers and message id.
         bytes: usize,
     },
     /// One record has too many headers.
     #[error("record {index} has more than {max} headers", max = limits::RECORD_MAX_HEADERS)]
     TooManyHeaders {
-        /// Its place in the batch.
+        /// The record's index in the batch.
         index: u32,
     },
     /// More records than a batch may have.
     #[error("batch has more than {max} records", max = limits::BATCH_MAX_RECORDS)]
     TooManyRecords,
-    /// Producers leave `offset_delta` absent.
+    /// A record sets `offset_delta`, which producers must leave unset.
     #[error("record {index} sets offset_delta, which only the broker may set")]
     OffsetDelta {
-        /// Its place in the batch.
+        /// The record's index in the batch.
         index: u32,
     },
 }

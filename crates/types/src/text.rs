@@ -1,7 +1,7 @@
-//! Text files as editors, shells and spreadsheets save them.
+//! Decoding of text files in the encodings that editors, shells and spreadsheets use.
 
 /// Decodes a text file: UTF-8 with or without a byte order mark, or UTF-16 with one, as PowerShell's `>`
-/// writes it. An error names the line and says how to convert the file.
+/// writes it. An error includes the line number and how to convert the file.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(convert("the file is UTF-32", "UTF-32")),

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Milliseconds since the Unix epoch, by some node's wall clock. Never used for replication.
 pub type TimestampMs = i64;
 
-/// Time since an arbitrary start, which never goes back. For timers and durations.
+/// Monotonic time since an arbitrary start. For timers and durations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Monotonic(pub Duration);
 
@@ -15,7 +15,7 @@ impl Monotonic {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The moment `later` from here; the last one there is if that is too far.
+    /// This instant plus `later`, saturating at the maximum.
     #[must_use]
     pub fn plus(self, later: Duration) -> Self {
         Self(self.0.saturating_add(later))
@@ -29,13 +29,13 @@ pub trait Clock: Send + Sync + std::fmt::Debug {
     /// For display and for append times.
     fn wall(&self) -> TimestampMs;
 
-    /// The same in nanoseconds since the Unix epoch, as fine as the clock goes. For spans.
+    /// The wall clock in nanoseconds since the Unix epoch, at the clock's full resolution. For spans.
     fn wall_nanos(&self) -> u64 {
         u64::try_from(self.wall()).unwrap_or(0).saturating_mul(1_000_000)
     }
 }
 
-/// The machine's own clocks.
+/// The system's clocks.
 #[derive(Debug)]
 pub struct SystemClock {
     start: std::time::Instant,

@@ -1,4 +1,4 @@
-//! Tokens: what a client sends to say who calls, and what a cluster keeps of it.
+//! Bearer tokens, which authenticate clients, and the hashes that a cluster stores of them.
 
 use std::fmt::{self, Write as _};
 
@@ -15,7 +15,7 @@ const SECRET_DIGITS: usize = 64;
 pub struct TokenId(pub u64);
 
 impl TokenId {
-    /// Reads what [`fmt::Display`] writes; `None` for anything else.
+    /// Parses the [`fmt::Display`] form; `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
         is_hex(text, ID_DIGITS).then(|| u64::from_str_radix(text, 16).ok().map(Self)).flatten()
     }
@@ -27,7 +27,7 @@ impl fmt::Display for TokenId {
     }
 }
 
-/// A whole token: `flotilla_<id>_<secret>`. Nothing prints it but [`Token::reveal`].
+/// A complete token: `flotilla_<id>_<secret>`. Only [`Token::reveal`] exposes the secret.
 #[derive(Clone)]
 pub struct Token {
     id: TokenId,
@@ -35,7 +35,8 @@ pub struct Token {
 }
 
 impl Token {
-    /// A new one, from the system's entropy: [`crate::Random`] is not made for secrets.
+    /// Generates a token from the system's entropy source, because [`crate::Random`] is not cryptographically
+    /// secure.
     pub fn random() -> Self {
         let mut random = [0; ID_DIGITS / 2 + SECRET_DIGITS / 2];
         getrandom::fill(&mut random).expect("the system gives random bytes");
@@ -47,7 +48,7 @@ impl Token {
         Self::parse(&text).expect("it has the form of a token")
     }
 
-    /// Reads a token; `None` for any other text.
+    /// Parses a token; `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
         let (id, secret) = text.strip_prefix(PREFIX)?.split_once('_')?;
         let id = TokenId::parse(id)?;
@@ -76,14 +77,14 @@ fn is_hex(text: &str, digits: usize) -> bool {
     text.len() == digits && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
-/// The SHA-256 of a token. A token has 256 random bits, so nobody can guess it from its hash: the slow hashes that
-/// passwords need would only cost time.
+/// The SHA-256 hash of a token. A token has 256 random bits and cannot be guessed from its hash, so a slow
+/// password hash is unnecessary.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(transparent)]
 pub struct TokenHash(pub [u8; 32]);
 
 impl TokenHash {
-    /// Whether the two are equal. It takes the same time wherever they differ; `==` does not.
+    /// Compares two hashes in constant time, unlike `==`.
     pub fn matches(&self, other: &Self) -> bool {
         let difference = self.0.iter().zip(&other.0).fold(0, |all, (own, other)| all | (own ^ other));
         std::hint::black_box(difference) == 0

@@ -6,15 +6,16 @@ use std::time::Duration;
 /// A topic's settings. `None` means the cluster's default; see [`TopicConfig::resolved`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicConfig {
-    /// Records older than this may be removed. Zero is refused; absent = 7 days.
+    /// Records older than this may be deleted. Zero is invalid. The default is 7 days.
     pub retention: Option<Retention>,
-    /// Bytes of bodies kept per partition, beyond which the oldest may be removed. Absent = no limit.
+    /// Body bytes retained per partition, beyond which the oldest records may be deleted. The default is no
+    /// limit.
     pub retention_bytes: Option<u64>,
-    /// Largest batch in bytes as sent, 1 KiB to 8 MiB. Absent = 1 MiB.
+    /// Maximum batch size in bytes as sent, 1 KiB to 8 MiB. The default is 1 MiB.
     pub max_batch_bytes: Option<u32>,
-    /// How long message ids are remembered, per partition. Absent = not at all.
+    /// How long each partition deduplicates by message id. Deduplication is off by default.
     pub dedup_window: Option<Duration>,
-    /// Share of records without a trace context that are sampled, 0 to 1.
+    /// Fraction of records without a trace context that are sampled, 0 to 1.
     pub trace_sample_ratio: Option<f64>,
 }
 
@@ -23,37 +24,37 @@ pub struct TopicConfig {
 pub enum Retention {
     /// This long, counted from the append time.
     For(Duration),
-    /// For ever.
+    /// Forever.
     Unlimited,
 }
 
 /// A topic's configuration with all defaults filled in.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Resolved {
-    /// How long records are kept; `None` = for ever.
+    /// How long records are kept; `None` means forever.
     pub retention: Option<Duration>,
     /// Bytes kept per partition; `None` = no limit.
     pub retention_bytes: Option<u64>,
-    /// Largest batch in bytes as sent.
+    /// Maximum batch size in bytes as sent.
     pub max_batch_bytes: usize,
-    /// How long message ids are remembered; `None` = not at all.
+    /// How long message ids are deduplicated; `None` if deduplication is off.
     pub dedup_window: Option<Duration>,
-    /// Share of batches without a trace context that are sampled, 0 to 1; 0 = as the node says.
+    /// Fraction of batches without a trace context that are sampled, 0 to 1; 0 uses the node's setting.
     pub trace_sample_ratio: f64,
 }
 
-/// Retention where a topic sets none, as in Kafka.
+/// The default retention, the same as Kafka's.
 pub const DEFAULT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A setting that is out of range.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("config.{field} is {value}, {expected}")]
 pub struct InvalidConfig {
-    /// As the contract names it.
+    /// The field's name in the gRPC API.
     pub field: &'static str,
-    /// What was given.
+    /// The invalid value.
     pub value: String,
-    /// What would be right.
+    /// A description of the valid values.
     pub expected: &'static str,
 }
 
@@ -73,7 +74,7 @@ impl TopicConfig {
         }
     }
 
-    /// Refuses settings that cannot work.
+    /// Validates the settings.
     pub fn check(&self) -> Result<(), InvalidConfig> {
         let invalid = |field, value: String, expected| Err(InvalidConfig { field, value, expected });
         if let Some(Retention::For(time)) = self.retention

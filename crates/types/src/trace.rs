@@ -1,8 +1,8 @@
-//! Traces: contexts that travel with requests, and spans that are made afterwards.
+//! Tracing: contexts that are propagated with requests, and spans that are created afterwards.
 //!
-//! Nothing on a hot path makes a span. A request carries a few moments of the monotonic clock. If its trace
-//! is sampled, spans are made from them when it is over, and given to a [`SpanSink`]. Code that makes spans
-//! is given a [`Tracer`]; sampling, limits and export belong to the sink.
+//! No span is created on a hot path. A request carries a few monotonic timestamps. If its trace is sampled,
+//! spans are built from them when it completes and are passed to a [`SpanSink`]. Code that creates spans uses
+//! a [`Tracer`]; the sink handles sampling, limits and export.
 //!
 //! Names, parents and attributes of all spans are in `docs/operating/traces.md`.
 
@@ -16,17 +16,17 @@ pub use journey::{Journey, Stage};
 pub use span::{Event, Link, Span, SpanKind, SpanStatus, Value};
 pub use tracer::{Begun, Origin, SpanIds, SpanSink, Tracer};
 
-/// The same as [`SpanIds`], by its earlier name.
+/// Former name of [`SpanIds`].
 #[deprecated(note = "renamed to `SpanIds`")]
 pub type Place = SpanIds;
 
 /// The record header and the gRPC metadata key that carry a context.
 pub const TRACEPARENT: &str = "traceparent";
-/// The header and the metadata key for what vendors add to a context.
+/// The record header and the gRPC metadata key for vendor-specific trace state.
 pub const TRACESTATE: &str = "tracestate";
-/// The key in a failure's metadata for the trace that was recorded of the call.
+/// The key in a failure's metadata that holds the id of the call's trace.
 pub const TRACE_ID: &str = "trace_id";
-/// Most links of one span.
+/// Maximum number of links per span.
 pub const LINKS_MAX: usize = 32;
 
 #[cfg(test)]

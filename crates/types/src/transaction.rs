@@ -14,8 +14,8 @@ named! {
 }
 
 impl TransactionalId {
-    /// The coordinator of this id, of `coordinators` in total. Part of the format: the id's state is stored
-    /// there. `None` if there are none, or more than there can be.
+    /// The coordinator of this id, out of `coordinators`. The mapping is part of the storage format, because
+    /// the id's state is stored there. `None` if `coordinators` is 0 or exceeds the maximum.
     pub fn coordinator(&self, coordinators: u32) -> Option<ShardId> {
         let hash = xxh3_64(self.as_str().as_bytes());
         ShardId::coordinator(hash.checked_rem(u64::from(coordinators))? as u32)

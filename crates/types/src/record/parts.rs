@@ -1,20 +1,19 @@
-//! Single records of a body: what hands out records one by one has to know of them, and the same record with other
-//! fields.
+//! Access to the individual records of a body: reading the fields that queues need, and rewriting fields.
 
 use super::{Cursor, RECORDS_FIELD, Value, WalkError};
 use std::ops::Range;
 
-/// Numbers of a record's fields, as the contract has them.
+/// The protobuf field numbers of a record.
 pub mod field {
-    /// Milliseconds after the batch's time.
+    /// Milliseconds after the batch's base timestamp.
     pub const TIMESTAMP_DELTA: u64 = 2;
     /// The value.
     pub const VALUE: u64 = 4;
     /// One header.
     pub const HEADER: u64 = 5;
-    /// Not handed out by queues before this time.
+    /// Queues do not deliver the record before this time.
     pub const DELIVER_AT_MS: u64 = 7;
-    /// Not handed out by queues after this time.
+    /// Queues do not deliver the record after this time.
     pub const EXPIRE_AT_MS: u64 = 8;
 }
 
@@ -24,7 +23,7 @@ const MESSAGE_ID: u64 = 6;
 const HEADER_KEY: u64 = 1;
 const HEADER_VALUE: u64 = 2;
 
-/// Where the records of an uncompressed body are, in its order.
+/// The byte ranges of the records in an uncompressed body, in order.
 pub fn places(body: &[u8]) -> Result<Vec<Range<usize>>, WalkError> {
     let mut cursor = Cursor { bytes: body, at: 0 };
     let mut places = Vec::new();
@@ -36,24 +35,24 @@ pub fn places(body: &[u8]) -> Result<Vec<Range<usize>>, WalkError> {
     Ok(places)
 }
 
-/// What a queue has to know of a record.
+/// The fields of a record that a queue needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Parts<'a> {
-    /// Milliseconds after the batch's time.
+    /// Milliseconds after the batch's base timestamp.
     pub timestamp_delta: i64,
     /// Its key.
     pub key: Option<&'a [u8]>,
-    /// Its header `traceparent`, as it is.
+    /// The raw value of its `traceparent` header.
     pub traceparent: Option<&'a [u8]>,
-    /// Not handed out before.
+    /// The record is not delivered before this time.
     pub deliver_at_ms: Option<i64>,
-    /// Not handed out afterwards.
+    /// The record is not delivered after this time.
     pub expire_at_ms: Option<i64>,
 }
 
 impl<'a> Parts<'a> {
-    /// Reads a record. Refuses what other readers of protobuf would not take either: a batch is not checked for that
-    /// when it is appended.
+    /// Parses a record. Rejects input that other protobuf decoders would also reject, because batches are not
+    /// checked for that on append.
     pub fn read(record: &'a [u8]) -> Result<Self, WalkError> {
         let mut cursor = Cursor { bytes: record, at: 0 };
         let mut parts = Self::default();
@@ -112,7 +111,8 @@ fn header(bytes: &[u8]) -> Result<(&str, &[u8]), WalkError> {
     Ok((key, content))
 }
 
-/// The record without the fields that `is_dropped` names by number and content; a number's content is empty.
+/// Copies the record without the fields for which `is_dropped` returns true. It receives each field's number
+/// and content; the content of a numeric field is empty.
 pub fn without(record: &[u8], is_dropped: impl Fn(u64, &[u8]) -> bool) -> Result<Vec<u8>, WalkError> {
     let mut cursor = Cursor { bytes: record, at: 0 };
     let mut kept = Vec::with_capacity(record.len());

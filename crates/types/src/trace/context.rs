@@ -2,16 +2,16 @@
 
 use std::fmt;
 
-/// A trace: 128 bits, never 0.
+/// A trace id: 128 bits, never 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TraceId(u128);
 
-/// A span within a trace: 64 bits, never 0.
+/// A span id: 64 bits, never 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SpanId(u64);
 
 impl TraceId {
-    /// `None` for 0, which is no id.
+    /// Returns `None` for 0, which is not a valid id.
     pub const fn new(id: u128) -> Option<Self> {
         if id == 0 { None } else { Some(Self(id)) }
     }
@@ -21,14 +21,14 @@ impl TraceId {
         self.0
     }
 
-    /// Reads 32 lowercase hexadecimal digits; `None` for anything else.
+    /// Parses 32 lowercase hexadecimal digits; `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
         (text.len() == 32).then(|| hex(text.as_bytes())).flatten().and_then(Self::new)
     }
 }
 
 impl SpanId {
-    /// `None` for 0, which is no id.
+    /// Returns `None` for 0, which is not a valid id.
     pub const fn new(id: u64) -> Option<Self> {
         if id == 0 { None } else { Some(Self(id)) }
     }
@@ -38,7 +38,7 @@ impl SpanId {
         self.0
     }
 
-    /// Reads 16 lowercase hexadecimal digits; `None` for anything else.
+    /// Parses 16 lowercase hexadecimal digits; `None` for any other text.
     pub fn parse(text: &str) -> Option<Self> {
         (text.len() == 16).then(|| hex(text.as_bytes())).flatten().and_then(|id| Self::new(id as u64))
     }
@@ -56,7 +56,7 @@ impl fmt::Display for SpanId {
     }
 }
 
-/// A span and its trace, as they travel in a `traceparent`.
+/// The trace id and span id that a `traceparent` propagates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TraceContext {
     /// The trace.
@@ -67,19 +67,19 @@ pub struct TraceContext {
     pub sampled: bool,
 }
 
-/// What was found where a context may be.
+/// The result of reading an optional `traceparent`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Carried {
-    /// Nothing.
+    /// No context is present.
     Absent,
-    /// Something that is not a context. It is ignored, and counted.
+    /// The value is not a valid context. It is ignored and counted.
     Malformed,
     /// A context.
     Context(TraceContext),
 }
 
 impl Carried {
-    /// Reads a `traceparent`; the empty one is absent.
+    /// Parses a `traceparent`. An empty value counts as absent.
     pub fn read(traceparent: &[u8]) -> Self {
         if traceparent.is_empty() {
             return Self::Absent;
@@ -87,7 +87,7 @@ impl Carried {
         TraceContext::parse(traceparent).map_or(Self::Malformed, Self::Context)
     }
 
-    /// The context, if it is one.
+    /// The context, if it is present and valid.
     pub const fn context(self) -> Option<TraceContext> {
         match self {
             Self::Context(context) => Some(context),
@@ -102,8 +102,8 @@ const LEN: usize = 55;
 const LATER_MAX_LEN: usize = 512;
 
 impl TraceContext {
-    /// Reads a `traceparent` as the specification says: lowercase only, no id of zeros, not version `ff`; of
-    /// later versions the part that version 00 has. `None` if it is malformed.
+    /// Parses a `traceparent` according to the specification: lowercase only, no all-zero id, and not version
+    /// `ff`. Of later versions, only the fields of version 00 are read. `None` if it is malformed.
     pub fn parse(traceparent: &[u8]) -> Option<Self> {
         let (known, rest) = traceparent.split_at_checked(LEN)?;
         let dashes = known[2] == b'-' && known[35] == b'-' && known[52] == b'-';
@@ -142,17 +142,17 @@ fn hex(digits: &[u8]) -> Option<u128> {
     })
 }
 
-/// What vendors add to a context: kept and passed on, never read.
+/// Vendor-specific trace state. It is propagated but never interpreted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceState(Box<str>);
 
 impl TraceState {
-    /// Most members.
+    /// Maximum number of list members.
     pub const MEMBERS_MAX: usize = 32;
-    /// Most bytes that are passed on; a longer state is dropped.
+    /// Maximum length in bytes; a longer state is dropped.
     pub const MAX_BYTES: usize = 512;
 
-    /// `None` if it is empty, too long or malformed: then the context is passed on without it.
+    /// Returns `None` if the text is empty, too long or malformed. The context is then propagated without it.
     pub fn read(text: &str) -> Option<Self> {
         let members = || text.split(',').map(|member| member.trim_matches([' ', '\t']));
         let is_fit = text.len() <= Self::MAX_BYTES

@@ -1,18 +1,18 @@
-//! When a command passed each stage on a node. Each stage notes the time; it is read when the command is
-//! done.
+//! Timestamps of the stages of a command on a node. Each stage records its time, and the times are read when
+//! the command completes.
 
 use super::tracer::SpanIds;
 use crate::time::Monotonic;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The stages of a command on a node, from its proposal to the answer.
+/// The stages of a command on a node, from its proposal to the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[repr(usize)]
 pub enum Stage {
-    /// Handed to consensus.
+    /// Proposed to Raft.
     Proposed = 0,
-    /// Consensus has appended it to the log; it waits for the log writer.
+    /// Raft has appended it to the log; it waits for the log writer.
     Appended = 1,
     /// The log writer has taken it.
     Taken = 2,
@@ -52,7 +52,7 @@ impl Journey {
         self.place
     }
 
-    /// Notes that the command passes `stage`.
+    /// Records that the command has reached `stage`.
     pub fn pass(&self, stage: Stage, at: Monotonic) {
         let nanos = u64::try_from(at.0.as_nanos()).unwrap_or(u64::MAX - 1).saturating_add(1);
         let _ = self.passed[stage as usize].compare_exchange(0, nanos, Ordering::Relaxed, Ordering::Relaxed);

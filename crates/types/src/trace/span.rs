@@ -9,13 +9,13 @@ use std::borrow::Cow;
 pub enum SpanKind {
     /// Within one process.
     Internal,
-    /// Answers a call.
+    /// Handles a request.
     Server,
-    /// Makes a call.
+    /// Sends a request.
     Client,
-    /// Hands a record to the log.
+    /// Produces a record.
     Producer,
-    /// Does something with a record.
+    /// Processes a record.
     Consumer,
 }
 
@@ -105,23 +105,23 @@ pub enum SpanStatus {
 /// A finished span.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Span {
-    /// What was done.
+    /// The name of the operation.
     pub name: Cow<'static, str>,
     /// Which side of a call it is.
     pub kind: SpanKind,
     /// Its trace and its own id.
     pub context: TraceContext,
-    /// The span that caused it; none for the first of a trace.
+    /// The parent span; `None` for a root span.
     pub parent: Option<SpanId>,
     /// Whether the parent is in another process.
     pub is_parent_remote: bool,
-    /// Passed on from the parent.
+    /// The trace state inherited from the parent.
     pub state: Option<TraceState>,
     /// Nanoseconds since the Unix epoch.
     pub start: u64,
     /// Nanoseconds since the Unix epoch; never before `start`.
     pub end: u64,
-    /// Details, each key once.
+    /// Attributes, with unique keys.
     pub attributes: Vec<(&'static str, Value)>,
     /// In order of time.
     pub events: Vec<Event>,

@@ -1,4 +1,5 @@
-//! Makes spans: assigns ids, converts moments to times of day, passes finished spans on.
+//! Creates spans: assigns ids, converts monotonic times to wall-clock times, and passes finished spans to a
+//! sink.
 
 use super::context::{SpanId, TraceContext, TraceId};
 use super::span::Span;
@@ -16,9 +17,9 @@ pub enum Origin {
     Parent,
     /// Sampled at random, at the ratio of its topic or node.
     Ratio,
-    /// It took long, as was found afterwards.
+    /// The request was slow and is traced retroactively.
     Slow,
-    /// It failed, as was found afterwards.
+    /// The request failed and is traced retroactively.
     Failed,
     /// Rare and always recorded: rebalances, elections, snapshots.
     Event,
@@ -39,16 +40,17 @@ impl Origin {
 
 /// The destination of spans.
 pub trait SpanSink: Send + Sync + Debug {
-    /// Whether the spans of one more request may be recorded now. Cheap, and counted either way.
+    /// Whether the spans of one more request may be recorded now. The check is cheap, and both results are
+    /// counted.
     fn admits(&self, origin: Origin) -> bool;
 
-    /// Takes a finished span. Does not block; may drop the span, and counts that.
+    /// Receives a finished span. Does not block; it may drop the span, and counts the drop.
     fn record(&self, span: Span);
 
     /// A context was malformed and ignored.
     fn malformed(&self);
 
-    /// The share of requests without a context that is sampled by default, 0 to 1.
+    /// The default fraction of requests without a context that are sampled, 0 to 1.
     fn ratio(&self) -> f64 {
         0.0
     }
@@ -77,7 +79,7 @@ pub struct Begun {
     pub origin: Origin,
 }
 
-/// Makes spans. Clones share the sink.
+/// Creates spans. Clones share the sink.
 #[derive(Clone, Debug)]
 pub struct Tracer(Option<Arc<Inner>>);
 
@@ -120,9 +122,9 @@ impl Tracer {
         self.0.as_ref().filter(|_| !cfg!(feature = "untraced"))
     }
 
-    /// Decides whether a request is recorded. If it brings a context, its caller has decided; otherwise it is
-    /// sampled at random with `ratio`, 0 to 1, or with the sink's ratio if that is 0. `None`: nothing of it
-    /// is recorded.
+    /// Decides whether a request is traced. If it has a context, the caller's sampling decision applies.
+    /// Otherwise it is sampled at random with `ratio` (0 to 1), or with the sink's ratio if `ratio` is 0.
+    /// Returns `None` if the request is not traced.
     pub fn begin(&self, parent: Option<TraceContext>, ratio: f64) -> Option<Begun> {
         let inner = self.inner()?;
         match parent {
@@ -140,8 +142,8 @@ impl Tracer {
         }
     }
 
-    /// Records a request whatever its caller decided, if the sink has room: as a child of `parent`, or as the
-    /// first span of a trace.
+    /// Traces a request regardless of the caller's sampling decision, if the sink admits it. The span is a
+    /// child of `parent`, or a root span.
     pub fn begin_as(&self, parent: Option<TraceContext>, origin: Origin) -> Option<Begun> {
         let inner = self.inner()?;
         inner.sink.admits(origin).then(|| Begun {
@@ -150,7 +152,8 @@ impl Tracer {
         })
     }
 
-    /// As [`Tracer::begin_as`], as a first span of a trace with a known id, to which several nodes may add.
+    /// Like [`Tracer::begin_as`], but starts a root span in a trace with a known id, to which several nodes
+    /// may add spans.
     pub fn begin_in(&self, trace: TraceId, origin: Origin) -> Option<Begun> {
         let inner = self.inner()?;
         inner.sink.admits(origin).then(|| {
@@ -159,17 +162,17 @@ impl Tracer {
         })
     }
 
-    /// The ids of a new child of `parent`; `None` where nothing is recorded.
+    /// The ids of a new child of `parent`; `None` if tracing is off.
     pub fn child(&self, parent: TraceContext) -> Option<SpanIds> {
         self.inner().filter(|_| parent.sampled).map(|inner| inner.child(parent))
     }
 
-    /// A moment as nanoseconds since the Unix epoch; 0 where nothing is recorded.
+    /// Converts a monotonic time to nanoseconds since the Unix epoch; 0 if tracing is off.
     pub fn unix(&self, at: Monotonic) -> u64 {
         self.inner().map_or(0, |inner| inner.unix(at))
     }
 
-    /// Two moments, as [`Span::new`] wants them.
+    /// Converts a start and an end time for [`Span::new`].
     pub fn times(&self, from: Monotonic, to: Monotonic) -> (u64, u64) {
         (self.unix(from), self.unix(to))
     }
@@ -179,12 +182,12 @@ impl Tracer {
         self.inner().and_then(|inner| inner.sink.slow())
     }
 
-    /// The present moment, on the clock that times spans; zero where nothing is recorded.
+    /// The current time on the clock that times spans; zero if tracing is off.
     pub fn now(&self) -> Monotonic {
         self.inner().map_or(Monotonic::default(), |inner| inner.clock.monotonic())
     }
 
-    /// Passes a finished span on.
+    /// Passes a finished span to the sink.
     pub fn record(&self, span: Span) {
         if let Some(inner) = self.inner() {
             inner.sink.record(span);
