@@ -173,7 +173,7 @@ impl Metrics {
     /// Adds them to the page.
     pub fn register(&self, registry: &mut Registry) {
         let version = vec![("version", env!("CARGO_PKG_VERSION"))];
-        registry.register("flotilla_build", "Information about this node and its build", Info::new(version));
+        registry.register("flotilla_build", "Build version of this node", Info::new(version));
         // A rate has a beginning only where it was 0 once.
         for reason in ["rate", "queue", "export"] {
             drop(self.trace_dropped.get_or_create(&TraceDropLabel { reason }));
