@@ -1,4 +1,4 @@
-//! Makes a topic if it is not there and says how the cluster is: `admin ENDPOINTS TOPIC`.
+//! Creates a topic if it does not exist and prints the cluster's health: `admin ENDPOINTS TOPIC`.
 
 use flotilla_client::types::Reason;
 use flotilla_client::{Client, NewTopic, Options};
@@ -11,13 +11,18 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     let admin = Client::connect(endpoints.split(','), Options::default()).await?.admin();
     match admin.create_topic(&NewTopic::new(&topic, 3, 0), false).await {
-        Ok(made) => println!("made {} with {} partitions", made.topic, made.partition_count),
-        Err(error) if error.reason() == Some(Reason::AlreadyExists) => println!("{topic} is there already"),
+        Ok(created) => println!("created {} with {} partitions", created.topic, created.partition_count),
+        Err(error) if error.reason() == Some(Reason::AlreadyExists) => println!("{topic} already exists"),
         Err(error) => return Err(error.into()),
     }
     println!("health: {}", admin.health().await?.status.name());
     for node in admin.cluster().await?.nodes {
-        println!("node {} at {}: {}", node.node, node.endpoint, if node.online { "online" } else { "away" });
+        println!(
+            "node {} at {}: {}",
+            node.node,
+            node.endpoint,
+            if node.online { "online" } else { "offline" }
+        );
     }
     Ok(())
 }

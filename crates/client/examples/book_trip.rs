@@ -1,7 +1,7 @@
-//! Books trips of three steps, and takes back the steps of a trip that cannot be completed: `book_trip ENDPOINTS`.
+//! A saga that books a trip in three steps and cancels them if one cannot be completed: `book_trip ENDPOINTS`.
 //!
-//! A worker may die between any two steps. So each step is written down once it is done, and the next attempt goes on
-//! from there, forwards or backwards. Done twice, a step is the same as done once, because it names its trip.
+//! A worker can crash between any two steps, so each completed step is saved and the next attempt resumes
+//! booking or cancelling from there. The steps are idempotent because they are keyed by trip.
 
 use flotilla_client::queue::{HandlerError, LeasedRecord};
 use flotilla_client::{Client, Options};
@@ -11,48 +11,48 @@ use std::sync::Arc;
 
 const STEPS: [&str; 3] = ["flight", "hotel", "car"];
 
-/// What has come of a trip.
+/// The saved progress of a trip.
 #[derive(Clone, Debug, Default)]
 struct Trip {
     booked: Vec<&'static str>,
     is_cancelled: bool,
 }
 
-/// Stands for the services that book, and for a table of trips.
+/// Simulates the booking services and a database table of trips.
 #[derive(Debug, Default)]
 pub struct Agency {
     trips: Mutex<BTreeMap<String, Trip>>,
-    /// What the services have booked, by trip and step.
+    /// The current bookings, by trip and step.
     pub bookings: Mutex<BTreeSet<(String, &'static str)>>,
-    /// There is none of it for any trip.
+    /// A step that is sold out for every trip.
     sold_out: Option<&'static str>,
-    /// So many calls find no service.
+    /// The number of upcoming calls that fail with a simulated outage.
     pub outages: Mutex<u32>,
 }
 
 impl Agency {
-    /// With `sold_out`, that step finds nothing left to book.
+    /// Creates an agency at which the step `sold_out`, if any, cannot be booked.
     pub fn new(sold_out: Option<&'static str>) -> Self {
         Self { sold_out, ..Self::default() }
     }
 
-    /// Fails where trying again may help.
+    /// Simulates a remote call that can fail with a transient error.
     async fn call(&self) -> std::io::Result<()> {
-        tokio::task::yield_now().await; // the way to the service
+        tokio::task::yield_now().await; // simulates network latency
         let mut outages = self.outages.lock();
         let is_down = *outages > 0;
         *outages = outages.saturating_sub(1);
-        if is_down { Err(std::io::Error::other("the service does not answer")) } else { Ok(()) }
+        if is_down { Err(std::io::Error::other("the service is unavailable")) } else { Ok(()) }
     }
 
-    /// Says whether there was any left.
+    /// Returns false if the step is sold out.
     async fn book(&self, trip: &str, step: &'static str) -> std::io::Result<bool> {
         self.call().await?;
-        let is_there = self.sold_out != Some(step);
-        if is_there {
+        let is_available = self.sold_out != Some(step);
+        if is_available {
             self.bookings.lock().insert((trip.to_owned(), step));
         }
-        Ok(is_there)
+        Ok(is_available)
     }
 
     async fn cancel(&self, trip: &str, step: &'static str) -> std::io::Result<()> {
@@ -62,29 +62,29 @@ impl Agency {
     }
 }
 
-/// Books the steps of a trip that are missing, or cancels them all.
+/// Books the remaining steps of a trip, or cancels all of them if one is sold out.
 pub async fn book(agency: Arc<Agency>, record: LeasedRecord) -> Result<(), HandlerError> {
     let name = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()).into_owned();
     let mut trip = agency.trips.lock().get(&name).cloned().unwrap_or_default();
-    let write_down = |trip: &Trip| drop(agency.trips.lock().insert(name.clone(), trip.clone()));
+    let save = |trip: &Trip| drop(agency.trips.lock().insert(name.clone(), trip.clone()));
     for step in STEPS {
         if trip.is_cancelled || trip.booked.contains(&step) {
-            continue; // an earlier attempt came this far
+            continue; // already booked, or the trip is cancelled
         }
         if agency.book(&name, step).await? {
             trip.booked.push(step);
         } else {
             trip.is_cancelled = true;
         }
-        write_down(&trip);
+        save(&trip);
     }
-    // Backwards, the last step first. One that is taken back twice is gone all the same.
+    // Compensate in reverse order. Cancelling a step twice is harmless.
     while trip.is_cancelled
         && let Some(step) = trip.booked.last().copied()
     {
         agency.cancel(&name, step).await?;
         trip.booked.pop();
-        write_down(&trip);
+        save(&trip);
     }
     Ok(())
 }

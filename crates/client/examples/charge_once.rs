@@ -1,7 +1,7 @@
-//! Charges each order once, however often it comes: `charge_once ENDPOINTS`.
+//! Charges each order once, even if it is redelivered: `charge_once ENDPOINTS`.
 //!
-//! A worker may die after it has charged and before it has acknowledged: the order comes again. So the charge and the
-//! order's key are written in one database transaction, and a key that is there already means "done".
+//! If a worker crashes between charging and acknowledging, the order is redelivered. The charge and the order's
+//! key are therefore written in one database transaction, and an order whose key already exists is skipped.
 
 use flotilla_client::queue::{HandlerError, LeasedRecord};
 use flotilla_client::{Client, Options};
@@ -9,14 +9,14 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Stands for a database table whose primary key is the order's.
+/// Simulates a database table whose primary key is the order key.
 #[derive(Debug, Default)]
 pub struct Ledger(Mutex<BTreeMap<String, u64>>);
 
 impl Ledger {
-    /// `INSERT … ON CONFLICT DO NOTHING`; says whether it is new.
+    /// `INSERT … ON CONFLICT DO NOTHING`; returns whether a row was inserted.
     async fn charge(&self, key: String, amount: u64) -> bool {
-        tokio::task::yield_now().await; // the way to the database
+        tokio::task::yield_now().await; // simulates network latency
         let mut charges = self.0.lock();
         let before = charges.len();
         charges.entry(key).or_insert(amount);
@@ -29,20 +29,20 @@ impl Ledger {
     }
 }
 
-/// The same each time an order comes: the id that its producer gave it, else its place in the log.
+/// The idempotency key: the order's message ID or, if it has none, its position in the log.
 fn key(order: &LeasedRecord) -> String {
     let place = || format!("{}/{}@{}", order.topic, order.partition, order.offset);
     order.message_id.clone().unwrap_or_else(place)
 }
 
-/// Charges for an order, however often it comes.
+/// Charges for an order unless it has already been charged.
 pub async fn charge(ledger: Arc<Ledger>, order: LeasedRecord) -> Result<(), HandlerError> {
-    // What is no amount now will be none later: it goes to the dead letters at once.
+    // Retrying cannot fix a malformed amount, so dead-letter the record immediately.
     let text =
         std::str::from_utf8(order.value.as_deref().unwrap_or_default()).map_err(HandlerError::reject)?;
     let amount = text.parse::<u64>().map_err(HandlerError::reject)?;
     if !ledger.charge(key(&order), amount).await {
-        println!("{} was charged before", key(&order));
+        println!("{} was already charged", key(&order));
     }
     Ok(())
 }

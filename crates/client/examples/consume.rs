@@ -1,4 +1,4 @@
-//! Prints what a topic holds and then what comes: `consume ENDPOINTS TOPIC [COUNT]`.
+//! Prints a topic's records from the beginning and waits for new ones: `consume ENDPOINTS TOPIC [COUNT]`.
 
 use flotilla_client::{Client, ConsumerOptions, Options, Position};
 

@@ -1,5 +1,4 @@
-//! Reads topics as a member of a group, and shares their partitions with others that do: `group ENDPOINTS
-//! GROUP TOPIC [COUNT]`.
+//! Consumes a topic as a member of a consumer group: `group ENDPOINTS GROUP TOPIC [COUNT]`.
 
 use flotilla_client::{Client, Options};
 use std::time::Duration;
@@ -15,7 +14,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let client = Client::connect(endpoints.split(','), Options::default()).await?;
     let mut consumer = client.group(group).topics([topic]).start()?;
     while left > 0 {
-        // Asking for more says that the records before are processed, so that they may be committed.
+        // Each poll marks the previous records as processed, so that their offsets can be committed.
         for record in consumer.poll_up_to(left.min(500), Duration::from_secs(1)).await? {
             let value = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default());
             println!("{}/{} {value}", record.partition, record.offset);

@@ -1,9 +1,9 @@
-//! Adds up orders by customer, each exactly once: `order_totals ENDPOINTS ID ORDERS TOTALS`, or what came of
-//! it: `order_totals ENDPOINTS --print TOTALS`.
+//! Sums orders by customer with exactly-once processing: `order_totals ENDPOINTS ID ORDERS TOTALS`.
+//! To print the results, run `order_totals ENDPOINTS --print TOTALS`.
 //!
-//! An order is `CUSTOMER AMOUNT`. For each transaction and customer one record goes to TOTALS: the customer
-//! as key, what came in as value. A customer's total is the sum of those. Kill it whenever you like, and
-//! start it again under the same ID: no order is left out, and none counts twice.
+//! An order has the format `CUSTOMER AMOUNT`. Each transaction writes subtotals to TOTALS, with the customer as
+//! the key and the amount as the value. A customer's total is the sum of these subtotals. You can kill the
+//! program at any time and restart it with the same ID: no order is lost or counted twice.
 
 use flotilla_client::transactions::ProcessError;
 use flotilla_client::{Client, ConsumedRecord, ConsumerOptions, Options, Position, Record};
@@ -40,9 +40,9 @@ async fn add_up(
         let _ = tokio::signal::ctrl_c().await;
     };
     let ended = processor.run_until(interrupted, async |records, transaction| {
-        // Only of these records: what is kept in memory beyond a call might count what is aborted.
+        // Sum only these records: state kept across calls could include aborted transactions.
         for (customer, amount) in sums(records)? {
-            // Its delivery need not be awaited: the commit waits for all.
+            // There is no need to await the delivery, because the commit waits for it.
             drop(transaction.send(totals, Record::new(amount.to_string()).key(customer)).await?);
         }
         Ok(())
@@ -57,7 +57,7 @@ fn sums(records: &[ConsumedRecord]) -> Result<Totals, ProcessError> {
         let order = String::from_utf8_lossy(record.value.as_deref().unwrap_or_default());
         let (customer, amount) = order.split_once(' ').ok_or_else(|| {
             let place = format!("{}/{} at {}", record.topic, record.partition, record.offset);
-            ProcessError::application(format!("not an order: {order:?} in {place}"))
+            ProcessError::application(format!("invalid order: {order:?} in {place}"))
         })?;
         let amount: i64 = amount.trim().parse().map_err(ProcessError::application)?;
         *sums.entry(customer.to_owned()).or_default() += amount;
@@ -65,7 +65,7 @@ fn sums(records: &[ConsumedRecord]) -> Result<Totals, ProcessError> {
     Ok(sums)
 }
 
-/// Adds up what is committed.
+/// Prints the committed total of each customer.
 async fn print(client: &Client, totals: &str) -> Result<(), Box<dyn std::error::Error>> {
     let mut consumer = client.consumer(ConsumerOptions::default());
     consumer.assign_topic(totals, Position::Start).await?;
