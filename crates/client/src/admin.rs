@@ -1,7 +1,8 @@
-//! Topics, nodes, health, placement, access. Any node answers; it forwards what others decide.
+//! Administration of topics, nodes, health, replica placement and access control. Any node accepts these
+//! calls and forwards them if necessary.
 //!
-//! Reads are tried at one node after the other. A change is repeated only while it is certain that nothing
-//! happened; one whose answer was lost fails with an unknown outcome, and the caller checks.
+//! Reads are retried on each node in turn. A write is retried only if it is certain that it had no effect. If
+//! its response is lost, it fails with an unknown outcome and the caller must check the result.
 
 use crate::call::{Repeat, anywhere, anywhere_with_history, final_error};
 use crate::client::Inner;
@@ -34,7 +35,7 @@ pub use view::{Check, Cluster, Health, HealthStatus, Node, PartitionState, Repli
 /// Items per page of a list; the lists here are gathered whole.
 const PAGE_SIZE: i32 = 1_000;
 
-/// Administers a cluster. Made by [`crate::Client::admin`].
+/// The admin client. Created by [`crate::Client::admin`].
 #[derive(Clone, Debug)]
 pub struct Admin {
     client: Arc<Inner>,
@@ -43,20 +44,20 @@ pub struct Admin {
 /// A topic to create.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub topic: String,
-    /// At least 1.
+    /// The number of partitions, at least 1.
     pub partition_count: u32,
-    /// At least 1; 0 = the cluster's default.
+    /// The number of replicas per partition. 0 selects the cluster's default.
     pub replication_factor: u32,
-    /// What is absent is left to the defaults.
+    /// The topic configuration. Unset fields use the defaults.
     pub config: TopicConfig,
-    /// Free-form; the cluster does not interpret them.
+    /// Free-form labels. The cluster does not interpret them.
     pub labels: BTreeMap<String, String>,
 }
 
 impl NewTopic {
-    /// A topic with the defaults.
+    /// Describes a topic with the default configuration.
     pub fn new(topic: impl Into<String>, partition_count: u32, replication_factor: u32) -> Self {
         Self {
             topic: topic.into(),
@@ -68,30 +69,30 @@ impl NewTopic {
     }
 }
 
-/// A change to a topic. Only what `mask` names is changed.
+/// An update to a topic. Only the fields listed in `mask` are changed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicUpdate {
-    /// Paths as in the contract: `partition_count`, `labels`, `config.retention` and so on.
+    /// The API field paths to update, such as `partition_count`, `labels` or `config.retention`.
     pub mask: Vec<String>,
-    /// New settings; a named one that is absent goes back to its default.
+    /// The new configuration. A setting that is listed in `mask` but unset is reset to its default.
     pub config: TopicConfig,
-    /// New number of partitions; it only grows.
+    /// The new partition count. It can only increase.
     pub partition_count: u32,
-    /// New labels, as a whole.
+    /// The new labels, which replace all existing ones.
     pub labels: BTreeMap<String, String>,
 }
 
-/// Which partitions a list names.
+/// Selects the partitions to list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PartitionFilter {
-    /// All of them.
+    /// All partitions.
     #[default]
     All,
-    /// Those without a leader.
+    /// Partitions without a leader.
     Leaderless,
-    /// Those with a replica that is unreachable or behind.
+    /// Partitions with an unreachable or lagging replica.
     UnderReplicated,
-    /// Those with a replica on this node.
+    /// Partitions with a replica on this node.
     OnNode(NodeId),
 }
 
@@ -122,7 +123,7 @@ impl Admin {
         &self.client
     }
 
-    /// All topics, by name, without their partitions.
+    /// Lists all topics, sorted by name, without their partitions.
     pub async fn topics(&self) -> Result<Vec<Topic>> {
         let mut topics = Vec::new();
         let mut page_token = String::new();
@@ -141,12 +142,12 @@ impl Admin {
         }
     }
 
-    /// A topic with its partitions.
+    /// Returns a topic with its partitions.
     pub async fn topic(&self, topic: &str) -> Result<Topic> {
         topic_of(&self.client, topic).await
     }
 
-    /// Creates a topic; with `validate_only` it only returns what would be created.
+    /// Creates a topic. With `validate_only`, returns the topic without creating it.
     pub async fn create_topic(&self, new: &NewTopic, validate_only: bool) -> Result<Topic> {
         let request = v1::CreateTopicRequest {
             topic: Some(v1::Topic {
@@ -169,7 +170,7 @@ impl Admin {
         Ok(Topic::from_wire(made))
     }
 
-    /// Changes a topic; with `validate_only` it only returns what the topic would be.
+    /// Updates a topic. With `validate_only`, returns the result without applying the update.
     pub async fn update_topic(
         &self,
         topic: &str,
@@ -198,7 +199,7 @@ impl Admin {
         Ok(Topic::from_wire(updated))
     }
 
-    /// Deletes a topic with all its records.
+    /// Deletes a topic and all its records.
     pub async fn delete_topic(&self, topic: &str) -> Result<()> {
         let request = v1::DeleteTopicRequest { topic: topic.to_owned() };
         let answer = anywhere(&self.client, Repeat::WhileNothingHappened, |channel| {
@@ -210,7 +211,7 @@ impl Admin {
         Ok(())
     }
 
-    /// Removes records below the given offsets; returns the partitions where that failed, and why.
+    /// Deletes the records below the given offsets. Returns the partitions that failed, with their errors.
     pub async fn trim(
         &self,
         topic: &str,
@@ -234,7 +235,8 @@ impl Admin {
         Ok(failed.collect())
     }
 
-    /// Where each partition of a topic starts, ends, or was at some time; asked at the leaders.
+    /// Queries the leaders for the start offset, end offset or offset at a timestamp of each partition of a
+    /// topic.
     pub async fn offsets(
         &self,
         topic: &str,
@@ -249,7 +251,7 @@ impl Admin {
         futures::future::join_all(each).await.into_iter().collect()
     }
 
-    /// The same for one partition; asked at its leader.
+    /// Like [`Self::offsets`], for a single partition.
     pub async fn partition_offset(
         &self,
         topic: &str,
@@ -259,14 +261,15 @@ impl Admin {
     ) -> Result<ListedOffset> {
         let count = self.client.metadata.topic(topic).await?.partitions.len() as u32;
         if partition.get() >= count {
-            let message = format!("topic {topic:?} has {count} partitions, so none with number {partition}");
+            let message =
+                format!("topic {topic:?} has no partition {partition}; its partition count is {count}");
             return Err(Error::fatal(Reason::UnknownTopicOrPartition, message).with("topic", topic));
         }
         let timeout = self.client.options.call_timeout;
         offsets::list(&self.client, topic, partition, query, isolation, timeout).await
     }
 
-    /// The cluster's health.
+    /// Returns the cluster's health.
     pub async fn health(&self) -> Result<Health> {
         let answer = anywhere(&self.client, Repeat::Freely, |channel| async move {
             cluster(channel).get_health(v1::GetHealthRequest {}).await
@@ -274,7 +277,7 @@ impl Admin {
         Ok(Health::from_wire(answer.await?))
     }
 
-    /// The nodes, and the controller's leader.
+    /// Returns the nodes and the controller leader.
     pub async fn cluster(&self) -> Result<Cluster> {
         let answer = anywhere(&self.client, Repeat::Freely, |channel| async move {
             cluster(channel).get_metadata(v1::GetMetadataRequest::default()).await
@@ -282,7 +285,7 @@ impl Admin {
         Ok(Cluster::from_wire(answer.await?))
     }
 
-    /// Partitions with their replicas.
+    /// Lists partitions with their replicas.
     pub async fn partitions(&self, filter: PartitionFilter) -> Result<Vec<PartitionState>> {
         let filter = match filter {
             PartitionFilter::All => String::new(),
@@ -308,7 +311,7 @@ impl Admin {
         }
     }
 
-    /// Moves a partition's leadership to a node that has a replica, or to one the cluster chooses.
+    /// Transfers the leadership of a partition to the given replica, or to one that the cluster chooses.
     pub async fn transfer_leadership(
         &self,
         topic: &str,

@@ -66,7 +66,10 @@ pub(crate) fn read(
         let records = WireRecords::decode(body).map_err(|error| corrupt(error.to_string()))?.records;
         if records.len() != fetched.batch.header.record_count as usize {
             let said = fetched.batch.header.record_count;
-            return Err(corrupt(format!("it says {said} records and holds {}", records.len())));
+            return Err(corrupt(format!(
+                "the header declares {said} records, but the body has {}",
+                records.len()
+            )));
         }
         for (index, record) in records.into_iter().enumerate() {
             let offset = fetched.base_offset.plus(index as u64);

@@ -41,9 +41,10 @@ impl Settled {
         match self {
             Self::All(Ok(stored)) => Ok(stored.record(index as usize)),
             Self::All(Err(error)) => Err(error.clone()),
-            Self::Each(records) => records.get(index as usize).cloned().unwrap_or_else(|| {
-                Err(Error::outcome_unknown("the batch did not say how this record ended"))
-            }),
+            Self::Each(records) => records
+                .get(index as usize)
+                .cloned()
+                .unwrap_or_else(|| Err(Error::outcome_unknown("no outcome was reported for this record"))),
         }
     }
 }

@@ -111,7 +111,7 @@ where
             }
             return Err(final_error(failed, may_be_applied));
         }
-        tracing::debug!(target: RETRIES, error = %failed, pause_ms = pause.as_millis() as u64, "call is tried again");
+        tracing::debug!(target: RETRIES, error = %failed, pause_ms = pause.as_millis() as u64, "retrying the call");
         tokio::time::sleep(pause).await;
     }
 }
@@ -127,8 +127,8 @@ async fn reported_if_silent<T>(endpoint: &str, attempt: impl Future<Output = T>)
     if let Ok(ended) = tokio::time::timeout(SILENT_AFTER, &mut attempt).await {
         return ended;
     }
-    let error = format!("no answer yet: node at {endpoint}");
-    tracing::debug!(target: RETRIES, %error, pause_ms = SILENT_AFTER.as_millis() as u64, "call waits for its answer");
+    let error = format!("no response yet: node at {endpoint}");
+    tracing::debug!(target: RETRIES, %error, pause_ms = SILENT_AFTER.as_millis() as u64, "still waiting for a response");
     attempt.await
 }
 
@@ -189,7 +189,7 @@ where
                 }
                 error
             }
-            Err(_) => Error::outcome_unknown(format!("no answer within {timeout:.1?}")),
+            Err(_) => Error::outcome_unknown(format!("no response within {timeout:.1?}")),
         };
         break (connection, error);
     };

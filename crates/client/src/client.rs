@@ -19,8 +19,8 @@ use std::time::Duration;
 /// How long the first record of a topic waits for the topic's settings.
 const LIMIT_WAIT: Duration = Duration::from_secs(1);
 
-/// A cluster as its clients see it: connections and the routes to leaders. Cheap to clone; the
-/// connections close when the last clone and everything made from it are gone.
+/// A client for one cluster. It manages the connections and the routing metadata, and is cheap to clone. The
+/// connections close when all clones and everything created from them have been dropped.
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -47,12 +47,14 @@ impl Inner {
 }
 
 impl Client {
-    /// Connects to a cluster through any of its nodes (`host:port`, with `https://` before it for TLS), and returns
-    /// once one of them has named the partitions' leaders. Fails at once for what is no such address and where the
-    /// cluster refuses the token, TLS or a certificate, and else after [`Options::call_timeout`].
+    /// Connects to a cluster through any of the given bootstrap endpoints (`host:port`, or
+    /// `https://host:port` for TLS). Returns once one of them has provided the cluster metadata. Fails
+    /// immediately if an endpoint is malformed or if the token, the TLS handshake or a certificate is
+    /// rejected. Other errors are retried until [`Options::call_timeout`] expires.
     ///
-    /// The client stays with the cluster that it reaches first. If an endpoint or an advertised address leads to
-    /// another one, now or later, the call fails with [`Error::is_wrong_cluster`] before anything is sent there.
+    /// The client is pinned to the first cluster that it reaches. If an endpoint or an advertised address
+    /// belongs to a different cluster, now or later, the call fails with [`Error::is_wrong_cluster`] before
+    /// the request is sent.
     ///
     /// ```no_run
     /// # async fn example() -> flotilla_client::Result<()> {
@@ -88,14 +90,14 @@ impl Client {
         let pool = Arc::new(Pool::new(options.clone(), tls, authorization));
         let metadata = Arc::new(Metadata::new(seeds.clone(), Arc::clone(&pool), options.clone()));
         let mut backoff = Backoff::default();
-        let mut last = Error::retriable(Reason::LeaderNotAvailable, "no node answered yet");
+        let mut last = Error::retriable(Reason::LeaderNotAvailable, "no node has responded yet");
         let asked = async {
             while let Err(error) = metadata.ask().await {
                 if error.is_about_access() || error.is_about_tls() || error.is_wrong_cluster() {
                     return Err(error);
                 }
                 let pause = backoff.pause(&*options.random, error.retry_after());
-                tracing::debug!(target: RETRIES, %error, pause_ms = pause.as_millis() as u64, "the cluster is looked for again");
+                tracing::debug!(target: RETRIES, %error, pause_ms = pause.as_millis() as u64, "retrying the connection to the cluster");
                 last = error;
                 tokio::time::sleep(pause).await;
             }
@@ -104,7 +106,7 @@ impl Client {
         match tokio::time::timeout(options.call_timeout, asked).await {
             Ok(asked) => asked?,
             Err(_) => {
-                let message = format!("none of {} answers: {}", seeds.join(", "), last.message());
+                let message = format!("cannot reach any of {}: {}", seeds.join(", "), last.message());
                 return Err(Error::retriable(Reason::LeaderNotAvailable, message));
             }
         }
@@ -113,17 +115,17 @@ impl Client {
         Ok(Self { inner: Arc::new(Inner { options, pool, metadata, tracing, _keeper: keeper }) })
     }
 
-    /// The cluster's id.
+    /// Returns the cluster ID.
     pub fn cluster_id(&self) -> String {
         self.inner.pool.cluster.id().unwrap_or_default().to_owned()
     }
 
-    /// A producer. It has its own buffer and streams; one per process is usually right.
+    /// Creates a producer with its own buffer and streams. One producer per process is usually enough.
     pub fn producer(&self, options: ProducerOptions) -> Producer {
         Producer::new(Arc::clone(&self.inner), options)
     }
 
-    /// A consumer without partitions; see [`Consumer::assign`].
+    /// Creates a consumer with no assigned partitions. See [`Consumer::assign`].
     pub fn consumer(&self, options: ConsumerOptions) -> Consumer {
         Consumer::new(Arc::clone(&self.inner), options)
     }
@@ -133,7 +135,7 @@ impl Client {
         Arc::clone(&self.inner)
     }
 
-    /// Topics, health, partitions.
+    /// Creates an admin client.
     pub fn admin(&self) -> Admin {
         Admin::new(Arc::clone(&self.inner))
     }

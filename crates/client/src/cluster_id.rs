@@ -64,7 +64,7 @@ impl ClusterPin {
             },
         };
         let header = HeaderValue::from_str(&found).ok().filter(|id| !id.is_empty());
-        let header = header.ok_or_else(|| unavailable("the node reports no cluster id yet"))?;
+        let header = header.ok_or_else(|| unavailable("the node has no cluster id yet"))?;
         self.check(endpoint, &found)?;
         Ok(channel.for_cluster(header))
     }

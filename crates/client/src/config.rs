@@ -1,4 +1,4 @@
-//! Settings with defaults and bounds.
+//! Client, producer and consumer options, with their defaults and limits.
 
 use crate::partitioner::Partitioner;
 use crate::token::Token;
@@ -15,26 +15,28 @@ pub use flotilla_tls::ClientFiles as Tls;
 /// Settings of a [`crate::Client`].
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// A connection attempt fails after this. Default 2 s.
+    /// Timeout of a connection attempt. Default 2 s.
     pub connect_timeout: Duration,
-    /// A unary call, with all its retries, fails after this. Default 30 s.
+    /// Timeout of a unary call, including all retries. Default 30 s.
     pub call_timeout: Duration,
-    /// Pause between HTTP/2 pings, also on idle connections. Default 10 s; at most 1 s to the node whose
-    /// metadata is watched.
+    /// Interval between HTTP/2 keepalive pings, including on idle connections. Default 10 s. Capped at 1 s on
+    /// the connection that carries the metadata watch.
     pub keepalive_interval: Duration,
-    /// A connection whose ping is not answered within this is closed. Default 5 s; at most 1 s to the node whose
-    /// metadata is watched.
+    /// How long to wait for a ping response before closing the connection. Default 5 s. Capped at 1 s on the
+    /// connection that carries the metadata watch.
     pub keepalive_timeout: Duration,
-    /// Says who calls, for clusters that want to know. Without TLS others can read it on its way. Default: none.
+    /// Bearer token for clusters that require authentication. Without TLS it is sent in plaintext. Default:
+    /// none.
     pub token: Option<Token>,
-    /// TLS to all nodes, and whom it trusts. Default: none, unless an address begins with `https://`; then the
-    /// authorities that the machine trusts.
+    /// TLS settings for all connections. Default: no TLS, unless an endpoint starts with `https://`, in which
+    /// case the system's trusted CAs are used.
     pub tls: Option<Tls>,
-    /// The clock for timestamps and deadlines. Default: the system's.
+    /// The clock for timestamps and deadlines. Default: the system clock.
     pub clock: Arc<dyn Clock>,
-    /// Random numbers for jitter, sticky partitions and producer ids. Default: seeded from the system's entropy.
+    /// The random source for jitter, sticky partitioning and producer IDs. Default: seeded from system
+    /// entropy.
     pub random: Arc<dyn Random>,
-    /// Which requests are traced, and where their spans go. Default: none.
+    /// Trace sampling and export settings. Default: tracing is disabled.
     pub traces: Traces,
 }
 
@@ -57,33 +59,39 @@ impl Default for Options {
 /// Settings of a [`crate::Producer`].
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
-    /// How long a batch waits for more records while an earlier batch of its partition is on the way; with
-    /// nothing on the way it is sent at once. While a node has 64 of this producer's batches to answer, others wait
-    /// for their turn, unless they are full or flushed. Zero never waits. Default 5 ms.
+    /// How long a batch waits for more records while an earlier batch of the same partition is in flight. If
+    /// none is in flight, the batch is sent immediately. While 64 of this producer's batches are in flight to
+    /// a node, further batches are queued unless they are full or flushed. Zero disables waiting. Default 5
+    /// ms.
     pub linger: Duration,
-    /// A batch is closed when its body reaches this, before compression. At most the topic's
-    /// `max_batch_bytes`, which is looked up once per topic. Default 512 KiB.
+    /// Maximum batch size in bytes, before compression. Capped at the topic's `max_batch_bytes`, which is
+    /// fetched once per topic. Default 512 KiB.
     pub batch_bytes: usize,
-    /// Records in a batch, at most [`limits::BATCH_MAX_RECORDS`], which is the default.
+    /// Maximum number of records per batch. The default and upper limit is [`limits::BATCH_MAX_RECORDS`].
     pub batch_records: u32,
-    /// How bodies are compressed; one that does not shrink is sent as it is. Default LZ4.
+    /// The compression codec. A batch is sent uncompressed if compression does not reduce its size. Default
+    /// LZ4.
     pub compression: Compression,
-    /// Batches carry the producer's id and sequence, so that a batch that is sent again is stored once. Off, a
-    /// batch whose answer was lost is sent again and may then be stored twice, and order may change: records
-    /// come *at least* once. For comparisons; a transactional producer ignores it. Default true.
+    /// Whether batches carry a producer ID and sequence number, so that a retried batch is stored only once.
+    /// If disabled, delivery is *at least once*: a retry after a lost response can duplicate or reorder
+    /// records. Disabling it is intended for comparisons. Transactional producers ignore this option. Default
+    /// true.
     pub idempotence: bool,
-    /// The hash that chooses the partition of a record with a key. Default MurmurHash2.
+    /// The hash function that maps a key to a partition. Default MurmurHash2.
     pub partitioner: Partitioner,
-    /// Batches of one partition on the way at once, 1 to [`limits::PRODUCER_REMEMBERED_BATCHES`] (the default).
+    /// Maximum number of in-flight batches per partition, from 1 to [`limits::PRODUCER_REMEMBERED_BATCHES`]
+    /// (the default).
     pub in_flight: usize,
-    /// Bytes of records accepted and not yet settled; beyond it `send` waits. All partitions share it, so with
-    /// hundreds of busy ones a larger buffer makes larger batches and a higher rate. Default 32 MiB.
+    /// Maximum total size of the records that are buffered or in flight. `send` waits while the buffer is
+    /// full. All partitions share the buffer, so with hundreds of busy partitions a larger buffer gives
+    /// larger batches and higher throughput. Default 32 MiB.
     pub buffer_bytes: usize,
-    /// One attempt is given up after this, its outcome unknown. Default 10 s.
+    /// Timeout of a single produce attempt. The outcome of an attempt that times out is unknown. Default 10
+    /// s.
     pub request_timeout: Duration,
-    /// A record that is not acknowledged after this, with all retries, fails. Default 120 s. Where an attempt may have
-    /// stored it, it fails [`limits::PRODUCER_REPEAT_MAX`] after that attempt at the latest: for so long a repeat is
-    /// noticed.
+    /// Timeout for the acknowledgement of a record, including all retries. Default 120 s. If an attempt may
+    /// have stored the record, it fails no later than [`limits::PRODUCER_REPEAT_MAX`] after that attempt,
+    /// because duplicates are detected only for that long.
     pub delivery_timeout: Duration,
 }
 
@@ -105,7 +113,7 @@ impl Default for ProducerOptions {
 }
 
 impl ProducerOptions {
-    /// The bounds of [`buffer_bytes`](Self::buffer_bytes).
+    /// The valid range of [`buffer_bytes`](Self::buffer_bytes).
     pub const BUFFER_BYTES: RangeInclusive<usize> = 2 * limits::BATCH_MAX_BYTES..=1 << 31;
 
     /// The same, with every value inside its bounds.
@@ -121,33 +129,35 @@ impl ProducerOptions {
 
 pub use flotilla_proto::convert::log::Isolation;
 
-/// What a consumer does when its position is not in the log.
+/// What a consumer does when its position is out of range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OutOfRange {
-    /// `poll` fails and names the valid range; the partition stands still until a seek.
+    /// `poll` fails with an error that contains the valid range. The partition is stopped until the next
+    /// seek.
     #[default]
     Fail,
-    /// Goes on at the log's start. Records may have been missed; a warning says how many.
+    /// Reset to the start of the log. Records may have been missed, and a warning is logged with their
+    /// number.
     Earliest,
-    /// Goes on at the end. Records may have been missed; a warning says so.
+    /// Reset to the end of the log. Records may have been missed, and a warning is logged.
     Latest,
 }
 
 /// Settings of a [`crate::Consumer`].
 #[derive(Clone, Debug)]
 pub struct ConsumerOptions {
-    /// Bytes fetched ahead of the application, all partitions together. Of each partition one fetch that waits for
-    /// room and one that is on its way may add `partition_bytes` each. Default 16 MiB.
+    /// Maximum bytes to prefetch across all partitions. Each partition can exceed it by one fetch that is
+    /// waiting for buffer space and one that is in flight, of up to `partition_bytes` each. Default 16 MiB.
     pub prefetch_bytes: usize,
-    /// Records fetched ahead of the application, all partitions together, in the same way. Default 100,000.
+    /// Maximum records to prefetch across all partitions, applied like `prefetch_bytes`. Default 100,000.
     pub prefetch_records: usize,
-    /// Bytes one fetch of a partition may bring; one batch may be larger. Default 1 MiB.
+    /// Maximum bytes per partition in one fetch. A single batch may exceed it. Default 1 MiB.
     pub partition_bytes: usize,
-    /// How long a fetch waits at the leader when there is nothing new. Default 500 ms.
+    /// How long the leader holds a fetch when there are no new records. Default 500 ms.
     pub max_wait: Duration,
-    /// Which records are seen. Default: read committed.
+    /// The isolation level. Default: read committed.
     pub isolation: Isolation,
-    /// When a position is not in the log. Default: fail.
+    /// What to do when a position is out of range. Default: fail.
     pub out_of_range: OutOfRange,
 }
 

@@ -122,7 +122,7 @@ impl Pool {
         }
         let now = self.options.clock.monotonic();
         if let Some(wait) = slot.not_before.map(|at| at.since(now)).filter(|wait| !wait.is_zero()) {
-            let message = format!("node at {endpoint} does not accept connections, next try in {wait:.0?}");
+            let message = format!("node at {endpoint} is not accepting connections; retrying in {wait:.0?}");
             return Err(Error::retriable(Reason::LeaderNotAvailable, message));
         }
         let limit = self.options.connect_timeout;

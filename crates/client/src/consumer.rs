@@ -1,12 +1,16 @@
-//! Reads records of chosen partitions, in offset order per partition, fetched ahead within a bound.
+//! A consumer for manually assigned partitions. It returns records in offset order per partition and
+//! prefetches up to a configurable limit.
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! - Per partition every record from the position on comes once and in order. A hole or a broken batch is
-//!   an error that names partition and offset; the partition then stands still until a seek.
-//! - A position outside the log is an error, unless the options say where to go on.
-//! - After [`Consumer::assign_topic`], partitions that are added to the topic are read from their first record.
-//! - While a leader is away the consumer waits and follows; [`Consumer::trouble`] says why nothing comes.
+//! - Within a partition, each record from the position onwards is returned once and in order. A gap or a
+//!   corrupt batch causes an error that identifies the partition and offset, and stops the partition until
+//!   the next seek.
+//! - An out-of-range position causes an error, unless the options specify a reset policy.
+//! - After [`Consumer::assign_topic`], partitions that are added to the topic are read from their first
+//!   record.
+//! - While a leader is unavailable, the consumer retries and follows leader changes. [`Consumer::trouble`]
+//!   returns the current errors.
 
 use crate::client::Inner;
 use crate::config::ConsumerOptions;
@@ -25,14 +29,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// Where to begin.
+/// The position to start consuming from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
-    /// The first record kept.
+    /// The earliest retained record.
     Start,
-    /// After the last record there is now.
+    /// The current end of the partition.
     End,
-    /// This record, or the one that will get this offset.
+    /// The record with this offset, which may not have been written yet.
     Offset(Offset),
     /// The first record appended at or after this time (milliseconds since the Unix epoch).
     Timestamp(TimestampMs),
@@ -41,7 +45,7 @@ pub enum Position {
 /// Chunks that wait for the application; their bytes have their own bound.
 const ARRIVALS_MAX: usize = 256;
 
-/// Reads partitions. Made by [`crate::Client::consumer`].
+/// Consumes manually assigned partitions. Created by [`crate::Client::consumer`].
 #[derive(Debug)]
 pub struct Consumer {
     client: Arc<Inner>,
@@ -108,7 +112,7 @@ impl Consumer {
         }
     }
 
-    /// Begins to read a partition; one that is read already goes to the new position.
+    /// Assigns a partition at `position`. If the partition is already assigned, seeks to that position.
     pub fn assign(&mut self, topic: &str, partition: PartitionId, position: Position) -> Result<()> {
         let topic = TopicName::new(topic).map_err(|error| Error::invalid(error.to_string()))?;
         if self.partitions.contains_key(&(topic.clone(), partition)) {
@@ -137,8 +141,8 @@ impl Consumer {
         Ok(())
     }
 
-    /// Starts to read all partitions of a topic at `position`, and returns their count. Partitions that are added later
-    /// are read from their first record, as with [`Self::follow_topic`].
+    /// Assigns all partitions of a topic at `position` and returns their count. Partitions that are added
+    /// later are read from their first record, as with [`Self::follow_topic`].
     pub async fn assign_topic(&mut self, topic: &str, position: Position) -> Result<u32> {
         let count = self.client.metadata.topic(topic).await?.partitions.len() as u32;
         for partition in 0..count {
@@ -148,9 +152,9 @@ impl Consumer {
         Ok(count)
     }
 
-    /// Assigns the partitions that a topic has or gets beyond its first `partition_count`, each at its first record.
-    /// Use it after [`Self::assign`] for the existing partitions, if those need different positions. Partitions are
-    /// assigned while the application polls.
+    /// Assigns all current and future partitions of a topic beyond the first `partition_count`, each at its
+    /// first record. Use it after [`Self::assign`] if the existing partitions need different positions. New
+    /// partitions are assigned while the application polls.
     pub fn follow_topic(&mut self, topic: &str, partition_count: u32) -> Result<()> {
         let topic = TopicName::new(topic).map_err(|error| Error::invalid(error.to_string()))?;
         self.followed.insert(topic, partition_count);
@@ -185,7 +189,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Stops reading a partition.
+    /// Stops consuming a partition.
     pub fn unassign(&mut self, topic: &str, partition: PartitionId) -> Result<()> {
         let key = key(topic, partition)?;
         self.partitions.remove(&key);
@@ -193,7 +197,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Goes to another position; records fetched ahead for the old one are dropped.
+    /// Seeks to a new position and discards the records prefetched for the old one.
     pub fn seek(&mut self, topic: &str, partition: PartitionId, position: Position) -> Result<()> {
         self.order(topic, partition, |assigned, order| {
             assigned.position = match position {
@@ -205,28 +209,30 @@ impl Consumer {
         })
     }
 
-    /// Stops fetching a partition; its position stays.
+    /// Pauses fetching from a partition. Its position is preserved.
     pub fn pause(&mut self, topic: &str, partition: PartitionId) -> Result<()> {
         self.order(topic, partition, |_, order| order.paused = true)
     }
 
-    /// Fetches a paused partition again, from its position.
+    /// Resumes fetching from a paused partition at its position.
     pub fn resume(&mut self, topic: &str, partition: PartitionId) -> Result<()> {
         self.order(topic, partition, |_, order| order.paused = false)
     }
 
-    /// The offset of the next record that the application will see; `None` while it is being looked up.
+    /// Returns the offset of the next record to be returned, or `None` while the position is being resolved.
     pub fn position(&self, topic: &str, partition: PartitionId) -> Option<Offset> {
         self.partitions.get(&key(topic, partition).ok()?)?.position()
     }
 
-    /// The end of what this consumer may see of a partition, as last heard from its leader.
+    /// Returns the end offset of a partition at this consumer's isolation level, as last reported by the
+    /// leader.
     pub fn end(&self, topic: &str, partition: PartitionId) -> Option<Offset> {
         let assigned = self.partitions.get(&key(topic, partition).ok()?)?;
         assigned.progress.lock().end
     }
 
-    /// Partitions from which nothing comes at the moment, and why. They are tried again all the time.
+    /// Returns the partitions that currently cannot be fetched, with their errors. The consumer keeps
+    /// retrying them.
     pub fn trouble(&self) -> Vec<(TopicName, PartitionId, Error)> {
         let of = |((topic, partition), assigned): (&(TopicName, PartitionId), &Assigned)| {
             Some((topic.clone(), *partition, assigned.progress.lock().trouble.clone()?))
@@ -234,14 +240,14 @@ impl Consumer {
         self.partitions.iter().filter_map(of).collect()
     }
 
-    /// Records of one partition, as many as one fetch brought; none if nothing came within `timeout`. An
-    /// error stands for one partition, which stands still then; the others go on with the next call.
+    /// Returns the records of one fetch from one partition, or no records if `timeout` expires first. An
+    /// error applies to a single partition and stops it. The next call continues with the other partitions.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<ConsumedRecord>> {
         self.poll_up_to(usize::MAX, timeout).await
     }
 
-    /// The same, with at most so many records; the rest comes with the next call. Cancelling it loses
-    /// nothing.
+    /// Like [`Self::poll`], but returns at most `most` records. The next call returns the rest. This method
+    /// is cancel safe.
     pub async fn poll_up_to(&mut self, most: usize, timeout: Duration) -> Result<Vec<ConsumedRecord>> {
         let came = async {
             loop {
@@ -278,7 +284,7 @@ impl Consumer {
         }
     }
 
-    /// The next record of any partition; waits until there is one. Cancelling it loses nothing.
+    /// Waits for the next record from any partition. This method is cancel safe.
     pub async fn next(&mut self) -> Result<ConsumedRecord> {
         loop {
             if let Some((topic, partition, rest, chunk)) = &mut self.current {
@@ -300,7 +306,7 @@ impl Consumer {
         }
     }
 
-    /// All records as a stream. An item may be an error of one partition; the others go on.
+    /// Returns the records as a stream. An error item applies to one partition, and the others continue.
     pub fn records(&mut self) -> impl Stream<Item = Result<ConsumedRecord>> + '_ {
         futures::stream::unfold(self, |consumer| async move { Some((consumer.next().await, consumer)) })
     }

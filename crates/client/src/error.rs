@@ -1,4 +1,4 @@
-//! What a failed call means for its caller: retry, do not retry, or the outcome is unknown.
+//! Errors and their classification as retriable, fatal or of unknown outcome.
 
 use crate::cluster_id::Closed;
 use flotilla_proto::convert::errors::{self as wire, RemoteError};
@@ -11,19 +11,20 @@ use std::fmt;
 use std::time::Duration;
 use tonic_types::StatusExt;
 
-/// The three answers to "may I try again?".
+/// Whether a failed call can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Class {
-    /// Nothing happened; the same call may work later.
+    /// The call had no effect and may succeed if retried.
     Retriable,
-    /// Nothing happened, and the same call will fail again.
+    /// The call had no effect and will fail again if retried.
     Fatal,
-    /// The call may have taken effect, or may still: look first, or accept a repeat.
+    /// The call may have taken effect or may still do so. Check the result before retrying, or accept a
+    /// duplicate.
     OutcomeUnknown,
 }
 
 impl Class {
-    /// For programs: `retriable`, `fatal`, `outcome_unknown`.
+    /// Returns the machine-readable name: `retriable`, `fatal` or `outcome_unknown`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Retriable => "retriable",
@@ -33,7 +34,7 @@ impl Class {
     }
 }
 
-/// A failed call. Cheap to move; clones share nothing and cost a few strings.
+/// The error of a failed call. It is cheap to move. Cloning it copies a few strings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     remote: Box<RemoteError>,
@@ -42,82 +43,82 @@ pub struct Error {
     trace: Option<TraceId>,
 }
 
-/// Shorthand of this crate.
+/// The result type of this crate.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
-    /// Whether to try again.
+    /// Returns whether the call can be retried.
     pub fn class(&self) -> Class {
         self.class
     }
 
-    /// Whether the call may have taken effect, or may yet.
+    /// Returns whether the call may have taken effect or may still do so.
     pub fn is_outcome_unknown(&self) -> bool {
         self.class == Class::OutcomeUnknown
     }
 
-    /// What went wrong; `None` if the server is newer than this library and gave a reason it does not know.
+    /// Returns the error reason, or `None` if a newer server sent a reason that this library does not know.
     pub fn reason(&self) -> Option<Reason> {
         self.remote.reason
     }
 
-    /// The reason as the contract spells it: `NOT_LEADER`.
+    /// Returns the API name of the reason, such as `NOT_LEADER`.
     pub fn reason_name(&self) -> &str {
         &self.remote.reason_name
     }
 
-    /// What to do about it.
+    /// Returns the action that the caller should take.
     pub fn action(&self) -> Action {
         self.remote.action
     }
 
-    /// The action as the contract spells it: `REFRESH_METADATA`.
+    /// Returns the API name of the action, such as `REFRESH_METADATA`.
     pub fn action_name(&self) -> &'static str {
         wire::action_name(self.remote.action)
     }
 
-    /// Human-readable: lowercase, names the thing and its value.
+    /// Returns the human-readable message.
     pub fn message(&self) -> &str {
         &self.remote.message
     }
 
-    /// Not before this has passed.
+    /// Returns the minimum time to wait before retrying.
     pub fn retry_after(&self) -> Option<Duration> {
         self.remote.retry_after
     }
 
-    /// The leader to ask instead.
+    /// Returns the leader on which to retry.
     pub fn leader(&self) -> Option<&LeaderHint> {
         self.remote.leader.as_ref()
     }
 
-    /// Facts for programs, by name.
+    /// Returns machine-readable details as key-value pairs.
     pub fn metadata(&self) -> &BTreeMap<String, String> {
         &self.remote.metadata
     }
 
-    /// Whether the cluster does not know who calls, or does not allow it, so that a token or an access rule has to
-    /// change.
+    /// Returns whether authentication or authorization failed. Resolving it requires a different token or
+    /// ACL.
     pub fn is_about_access(&self) -> bool {
         matches!(self.reason(), Some(Reason::Unauthenticated | Reason::PermissionDenied))
             && !self.is_about_tls()
     }
 
-    /// Whether the client and the cluster do not agree on TLS or on a certificate, so that it helps to change one of
-    /// them. The metadata has the cause under `tls`: `no_tls`, `tls_wanted`, `not_trusted`, `bad_certificate`,
-    /// `certificate_wanted`, `certificate_refused` or `other`.
+    /// Returns whether the error was caused by the TLS configuration or a certificate of the client or the
+    /// cluster. The metadata entry `tls` contains the cause: `no_tls`, `tls_wanted`, `not_trusted`,
+    /// `bad_certificate`, `certificate_wanted`, `certificate_refused` or `other`.
     pub fn is_about_tls(&self) -> bool {
         self.remote.metadata.contains_key(Cause::KEY)
     }
 
-    /// Whether an address led to another cluster than the one that the client reached first. The metadata has
-    /// `address`, `cluster_id` and `expected_cluster_id`.
+    /// Returns whether an address belongs to a different cluster than the one that the client first connected
+    /// to. The metadata contains `address`, `cluster_id` and `expected_cluster_id`.
     pub fn is_wrong_cluster(&self) -> bool {
         self.remote.metadata.contains_key(flotilla_proto::cluster_id::EXPECTED)
     }
 
-    /// The trace of what failed, if it was sampled: what to look for in the collector, or with
-    /// `Cluster.GetTrace` at the nodes.
+    /// Returns the trace ID of the failed request, if it was sampled. Use it to find the trace in the
+    /// collector or with `Cluster.GetTrace`.
     pub fn trace_id(&self) -> Option<TraceId> {
         self.trace
     }

@@ -289,7 +289,7 @@ impl Fetcher {
         if !went_elsewhere {
             metadata.refresh();
         }
-        tracing::debug!(topic = %self.topic, partition = %self.partition, %error, ?pause, "fetch is tried again");
+        tracing::debug!(topic = %self.topic, partition = %self.partition, %error, ?pause, "retrying the fetch");
         self.note(order, |progress| progress.trouble = Some(error));
         let mut routes = metadata.watch();
         let newer = routes.wait_for(|routes| {
@@ -342,7 +342,7 @@ impl Fetcher {
         *self.read_from.lock() = None;
         tracing::warn!(
             topic = %self.topic, partition = %self.partition, from = %position, to = %elsewhere,
-            "position was not in the log; going on elsewhere as configured"
+            "offset out of range; resetting the position as configured"
         );
         Ok(elsewhere)
     }
@@ -382,10 +382,13 @@ impl Fetcher {
             let routes = routes.borrow_and_update();
             let name = || format!("partition {}/{}", self.topic, self.partition);
             let leadership = routes.leadership(self.topic.as_str(), self.partition).ok_or_else(|| {
-                Error::retriable(Reason::UnknownTopicOrPartition, format!("{} is in no metadata", name()))
+                Error::retriable(
+                    Reason::UnknownTopicOrPartition,
+                    format!("{} is not in the cluster metadata", name()),
+                )
             })?;
             let leader = leadership.leader.clone().ok_or_else(|| {
-                Error::retriable(Reason::LeaderNotAvailable, format!("{} has no leader now", name()))
+                Error::retriable(Reason::LeaderNotAvailable, format!("{} currently has no leader", name()))
             })?;
             let topic_id = routes.topic(self.topic.as_str()).map(|route| route.topic_id.clone());
             (leader, topic_id.filter(|id| !id.is_empty()))
@@ -423,7 +426,7 @@ impl Fetcher {
         };
         self.throttle.note(answer.throttle_time_ms);
         let fetched = answer.partitions.into_iter().next();
-        let mut fetched = fetched.ok_or_else(|| Error::outcome_unknown("answer to a fetch is empty"))?;
+        let mut fetched = fetched.ok_or_else(|| Error::outcome_unknown("the fetch response is empty"))?;
         if let Some(error) = fetched.error.take() {
             return Err(Error::from_wire(error));
         }
@@ -441,7 +444,7 @@ impl Fetcher {
             return Ok(());
         }
         let message = format!(
-            "topic {} was deleted and made again: offset {position} of partition {} belongs to the topic before",
+            "topic {} was deleted and recreated: offset {position} of partition {} belongs to the previous topic",
             self.topic, self.partition
         );
         if self.in_group {
@@ -465,7 +468,7 @@ impl Fetcher {
         if newer.await.is_err() {
             std::future::pending::<()>().await;
         }
-        Error::retriable(Reason::NotLeader, "leadership moved while a fetch was waiting")
+        Error::retriable(Reason::NotLeader, "the leader changed during the fetch")
     }
 
     fn read(
@@ -476,7 +479,7 @@ impl Fetcher {
     ) -> Result<batch_reader::Read> {
         let name = format!("partition {}/{}", self.topic, self.partition);
         if let Some(diverging) = fetched.diverging_offset {
-            let message = format!("{name}: the log differs from what was read, from offset {diverging} on");
+            let message = format!("{name}: the log diverges from the consumed records at offset {diverging}");
             return Err(Error::fatal(Reason::OffsetOutOfRange, message).with("diverging_offset", diverging));
         }
         let (density, end) = match self.options.isolation {

@@ -88,7 +88,7 @@ async fn ask(client: &Inner) -> Identity {
         .await
         .unwrap_or_else(|_| Err(crate::Error::outcome_unknown(format!("no producer id within {ID_WAIT:?}"))));
     asked.unwrap_or_else(|error| {
-        tracing::debug!(%error, "the cluster gives no producer id; drawing one");
+        tracing::debug!(%error, "failed to obtain a producer id from the cluster; generating a random one");
         Identity::draw(&*client.options.random)
     })
 }

@@ -1,24 +1,30 @@
-//! The Rust client: produce, consume, share work in groups, write in transactions, administer.
+//! The Rust client for Flotilla: producers, consumers, consumer groups, queues, transactions and
+//! administration.
 //!
-//! A [`Client`] keeps connections and knows the partitions' leaders. From it come a [`Producer`], which
-//! batches, pipelines and retries without reordering or repeating; a [`Consumer`], which reads chosen
-//! partitions ahead and never skips silently; members of [`groups`]; workers of a [`queue`]; [`transactions`]; and an
-//! [`Admin`]. An [`Error`] says whether to retry, not to, or that the outcome is unknown.
+//! A [`Client`] manages connections and tracks partition leaders. Use it to create:
 //!
-//! Start with [`Client::connect`], then [`producer`] and [`consumer`]; `examples/` has a small program for
-//! each. [`traces`] shows where a record spent its time. Inside, read `pipeline` first: it is where order and
-//! exactly-once are kept.
+//! - a [`Producer`], which batches, pipelines and retries without reordering or duplicating records;
+//! - a [`Consumer`], which prefetches from assigned partitions and never skips records silently;
+//! - members of consumer [`groups`], [`queue`] workers and producers for [`transactions`];
+//! - an [`Admin`] client.
 //!
-//! This crate does not know how a node stores or replicates anything.
+//! Every [`Error`] is classified as retriable, fatal or of unknown outcome.
+//!
+//! Start with [`Client::connect`], then see [`producer`] and [`consumer`]. The `examples/` directory has a
+//! small program for each. [`traces`] describes distributed tracing of records. Contributors should read the
+//! private `pipeline` module first, which implements ordering and idempotence.
+//!
+//! This crate does not depend on how nodes store or replicate data.
 //!
 //! # Invariants
 //!
-//! - A batch whose outcome is unknown is sent again only with the stamp it had (`tests/produce.rs`).
-//! - Batches of a partition are never on the way to two leaders at once (`tests/produce.rs`).
-//! - A record is given to the application at most once per position, and none is left out
+//! - A batch with an unknown outcome is retried only with the same producer ID, epoch and sequence
+//!   (`tests/produce.rs`).
+//! - Batches of one partition are never in flight to two leaders at once (`tests/produce.rs`).
+//! - Between seeks, each record is returned to the application at most once, and none is skipped
 //!   (`batch_reader::tests`, `tests/consume.rs`).
-//! - Where it is not asked to trace, it sends no context, and records keep the headers they had (`tests/traces.rs`).
-//! - A leader is replaced only by one of a newer leadership (`routes::tests`).
+//! - With tracing disabled, no trace context is sent and record headers are unchanged (`tests/traces.rs`).
+//! - A cached leader is replaced only by one with a higher leader epoch (`routes::tests`).
 //!
 //! ```no_run
 //! use flotilla_client::{Client, ConsumerOptions, Options, Position, ProducerOptions, Record};

@@ -171,7 +171,7 @@ impl Metadata {
 
     async fn ask_in_time(&self, endpoint: String) -> Result<v1::Metadata> {
         tokio::time::timeout(ASK_TIMEOUT, self.ask_at(&endpoint)).await.unwrap_or_else(|_| {
-            let message = format!("node at {endpoint} gave no metadata within {ASK_TIMEOUT:?}");
+            let message = format!("node at {endpoint} returned no metadata within {ASK_TIMEOUT:?}");
             Err(Error::retriable(Reason::LeaderNotAvailable, message))
         })
     }
@@ -263,7 +263,7 @@ impl Metadata {
             for endpoint in self.endpoints() {
                 match self.follow_at(&endpoint).await {
                     Ok(()) => backoff.reset(),
-                    Err(error) => tracing::debug!(%endpoint, %error, "metadata watch could not begin"),
+                    Err(error) => tracing::debug!(%endpoint, %error, "failed to start the metadata watch"),
                 }
             }
             // The pause counts from the round's start: when a long watch ends, leaders are about to change.
@@ -302,7 +302,9 @@ impl Metadata {
                     had_controller = has_controller;
                 }
                 Ok(None) if !first => return Ok(()),
-                Ok(None) => return Err(Error::outcome_unknown("metadata watch ended before it began")),
+                Ok(None) => {
+                    return Err(Error::outcome_unknown("metadata watch ended before its first response"));
+                }
                 Err(status) => {
                     self.pool.discard(endpoint, Lane::Metadata, &connection).await;
                     return if first { Err(Error::from_status(&status)) } else { Ok(()) };

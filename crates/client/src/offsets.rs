@@ -1,4 +1,4 @@
-//! Offsets by position: where a partition starts, ends, or was at some time. Its leader answers.
+//! Offset lookups on a partition's leader: the start offset, the end offset or the offset at a timestamp.
 
 use crate::call;
 use crate::client::Inner;
@@ -16,16 +16,16 @@ use std::time::Duration;
 /// A look at one partition takes no longer at one node.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Where a partition was, by its leader.
+/// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
     /// The partition.
     pub partition: PartitionId,
-    /// The place that was asked for. Where a time is later than every record: the end, which is where the next record goes.
+    /// The offset. If the requested time is later than all records, this is the end offset of the partition.
     pub offset: Offset,
-    /// Append time of the batch there, where one was asked for by time; else 0.
+    /// For a lookup by time, the append time of the batch at that offset. Otherwise 0.
     pub timestamp: TimestampMs,
-    /// False where a record was asked for by time and none is that late.
+    /// False if the lookup was by time and no record was appended at or after that time.
     pub found: bool,
 }
 
@@ -72,7 +72,7 @@ async fn follow(
         if let Some(around) = around {
             around.retried(&client.tracing, &error);
         }
-        tracing::debug!(target: RETRIES, %error, pause_ms = pause.as_millis() as u64, "question about an offset is asked again");
+        tracing::debug!(target: RETRIES, %error, pause_ms = pause.as_millis() as u64, "retrying the offset lookup");
         tokio::time::sleep(pause).await;
     }
 }
@@ -88,10 +88,13 @@ async fn once(
     let routes = client.metadata.routes();
     let name = || format!("partition {topic}/{partition}");
     let leadership = routes.leadership(topic, partition).ok_or_else(|| {
-        Error::retriable(Reason::UnknownTopicOrPartition, format!("{} is in no metadata", name()))
+        Error::retriable(
+            Reason::UnknownTopicOrPartition,
+            format!("{} is not in the cluster metadata", name()),
+        )
     })?;
     let leader = leadership.leader.as_ref().ok_or_else(|| {
-        Error::retriable(Reason::LeaderNotAvailable, format!("{} has no leader now", name()))
+        Error::retriable(Reason::LeaderNotAvailable, format!("{} currently has no leader", name()))
     })?;
     // The end comes first: a record that is appended between the two answers is not passed over.
     let positions = [OffsetQuery::Latest, query];
@@ -125,6 +128,6 @@ async fn once(
             timestamp: if found { result.timestamp_ms } else { 0 },
             found,
         }),
-        None => Err(Error::outcome_unknown(format!("{}: the answer names no offset", name()))),
+        None => Err(Error::outcome_unknown(format!("{}: the response contains no offset", name()))),
     }
 }

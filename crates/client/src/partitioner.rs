@@ -1,23 +1,24 @@
-//! Which partition a record goes to. Producers of one topic, in any language, must send one key to one partition.
+//! Partition selection. All producers of a topic, in any language, must map a given key to the same
+//! partition.
 //!
 //! | Record has | Partition |
 //! | --- | --- |
-//! | a key | by the hash of [`Partitioner`], modulo the partitions |
-//! | no key, but a `message_id` | the same over the id's UTF-8 bytes, so that repeats meet their first copy |
+//! | a key | the [`Partitioner`] hash of the key, modulo the partition count |
+//! | no key, but a `message_id` | the same hash of the ID's UTF-8 bytes, so that duplicates reach the same partition |
 //! | neither | sticky: one partition for a whole batch, then another |
 //!
-//! Kafka's clients do not agree among themselves: those in Java hash with MurmurHash2, and so do we; those built on
-//! librdkafka (C, C++, Python, Go, .NET, Node.js) hash with CRC-32 unless they are told otherwise. A topic that is shared
-//! with such producers, or copied from their topic, keeps its keys together with [`Partitioner::Crc32`].
+//! Kafka clients differ in their default hash. The Java client uses MurmurHash2, as does this crate. Clients
+//! based on librdkafka (C, C++, Python, Go, .NET, Node.js) use CRC-32. Use [`Partitioner::Crc32`] for a topic
+//! that is shared with such producers or copied from one of their topics.
 //!
-//! Adding partitions to a topic moves keys.
+//! Adding partitions to a topic changes the mapping of keys to partitions.
 
 use flotilla_types::PartitionId;
 
-/// The hash that chooses a key's partition.
+/// The hash function that maps a key to a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Partitioner {
-    /// `murmur2(key) & 0x7fffffff`, as Kafka's clients in Java.
+    /// `murmur2(key) & 0x7fffffff`, as in Kafka's Java client.
     #[default]
     Murmur2,
     /// CRC-32 as in zlib, librdkafka's default.
@@ -25,7 +26,7 @@ pub enum Partitioner {
 }
 
 impl Partitioner {
-    /// The partition of a key (or of a `message_id`) in a topic of `partitions` partitions, at least 1.
+    /// Returns the partition for a key or `message_id`. `partitions` is the topic's partition count, at least 1.
     ///
     /// ```
     /// use flotilla_client::partitioner::Partitioner;
@@ -73,7 +74,7 @@ pub fn murmur2(data: &[u8]) -> u32 {
     hash ^ (hash >> 15)
 }
 
-/// The same by the default hash.
+/// Like [`Partitioner::partition_for`], with the default partitioner.
 ///
 /// ```
 /// use flotilla_client::partitioner::partition_for;

@@ -388,7 +388,7 @@ impl Pipeline {
                     return;
                 }
                 Err(error) => {
-                    stream.abandon("the stream takes no more batches");
+                    stream.abandon("the stream is not accepting batches");
                     return self.retry_unsent(error);
                 }
             }
@@ -415,11 +415,11 @@ impl Pipeline {
         let routes = self.routes.borrow();
         let name = format!("{}/{}", self.topic, self.partition);
         let Some(leadership) = routes.leadership(self.topic.as_str(), self.partition) else {
-            let message = format!("partition {name} is in no node's metadata");
+            let message = format!("partition {name} is not in the cluster metadata");
             return Err(Error::retriable(Reason::UnknownTopicOrPartition, message));
         };
         leadership.leader.clone().ok_or_else(|| {
-            let message = format!("partition {name} has no leader now");
+            let message = format!("partition {name} currently has no leader");
             Error::retriable(Reason::LeaderNotAvailable, message)
         })
     }
@@ -468,7 +468,7 @@ impl Pipeline {
             self.shared.client.metadata.refresh();
         }
         tracing::debug!(
-            target: RETRIES, topic = %self.topic, partition = %self.partition, %error, pause_ms = pause.as_millis() as u64, "append is tried again"
+            target: RETRIES, topic = %self.topic, partition = %self.partition, %error, pause_ms = pause.as_millis() as u64, "retrying the produce request"
         );
         self.pause_until = Some(self.now().plus(pause));
         self.last_error = Some(error);
@@ -487,7 +487,7 @@ impl Pipeline {
             match answer {
                 Some(answer) => answer
                     .await
-                    .unwrap_or_else(|_| Err(Error::outcome_unknown("the stream was given up").into())),
+                    .unwrap_or_else(|_| Err(Error::outcome_unknown("the stream was abandoned").into())),
                 None => std::future::pending().await,
             }
         };

@@ -139,7 +139,7 @@ impl ProduceStream {
             Error::retriable(Reason::LeaderNotAvailable, message)
         };
         let room = tokio::time::timeout(patience, self.requests.reserve()).await.map_err(|_| {
-            let message = format!("node at {} takes no batches for {patience:?}", self.endpoint);
+            let message = format!("node at {} accepted no batches for {patience:?}", self.endpoint);
             Error::retriable(Reason::Overloaded, message)
         })?;
         let room = room.map_err(|_| closed())?;
@@ -187,7 +187,7 @@ async fn read(
         Ok(())
     };
     match outcome.await {
-        Ok(()) => answers.end(|_| Error::outcome_unknown("the node ended the stream before it answered")),
+        Ok(()) => answers.end(|_| Error::outcome_unknown("the node closed the stream before responding")),
         Err(status) => answers.end(|any_answered| stream_error(&status, any_answered)),
     }
 }
@@ -245,6 +245,8 @@ fn attempt(answer: v1::ProduceResponse) -> Attempt {
             append_time: answer.log_append_time,
             duplicate: answer.duplicate,
         }),
-        Err(_) => Err(Error::outcome_unknown(format!("answer names offset {}", answer.base_offset)).into()),
+        Err(_) => {
+            Err(Error::outcome_unknown(format!("invalid response: offset {}", answer.base_offset)).into())
+        }
     }
 }

@@ -1,15 +1,16 @@
-//! Sends records: gathers them into batches, keeps their order per partition, and reports the outcome of
-//! each.
+//! The producer, which batches records, preserves their order per partition and reports the outcome of each.
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! - Records of one partition are stored in the order their `send` calls returned, also over retries.
-//! - No record is stored twice by this producer's own retries, unless [`ProducerOptions::idempotence`] is off.
-//! - Every [`Delivery`] ends: with an offset, with an error after which the record certainly is not stored,
-//!   or, if the outcome is unknown, with an error whose class says so.
-//! - In a topic with a deduplication window, a record that repeats a message id is reported as a duplicate, also if the
-//!   first copy is in the same batch or still in flight.
-//! - Records gathered by linger are not atomic as a batch; [`Producer::send_batch`] is.
+//! - Records of one partition are stored in the order in which their `send` calls returned, even across
+//!   retries.
+//! - The producer's own retries never create duplicates, unless [`ProducerOptions::idempotence`] is disabled.
+//! - Every [`Delivery`] completes with an offset, with an error that guarantees that the record was not
+//!   stored, or with an error whose class indicates an unknown outcome.
+//! - In a topic with a deduplication window, a record with a repeated message ID is reported as a duplicate,
+//!   even if the original is in the same batch or still in flight.
+//! - Records that the producer batches automatically are not guaranteed to be stored atomically. Use
+//!   [`Producer::send_batch`] for an atomic batch.
 
 use crate::batcher::{Bounds, JoinTrace, SettledLater};
 use crate::client::Inner;
@@ -34,7 +35,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use tokio::sync::{Notify, Semaphore};
 
-/// Sends records to topics. Made by [`crate::Client::producer`]; share it by reference or in an `Arc`.
+/// Sends records to topics. Created by [`crate::Client::producer`]. Share it by reference or in an `Arc`.
 #[derive(Debug)]
 pub struct Producer {
     shared: Arc<Shared>,
@@ -97,23 +98,23 @@ struct Topic {
     sticky: Mutex<Option<PartitionId>>,
 }
 
-/// Where a record was stored.
+/// The acknowledgement of a stored record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivered {
-    /// In this partition,
+    /// The partition that contains the record.
     pub partition: PartitionId,
-    /// at this place.
+    /// The record's offset.
     pub offset: Offset,
-    /// The leader's clock when it was appended, in milliseconds since the Unix epoch; 0 where a dedup
-    /// window answered for a record that an earlier batch had brought.
+    /// The append time by the leader's clock, in milliseconds since the Unix epoch. 0 if the deduplication
+    /// window identified the record as a duplicate from an earlier batch.
     pub timestamp: TimestampMs,
-    /// It was stored already; the offset is the first copy's.
+    /// Whether the record was already stored. If so, `offset` is the offset of the original.
     pub duplicate: bool,
-    /// The trace that it was created in, if that is sampled.
+    /// The ID of the record's trace, if it was sampled.
     pub trace: Option<TraceId>,
 }
 
-/// A future with the outcome of a record. Dropping it does not take the record back.
+/// A future that resolves to the outcome of a record. Dropping it does not cancel the send.
 #[derive(Clone, Debug)]
 #[must_use = "await it to learn whether the record was stored"]
 pub struct Delivery {
@@ -124,12 +125,12 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Where the record is going.
+    /// Returns the partition that the record is sent to.
     pub fn partition(&self) -> PartitionId {
         self.partition
     }
 
-    /// The context that the record was created in, as it travels with it, if that is sampled.
+    /// Returns the trace context that is propagated with the record, if it was sampled.
     pub fn context(&self) -> Option<TraceContext> {
         self.context
     }
@@ -142,8 +143,9 @@ impl Future for Delivery {
         let Self { partition, index, .. } = *self;
         let trace = self.context.map(|context| context.trace);
         Pin::new(&mut self.later).poll(context).map(|settled| {
-            let settled = settled
-                .map_err(|_| Error::outcome_unknown("producer was dropped before it heard of this record"))?;
+            let settled = settled.map_err(|_| {
+                Error::outcome_unknown("producer was dropped before the record was acknowledged")
+            })?;
             let stored = settled.record(index).map_err(|error| error.traced(trace))?;
             Ok(Delivered {
                 partition,
@@ -196,13 +198,13 @@ impl Producer {
         }
     }
 
-    /// Takes a record, to the partition that [`crate::partitioner`] chooses. Waits while the buffer is
-    /// full, at most the delivery timeout. Await the [`Delivery`] to learn how the record ended.
+    /// Queues a record for the partition that [`crate::partitioner`] selects. If the buffer is full, waits
+    /// for up to the delivery timeout. Await the returned [`Delivery`] for the outcome.
     pub async fn send(&self, topic: &str, record: impl Into<TimedRecord>) -> Result<Delivery> {
         self.take(topic, None, record.into()).await
     }
 
-    /// The same, to a partition of the caller's choice.
+    /// Like [`Self::send`], with an explicit partition.
     pub async fn send_to(
         &self,
         topic: &str,
@@ -248,8 +250,8 @@ impl Producer {
         Ok(Delivery { partition, index: added.index, context: added.context, later: added.later })
     }
 
-    /// Takes records as one batch, which is stored whole or not at all. With `expected_offset` it is stored
-    /// only if its first record gets that offset, else it fails with `OFFSET_CONFLICT`.
+    /// Queues records as one atomic batch. With `expected_offset`, the batch is stored only if its first
+    /// record would have that offset, and otherwise fails with `OFFSET_CONFLICT`.
     pub async fn send_batch(
         &self,
         topic: &str,
@@ -298,8 +300,8 @@ impl Producer {
         Ok((0..count).map(delivery).collect())
     }
 
-    /// Sends what waits without lingering, and returns when every record taken before this call has ended,
-    /// well or badly; the deliveries say how.
+    /// Sends all buffered records without lingering, and waits until every record queued before this call has
+    /// succeeded or failed. Each [`Delivery`] reports its own outcome.
     pub async fn flush(&self) {
         let last = self.shared.next_batch.load(Ordering::Relaxed);
         self.each_queue(|queue| queue.batcher.lock().flush(last));
@@ -314,7 +316,7 @@ impl Producer {
         }
     }
 
-    /// Takes no more records, sends what waits, and returns when all have ended.
+    /// Stops accepting records, sends the buffered ones and waits until all have succeeded or failed.
     pub async fn close(self) {
         self.closed.store(true, Ordering::Release);
         self.each_queue(|queue| queue.batcher.lock().closed = true);
@@ -344,7 +346,7 @@ impl Producer {
         let timeout = self.shared.options.delivery_timeout;
         let full = || {
             let message = format!(
-                "producer's buffer of {} bytes stays full for {timeout:?}",
+                "producer buffer of {} bytes remained full for {timeout:?}",
                 self.shared.options.buffer_bytes
             );
             Error::retriable(Reason::Overloaded, message)
@@ -374,13 +376,16 @@ impl Producer {
         let routes = self.shared.client.metadata.routes();
         let count = routes.topic(topic.name.as_str()).map_or(0, |route| route.partitions.len() as u32);
         if count == 0 {
-            let message = format!("topic {:?} does not exist any more", topic.name.as_str());
+            let message = format!("topic {:?} no longer exists", topic.name.as_str());
             return Err(Error::fatal(Reason::UnknownTopicOrPartition, message));
         }
         match asked {
             Some(partition) if partition.get() >= count => Err(Error::fatal(
                 Reason::UnknownTopicOrPartition,
-                format!("partition {}/{partition} does not exist, the topic has {count}", topic.name),
+                format!(
+                    "partition {}/{partition} does not exist; the topic's partition count is {count}",
+                    topic.name
+                ),
             )),
             _ => Ok(count),
         }

@@ -1,4 +1,4 @@
-//! Records: what a producer sends and a consumer gets, and their bytes inside a batch's body.
+//! The record types of producers and consumers, and their encoding in a batch body.
 
 use crate::traces::{Given, Received};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -6,12 +6,12 @@ use flotilla_types::trace::{TRACEPARENT, TraceContext};
 use flotilla_types::{Offset, PartitionId, ProducerEpoch, ProducerId, Term, TimestampMs, TopicName, limits};
 use prost::Message;
 
-/// A named value that travels with a record.
+/// A record header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// Its name; names may repeat.
+    /// The header name. A record may have several headers with the same name.
     pub key: String,
-    /// Its value.
+    /// The header value.
     pub value: Bytes,
 }
 
@@ -24,74 +24,76 @@ pub struct Header {
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// Chooses the partition; records of one key keep their order.
+    /// The key, which determines the partition. Records with the same key stay in order.
     pub key: Option<Bytes>,
-    /// The content; absent = a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// In the order given, at most [`limits::RECORD_MAX_HEADERS`].
+    /// The headers, in order. At most [`limits::RECORD_MAX_HEADERS`].
     pub headers: Vec<Header>,
-    /// Idempotency key, checked where the topic has a dedup window.
+    /// The idempotency key, used for deduplication if the topic has a deduplication window.
     pub message_id: Option<String>,
-    /// Milliseconds since the Unix epoch; absent = when `send` was called.
+    /// The timestamp in milliseconds since the Unix epoch. Defaults to the time of the `send` call.
     pub timestamp: Option<TimestampMs>,
-    /// The span that it is sent in, where the client is [traced](crate::traces). A `traceparent` among the headers
-    /// comes before it: then the application itself has made the span of its creation.
+    /// The parent span, if [tracing](crate::traces) is enabled. A `traceparent` header takes precedence, and
+    /// indicates that the application has already recorded the span for the record's creation.
     pub parent: Option<TraceContext>,
 }
 
 impl Record {
-    /// A record with this value and nothing else.
+    /// Creates a record with a value and no key.
     pub fn new(value: impl Into<Bytes>) -> Self {
         Self { value: Some(value.into()), ..Self::default() }
     }
 
-    /// A record without a value.
+    /// Creates a record with a key and no value.
     pub fn tombstone(key: impl Into<Bytes>) -> Self {
         Self { key: Some(key.into()), ..Self::default() }
     }
 
-    /// With a key.
+    /// Sets the key.
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// With one more header.
+    /// Adds a header.
     pub fn header(mut self, key: impl Into<String>, value: impl Into<Bytes>) -> Self {
         self.headers.push(Header { key: key.into(), value: value.into() });
         self
     }
 
-    /// With an idempotency key.
+    /// Sets the idempotency key.
     pub fn message_id(mut self, id: impl Into<String>) -> Self {
         self.message_id = Some(id.into());
         self
     }
 
-    /// With the span that it is sent in.
+    /// Sets the parent span.
     pub fn parent(mut self, parent: impl Into<Option<TraceContext>>) -> Self {
         self.parent = parent.into();
         self
     }
 
-    /// With a time, in milliseconds since the Unix epoch.
+    /// Sets the timestamp, in milliseconds since the Unix epoch.
     pub fn timestamp(mut self, at: TimestampMs) -> Self {
         self.timestamp = Some(at);
         self
     }
 
-    /// Workers of a [queue](crate::queue) get it at this time or later, in milliseconds since the Unix epoch.
+    /// Sets the earliest time for delivery to [queue](crate::queue) workers, in milliseconds since the Unix
+    /// epoch.
     pub fn deliver_at(self, at: TimestampMs) -> TimedRecord {
         TimedRecord { deliver_at: Some(at), ..self.into() }
     }
 
-    /// No worker of a [queue](crate::queue) gets it from this time on: it becomes a dead letter.
+    /// Sets the expiry time, after which [queue](crate::queue) groups dead-letter the record instead of
+    /// delivering it.
     pub fn expire_at(self, at: TimestampMs) -> TimedRecord {
         TimedRecord { expire_at: Some(at), ..self.into() }
     }
 }
 
-/// A record to send, with times that workers of [queues](crate::queue) keep to. Consumers read it at once.
+/// A record with a delivery time or expiry time for [queues](crate::queue). Consumers ignore both times.
 ///
 /// ```
 /// use flotilla_client::Record;
@@ -100,22 +102,22 @@ impl Record {
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TimedRecord {
-    /// The record itself.
+    /// The record.
     pub record: Record,
-    /// Workers get it at this time or later, in milliseconds since the Unix epoch.
+    /// The earliest time for delivery to workers, in milliseconds since the Unix epoch.
     pub deliver_at: Option<TimestampMs>,
-    /// No worker gets it from this time on: it becomes a dead letter.
+    /// The expiry time, after which the record is dead-lettered instead of delivered.
     pub expire_at: Option<TimestampMs>,
 }
 
 impl TimedRecord {
-    /// As [`Record::deliver_at`].
+    /// See [`Record::deliver_at`].
     pub fn deliver_at(mut self, at: TimestampMs) -> Self {
         self.deliver_at = Some(at);
         self
     }
 
-    /// As [`Record::expire_at`].
+    /// See [`Record::expire_at`].
     pub fn expire_at(mut self, at: TimestampMs) -> Self {
         self.expire_at = Some(at);
         self
@@ -128,30 +130,30 @@ impl From<Record> for TimedRecord {
     }
 }
 
-/// A record as a consumer gets it. Key, value and headers share the fetched batch's memory.
+/// A consumed record. Its key, value and headers share the memory of the fetched batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumedRecord {
-    /// Where from.
+    /// The topic.
     pub topic: TopicName,
-    /// Where from.
+    /// The partition.
     pub partition: PartitionId,
-    /// Its place in the partition.
+    /// The offset in the partition.
     pub offset: Offset,
-    /// The leadership that wrote it.
+    /// The epoch of the leader that appended the record.
     pub leader_epoch: Term,
-    /// Milliseconds since the Unix epoch, by its producer's clock.
+    /// The timestamp in milliseconds since the Unix epoch, by the producer's clock.
     pub timestamp: TimestampMs,
-    /// As sent.
+    /// The key, if any.
     pub key: Option<Bytes>,
-    /// As sent; absent = a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// As sent.
+    /// The headers, in the order in which they were sent.
     pub headers: Vec<Header>,
-    /// As sent.
+    /// The idempotency key, if any.
     pub message_id: Option<String>,
-    /// Its producer, if the batch names one.
+    /// The producer ID and epoch, if the batch has them.
     pub producer: Option<(ProducerId, ProducerEpoch)>,
-    /// For [`ConsumedRecord::process`].
+    /// Tracing state for [`ConsumedRecord::process`].
     pub received: Received,
 }
 

@@ -4,8 +4,8 @@ use flotilla_types::Random;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Target of the `tracing` events that say why something is tried again, each with `error` and `pause_ms`. A program that
-/// waits for a call can show them to its user.
+/// The target of the `tracing` events that report retries. Each event has the fields `error` and `pause_ms`
+/// (the backoff). An application can display them while it waits for a call.
 pub const RETRIES: &str = "flotilla_client::retries";
 
 /// First pause's upper bound; doubles with each failure in a row.

@@ -17,12 +17,12 @@ use tower::Service;
 /// How often a token's file is read: another token may replace it while a program runs.
 const READ_EVERY: Duration = Duration::from_secs(10);
 
-/// A token, for clusters that want to know who calls. Neither logs nor errors show it.
+/// A bearer token for clusters that require authentication. It never appears in logs or errors.
 #[derive(Clone)]
 pub enum Token {
-    /// The token itself.
+    /// The token string.
     Text(String),
-    /// A file that has it, which is read again every ten seconds.
+    /// A file that contains the token. It is reloaded every ten seconds.
     File(PathBuf),
 }
 
@@ -59,7 +59,7 @@ impl Authorization {
     /// Warns once if others can read the token on its way to a node that is reached without TLS.
     pub(crate) fn goes_in_plain_text(&self, endpoint: &str) {
         if !endpoint::is_loopback(endpoint) && !self.has_warned.swap(true, Ordering::Relaxed) {
-            tracing::warn!(endpoint, "the token goes over the network without TLS: others can read it");
+            tracing::warn!(endpoint, "sending the token in plaintext because TLS is not enabled");
         }
     }
 
@@ -76,7 +76,7 @@ impl Authorization {
                 }
                 Err(error) => {
                     if std::mem::take(&mut was_read) {
-                        tracing::warn!(%error, "the token was not read again, and the last one is used");
+                        tracing::warn!(%error, "failed to reload the token file; using the previous token");
                     }
                 }
             }
@@ -90,7 +90,7 @@ async fn read(file: &Path) -> Result<HeaderValue> {
         // Whoever gives the token instead of its file must not find it in logs. A JWT begins with `{"` in base64.
         let is_token = |name: &str| flotilla_types::Token::parse(name).is_some() || name.starts_with("eyJ");
         if file.file_name().and_then(|name| name.to_str()).is_some_and(is_token) {
-            return Error::invalid("the token file is a token, expected the path of a file with one");
+            return Error::invalid("expected the path of a token file, but got a token");
         }
         refused(error.to_string())
     })?;
@@ -103,7 +103,7 @@ fn bearer(token: &str) -> Result<HeaderValue, String> {
     let is_part = |byte: u8| byte.is_ascii_graphic() && !b"'\"".contains(&byte);
     let is_one_word = !token.is_empty() && token.bytes().all(is_part);
     let header = HeaderValue::from_str(&format!("Bearer {token}")).ok().filter(|_| is_one_word);
-    let mut header = header.ok_or("expected one line without blanks and quotes")?;
+    let mut header = header.ok_or("expected a single line without spaces or quotes")?;
     // So it is not in debug output either, nor in the tables with which HTTP/2 compresses headers.
     header.set_sensitive(true);
     Ok(header)
@@ -172,7 +172,9 @@ mod tests {
         assert!(!format!("{authorization:?}").contains("secret"));
         for slip in ["", " \n", "two secrets", "one\nsecret", "sécret", "\"secret\""] {
             let refused = Authorization::open(Token::Text(slip.to_owned())).await.unwrap_err();
-            assert!(refused.message().contains("expected one line") && !refused.message().contains("cret"));
+            assert!(
+                refused.message().contains("expected a single line") && !refused.message().contains("cret")
+            );
         }
         let refused = Authorization::open(Token::File("/no/such.token".into())).await.unwrap_err();
         assert!(refused.message().starts_with("token file /no/such.token: No such file"), "{refused}");

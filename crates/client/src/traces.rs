@@ -1,8 +1,8 @@
-//! The client's part of a trace: what is sampled, the spans it makes, and how their contexts travel.
+//! Client-side distributed tracing: sampling, spans and context propagation.
 //!
-//! Off unless asked for, and then a branch per record. On, the hot path reads the clock it reads anyway; spans
-//! are made when a batch, a call or a record is over, and only of what is sampled. Names, parents and attributes
-//! are in `docs/operating/traces.md`.
+//! Tracing is disabled by default, and then costs one branch per record. When it is enabled, the hot path
+//! needs no additional clock reads, and spans are created only after a sampled batch, call or record
+//! completes. `docs/operating/traces.md` lists the span names, parents and attributes.
 //!
 //! ```no_run
 //! # #[cfg(feature = "otlp")]
@@ -14,7 +14,7 @@
 //! let traces = Traces::to(exporter.sink()).ratio(0.01);
 //! let client = Client::connect(["127.0.0.1:7401"], Options { traces, ..Options::default() }).await?;
 //! // …
-//! exporter.close().await; // the last spans leave, within a second
+//! exporter.close().await; // exports the remaining spans, for up to one second
 //! # Ok(()) }
 //! ```
 
@@ -43,7 +43,7 @@ use flotilla_types::Monotonic;
 use flotilla_types::trace::{Begun, Event, SpanIds, SpanKind, Tracer, Value};
 use std::sync::Arc;
 
-/// The same as [`SpanCounts`], by its earlier name.
+/// The former name of [`SpanCounts`].
 #[cfg(feature = "otlp")]
 #[deprecated(note = "renamed to `SpanCounts`")]
 pub type Fate = SpanCounts;
@@ -65,7 +65,7 @@ impl Tracing {
     pub(crate) fn new(options: &Options) -> Result<Self> {
         let Traces { sink, ratio, per_record, client_id } = &options.traces;
         if !(0.0..=1.0).contains(ratio) {
-            return Err(Error::invalid(format!("trace ratio {ratio} is no share, expected 0 to 1")));
+            return Err(Error::invalid(format!("trace ratio {ratio} is out of range, expected 0 to 1")));
         }
         let tracer = sink.as_ref().map_or_else(Tracer::off, |sink| {
             Tracer::new(Arc::clone(sink), Arc::clone(&options.clock), Arc::clone(&options.random))

@@ -110,5 +110,5 @@ async fn one_partition_is_asked_for_its_offsets_alone() {
     assert_eq!(at(1, OffsetQuery::Latest).await.unwrap().offset, Offset(7));
     let none = at(2, OffsetQuery::Latest).await.unwrap_err();
     assert_eq!(none.reason(), Some(Reason::UnknownTopicOrPartition));
-    assert_eq!(none.message(), "topic \"orders\" has 2 partitions, so none with number 2");
+    assert_eq!(none.message(), "topic \"orders\" has no partition 2; its partition count is 2");
 }

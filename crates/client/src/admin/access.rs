@@ -1,4 +1,4 @@
-//! Tokens, access rules and quotas. Whoever makes these calls needs `admin` on the cluster.
+//! Tokens, ACLs and quotas. These calls require the `admin` permission on the cluster.
 //!
 //! The calls are methods of [`Admin`].
 
@@ -14,27 +14,27 @@ use flotilla_types::{
 use std::fmt;
 use std::time::Duration;
 
-/// A token as the cluster knows it, which is without its secret.
+/// The metadata of a token. It does not include the secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenInfo {
-    /// Part of the token's text, not secret.
+    /// The token ID. It is part of the token string and is not secret.
     pub token_id: String,
-    /// Who calls with it.
+    /// The principal that the token authenticates.
     pub principal: String,
-    /// When it was made.
+    /// When the token was created.
     pub create_time: TimestampMs,
-    /// `None` = valid until it is revoked.
+    /// When the token expires, or `None` if it is valid until revoked.
     pub expire_time: Option<TimestampMs>,
-    /// When it was revoked, or will be, because another token replaces it.
+    /// When the token was revoked, or will be revoked after a rotation.
     pub revoke_time: Option<TimestampMs>,
 }
 
-/// A token that was made just now.
+/// A newly created token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NewToken {
-    /// What the cluster knows of it.
+    /// The token's metadata.
     pub token: TokenInfo,
-    /// The whole token. Nobody can ask for it again.
+    /// The complete token string. It cannot be retrieved later.
     pub secret: String,
 }
 
@@ -44,14 +44,14 @@ impl fmt::Debug for NewToken {
     }
 }
 
-/// What a principal may do with some resources.
+/// An ACL: the operations that a principal may perform on a set of resources.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessRule {
-    /// Who; `*` = everybody who authenticates.
+    /// The principal, or `*` for all authenticated principals.
     pub principal: String,
-    /// With what.
+    /// The resources that the ACL applies to.
     pub resource: ResourcePattern,
-    /// What.
+    /// The allowed operations.
     pub operations: Operations,
 }
 
@@ -90,7 +90,10 @@ impl AccessRule {
                 Ok(Self { principal: wire.principal.clone(), resource, operations })
             }
             _ => {
-                let message = format!("access rule {:?} is of a later version", wire.acl_id);
+                let message = format!(
+                    "ACL {:?} is not supported by this client version; upgrade the client",
+                    wire.acl_id
+                );
                 Err(Error::fatal(Reason::UnsupportedVersion, message))
             }
         }
@@ -123,7 +126,7 @@ fn made(answer: v1::CreateTokenResponse) -> NewToken {
 }
 
 impl Admin {
-    /// Makes a token with which `principal` calls; without a lifetime it is valid until it is revoked.
+    /// Creates a token for `principal`. Without a lifetime, the token is valid until it is revoked.
     pub async fn create_token(&self, principal: &str, lifetime: Option<Duration>) -> Result<NewToken> {
         let request = v1::CreateTokenRequest {
             principal: principal.to_owned(),
@@ -136,7 +139,7 @@ impl Admin {
         Ok(made(answer.await?))
     }
 
-    /// All tokens, or those of one principal. One that has ended is named for another 30 days.
+    /// Lists all tokens, or those of one principal. Expired and revoked tokens remain listed for 30 days.
     pub async fn tokens(&self, principal: Option<&str>) -> Result<Vec<TokenInfo>> {
         let mut tokens = Vec::new();
         let mut page_token = String::new();
@@ -156,8 +159,8 @@ impl Admin {
         }
     }
 
-    /// Makes a token for the same principal, and ends the old one after `overlap`. Without a lifetime the new one is
-    /// valid for as long as the old one was.
+    /// Creates a new token for the same principal and revokes the old one after `overlap`. The lifetime
+    /// defaults to that of the old token.
     pub async fn rotate_token(
         &self,
         token_id: &str,
@@ -176,7 +179,8 @@ impl Admin {
         Ok(made(answer.await?))
     }
 
-    /// Ends a token now. Answers it, and the nodes that could not be told: it is valid there until they are reached.
+    /// Revokes a token immediately. Returns the token and the nodes that could not be notified. Those nodes
+    /// accept the token until they are reachable again.
     pub async fn revoke_token(&self, token_id: &str) -> Result<(TokenInfo, Vec<NodeId>)> {
         let request = v1::RevokeTokenRequest { token_id: token_id.to_owned() };
         let answer = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
@@ -187,7 +191,7 @@ impl Admin {
         Ok((TokenInfo::from_wire(answer.token.unwrap_or_default()), nodes(&answer.unreached_node_ids)))
     }
 
-    /// Allows a principal more than before. Answers all that it may do with the resource then.
+    /// Grants operations to a principal. Returns the resulting ACL, including previously granted operations.
     pub async fn grant(&self, rule: &AccessRule) -> Result<AccessRule> {
         let request = v1::CreateAclRequest { acl: Some(rule.to_wire()) };
         let answer = anywhere(&self.client, Repeat::IdempotentChange, |channel| {
@@ -197,14 +201,14 @@ impl Admin {
         AccessRule::from_wire(&answer.await?)
     }
 
-    /// Takes operations away from a principal. Answers the nodes that could not be told: they go by the old rule until
-    /// they are reached.
+    /// Revokes operations from a principal. Returns the nodes that could not be notified. Those nodes apply
+    /// the old ACL until they are reachable again.
     pub async fn revoke(&self, rule: &AccessRule) -> Result<Vec<NodeId>> {
         let rules = self.acls(Some(&rule.principal)).await?;
         let kind = kind_to_wire(rule.resource.kind());
         let is_meant = |acl: &v1::Acl| acl.resource_type() == kind && acl.resource == rule.resource.name();
         let Some(acl) = rules.into_iter().find(is_meant) else {
-            let message = format!("{} has no access rule for {}", rule.principal, rule.resource);
+            let message = format!("{} has no ACL for {}", rule.principal, rule.resource);
             return Err(Error::fatal(Reason::NotFound, message).with("resource", "access rule"));
         };
         let request = v1::DeleteAclRequest { acl_id: acl.acl_id, operations: names(rule.operations) };
@@ -215,7 +219,7 @@ impl Admin {
         Ok(nodes(&answer.await?.unreached_node_ids))
     }
 
-    /// All access rules, or those that name one principal.
+    /// Lists all ACLs, or those of one principal.
     pub async fn access_rules(&self, principal: Option<&str>) -> Result<Vec<AccessRule>> {
         self.acls(principal).await?.iter().map(AccessRule::from_wire).collect()
     }
@@ -238,8 +242,8 @@ impl Admin {
         }
     }
 
-    /// Limits what a principal may use a second on each node, `*` = each that has no quota of its own. A quota without
-    /// any limit is none.
+    /// Sets the per-node rate limits of a principal. `*` sets the default for each principal that has no
+    /// quota of its own. A quota without any limits removes the quota.
     pub async fn set_quota(&self, principal: &str, quota: Quota) -> Result<()> {
         let quota = v1::Quota {
             principal: principal.to_owned(),
@@ -256,7 +260,7 @@ impl Admin {
         answer.await.map(drop)
     }
 
-    /// All quotas, by principal.
+    /// Lists all quotas, sorted by principal.
     pub async fn quotas(&self) -> Result<Vec<(String, Quota)>> {
         let mut quotas = Vec::new();
         let mut page_token = String::new();
@@ -282,7 +286,8 @@ impl Admin {
         }
     }
 
-    /// The rule that allows a principal an operation; `None` = it is not allowed.
+    /// Returns an ACL that allows the principal to perform the operation, or `None` if the operation is
+    /// denied.
     pub async fn check_access(
         &self,
         principal: &str,

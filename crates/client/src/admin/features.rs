@@ -14,7 +14,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Features {
-    /// The level of the cluster. It never falls.
+    /// The cluster's feature level. It never decreases.
     pub level: FeatureLevel,
     /// The highest level that any connected node supports.
     pub target_level: FeatureLevel,
@@ -36,9 +36,9 @@ pub enum UpgradeState {
     Finalized,
     /// Some nodes support a higher level; others are older or offline.
     Waiting,
-    /// All nodes support a higher level, and the delay is running.
+    /// All nodes support a higher level, which takes effect after a delay.
     Scheduled,
-    /// The level rises only by [`Admin::finalize_upgrade`].
+    /// The level increases only on [`Admin::finalize_upgrade`].
     Held,
     /// A state that this library does not know.
     Unknown,
@@ -58,7 +58,8 @@ impl UpgradeState {
 }
 
 impl Admin {
-    /// The feature level. Fails with `UNSUPPORTED_VERSION` if all nodes run builds from before feature levels.
+    /// Returns the feature level. Fails with `UNSUPPORTED_VERSION` if all nodes run builds that predate
+    /// feature levels.
     pub async fn features(&self) -> Result<Features> {
         let response = anywhere(&self.client, Repeat::Freely, |channel| async move {
             cluster(channel).get_features(v1::GetFeaturesRequest {}).await
@@ -66,13 +67,15 @@ impl Admin {
         Ok(Features::from_wire(response.await?))
     }
 
-    /// Keeps the current feature level, and so the option to roll back, until [`Admin::finalize_upgrade`].
+    /// Holds the current feature level until [`Admin::finalize_upgrade`], so that a rollback remains
+    /// possible.
     pub async fn hold_upgrade(&self) -> Result<Features> {
         self.update_features(Action::Hold, &[]).await
     }
 
-    /// Raises the feature level to the highest that all nodes support, and ends a hold. This cannot be undone.
-    /// Offline nodes in `without` are not waited for; they can return only with a build that supports the new level.
+    /// Raises the feature level to the highest that all nodes support, and releases any hold. This cannot be
+    /// undone. The upgrade proceeds without the offline nodes in `without`, which can then rejoin only with a
+    /// build that supports the new level.
     pub async fn finalize_upgrade(&self, without: &[NodeId]) -> Result<Features> {
         self.update_features(Action::Finalize, without).await
     }

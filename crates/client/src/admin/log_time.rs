@@ -1,4 +1,4 @@
-//! Resets log time that a wrong clock has advanced. The call is a method of [`Admin`].
+//! Resets log time that an incorrect clock has advanced. The call is a method of [`Admin`].
 
 use super::{Admin, cluster};
 use crate::call::{Repeat, anywhere};
@@ -19,8 +19,9 @@ pub struct LogTimeReset {
 }
 
 impl Admin {
-    /// Moves the log time of partitions and coordinators back to the cluster time, where it is ahead. Call it only if
-    /// the clocks are right: newer records count as appended now. With `validate_only` it only lists those logs.
+    /// Resets the log time of partitions and coordinators that are ahead of the cluster time. Call it only if
+    /// the clocks are correct: records with later append times are treated as appended now. With
+    /// `validate_only`, only lists the affected logs.
     pub async fn reset_log_time(&self, validate_only: bool) -> Result<LogTimeReset> {
         // A retry would not list the logs that the first attempt has reset.
         let repeat = if validate_only { Repeat::Freely } else { Repeat::WhileNothingHappened };

@@ -1,4 +1,5 @@
-//! The spans that nodes still have of a trace. Each node keeps its own, so all are asked.
+//! Retrieval of the spans that nodes retain for a trace. Each node stores its own spans, so all nodes are
+//! queried.
 //!
 //! The calls are methods of [`Admin`].
 
@@ -19,90 +20,91 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The span of the request that appended a record.
 const PRODUCE: &str = "flotilla.v1.Log/Produce";
 
-/// A span that is over.
+/// A completed span.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceSpan {
-    /// Its trace.
+    /// The trace ID.
     pub trace: TraceId,
-    /// Itself.
+    /// The span ID.
     pub span: SpanId,
-    /// Its parent span; `None` for the first of a trace.
+    /// The parent span ID, or `None` for a root span.
     pub parent: Option<SpanId>,
-    /// What was done.
+    /// The span name.
     pub name: String,
-    /// Which side of a call it is; `None` if not recorded.
+    /// The span kind, or `None` if it was not recorded.
     pub kind: Option<SpanKind>,
-    /// The process that made it: `flotilla-node-1`.
+    /// The service that recorded the span, such as `flotilla-node-1`.
     pub service: String,
-    /// Nanoseconds since the Unix epoch, on the clock of its service.
+    /// The start time in nanoseconds since the Unix epoch, by the service's clock.
     pub start: u64,
-    /// Nanoseconds since the Unix epoch; never before `start`.
+    /// The end time in nanoseconds since the Unix epoch. Never earlier than `start`.
     pub end: u64,
-    /// More about it, as text.
+    /// The span attributes, as strings.
     pub attributes: Vec<(String, String)>,
-    /// What happened within it, in order of time.
+    /// The span events, in chronological order.
     pub events: Vec<TraceEvent>,
-    /// Spans it has to do with that are not its parent.
+    /// Links to related spans other than the parent.
     pub links: Vec<(TraceId, SpanId)>,
-    /// Whether it failed.
+    /// Whether the span has an error status.
     pub failed: bool,
-    /// Why it failed, human-readable.
+    /// A human-readable description of the error.
     pub status_message: String,
 }
 
-/// Something that happened within a span.
+/// An event within a span.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceEvent {
-    /// What.
+    /// The event name.
     pub name: String,
-    /// When, in nanoseconds since the Unix epoch.
+    /// The event time in nanoseconds since the Unix epoch.
     pub time: u64,
-    /// More about it, as text.
+    /// The event attributes, as strings.
     pub attributes: Vec<(String, String)>,
 }
 
-/// What the nodes that answered have of a trace.
+/// The spans of a trace, collected from the nodes that responded.
 #[derive(Clone, Debug)]
 pub struct KeptTrace {
-    /// Which trace; `None` where a record was asked about and no node knows its trace.
+    /// The trace ID, or `None` if the query was for a record and no node knows its trace.
     pub trace: Option<TraceId>,
-    /// Its spans, each once, by their starts.
+    /// The spans, deduplicated and sorted by start time.
     pub spans: Vec<TraceSpan>,
-    /// Every node of the cluster and its answer, by id.
+    /// The result from each node of the cluster, sorted by node ID.
     pub nodes: Vec<NodeTrace>,
 }
 
-/// One node's answer.
+/// The result of querying one node.
 #[derive(Clone, Debug)]
 pub struct NodeTrace {
-    /// The node.
+    /// The node ID.
     pub node: NodeId,
-    /// Where it was asked; empty if the cluster does not know where it is.
+    /// The address that was queried. Empty if the node's address is unknown.
     pub endpoint: String,
-    /// What it has, or why it could not be asked.
+    /// The node's response, or the error if the query failed.
     pub answer: Result<NodeKept>,
 }
 
-/// What one node has of a trace.
+/// A summary of the spans that one node retains for a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeKept {
-    /// How many spans.
+    /// The number of spans.
     pub spans: usize,
-    /// Before this it has forgotten spans, in milliseconds since the Unix epoch; `None` = it has forgotten none.
+    /// Spans from before this time, in milliseconds since the Unix epoch, may have been evicted. `None` if
+    /// the node has not evicted any.
     pub since: Option<TimestampMs>,
 }
 
 impl Admin {
-    /// What every node still has of a trace. A node that cannot be asked costs its own spans and nothing else;
-    /// it is an error if none can. Each has 5 s to answer.
+    /// Collects the spans of a trace from all nodes, with a timeout of 5 s per node. The spans of unreachable
+    /// nodes are omitted. Fails only if no node responds.
     pub async fn trace(&self, trace: TraceId) -> Result<KeptTrace> {
         let nodes = self.cluster().await?.nodes;
         let answers = self.ask_all(nodes, &Of::TraceId(trace.to_string())).await?;
         Ok(merge(Some(trace), answers))
     }
 
-    /// The same for the trace of the request that appended a record, where the node that led then still knows
-    /// it. If no node does, there are neither an id nor spans.
+    /// Like [`Self::trace`], for the request that appended a record. The node that was the leader at the time
+    /// must still retain the trace. Otherwise the result has no trace ID and no spans.
     pub async fn trace_of_record(
         &self,
         topic: &str,

@@ -11,140 +11,140 @@ use std::time::Duration;
 /// A topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Topic {
-    /// Its name.
+    /// The topic name.
     pub topic: String,
-    /// Its id; a topic that is created again has another.
+    /// The topic ID. A recreated topic has a new ID.
     pub topic_id: String,
-    /// How many partitions it has.
+    /// The number of partitions.
     pub partition_count: u32,
-    /// How many replicas each partition should have.
+    /// The configured number of replicas per partition.
     pub replication_factor: u32,
-    /// As set; absent settings have the defaults.
+    /// The explicitly configured settings. Unset fields use the defaults.
     pub config: TopicConfig,
-    /// Free-form.
+    /// Free-form labels.
     pub labels: BTreeMap<String, String>,
-    /// When it was created, in milliseconds since the Unix epoch.
+    /// The creation time in milliseconds since the Unix epoch.
     pub create_time: TimestampMs,
-    /// Its partitions, if the request asked for them.
+    /// The partitions, if the call returns them.
     pub partitions: Vec<PartitionState>,
 }
 
-/// A partition as its leader sees it, or as the answering node does while there is none.
+/// The state of a partition, as reported by its leader or, if it has none, by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionState {
-    /// Its topic.
+    /// The topic name.
     pub topic: String,
-    /// Its place in the topic.
+    /// The partition number.
     pub partition: PartitionId,
-    /// Its leader; `None` = none now.
+    /// The leader, or `None` if there is currently no leader.
     pub leader: Option<NodeId>,
-    /// The leadership.
+    /// The Raft term of the current leader.
     pub leader_epoch: Term,
-    /// Where it is.
+    /// The replicas.
     pub replicas: Vec<Replica>,
-    /// The first offset kept.
+    /// The earliest retained offset.
     pub log_start_offset: Offset,
-    /// The end of what committed-only readers see.
+    /// The end offset for read-committed consumers.
     pub last_stable_offset: Offset,
-    /// The end of what readers see.
+    /// The end offset for read-uncommitted consumers.
     pub high_watermark: Offset,
-    /// The end of what the leader has.
+    /// The end offset of the leader's log.
     pub log_end_offset: Offset,
-    /// Bytes of bodies kept.
+    /// The total size of the retained batch bodies, in bytes.
     pub size_bytes: u64,
 }
 
-/// One copy of a partition.
+/// A replica of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// Where.
+    /// The node that hosts the replica.
     pub node: NodeId,
-    /// What it does.
+    /// The replica's role.
     pub role: ReplicaRole,
-    /// How far it has followed, as an index of the shard's log.
+    /// The highest index of the shard's Raft log that the replica has replicated.
     pub match_index: i64,
-    /// How far behind in time, if it is.
+    /// The replication lag, if the replica is behind.
     pub lag: Option<Duration>,
-    /// Whether it answers.
+    /// Whether the replica is reachable.
     pub online: bool,
 }
 
-/// What a replica does.
+/// The Raft role of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaRole {
-    /// The answering node does not know.
+    /// The responding node does not know the role.
     Unknown,
-    /// Takes appends.
+    /// Accepts writes.
     Leader,
-    /// Follows and votes.
+    /// Replicates the log and votes.
     Follower,
-    /// Follows and does not vote yet.
+    /// Replicates the log but does not vote yet.
     Learner,
 }
 
 /// The cluster's nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cluster {
-    /// The cluster's id.
+    /// The cluster ID.
     pub cluster_id: String,
-    /// The controller's leader.
+    /// The controller leader.
     pub controller: Option<NodeId>,
-    /// All nodes, by id.
+    /// All nodes, sorted by ID.
     pub nodes: Vec<Node>,
 }
 
 /// A node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Its id.
+    /// The node ID.
     pub node: NodeId,
-    /// Where clients find it, `host:port`.
+    /// The advertised client address, as `host:port`.
     pub endpoint: String,
-    /// Its rack; empty if not configured.
+    /// The rack ID. Empty if not configured.
     pub rack_id: String,
-    /// Its software version.
+    /// The software version.
     pub version: String,
-    /// Whether other nodes reach it.
+    /// Whether the node is reachable from other nodes.
     pub online: bool,
-    /// Whether its replicas are being moved away.
+    /// Whether the node's replicas are being moved to other nodes.
     pub draining: bool,
 }
 
 /// The cluster's health.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
-    /// The worst of the checks.
+    /// The worst status of all checks.
     pub status: HealthStatus,
-    /// One by one.
+    /// The individual checks.
     pub checks: Vec<Check>,
 }
 
-/// One check.
+/// A health check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Check {
-    /// Which: nodes, leaders, under_replicated, disk and so on.
+    /// The name of the check, such as `nodes`, `leaders`, `under_replicated` or `disk`.
     pub name: String,
-    /// Its result.
+    /// The result of the check.
     pub status: HealthStatus,
-    /// Human-readable.
+    /// A human-readable description.
     pub detail: String,
-    /// Partitions it concerns.
+    /// The affected partitions.
     pub partitions: Vec<(String, PartitionId)>,
 }
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum HealthStatus {
-    /// No problem.
+    /// No problems were found.
     Healthy,
-    /// It serves, with less redundancy.
+    /// The cluster is available, but with reduced redundancy.
     Degraded,
-    /// Something cannot be written or read, or the status is missing or unknown.
+    /// Some data cannot be written or read, or the status is missing or unknown.
     Unhealthy,
 }
 
 impl HealthStatus {
-    /// As the contract spells it: `HEALTHY`.
+    /// Returns the API name, such as `HEALTHY`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Healthy => "HEALTHY",
@@ -163,7 +163,7 @@ impl HealthStatus {
 }
 
 impl ReplicaRole {
-    /// As the contract spells it: `LEADER`.
+    /// Returns the API name, such as `LEADER`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Unknown => "UNKNOWN",

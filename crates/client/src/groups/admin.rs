@@ -1,4 +1,5 @@
-//! Groups from outside: their members and offsets, and how to move them. Any node answers.
+//! Group administration: listing groups, describing members and resetting offsets. Any node accepts these
+//! calls.
 //!
 //! The calls are methods of [`crate::Admin`].
 
@@ -20,31 +21,31 @@ pub use view::{
 /// Items per page of a list; the lists here are gathered whole.
 const PAGE_SIZE: i32 = 1_000;
 
-/// Where a group should be.
+/// The target of an offset reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SeekTo {
-    /// The first record kept.
+    /// The earliest retained record.
     Earliest,
-    /// After the last record.
+    /// The end of the partition.
     Latest,
     /// The first record appended at or after this time (milliseconds since the Unix epoch).
     Time(TimestampMs),
-    /// So many records on, or back if negative.
+    /// Shift the offset by this many records. Negative values move it backwards.
     ShiftBy(i64),
-    /// Where another group is.
+    /// The committed offsets of another group.
     LikeGroup(String),
-    /// These offsets.
+    /// Explicit offsets.
     Offsets(Vec<CommitOffset>),
 }
 
 impl Admin {
-    /// All groups of both types, by name, without members and positions. `filter` is the contract's:
-    /// `state=STABLE lag>1000 topic=orders`; empty = all.
+    /// Lists consumer groups and queue groups, sorted by name, without members and positions. `filter` uses
+    /// the API's syntax, such as `state=STABLE lag>1000 topic=orders`. An empty filter matches all groups.
     pub async fn groups(&self, filter: &str) -> Result<Vec<Group>> {
         self.list_groups(filter, &[v1::GroupType::Consumer as i32, v1::GroupType::Queue as i32]).await
     }
 
-    /// All queue groups with their topics, by name.
+    /// Lists all queue groups with their topics, sorted by name.
     pub async fn queue_groups(&self) -> Result<Vec<Group>> {
         self.list_groups("", &[v1::GroupType::Queue as i32]).await
     }
@@ -72,7 +73,7 @@ impl Admin {
         }
     }
 
-    /// A group with its members and positions.
+    /// Returns a group with its members and positions.
     pub async fn group(&self, group: &str) -> Result<Group> {
         let request = v1::GetGroupRequest { group_id: group.to_owned() };
         let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
@@ -82,7 +83,8 @@ impl Admin {
         Ok(Group::from_wire(answer.await?))
     }
 
-    /// Pauses a group until a time (milliseconds since the Unix epoch), or lets it go on (`None`).
+    /// Pauses a group until the given time (milliseconds since the Unix epoch), or resumes it if `until` is
+    /// `None`.
     pub async fn pause_group(&self, group: &str, until: Option<TimestampMs>) -> Result<Group> {
         let paused_until = until.map(|ms| prost_types::Timestamp {
             seconds: ms.div_euclid(1_000),
@@ -99,7 +101,7 @@ impl Admin {
         Ok(Group::from_wire(answer.await?))
     }
 
-    /// Deletes a group with its offsets; with `force` also one that has members.
+    /// Deletes a group and its offsets. A group that has members is deleted only with `force`.
     pub async fn delete_group(&self, group: &str, force: bool) -> Result<()> {
         let request = v1::DeleteGroupRequest { group_id: group.to_owned(), force };
         let answer = anywhere(self.inner(), Repeat::WhileNothingHappened, |channel| {
@@ -109,8 +111,8 @@ impl Admin {
         answer.await.map(drop)
     }
 
-    /// Deletes what a group has committed in a topic, of these partitions or (if there are none) of all. Refused
-    /// while a member of the group subscribes to the topic. Gives how many offsets there were.
+    /// Deletes a group's committed offsets for the given partitions of a topic, or for all of them if none
+    /// are given. Fails while a member subscribes to the topic. Returns the number of deleted offsets.
     pub async fn delete_group_offsets(
         &self,
         group: &str,
@@ -129,11 +131,12 @@ impl Admin {
         Ok(answer.await?.deleted.unsigned_abs())
     }
 
-    /// Moves a group's committed offsets, of these partitions or (if there are none) of all it has. Works
-    /// on groups with members: they read their positions again. With `validate_only` it only returns
-    /// what would be moved.
+    /// Resets a group's committed offsets for the given partitions, or for all its partitions if none are
+    /// given. The group may be active, in which case its members reload their positions. With
+    /// `validate_only`, returns the plan without applying it.
     ///
-    /// It is not retried once its outcome is unknown: a retry would report the new offsets as the previous ones.
+    /// The call is not retried after an unknown outcome, because a retry would report the new offsets as the
+    /// previous ones.
     pub async fn seek_group(
         &self,
         group: &str,
@@ -169,8 +172,8 @@ impl Admin {
         Ok(Plan::from_wire(answer.await?))
     }
 
-    /// What a group has committed: of these partitions, or (if there are none) of all. A partition without
-    /// a committed offset is not among the answers; one that could not be looked up is an error.
+    /// Returns a group's committed offsets for the given partitions, or for all partitions if none are given.
+    /// Partitions without a committed offset are omitted. Fails if any offset cannot be fetched.
     pub async fn group_offsets(
         &self,
         group: &str,
@@ -196,7 +199,7 @@ impl Admin {
         answer.offsets.into_iter().map(GroupOffset::from_wire).collect()
     }
 
-    /// Why a group does not advance; empty if it does.
+    /// Returns the reasons why a group is not making progress. The result is empty if it is making progress.
     pub async fn explain_group(&self, group: &str) -> Result<Vec<Finding>> {
         let request = v1::ExplainGroupRequest { group_id: group.to_owned() };
         let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
@@ -226,7 +229,7 @@ fn offset_to_wire(offset: &CommitOffset) -> v1::OffsetCommit {
 
 /// A partition as an answer names it.
 fn partition_from_wire(topic: &str, partition: i32) -> Result<TopicPartition> {
-    let what = || format!("answer names partition {}/{partition}", topic.escape_default());
+    let what = || format!("invalid response: partition {}/{partition}", topic.escape_default());
     Ok(TopicPartition {
         topic: TopicName::new(topic)
             .map_err(|error| Error::outcome_unknown(format!("{}: {error}", what())))?,

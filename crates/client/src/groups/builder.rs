@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Longest assignor, rack and client id, in bytes.
 const TEXT_MAX: usize = flotilla_types::limits::NAME_MAX_LEN;
 
-/// A group consumer to be. Made by [`crate::Client::group`].
+/// A builder for a [`GroupConsumer`]. Created by [`crate::Client::group`].
 pub struct GroupBuilder {
     client: Arc<Inner>,
     group: String,
@@ -40,19 +40,19 @@ impl GroupBuilder {
         Self { client, group, subscription, options, listener: Arc::new(NoListener) }
     }
 
-    /// Reads these topics. One that does not exist yet is read once it does.
+    /// Subscribes to these topics. A topic that does not exist yet is consumed once it is created.
     pub fn topics<T: Into<String>>(mut self, topics: impl IntoIterator<Item = T>) -> Self {
         self.subscription.topics = topics.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Reads every topic whose whole name matches this regular expression, also those to come.
+    /// Subscribes to all current and future topics whose entire name matches this regular expression.
     pub fn pattern(mut self, pattern: impl Into<String>) -> Self {
         self.subscription.pattern = pattern.into();
         self
     }
 
-    /// All settings at once.
+    /// Replaces all options.
     pub fn options(mut self, options: GroupOptions) -> Self {
         self.options = options;
         self
@@ -106,13 +106,14 @@ impl GroupBuilder {
         self
     }
 
-    /// Is called during rebalances.
+    /// Sets the rebalance listener.
     pub fn listener(mut self, listener: Arc<dyn Listener>) -> Self {
         self.listener = listener;
         self
     }
 
-    /// Checks what was asked for, and begins to join. Records come with [`GroupConsumer::poll`].
+    /// Validates the configuration and starts joining the group. Use [`GroupConsumer::poll`] to receive
+    /// records.
     ///
     /// Must be called inside a tokio runtime.
     pub fn start(self) -> Result<GroupConsumer> {
@@ -136,7 +137,7 @@ impl GroupBuilder {
 pub(crate) fn check(subscription: &Subscription) -> Result<()> {
     let Subscription { topics, pattern } = subscription;
     if topics.is_empty() && pattern.is_empty() {
-        return Err(Error::invalid("neither topics nor a pattern of topics was given"));
+        return Err(Error::invalid("no topics or topic pattern were given"));
     }
     for topic in topics {
         TopicName::new(topic).map_err(|error| Error::invalid(format!("topic: {error}")))?;

@@ -50,8 +50,9 @@ pub(crate) async fn store(
     let mut backoff = Backoff::default();
     loop {
         let attempt = tokio::time::timeout(left(), attempt(shared, &pick, left())).await;
-        let attempt = attempt
-            .unwrap_or_else(|_| Err(Error::outcome_unknown(format!("not stored within {within:?}"))))?;
+        let attempt = attempt.unwrap_or_else(|_| {
+            Err(Error::outcome_unknown(format!("offset commit timed out after {within:?}")))
+        })?;
         let Attempt { session, epoch, moved, more, refused } = attempt;
         let Some(refused) = refused else {
             if more {
@@ -115,7 +116,7 @@ pub(crate) async fn run(shared: Arc<Shared>, every: Duration) {
                 pause = backoff.pause(&*shared.client.options.random, None).min(every);
             }
             _ if refused.class() == crate::Class::Fatal => {
-                tracing::warn!(group = %shared.group, error = %refused, "auto-commit was refused");
+                tracing::warn!(group = %shared.group, error = %refused, "auto-commit was rejected");
             }
             _ => pause = backoff.pause(&*shared.client.options.random, refused.retry_after()).min(every),
         }
@@ -150,7 +151,7 @@ async fn attempt(
         return Ok(Attempt { session, epoch, moved, more: false, refused: None });
     }
     if !joined {
-        let message = format!("not a member of group {} now, so offsets cannot be stored", shared.group);
+        let message = format!("cannot commit offsets: not currently a member of group {}", shared.group);
         return Err(Error::fatal(Reason::UnknownMemberId, message));
     }
     let more = picked.len() > OFFSET_COMMITS_MAX;

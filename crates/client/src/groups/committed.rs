@@ -32,7 +32,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             }
             Err(error) => error,
         };
-        tracing::debug!(group = %shared.group, member = %shared.member_id, %error, "committed offsets are asked for again");
+        tracing::debug!(group = %shared.group, member = %shared.member_id, %error, "retrying the fetch of committed offsets");
         let random = &*shared.client.options.random;
         let pause = match error.reason() {
             Some(Reason::UnstableOffsetCommit) => backoff.soon(random, error.retry_after()),

@@ -4,60 +4,65 @@ use super::reconcile::SETTLE_MAX;
 use crate::config::ConsumerOptions;
 use std::time::Duration;
 
-/// Where a partition begins that has no committed offset. A failed look is never taken for "no offset":
-/// the coordinator sends the committed offset with the assignment.
+/// Where to start in a partition that has no committed offset. The coordinator sends the committed offset
+/// with the assignment, so a failed lookup is never mistaken for a missing offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OffsetReset {
-    /// At the first record kept. Nothing is left out.
+    /// Start at the earliest retained record, so that no records are skipped.
     #[default]
     Earliest,
-    /// After the last record, in topics that the group starts to read. The coordinator commits these offsets when
-    /// the member joins, also without auto-commit. A partition or topic that is created after the group is read from
-    /// its first record.
+    /// Start at the end of each topic that the group starts to consume. The coordinator commits these offsets
+    /// when the member joins, even without auto-commit. A partition or topic that is created after the group
+    /// is read from its first record.
     Latest,
-    /// Nowhere: `poll` fails, names the partition, and the partition stands still until a seek.
+    /// `poll` fails with an error that identifies the partition. The partition is stopped until the next
+    /// seek.
     Fail,
 }
 
 /// Settings of a [`super::GroupConsumer`].
 #[derive(Clone, Debug)]
 pub struct GroupOptions {
-    /// How records are fetched. `out_of_range` also holds for a committed offset that was removed from
-    /// the log since.
+    /// The fetch options. `out_of_range` also applies to a committed offset that has since been deleted from
+    /// the log.
     pub consumer: ConsumerOptions,
-    /// `uniform` (sticky, balanced; default) or `range`. The coordinator refuses others.
+    /// The assignment strategy: `uniform` (sticky and balanced, the default) or `range`. The coordinator
+    /// rejects other values.
     pub assignor: String,
-    /// Static membership: a process that comes back with the same instance id before its session ends gets
-    /// its partitions back, without a rebalance. Unique in the group: while another live member has the id,
-    /// joining is tried for about a session (45 s), and then `poll` fails with `UNRELEASED_INSTANCE_ID`.
-    /// Default: none.
+    /// Enables static membership: a process that restarts with the same instance ID before its session
+    /// expires gets its partitions back without a rebalance. The ID must be unique in the group. If another
+    /// live member has it, the consumer retries joining for about one session timeout (45 s), and then `poll`
+    /// fails with `UNRELEASED_INSTANCE_ID`. Default: none.
     pub instance_id: Option<String>,
-    /// This process's rack; partitions with a replica there are preferred. Default: none.
+    /// The rack of this process. The assignor prefers partitions with a replica in the same rack. Default:
+    /// none.
     pub rack_id: String,
-    /// Shown in descriptions of the group. Default: empty.
+    /// The client ID shown in group descriptions. Default: empty.
     pub client_id: String,
-    /// How long this member asks the coordinator to wait for revoked partitions. The cluster may allow less
-    /// (`rebalance_timeout_max`); draining and committing stay within what holds. Default: zero, which stands
-    /// for [`GroupOptions::max_poll_interval`] and 12 s to commit.
+    /// How long the coordinator should wait for this member to release revoked partitions. The cluster may
+    /// cap it (`rebalance_timeout_max`), and draining and committing stay within the effective value.
+    /// Default: zero, which means [`GroupOptions::max_poll_interval`] plus 12 s for the commit.
     pub rebalance_timeout: Duration,
-    /// An application that does not poll for this long leaves the group, and comes back with its next
+    /// Maximum time between polls. If it is exceeded, the consumer leaves the group and rejoins on the next
     /// poll. Default 5 min.
     pub max_poll_interval: Duration,
-    /// Where a partition begins that has no committed offset. Default: earliest.
+    /// Where to start in a partition that has no committed offset. Default: earliest.
     pub offset_reset: OffsetReset,
-    /// Commit what was processed this often, when partitions are revoked, and on close. `None`: only the
-    /// application commits. Default 5 s.
+    /// The auto-commit interval. Processed offsets are also committed on revocation and on close. `None`
+    /// disables auto-commit. Default 5 s.
     pub auto_commit: Option<Duration>,
-    /// Offsets are committed by transactions only ([`Transaction::send_offsets`]), and partitions are read
-    /// from what is committed once every transaction of them is decided. Turns auto-commit off. Default: no.
+    /// Whether offsets are committed only through transactions ([`Transaction::send_offsets`]). If true,
+    /// auto-commit is disabled, and the consumer waits for a partition's pending transactional offsets to be
+    /// resolved before it starts at the committed offset. Default false.
     ///
     /// [`Transaction::send_offsets`]: crate::transactions::Transaction::send_offsets
     pub transactional: bool,
-    /// Records that one poll returns at most, at least 1. Default 500.
+    /// Maximum number of records per poll, at least 1. Default 500.
     pub poll_records: usize,
-    /// A manual offset commit, with all retries, fails after this. Default 30 s.
+    /// Timeout of a manual offset commit, including all retries. Default 30 s.
     pub commit_timeout: Duration,
-    /// Closing, with drain, last offset commit and leave, takes no longer. Default 10 s.
+    /// Timeout for closing the consumer, including draining, the final commit and leaving the group. Default
+    /// 10 s.
     pub close_timeout: Duration,
 }
 

@@ -25,11 +25,12 @@ use tokio_stream::wrappers::BroadcastStream;
 /// How often a reader that begins at the end is asked where that is.
 const START_LOOK: Duration = Duration::from_millis(100);
 
-/// A member of a consumer group. Made by [`crate::Client::group`]; everything of [`GroupHandle`] can be
-/// called on it too.
+/// A member of a consumer group. Created by [`crate::Client::group`]. All methods of [`GroupHandle`] are
+/// available on it.
 ///
-/// Close it with [`GroupConsumer::close`]: one that is only dropped stays in its group until its session
-/// ends, and what it processed since the last offset commit is read again.
+/// Close it with [`GroupConsumer::close`]. A consumer that is dropped without closing remains in the group
+/// until its session expires, and the records that it processed since the last offset commit are delivered
+/// again.
 #[derive(Debug)]
 pub struct GroupConsumer {
     handle: GroupHandle,
@@ -117,28 +118,28 @@ impl GroupConsumer {
         }
     }
 
-    /// The same group, to be used from elsewhere.
+    /// Returns a handle for using this consumer from other tasks.
     pub fn handle(&self) -> GroupHandle {
         self.handle.clone()
     }
 
-    /// What happens to this member's partitions, from now on. A reader that is hundreds of events behind
-    /// misses the oldest.
+    /// Returns a stream of this member's future rebalance events. A receiver that falls hundreds of events
+    /// behind misses the oldest ones.
     pub fn events(&self) -> impl Stream<Item = Event> + Send + use<> {
         BroadcastStream::new(self.handle.shared.events.subscribe()).filter_map(std::result::Result::ok)
     }
 
-    /// Records of one partition, at most [`GroupOptions::poll_records`]; none if nothing came within
-    /// `timeout`. Asking says that the application is done with all records it was given before.
+    /// Returns up to [`GroupOptions::poll_records`] records from one partition, or no records if `timeout`
+    /// expires first. Calling it marks all previously returned records as processed.
     ///
-    /// An error of one partition leaves the others going. A [fatal](crate::Class::Fatal) one without a
-    /// partition in its metadata is the member's end.
+    /// An error in one partition does not affect the others. A [fatal](crate::Class::Fatal) error with no
+    /// partition in its metadata permanently stops the consumer.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<ConsumedRecord>> {
         let most = self.handle.shared.options.poll_records;
         self.poll_up_to(most, timeout).await
     }
 
-    /// The same, with at most so many records.
+    /// Like [`Self::poll`], but returns at most `most` records.
     pub async fn poll_up_to(&mut self, most: usize, timeout: Duration) -> Result<Vec<ConsumedRecord>> {
         let shared = Arc::clone(&self.handle.shared);
         let _polling = Polling::begin(&shared);
@@ -164,8 +165,8 @@ impl GroupConsumer {
         self.handle.shared.change(|inside| inside.subscriptions.all_processed());
     }
 
-    /// The next record of any partition; waits until there is one. Asking says that the application is
-    /// done with the one before. Cancelling it loses nothing.
+    /// Waits for the next record from any partition. Calling it marks the previous record as processed. This
+    /// method is cancel safe.
     pub async fn next(&mut self) -> Result<ConsumedRecord> {
         let shared = Arc::clone(&self.handle.shared);
         let _polling = Polling::begin(&shared);
@@ -176,13 +177,14 @@ impl GroupConsumer {
         }
     }
 
-    /// All records as a stream. Taking the next item says that the application is done with the one
-    /// before: with adapters that read ahead (`buffered`, `chunks`) turn auto-commit off and commit offsets.
+    /// Returns the records as a stream. Requesting the next item marks the previous one as processed. With
+    /// adapters that read ahead (`buffered`, `chunks`), disable auto-commit and commit offsets manually.
     pub fn records(&mut self) -> impl Stream<Item = Result<ConsumedRecord>> + '_ {
         futures::stream::unfold(self, |consumer| async move { Some((consumer.next().await, consumer)) })
     }
 
-    /// Partitions from which nothing comes at the moment, and why. They are tried again all the time.
+    /// Returns the partitions that currently cannot be fetched, with their errors. The consumer keeps
+    /// retrying them.
     pub fn trouble(&self) -> Vec<(TopicName, PartitionId, Error)> {
         self.reader.trouble()
     }
@@ -300,7 +302,7 @@ impl GroupConsumer {
         // The next call goes on with the others, and reports the next one.
         self.version = None;
         let message =
-            format!("partition {topic}/{partition} has no committed offset; seek says where to begin");
+            format!("partition {topic}/{partition} has no committed offset; seek to a start position");
         Err(Error::fatal(Reason::OffsetOutOfRange, message).with("topic", topic).with("partition", partition))
     }
 
@@ -317,24 +319,26 @@ impl GroupConsumer {
         });
     }
 
-    /// Leaves the group: what polls have returned counts as processed, is committed (with auto-commit),
-    /// and the partitions go to others at once. A static member's partitions wait for it instead.
+    /// Closes the consumer and leaves the group. All returned records are marked as processed and, with
+    /// auto-commit, committed. The partitions are reassigned immediately, except that a static member keeps
+    /// them until its session expires.
     ///
-    /// Takes at most [`GroupOptions::close_timeout`]; an error says that the coordinator did not hear of
-    /// it all in time, so that records may be read again or the partitions rest until the session ends.
+    /// Takes at most [`GroupOptions::close_timeout`]. An error means that the coordinator did not confirm the
+    /// commit or the leave in time. Records may then be delivered again, or the partitions may stay idle
+    /// until the session expires.
     pub async fn close(self) -> Result<()> {
         let shared = &self.handle.shared;
         let leave = if shared.options.instance_id.is_some() { Leave::Temporarily } else { Leave::Forever };
         self.end(leave, true).await
     }
 
-    /// Leaves the group for good, also as a static member.
+    /// Leaves the group permanently, even as a static member.
     pub async fn leave(self) -> Result<()> {
         self.end(Leave::Forever, true).await
     }
 
-    /// Leaves the group for good. What the last poll returned does not count as processed, and another member
-    /// gets it again: for an application that failed in its midst.
+    /// Leaves the group permanently without marking the records of the last poll as processed, so that
+    /// another member receives them. Use it if the application failed while processing them.
     pub async fn abandon(self) -> Result<()> {
         self.end(Leave::Forever, false).await
     }
@@ -346,7 +350,7 @@ impl GroupConsumer {
         drop(self.tasks);
         ended.unwrap_or_else(|_| {
             Err(Error::outcome_unknown(format!(
-                "group {} did not hear of the leave within {within:?}",
+                "group {} did not confirm the leave request within {within:?}",
                 shared.group
             )))
         })
@@ -373,8 +377,7 @@ impl GroupConsumer {
         let within = shared.options.close_timeout * 7 / 10;
         let revoked = reconcile::revoke(&self.handle, &keys, shared.clock().monotonic());
         let stored = tokio::time::timeout(within, revoked).await;
-        let stored =
-            stored.unwrap_or_else(|_| Err(Error::outcome_unknown("offsets were not stored in time")));
+        let stored = stored.unwrap_or_else(|_| Err(Error::outcome_unknown("the offset commit timed out")));
         shared.change(|inside| inside.member.leave(leave));
         let gone = |state| matches!(state, State::Unsubscribed | State::Fatal);
         shared.until(|inside| gone(inside.member.state()).then_some(())).await;
@@ -383,7 +386,7 @@ impl GroupConsumer {
 }
 
 impl crate::Client {
-    /// A member of a consumer group, to be told what to read.
+    /// Returns a builder for a member of a consumer group.
     ///
     /// ```no_run
     /// # async fn example(client: flotilla_client::Client) -> flotilla_client::Result<()> {

@@ -5,12 +5,12 @@ use flotilla_types::{PartitionId, TopicName};
 use futures::future::BoxFuture;
 use std::fmt;
 
-/// A partition by name.
+/// A topic name and partition number.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
-    /// Its topic.
+    /// The topic name.
     pub topic: TopicName,
-    /// Its place in the topic.
+    /// The partition number.
     pub partition: PartitionId,
 }
 
@@ -26,43 +26,44 @@ impl From<&super::subscription_state::Key> for TopicPartition {
     }
 }
 
-/// What happened to a member's partitions.
+/// A change to a member's assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// These are read from now on.
+    /// These partitions were assigned to the member.
     Assigned(Vec<TopicPartition>),
-    /// These were revoked: the application had finished all their records, and with auto-commit that is
-    /// committed.
+    /// These partitions were revoked. The application had processed all their returned records and, with
+    /// auto-commit, the offsets were committed.
     Revoked(Vec<TopicPartition>),
-    /// These are gone, and the application may still be processing their records: another member gets them
-    /// again.
+    /// These partitions were lost while the application may still have been processing their records. Another
+    /// member receives those records again.
     Lost {
-        /// Which.
+        /// The lost partitions.
         partitions: Vec<TopicPartition>,
-        /// Why, human-readable.
+        /// A human-readable reason.
         why: String,
     },
 }
 
-/// Callbacks during a rebalance. Called by a task of the consumer, one call at a time, never while the
-/// application holds records of revoked partitions (unless they are lost).
+/// Rebalance callbacks. A background task of the consumer calls them one at a time, and never while the
+/// application is processing records of revoked partitions (unless the partitions are lost).
 ///
-/// The handle may be used to commit, to seek and to pause; a call that takes longer than the rebalance
-/// timeout is not waited for.
+/// A callback may use the handle to commit, seek and pause. The consumer stops waiting for a callback that
+/// exceeds the rebalance timeout.
 pub trait Listener: Send + Sync + 'static {
-    /// These will be read once this returns; a seek made here holds.
+    /// Called before consumption of newly assigned partitions starts. A seek in this callback sets the start
+    /// position.
     fn assigned<'a>(&'a self, partitions: &'a [TopicPartition], group: &'a GroupHandle) -> BoxFuture<'a, ()> {
         let _ = (partitions, group);
         Box::pin(async {})
     }
 
-    /// These are revoked once this returns: the last moment to commit their offsets.
+    /// Called before partitions are revoked. This is the last opportunity to commit their offsets.
     fn revoked<'a>(&'a self, partitions: &'a [TopicPartition], group: &'a GroupHandle) -> BoxFuture<'a, ()> {
         let _ = (partitions, group);
         Box::pin(async {})
     }
 
-    /// These are gone already. Commits of them are refused.
+    /// Called after partitions were lost. Offset commits for them are rejected.
     fn lost<'a>(&'a self, partitions: &'a [TopicPartition], group: &'a GroupHandle) -> BoxFuture<'a, ()> {
         let _ = (partitions, group);
         Box::pin(async {})

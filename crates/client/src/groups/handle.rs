@@ -11,60 +11,62 @@ use crate::error::{Error, Result};
 use flotilla_types::{Offset, PartitionId, TopicName};
 use std::sync::Arc;
 
-/// A place in a partition to commit: the next record to read.
+/// An offset to commit for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommitOffset {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: PartitionId,
-    /// The next record to read: one more than the last that was processed.
+    /// The offset of the next record to consume: the last processed offset plus one.
     pub offset: Offset,
-    /// Free-form; the cluster only stores it.
+    /// Free-form metadata. The cluster stores it without interpreting it.
     pub metadata: String,
 }
 
 impl CommitOffset {
-    /// Without metadata.
+    /// Creates an offset without metadata.
     pub fn new(topic: impl Into<String>, partition: PartitionId, offset: Offset) -> Self {
         Self { topic: topic.into(), partition, offset, metadata: String::new() }
     }
 }
 
-/// A member's partitions, from anywhere. See [`super::GroupConsumer::handle`].
+/// A handle for controlling a group consumer from any task. See [`super::GroupConsumer::handle`].
 #[derive(Clone, Debug)]
 pub struct GroupHandle {
     pub(crate) shared: Arc<Shared>,
 }
 
 impl GroupHandle {
-    /// The group.
+    /// Returns the group ID.
     pub fn group_id(&self) -> &str {
         &self.shared.group
     }
 
-    /// This member.
+    /// Returns the member ID.
     pub fn member_id(&self) -> &str {
         &self.shared.member_id
     }
 
-    /// How this member stands to its group.
+    /// Returns the membership state.
     pub fn state(&self) -> State {
         self.shared.look(|inside| inside.member.state())
     }
 
-    /// The member epoch: 0 while it is no member.
+    /// Returns the member epoch, or 0 if the consumer is not currently a member.
     pub fn member_epoch(&self) -> i64 {
         self.shared.look(|inside| inside.member.epoch())
     }
 
-    /// Why the last heartbeat was refused or lost, until another one is answered: no node can be reached, or another
-    /// member has this one's instance id. Heartbeats go on meanwhile; what will never work fails the next `poll`.
+    /// Returns the error of the last heartbeat, until a later one succeeds. For example, no node is reachable
+    /// or another member has the same instance ID. The consumer keeps sending heartbeats. A permanent error
+    /// fails the next `poll`.
     pub fn heartbeat_error(&self) -> Option<Error> {
         self.shared.look(|inside| inside.heartbeat_error.clone())
     }
 
-    /// The partitions this member has now; none once its session has ended for want of an answer.
+    /// Returns the currently assigned partitions. The result is empty once the session has timed out without
+    /// a heartbeat response.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.shared.check_session();
         if !self.shared.look(|inside| inside.member.keeps()) {
@@ -73,32 +75,33 @@ impl GroupHandle {
         self.shared.look(|inside| named(inside.subscriptions.owned().keys()))
     }
 
-    /// The next record that the application will be given; `None` while the partition is not assigned or
-    /// the place is being looked up.
+    /// Returns the offset of the next record to be returned, or `None` if the partition is not assigned or
+    /// its position is being resolved.
     pub fn position(&self, topic: &str, partition: PartitionId) -> Option<Offset> {
         let key = key(topic, partition).ok()?;
         self.shared.look(|inside| inside.subscriptions.position(&key))
     }
 
-    /// What the coordinator has, as far as this member knows; `None` if the partition is not assigned or
-    /// nothing is committed.
+    /// Returns the last committed offset known to this member, or `None` if the partition is not assigned or
+    /// has no committed offset.
     pub fn committed(&self, topic: &str, partition: PartitionId) -> Option<Offset> {
         let key = key(topic, partition).ok()?;
         self.shared.look(|inside| inside.subscriptions.committed(&key))
     }
 
-    /// Commits everything that polls have returned so far, and returns when it is stored: the application
-    /// says that it is done with it.
+    /// Marks all records returned so far as processed, commits their offsets and waits for the commit to
+    /// complete.
     pub async fn commit(&self) -> Result<()> {
         let within = self.shared.options.commit_timeout;
         let pick = super::subscription_state::SubscriptionState::handed;
         commits::store(&self.shared, pick, within).await.map(drop)
     }
 
-    /// Commits these offsets, and returns when all are stored. An offset at or before what is committed
-    /// changes nothing, unless a seek went back before. Offsets of partitions that this member does not
-    /// have are an error, and then nothing is sent. Offsets of records that were read before a seek moved the group are not
-    /// stored, which is an error too.
+    /// Commits the given offsets and waits for the commit to complete. An offset at or below the committed
+    /// offset has no effect, unless it follows a backward seek.
+    ///
+    /// Fails without sending anything if a partition is not assigned to this member. Also fails for offsets
+    /// of records that were read before the group's offsets were reset; those offsets are not committed.
     pub async fn commit_offsets(&self, offsets: &[CommitOffset]) -> Result<()> {
         let wanted = self.serials(offsets)?;
         let pick = |subscriptions: &super::subscription_state::SubscriptionState| -> Vec<Pending> {
@@ -143,33 +146,33 @@ impl GroupHandle {
         self.shared.look(|inside| inside.subscriptions.is_waited_for())
     }
 
-    /// Goes back to the committed offsets in every partition, as the coordinator has them once no
-    /// transaction is about to move them: what was given out and not committed comes again. To be called
-    /// after a transaction was aborted.
+    /// Seeks all partitions back to their committed offsets, after any pending transactional offsets are
+    /// resolved. Records that were returned but not committed are delivered again. Call it after a
+    /// transaction is aborted.
     pub fn rewind(&self) {
         self.shared.change(|inside| inside.subscriptions.rewind());
     }
 
-    /// Goes elsewhere in a partition. What was fetched for the old place is dropped; the next offset
-    /// commit is at the new one, also if that is further back.
+    /// Seeks to a new position in a partition and discards its prefetched records. The next offset commit
+    /// uses the new position, even if it is lower than the committed offset.
     pub fn seek(&self, topic: &str, partition: PartitionId, to: Position) -> Result<()> {
         let key = key(topic, partition)?;
         self.held(&key, |inside| inside.subscriptions.seek(&key, to))
     }
 
-    /// Hands nothing out of a partition until it is resumed or revoked. Its fetching stops too.
+    /// Stops fetching and returning records of a partition until it is resumed or revoked.
     pub fn pause(&self, topic: &str, partition: PartitionId) -> Result<()> {
         let key = key(topic, partition)?;
         self.held(&key, |inside| inside.subscriptions.pause(&key, true))
     }
 
-    /// Hands a paused partition's records out again, from where it was.
+    /// Resumes a paused partition at its previous position.
     pub fn resume(&self, topic: &str, partition: PartitionId) -> Result<()> {
         let key = key(topic, partition)?;
         self.held(&key, |inside| inside.subscriptions.pause(&key, false))
     }
 
-    /// Reads these topics instead of those before.
+    /// Replaces the subscribed topics.
     pub fn subscribe<T: Into<String>>(&self, topics: impl IntoIterator<Item = T>) -> Result<()> {
         let topics: Vec<String> = topics.into_iter().map(Into::into).collect();
         let subscription = Subscription { topics, pattern: String::new() };
@@ -184,8 +187,8 @@ impl GroupHandle {
 
     fn moved_by_seek(&self, (topic, partition): &Key) -> Error {
         let message = format!(
-            "a seek has moved group {} in partition {topic}/{partition} since this record was read, so its offset is not \
-             stored",
+            "offset not committed: a seek has moved group {} in partition {topic}/{partition} since this record \
+             was read",
             self.shared.group
         );
         Error::invalid(message).with("topic", topic).with("partition", partition)

@@ -99,7 +99,7 @@ impl InstanceConflict {
         let told = error.metadata().get("timeout_ms").and_then(|ms| ms.parse::<u64>().ok());
         let patience = told.map_or(SESSION_FIRST, Duration::from_millis);
         let Some(since) = self.since else {
-            tracing::warn!(%error, "another member has this instance id; joining is tried for {patience:?}");
+            tracing::warn!(%error, "another member has this instance id; retrying the join for {patience:?}");
             self.since = Some(now);
             return error;
         };
@@ -108,7 +108,7 @@ impl InstanceConflict {
         }
         let mut last = Error::fatal(
             Reason::UnreleasedInstanceId,
-            format!("{}; tried for {patience:?}: give each process its own instance id", error.message()),
+            format!("{}; retried for {patience:?}: give each process its own instance id", error.message()),
         );
         for (key, value) in error.metadata() {
             last = last.with(key, value);

@@ -22,28 +22,28 @@ use crate::error::Error;
 use flotilla_types::{Action, Offset, Reason};
 use std::collections::BTreeMap;
 
-/// See the table above.
+/// The membership state of a group consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Not a member.
+    /// Not a member of the group.
     Unsubscribed,
-    /// Asks to become one.
+    /// Joining the group.
     Joining,
-    /// Revokes partitions and takes others.
+    /// Revoking partitions and taking on newly assigned ones.
     Reconciling,
-    /// Acknowledges what it owns now.
+    /// Acknowledging its new assignment to the coordinator.
     Acknowledging,
-    /// Owns what it should.
+    /// Owns its target assignment.
     Stable,
-    /// Was fenced; drops its partitions.
+    /// Fenced by the coordinator and dropping its partitions.
     Fenced,
-    /// Drains and commits before it leaves.
+    /// Draining and committing before it leaves.
     PreparingToLeave,
-    /// Sends the heartbeat with which it leaves.
+    /// Sending its final heartbeat to leave the group.
     Leaving,
-    /// Has left because the application stopped polling.
+    /// Left the group because the application stopped polling.
     Stale,
-    /// Cannot be a member, for a reason that stays.
+    /// Stopped by a permanent error.
     Fatal,
 }
 

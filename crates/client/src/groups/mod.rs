@@ -1,55 +1,59 @@
-//! Consumer groups: processes that share the partitions of topics.
+//! Consumer groups, whose members share the partitions of their subscribed topics.
 //!
-//! A [`GroupConsumer`] is one member. The coordinator gives every partition to one member at a time; when
-//! one joins, leaves, hangs or dies, the others take over, and members that keep their partitions read on
-//! without a pause. [`GroupConsumer::poll`] gives records, [`Listener`] and [`GroupConsumer::events`] say
-//! what a rebalance did, and a [`GroupHandle`] commits, seeks and pauses from anywhere.
+//! A [`GroupConsumer`] is one member. The coordinator assigns each partition to one member at a time, and
+//! rebalances when a member joins, leaves, hangs or crashes. Partitions that keep their owner are consumed
+//! without interruption. [`GroupConsumer::poll`] returns records, [`Listener`] and [`GroupConsumer::events`]
+//! report rebalances, and a [`GroupHandle`] commits, seeks and pauses from any task.
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! *At least once.* Every record is given to some member at least once, in order per partition as long as
-//! the partition stays with one member. A record may be given again after a crash, a lost partition or a
-//! seek: an application that needs each effect once makes it idempotent, for example by the record's offset.
+//! *At-least-once delivery.* Every record is delivered to some member at least once, and in order within a
+//! partition while the partition has the same owner. A record may be redelivered after a crash, a lost
+//! partition or a seek. To apply each effect only once, make processing idempotent, for example by using the
+//! record's offset as a key.
 //!
-//! *Commit after processing.* A record counts as processed when the application asks for more: with the
-//! next [`poll`](GroupConsumer::poll), the next item of [`records`](GroupConsumer::records), or
-//! [`close`](GroupConsumer::close). Only processed records are committed, every
-//! [`auto_commit`](GroupOptions::auto_commit), before a partition is revoked, and on close. So work that goes
-//! on after the next poll (in another task, in a buffer) must not rely on it: turn auto-commit off and use
-//! [`commit_offsets`](GroupHandle::commit_offsets) when that work is done.
+//! *Offsets are committed after processing.* A record is considered processed when the application calls
+//! [`poll`](GroupConsumer::poll) again, requests the next item of [`records`](GroupConsumer::records), or
+//! calls [`close`](GroupConsumer::close). Only processed records are committed: at every
+//! [`auto_commit`](GroupOptions::auto_commit) interval, before a partition is revoked, and on close. If
+//! processing continues after the next poll (in another task or a buffer), disable auto-commit and call
+//! [`commit_offsets`](GroupHandle::commit_offsets) when it completes.
 //!
-//! *Committed offsets do not go back* without a seek, here ([`seek`](GroupHandle::seek)) or by an
+//! *Committed offsets never decrease*, except after a [`seek`](GroupHandle::seek) or an offset reset by an
 //! administrator.
 //!
-//! *No silent start at the end.* Committed offsets come with the assignment. Only a partition without one
-//! follows [`OffsetReset`], whose default is the first record; an error is never taken for "no offset".
+//! *Errors never reset offsets.* Committed offsets arrive with the assignment. [`OffsetReset`], which
+//! defaults to the earliest record, applies only to partitions that have no committed offset.
 //!
-//! # A rebalance, as a member sees it
+//! # Rebalancing
 //!
-//! 1. The held heartbeat is answered at once with what the member should own.
-//! 2. Revoked partitions hand nothing more out. When the application polls again, it is done with their
-//!    records. The listener is called, processed offsets are committed.
-//! 3. The member acknowledges; only then are they reassigned.
-//! 4. New partitions come with the answer, with their committed offsets.
+//! 1. The coordinator responds to the pending heartbeat immediately with the member's new assignment.
+//! 2. The consumer stops returning records of revoked partitions. The application's next poll marks their
+//!    records as processed. The consumer then calls the listener and commits the processed offsets.
+//! 3. The member acknowledges the revocation. Only then are the partitions reassigned.
+//! 4. Newly assigned partitions arrive in the heartbeat response, with their committed offsets.
 //!
-//! Steps 2 and 3 take no longer than the [`rebalance_timeout`](GroupOptions::rebalance_timeout). What the
-//! application still had in hand then is [`Event::Lost`]: its next owner gets it again.
+//! Steps 2 and 3 are limited by the [`rebalance_timeout`](GroupOptions::rebalance_timeout). Partitions whose
+//! records are still being processed when it expires are reported as [`Event::Lost`], and their next owner
+//! receives those records again.
 //!
-//! An application that does not poll for [`max_poll_interval`](GroupOptions::max_poll_interval) leaves
-//! its partitions to others, and joins again with its next poll.
+//! If the application does not poll within [`max_poll_interval`](GroupOptions::max_poll_interval), the
+//! consumer leaves the group and rejoins on the next poll.
 //!
-//! The coordinator sets the session timeout. A member whose heartbeats have not been answered for so long
-//! drops everything as [`Event::Lost`] and joins again: its session may have ended, and others may read its
-//! partitions. A process that was stopped finds that out before it hands anything out.
+//! The coordinator sets the session timeout. A member that receives no heartbeat response for that long
+//! reports all its partitions as [`Event::Lost`] and rejoins, because its session may have expired and the
+//! partitions may have new owners. A process that was suspended detects this before it returns any records.
 //!
 //! # Invariants
 //!
-//! - A fenced member is silent until it has dropped everything (`member::tests`).
-//! - A partition hands nothing out between its revocation and its next assignment (`subscription_state::tests`).
-//! - Nothing is handed out after a session without an answer (`tests/group_sessions.rs`).
-//! - An offset commit that was held up on its way does not undo a later one (`tests/group_sessions.rs`).
-//! - Offset commits and heartbeats do not wait for one another (`tests/groups.rs`).
-//! - A rebalance ends in bounded time, whatever becomes of the commits in it (`tests/groups.rs`).
+//! - A fenced member sends no heartbeats until it has dropped all its partitions (`member::tests`).
+//! - No records of a partition are returned between its revocation and its next assignment
+//!   (`subscription_state::tests`).
+//! - No records are returned after a session timeout without a heartbeat response
+//!   (`tests/group_sessions.rs`).
+//! - A delayed offset commit does not overwrite a later one (`tests/group_sessions.rs`).
+//! - Offset commits and heartbeats do not block each other (`tests/groups.rs`).
+//! - A rebalance completes in bounded time, regardless of the outcome of its commits (`tests/groups.rs`).
 
 pub mod admin;
 mod builder;

@@ -102,9 +102,9 @@ async fn drop_everything(group: &GroupHandle) {
     if !keys.is_empty() {
         let why = match state {
             State::Stale => format!("application did not poll for {:?}", shared.options.max_poll_interval),
-            State::Fatal => "member cannot go on".to_owned(),
-            _ if silenced => "no heartbeat was answered for a whole session".to_owned(),
-            _ => "coordinator does not know the member any more".to_owned(),
+            State::Fatal => "the member stopped after a fatal error".to_owned(),
+            _ if silenced => "no heartbeat response within the session timeout".to_owned(),
+            _ => "the coordinator no longer recognizes the member".to_owned(),
         };
         let partitions = named(&keys);
         let heard = shared.listener.lost(&partitions, group);
@@ -163,7 +163,7 @@ async fn revoke_or_warn(group: &GroupHandle, keys: &[Key], begun: Monotonic) {
         let shared = &group.shared;
         tracing::warn!(
             group = %shared.group, member = %shared.member_id, %error,
-            "offsets of revoked partitions were not stored; their next owner repeats records"
+            "failed to commit the offsets of revoked partitions; their next owner will reprocess records"
         );
     }
 }
@@ -220,7 +220,7 @@ pub(crate) async fn revoke(group: &GroupHandle, keys: &[Key], begun: Monotonic) 
         shared.tell(Event::Revoked(revoked));
     }
     if !lost.is_empty() {
-        let why = "application did not ask for more in time".to_owned();
+        let why = "application did not poll within the rebalance timeout".to_owned();
         shared.tell(Event::Lost { partitions: lost, why });
     }
     stored

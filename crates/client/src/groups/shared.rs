@@ -187,7 +187,7 @@ impl Shared {
         if let Some(session) = self.look(|inside| inside.is_over(now).then(|| inside.member.session())) {
             tracing::warn!(
                 group = %self.group, member = %self.member_id,
-                "no heartbeat was answered for a whole session; dropping what was assigned"
+                "no heartbeat response within the session timeout; dropping the assignment"
             );
             self.change(|inside| inside.silenced = true);
             self.fence(session);

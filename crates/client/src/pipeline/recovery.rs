@@ -167,7 +167,7 @@ impl Pipeline {
         if let Some(scope) = &self.scope
             && (damage.fence || damage.unknown_producer)
         {
-            scope.fail(&self.timeout_error("the sequence is broken"));
+            scope.fail(&self.timeout_error("the producer sequence has a gap"));
             return kept;
         }
         if damage.hole.is_none() && !damage.fence && !damage.unknown_producer {
@@ -183,14 +183,14 @@ impl Pipeline {
         let mut sure = VecDeque::new();
         for sent in kept {
             if sent.outcome_unknown {
-                let error = self.timeout_error("an earlier batch failed while this one was on its way");
+                let error = self.timeout_error("an earlier batch failed while this one was in flight");
                 self.settle(sent, Err(error.with_outcome_unknown()));
             } else {
                 sure.push_back(sent);
             }
         }
         if damage.unknown_producer {
-            tracing::warn!(topic = %self.topic, partition = %self.partition, "going on as a new producer");
+            tracing::warn!(topic = %self.topic, partition = %self.partition, "continuing with a new producer id");
             self.identity = self.shared.identities.instead_of(&self.shared.client, self.identity).await;
         } else {
             self.identity.bump();
@@ -220,9 +220,9 @@ impl Pipeline {
             |sent| matches!(&sent.state, State::Waiting { since, .. } if now >= self.attempt_ends(*since)),
         );
         if overdue {
-            self.abandon("no answer in time", true);
+            self.abandon("the request timed out", true);
         } else if self.abandon_at.is_some_and(|at| now >= at) {
-            self.abandon("the old leader did not answer", false);
+            self.abandon("the previous leader did not respond", false);
         }
         if self.leader_check_at().is_some_and(|at| now >= at) {
             self.leader_checked = now;
@@ -297,7 +297,7 @@ impl Pipeline {
     fn timeout_error(&self, why: &str) -> Error {
         let last = self.last_error.as_ref().map(|error| format!("; last: {error}")).unwrap_or_default();
         let quota = if self.is_delayed() {
-            "; the node delays batches, as their sender is ahead of its quota"
+            "; the node is throttling batches because the principal exceeded its quota"
         } else {
             ""
         };

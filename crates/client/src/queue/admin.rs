@@ -1,4 +1,4 @@
-//! Queues from outside: policies of groups, how deep queues are, and dead letters. Any node answers.
+//! Queue administration: group policies, queue depth and dead letters. Any node accepts these calls.
 //!
 //! The calls are methods of [`crate::Admin`].
 

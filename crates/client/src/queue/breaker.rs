@@ -14,14 +14,14 @@ use flotilla_proto::v1::receive_request::Probe;
 use flotilla_types::Monotonic;
 use std::time::Duration;
 
-/// When handlers are given a rest, and for how long.
+/// Options of the circuit breaker, which pauses handlers after consecutive failures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BreakerOptions {
-    /// Failures in a row that open it. Zero: it never opens. Default 10.
+    /// The number of consecutive failures that opens the breaker. Zero disables it. Default 10.
     pub failures: u32,
-    /// How long nothing is begun; doubles with each try that fails. Default 1 s.
+    /// How long the breaker initially stays open. The time doubles after each failed probe. Default 1 s.
     pub pause: Duration,
-    /// It does not grow beyond this. Default 60 s.
+    /// The upper limit for that time. Default 60 s.
     pub pause_max: Duration,
 }
 
@@ -31,15 +31,15 @@ impl Default for BreakerOptions {
     }
 }
 
-/// Whether handlers are given records.
+/// The state of the circuit breaker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BreakerState {
-    /// As they come.
+    /// Records are passed to handlers normally.
     #[default]
     Closed,
-    /// None, for a while.
+    /// No records are passed to handlers until the pause ends.
     Open,
-    /// One, to see how it ends.
+    /// A single record is passed to a handler as a probe.
     HalfOpen,
 }
 

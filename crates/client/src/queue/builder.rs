@@ -9,7 +9,7 @@ use flotilla_types::{TopicName, name};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A queue consumer to be. Made by [`crate::Client::queue`].
+/// A builder for a [`QueueConsumer`]. Created by [`crate::Client::queue`].
 #[derive(Clone, Debug)]
 pub struct QueueBuilder {
     client: Arc<Inner>,
@@ -19,13 +19,13 @@ pub struct QueueBuilder {
 }
 
 impl QueueBuilder {
-    /// Takes records of these topics.
+    /// Sets the topics to consume.
     pub fn topics<T: Into<String>>(mut self, topics: impl IntoIterator<Item = T>) -> Self {
         self.topics = topics.into_iter().map(Into::into).collect();
         self
     }
 
-    /// All settings at once.
+    /// Replaces all options.
     pub fn options(mut self, options: QueueOptions) -> Self {
         self.options = options;
         self
@@ -61,7 +61,7 @@ impl QueueBuilder {
         self
     }
 
-    /// Checks what was asked for, and begins to take records.
+    /// Validates the configuration and starts receiving records.
     ///
     /// Must be called inside a tokio runtime.
     pub fn start(self) -> Result<QueueConsumer> {
@@ -82,8 +82,8 @@ impl QueueBuilder {
 }
 
 impl crate::Client {
-    /// A worker of a queue group: each record goes to one of the group's workers, and comes again until one has
-    /// processed it.
+    /// Returns a builder for a worker of a queue group. Each record is delivered to one of the group's
+    /// workers, and is redelivered until it is processed or dead-lettered.
     ///
     /// ```no_run
     /// # async fn example(client: flotilla_client::Client) -> flotilla_client::Result<()> {
@@ -92,7 +92,7 @@ impl crate::Client {
     /// worker
     ///     .run_until(interrupted, |order| async move {
     ///         println!("order at {}: attempt {}", order.offset, order.attempt());
-    ///         Ok(()) // done; an error would bring it again
+    ///         Ok(()) // acknowledges the record; an error would retry it
     ///     })
     ///     .await?;
     /// worker.close().await

@@ -7,22 +7,24 @@ use std::time::Duration;
 /// Settings of a [`super::QueueConsumer`].
 #[derive(Clone, Copy, Debug)]
 pub struct QueueOptions {
-    /// Records that the application works on at once: handlers that run, or records that
-    /// [`receive`](super::QueueConsumer::receive) has given out and that are not settled. Default 1.
+    /// The maximum number of records in flight: running handlers, or unsettled records returned by
+    /// [`receive`](super::QueueConsumer::receive). Default 1.
     pub concurrency: usize,
-    /// Records that may wait here for their turn. Fewer are asked for where handlers take long: never more than
-    /// are begun within 200 ms or so. Zero asks for the next record once there is a place for it. Default 500.
+    /// The maximum number of prefetched records. With slow handlers, the worker prefetches only as many as it
+    /// can start within about 200 ms. With zero, it requests a record only when it can start one. Default 500.
     pub prefetch: usize,
-    /// A record in work is leased for so long, again and again until it is settled. It comes to another worker so
-    /// long after this one has died. Default 30 s, at most 12 h.
+    /// The lease duration. The worker extends the lease of an in-flight record until the record is settled.
+    /// If the worker crashes, the record is redelivered after this time. Default 30 s, at most 12 h.
     pub lease: Duration,
-    /// A record is not kept for longer than this, whatever its handler does. Default 12 h.
+    /// The maximum total time for which a record is leased, even if its handler is still running. Default 12
+    /// h.
     pub lease_max: Duration,
-    /// A settlement that is not answered after this, with all tries, fails with an unknown outcome. Default 60 s.
+    /// Timeout of a settlement, including all retries. After it, the settlement fails with an unknown
+    /// outcome. Default 60 s.
     pub settle_timeout: Duration,
-    /// Stopping waits so long for handlers that run, and closing for settlements. Default 30 s.
+    /// How long to wait for running handlers when stopping, and for settlements when closing. Default 30 s.
     pub close_timeout: Duration,
-    /// When handlers are given a rest.
+    /// The circuit breaker options.
     pub breaker: BreakerOptions,
 }
 

@@ -17,10 +17,11 @@ use std::time::Duration;
 /// How often leases and waits are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// A worker of a queue group. Made by [`crate::Client::queue`]; everything of [`QueueHandle`] can be called on it too.
+/// A worker of a queue group. Created by [`crate::Client::queue`]. All methods of [`QueueHandle`] are
+/// available on it.
 ///
-/// Close it with [`QueueConsumer::close`]: records of one that is only dropped come to other workers when their leases
-/// end, and then count as failed.
+/// Close it with [`QueueConsumer::close`]. If it is dropped without closing, its records are redelivered only
+/// when their leases expire, which counts as a failed attempt.
 #[derive(Debug)]
 pub struct QueueConsumer {
     handle: QueueHandle,
@@ -48,15 +49,15 @@ impl QueueConsumer {
         Self { handle: QueueHandle { shared }, _tasks: tasks }
     }
 
-    /// The same consumer, to be looked at from elsewhere.
+    /// Returns a handle for inspecting this worker from other tasks.
     pub fn handle(&self) -> QueueHandle {
         self.handle.clone()
     }
 
-    /// The next record; waits until there is one, and until fewer than [`QueueOptions::concurrency`] are in work.
-    /// Cancelling it loses nothing.
+    /// Waits until a record is available and fewer than [`QueueOptions::concurrency`] records are in flight,
+    /// then returns the record. This method is cancel safe.
     ///
-    /// An error stands for one topic or partition from which nothing comes any more; the others go on.
+    /// An error means that one topic or partition is no longer consumed. The others continue.
     pub async fn receive(&mut self) -> Result<LeasedRecord> {
         loop {
             if let Some(record) = self.begun(1).await?.pop() {
@@ -65,14 +66,14 @@ impl QueueConsumer {
         }
     }
 
-    /// At most so many records, as many as there are at once; none if nothing came within `timeout`. For more than one
-    /// at a time, [`QueueOptions::concurrency`] has to allow it.
+    /// Returns up to `most` records that are available together, or no records if `timeout` expires first.
+    /// The number is also limited by [`QueueOptions::concurrency`].
     pub async fn receive_up_to(&mut self, most: usize, timeout: Duration) -> Result<Vec<LeasedRecord>> {
         let begun = self.begun(most.max(1));
         tokio::time::timeout(timeout, begun).await.unwrap_or_else(|_| Ok(Vec::new()))
     }
 
-    /// All records as a stream. An item may be an error of one partition; the others go on.
+    /// Returns the records as a stream. An error item applies to one partition, and the others continue.
     pub fn records(&mut self) -> impl Stream<Item = Result<LeasedRecord>> + '_ {
         futures::stream::unfold(self, |consumer| async move { Some((consumer.receive().await, consumer)) })
     }
@@ -91,9 +92,9 @@ impl QueueConsumer {
         }
     }
 
-    /// Ends in order: what was not begun goes to other workers at once, and what is in work elsewhere in the application
-    /// has [`QueueOptions::close_timeout`] to be settled. An error says that some of it was not; it comes to other
-    /// workers when its leases end.
+    /// Shuts down gracefully. Releases prefetched records immediately, and waits up to
+    /// [`QueueOptions::close_timeout`] for in-flight records to be settled. An error means that some were not
+    /// settled. They are redelivered when their leases expire.
     pub async fn close(self) -> Result<()> {
         let shared = &self.handle.shared;
         let now = shared.now();

@@ -14,16 +14,16 @@ pub struct SettlementCounts {
     pub retried: u64,
     /// Rejections that took effect.
     pub rejected: u64,
-    /// Releases that took effect, without those of unprocessed records.
+    /// Releases that took effect, excluding those of unprocessed records.
     pub released: u64,
-    /// Settlements without effect, usually because the lease had expired.
+    /// Settlements that had no effect, usually because the lease had expired.
     pub refused: u64,
     /// Settlements that may or may not have taken effect.
     pub unknown: u64,
 }
 
 impl SettlementCounts {
-    /// All of them.
+    /// Returns the total number of settlements.
     pub const fn total(&self) -> u64 {
         self.acknowledged + self.retried + self.rejected + self.released + self.refused + self.unknown
     }

@@ -57,14 +57,15 @@ impl Ending {
     }
 }
 
-/// Why a handler did not process a record, and what is to become of it. Any error becomes a retry by `?`.
+/// A handler's error, which determines how the record is settled. The `?` operator converts any error to a
+/// retry.
 ///
 /// ```
 /// use flotilla_client::queue::HandlerError;
 /// use std::time::Duration;
 ///
 /// fn charge(amount: &str) -> Result<u32, HandlerError> {
-///     let amount: u32 = amount.parse().map_err(HandlerError::reject)?; // will never be a number
+///     let amount: u32 = amount.parse().map_err(HandlerError::reject)?; // a retry cannot succeed
 ///     if amount > 1_000 {
 ///         return Err(HandlerError::retry_after(Duration::from_secs(60), "the limit is raised at noon"));
 ///     }
@@ -77,25 +78,26 @@ impl Ending {
 pub struct HandlerError(pub(crate) Ending);
 
 impl HandlerError {
-    /// The attempt failed: the record comes again later, as the group's backoff says, and after the last attempt it
-    /// becomes a dead letter with this reason.
+    /// Fails the attempt. The record is redelivered after the group's backoff or, if this was the last
+    /// attempt, dead-lettered with this reason.
     pub fn retry(reason: impl fmt::Display) -> Self {
         Self(Ending::new(Outcome::Retry).because(reason.to_string()))
     }
 
-    /// The same, with a delay of the handler's choice instead of the backoff: at most 7 days, a longer one is cut.
+    /// Like [`Self::retry`], with an explicit delay instead of the backoff. The delay is capped at 7 days.
     pub fn retry_after(delay: Duration, reason: impl fmt::Display) -> Self {
         // No handler hears that a longer one is refused, and its record would come again when the lease ends.
         Self(Self::retry(reason).0.after(Some(delay.min(limits::QUEUE_DELAY_MAX))))
     }
 
-    /// The record can never be processed: it becomes a dead letter now.
+    /// Dead-letters the record immediately. Use it for records that can never be processed.
     pub fn reject(reason: impl fmt::Display) -> Self {
         Self(Ending::new(Outcome::Reject).because(reason.to_string()))
     }
 
-    /// The record was not tried, for a reason that is not its own: it comes again at once, and this does not count as an attempt.
-    /// From a record's 4th release on, the group's backoff applies; from the 21st on, each is a failed attempt.
+    /// Releases the record for immediate redelivery without counting a failed attempt. Use it if the record
+    /// was not processed for an unrelated reason. From a record's 4th release, the group's backoff applies.
+    /// From the 21st, each release counts as a failed attempt.
     pub fn release() -> Self {
         Self(Ending::new(Outcome::Release))
     }

@@ -52,5 +52,5 @@ pub(super) async fn restore(shared: &Shared, (topic, _): &Key, error: Error) -> 
                 .context(format!("queue group {group} was deleted, and restoring its policy failed"));
         }
     }
-    Error::retriable(Reason::NotFound, format!("queue group {group} was deleted and has been created again"))
+    Error::retriable(Reason::NotFound, format!("queue group {group} was deleted and has been recreated"))
 }

@@ -8,49 +8,50 @@ use crate::error::Error;
 use flotilla_types::{PartitionId, TopicName};
 use std::sync::Arc;
 
-/// A queue consumer, from anywhere. See [`super::QueueConsumer::handle`].
+/// A handle for inspecting a queue worker from any task. See [`super::QueueConsumer::handle`].
 #[derive(Clone, Debug)]
 pub struct QueueHandle {
     pub(super) shared: Arc<Shared>,
 }
 
 impl QueueHandle {
-    /// The group.
+    /// Returns the group ID.
     pub fn group_id(&self) -> &str {
         &self.shared.group
     }
 
-    /// This worker, as leaders know it.
+    /// Returns the member ID that identifies this worker to the leaders.
     pub fn member_id(&self) -> &str {
         &self.shared.member_id
     }
 
-    /// Records that the application works on.
+    /// Returns the number of records that the application is processing.
     pub fn in_work(&self) -> usize {
         self.shared.look(|inside| inside.leases.counts().0)
     }
 
-    /// Records that wait here for a place.
+    /// Returns the number of prefetched records that are waiting to be processed.
     pub fn waiting(&self) -> usize {
         self.shared.look(|inside| inside.leases.counts().1)
     }
 
-    /// Whether handlers are given records, or a rest because they keep failing.
+    /// Returns the state of the circuit breaker.
     pub fn breaker(&self) -> BreakerState {
         self.shared.look(|inside| inside.breaker)
     }
 
-    /// What the cluster has done with the settlements so far, including those of handlers.
+    /// Returns the results of all settlements so far, including those of handlers.
     pub fn settlements(&self) -> SettlementCounts {
         *self.shared.settlements.lock()
     }
 
-    /// The notices since the last call, oldest first, at most 100. They are also logged as warnings.
+    /// Returns up to 100 notices since the last call, oldest first. Notices are also logged as warnings.
     pub fn take_notices(&self) -> Vec<Notice> {
         self.shared.look(|inside| inside.notices.drain(..).collect())
     }
 
-    /// Partitions from which nothing comes at the moment, and why. They are tried again all the time.
+    /// Returns the partitions that currently cannot be consumed, with their errors. The worker keeps retrying
+    /// them.
     pub fn trouble(&self) -> Vec<(TopicName, PartitionId, Error)> {
         self.shared.look(|inside| {
             let of = |((topic, partition), error): (&super::Key, &Error)| {

@@ -310,7 +310,7 @@ impl Leases {
         }
         self.refill();
         let timeout = self.options.settle_timeout;
-        let why = || Error::outcome_unknown(format!("no leader has answered for {timeout:?}"));
+        let why = || Error::outcome_unknown(format!("no response from a leader within {timeout:?}"));
         over.into_iter().map(|settlement| (settlement, Err(why()))).collect()
     }
 

@@ -1,36 +1,39 @@
-//! Work queues: each record goes to one worker of a group, and comes again until it is processed.
+//! Work queues: each record is delivered to one worker of a group, and is redelivered until it is processed.
 //!
-//! They read the same partitions as consumers do. A [`QueueConsumer`] is one worker: [`QueueConsumer::run`] calls a
-//! handler for each record, [`QueueConsumer::receive`] gives records to settle by hand. [`admin`] looks at queues and at
-//! their dead letters from outside.
+//! Queue groups read the same partitions as consumers. A [`QueueConsumer`] is one worker:
+//! [`QueueConsumer::run`] calls a handler for each record, and [`QueueConsumer::receive`] returns records to
+//! be settled manually. [`admin`] manages queue groups and their dead letters.
 //!
-//! | A handler returns | The record |
+//! | Handler result | Effect on the record |
 //! | --- | --- |
-//! | `Ok(())` | is done |
-//! | any error, or it panics | comes again later, and more slowly each time; after the last attempt it is a dead letter |
-//! | [`HandlerError::retry_after`] | comes again after that time |
-//! | [`HandlerError::reject`] | is a dead letter now |
-//! | [`HandlerError::release`] | goes to another worker; this was no attempt |
+//! | `Ok(())` | acknowledged |
+//! | any other error, or a panic | redelivered with exponential backoff, and dead-lettered after the last attempt |
+//! | [`HandlerError::retry_after`] | redelivered after the given delay |
+//! | [`HandlerError::reject`] | dead-lettered immediately |
+//! | [`HandlerError::release`] | redelivered to another worker, without counting as a failed attempt |
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! *At least once.* A record is settled once, but a worker that dies, or is cut off for longer than its lease, may have done
-//! its work before. So handlers must be idempotent: [`patterns`] shows how.
+//! *At-least-once delivery.* A record is settled once, but a worker may already have processed it before
+//! crashing or being disconnected for longer than its lease. Handlers must therefore be idempotent. See
+//! [`patterns`] for examples.
 //!
-//! *One worker at a time.* A record in work is leased, and its lease is extended for as long as that takes. A worker whose
-//! lease was taken back is told ([`LeasedRecord::lost`]); one that is cut off is not.
+//! *One worker at a time.* An in-flight record is leased, and its lease is extended while it is being
+//! processed. A worker is notified when it loses a lease ([`LeasedRecord::lost`]), unless it is disconnected.
 //!
-//! *A settlement without a response is repeated.* It goes to the next leader until one responds. It succeeds
-//! only if it took effect itself; see [`Settling`].
+//! *Settlements are retried.* A settlement that receives no response is resent to the current leader until
+//! one responds. It succeeds only if that same settlement took effect. See [`Settling`].
 //!
-//! *Nothing is hoarded.* Only as many records come as are begun soon; one that waits for a second goes to another worker.
+//! *Bounded prefetching.* A worker prefetches only as many records as it can start soon. A record that has
+//! waited for one second is released to another worker.
 //!
 //! # Invariants
 //!
-//! - A record whose lease was lost before it was begun is never begun (`leases::tests`).
-//! - Every record that came is settled, or counts as held when a stream begins again (`leases::tests`).
-//! - A worker that stops takes its credit back before it gives records back (`leases::tests`).
-//! - A settlement whose outcome is unknown is sent again, before anything newer (`outbox::tests`).
+//! - A prefetched record whose lease is lost is never processed (`leases::tests`).
+//! - Every received record is either settled or reported as held when the stream is reopened
+//!   (`leases::tests`).
+//! - A stopping worker withdraws its credit before it releases records (`leases::tests`).
+//! - A settlement with an unknown outcome is resent before any newer settlement (`outbox::tests`).
 
 pub mod admin;
 mod breaker;

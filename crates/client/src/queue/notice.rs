@@ -4,7 +4,7 @@ use flotilla_types::TopicName;
 use std::fmt;
 use std::time::Duration;
 
-/// An event of a worker. See [`QueueHandle::take_notices`](super::QueueHandle::take_notices).
+/// A notable event in a worker. See [`QueueHandle::take_notices`](super::QueueHandle::take_notices).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Notice {
@@ -18,7 +18,7 @@ pub enum Notice {
         /// The topic that it was recreated in.
         topic: TopicName,
     },
-    /// The breaker opened: no handler starts until the pause is over.
+    /// The circuit breaker opened. No handler starts until the pause ends.
     Paused {
         /// Consecutive failures.
         failures: u32,
@@ -36,7 +36,7 @@ impl fmt::Display for Notice {
         match self {
             Self::GroupCreated { topic } => write!(f, "created in topic {topic} with the default policy"),
             Self::GroupRestored { topic } => {
-                write!(f, "was deleted; created again in topic {topic} with its previous policy")
+                write!(f, "was deleted; recreated in topic {topic} with its previous policy")
             }
             Self::Paused { failures, pause, reason } => {
                 write!(f, "pausing for {pause:?} after {failures} consecutive failures (last: {reason})")

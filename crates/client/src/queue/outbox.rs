@@ -94,9 +94,10 @@ impl Settlement {
 }
 
 impl Error {
-    /// Of a queue settlement that was repeated after a lost response: the delivery is over, but the leader does not know
-    /// whether this settlement ended it. After an acknowledgement, the record is settled, by this worker or another,
-    /// and is not delivered again. This is normal after a change of leader, and the worker can continue.
+    /// Returns whether a queue settlement was retried after a lost response and the leader cannot determine
+    /// whether it took effect, although the delivery has ended. For an acknowledgement, the record has been
+    /// settled by this worker or another one and will not be redelivered. This is normal after a leader
+    /// change, and the worker can continue.
     pub fn is_settlement_unconfirmed(&self) -> bool {
         self.is_outcome_unknown() && matches!(self.reason_name(), INVALID_RECORD_STATE | LEASE_EXPIRED)
     }

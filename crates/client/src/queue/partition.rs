@@ -96,7 +96,7 @@ async fn pause(shared: &Shared, key: &Key, error: Error, asked: Term, backoff: &
     if !went_elsewhere {
         metadata.refresh();
     }
-    tracing::debug!(topic = %key.0, partition = %key.1, %error, ?pause, "a queue's stream begins again");
+    tracing::debug!(topic = %key.0, partition = %key.1, %error, ?pause, "reopening the queue stream");
     shared.look(|inside| inside.trouble.insert(key.clone(), error));
     let mut routes = metadata.watch();
     let newer = routes.wait_for(|routes| leader(routes, key).is_some_and(|leader| leader.term > asked));
@@ -111,7 +111,7 @@ fn leader<'a>(routes: &'a Routes, key: &Key) -> Option<&'a LeaderHint> {
 async fn follow(shared: &Shared, key: &Key, asked: &mut Term, backoff: &mut Backoff) -> Result<()> {
     let mut routes = shared.client.metadata.watch();
     let to = leader(&routes.borrow_and_update(), key).cloned().ok_or_else(|| {
-        let message = format!("partition {}/{} has no leader now", key.0, key.1);
+        let message = format!("partition {}/{} currently has no leader", key.0, key.1);
         Error::retriable(Reason::LeaderNotAvailable, message)
     })?;
     *asked = to.term;
@@ -135,7 +135,7 @@ async fn moved(routes: &mut watch::Receiver<Arc<Routes>>, key: &Key, from: &Lead
     if routes.wait_for(|routes| leader(routes, key).is_some_and(is_newer)).await.is_err() {
         std::future::pending::<()>().await;
     }
-    Error::retriable(Reason::NotLeader, "leadership moved while a queue's stream was open")
+    Error::retriable(Reason::NotLeader, "the leader changed while the queue stream was open")
 }
 
 /// One stream, from its first message to its end. `Ok` = the leader has credit that is taken back.
@@ -166,7 +166,7 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
                     }
                     take(shared, key, answer)?;
                 }
-                Ok(None) => return Err(Error::outcome_unknown("the leader ended the stream")),
+                Ok(None) => return Err(Error::outcome_unknown("the leader closed the stream")),
                 Err(status) => return Err(Error::from_status(&status)),
             },
             place = requests.reserve(), if sends => match place {
@@ -205,10 +205,11 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
         probe: inside.leases.probe().into(),
     });
     let first = v1::ReceiveRequest { request: Some(Request::Open(open)) };
-    requests.try_send(first).map_err(|_| Error::outcome_unknown("the stream's queue is full"))?;
+    requests.try_send(first).map_err(|_| Error::outcome_unknown("the stream's send buffer is full"))?;
     let mut queue = wire::queue(TracedChannel { channel: connection.channel.clone(), stamp: None });
     let opened = tokio::time::timeout(OPEN_TIMEOUT, queue.receive(ReceiverStream::new(queued))).await;
-    let opened = opened.map_err(|_| Error::outcome_unknown(format!("no stream within {OPEN_TIMEOUT:?}")))?;
+    let opened = opened
+        .map_err(|_| Error::outcome_unknown(format!("the stream did not open within {OPEN_TIMEOUT:?}")))?;
     let answers = opened.map_err(|status| Error::from_status(&status))?;
     Ok((requests, answers.into_inner()))
 }
@@ -226,7 +227,7 @@ fn take(shared: &Shared, key: &Key, answer: v1::ReceiveResponse) -> Result<()> {
                 .filter_map(|delivery| wire::arrival(key, delivery, wall))
                 .collect();
             if arrivals.len() < count {
-                tracing::warn!(topic = %key.0, partition = %key.1, "the leader sent what is no record of its partition");
+                tracing::warn!(topic = %key.0, partition = %key.1, "ignoring an invalid delivery from the leader");
                 shared.look(|inside| inside.leases.skip(key, count - arrivals.len()));
             }
             if let Some(trail) = &shared.trail {
@@ -258,7 +259,7 @@ fn check_answers(shared: &Shared, key: &Key, is_taken: bool) -> Result<()> {
     let since = shared.look(|inside| inside.leases.outbox(key).waits_since());
     let waited = since.map_or(Duration::ZERO, |since| shared.now().since(since));
     if !is_taken || waited >= ANSWER_TIMEOUT {
-        return Err(Error::outcome_unknown("the leader answers no settlements"));
+        return Err(Error::outcome_unknown("the leader is not responding to settlements"));
     }
     if waited >= LEADER_CHECK_EVERY {
         shared.client.metadata.check_leader();

@@ -1,13 +1,13 @@
-//! Handlers that may be called again: two whole programs, which the tests run too (`tests/queue_patterns.rs`).
+//! Patterns for idempotent handlers, with two complete programs that `tests/queue_patterns.rs` also runs.
 //!
-//! A record comes again when its worker died, was cut off for longer than its lease, or failed. What a handler did before
-//! that has happened nevertheless.
+//! A record is redelivered if its worker crashes, fails to process it, or is disconnected for longer than its
+//! lease. The side effects of the earlier attempt are not undone.
 //!
-//! | What the handler changes | How a repeat does no harm |
+//! | What the handler modifies | How to make redelivery safe |
 //! | --- | --- |
-//! | one database | the record's key is written in the same transaction |
-//! | topics and offsets of this cluster | [transactions](crate::transactions), with a consumer group instead of a queue |
-//! | several services | each step is idempotent and written down; what cannot be completed is taken back |
+//! | one database | write the record's key in the same database transaction |
+//! | topics and offsets of this cluster | use [transactions](crate::transactions), with a consumer group instead of a queue |
+//! | several services | make each step idempotent, record its completion, and compensate if a later step cannot complete |
 //!
 //! # An idempotent handler
 //!
@@ -15,7 +15,7 @@
 #![doc = include_str!("../../examples/charge_once.rs")]
 //! ```
 //!
-//! # Steps that are taken back
+//! # A saga with compensating steps
 //!
 //! ```ignore
 #![doc = include_str!("../../examples/book_trip.rs")]

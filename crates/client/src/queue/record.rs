@@ -19,11 +19,13 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// A record that this worker has leased. It is a [`ConsumedRecord`], whose `leader_epoch` is not known (0).
+/// A record leased by this worker. It dereferences to a [`ConsumedRecord`] whose `leader_epoch` is unknown
+/// (0).
 ///
-/// Its lease is extended until it is settled. One that is dropped without that counts as a failed attempt and comes
-/// again; in a [handler](super::QueueConsumer::run), the handler's result settles it.
-#[must_use = "a record that is dropped without being settled has failed, and comes again"]
+/// The lease is extended until the record is settled. Dropping an unsettled record counts as a failed
+/// attempt, and the record is redelivered. In a [handler](super::QueueConsumer::run), the handler's result
+/// settles the record.
+#[must_use = "dropping an unsettled record counts as a failed attempt"]
 pub struct LeasedRecord {
     record: ConsumedRecord,
     attempt: u32,
@@ -72,29 +74,30 @@ impl LeasedRecord {
         (self, lease)
     }
 
-    /// Which attempt this is, from 1. Only attempts that failed count, so a record that was released, or whose leader
-    /// died, has the same number again.
+    /// Returns the attempt number, starting at 1. Only failed attempts increment it, so it is unchanged after
+    /// a release or a leader failure.
     pub fn attempt(&self) -> u32 {
         self.attempt
     }
 
-    /// How often the record was handed out, this time included. May be too low after a change of leader.
+    /// Returns how many times the record has been delivered, including this delivery. The count may be too
+    /// low after a leader change.
     pub fn hand_outs(&self) -> u32 {
         self.hand_outs
     }
 
-    /// The contract's `delivery_id`: another one each time the record is handed out.
+    /// Returns the API's `delivery_id`, which is different for each delivery of the record.
     pub fn delivery_id(&self) -> &Bytes {
         &self.lease.id
     }
 
-    /// Whether the leader has taken the record back, so that another worker may have it: what is not done yet is better
-    /// left. A worker that is cut off from the leader is not told.
+    /// Returns whether the leader has revoked the lease. If so, another worker may have the record, and
+    /// processing should stop. A worker that is disconnected from the leader is not notified.
     pub fn is_lost(&self) -> bool {
         self.lease.is_lost()
     }
 
-    /// Waits until [`Self::is_lost`]. To stop work that another worker repeats:
+    /// Waits until [`Self::is_lost`] is true. Use it to cancel work that another worker will repeat:
     ///
     /// ```no_run
     /// # async fn render(_: &[u8]) {}
@@ -109,47 +112,50 @@ impl LeasedRecord {
         self.lease.lost().await;
     }
 
-    /// As [`ConsumedRecord::process`]; what settles the record is then in the same trace. In a handler it is called already.
+    /// Like [`ConsumedRecord::process`], and also adds the settlement to the same trace. It is called
+    /// automatically for handlers.
     pub fn process(&self) -> Processing {
         let processing = self.record.process();
         self.lease.process_in(processing.context());
         processing
     }
 
-    /// The context of its span `process`: the parent of what follows from the record. `None` where it is not traced.
+    /// Returns the context of the record's `process` span, for use as the parent of downstream work. `None`
+    /// if the record is not traced.
     pub fn context(&self) -> Option<TraceContext> {
         self.lease.span()
     }
 
-    /// It is processed, and never comes again.
+    /// Acknowledges the record, so that it is not delivered again.
     pub fn ack(self) -> Settling {
         self.settle(Ending::new(Outcome::Ack))
     }
 
-    /// The attempt failed: the record comes again after the group's backoff, or becomes a dead letter if this was the
-    /// last attempt. `reason` is kept with that.
+    /// Fails the attempt. The record is redelivered after the group's backoff or, if this was the last
+    /// attempt, dead-lettered with `reason`.
     pub fn retry(self, reason: impl Into<String>) -> Settling {
         self.settle(Ending::new(Outcome::Retry).because(reason))
     }
 
-    /// The same, with a delay instead of the backoff.
+    /// Like [`Self::retry`], with an explicit delay instead of the backoff.
     pub fn retry_after(self, delay: Duration, reason: impl Into<String>) -> Settling {
         self.settle(Ending::new(Outcome::Retry).after(Some(delay)).because(reason))
     }
 
-    /// It can never be processed: it becomes a dead letter now.
+    /// Dead-letters the record immediately. Use it for records that can never be processed.
     pub fn reject(self, reason: impl Into<String>) -> Settling {
         self.settle(Ending::new(Outcome::Reject).because(reason))
     }
 
-    /// It was not tried: another worker gets it, and this does not count as an attempt. From a record's 4th release on,
-    /// the group's backoff applies; from the 21st on, each is a failed attempt.
+    /// Releases the record to another worker without counting a failed attempt. From a record's 4th release,
+    /// the group's backoff applies. From the 21st, each release counts as a failed attempt.
     pub fn release(self) -> Settling {
         self.settle(Ending::new(Outcome::Release))
     }
 
-    /// Releases a record that was only displayed, or that arrived while the worker stops. It keeps its place in the
-    /// queue however often this happens, so a worker that continues gets it again at once.
+    /// Releases a record that was only displayed, or that arrived during shutdown. The record keeps its
+    /// position in the queue however often it is released this way, so a worker that keeps running receives
+    /// it again immediately.
     pub fn release_unprocessed(self) -> Settling {
         self.settle(Ending::unprocessed())
     }
@@ -162,18 +168,19 @@ impl LeasedRecord {
 impl Drop for LeasedRecord {
     fn drop(&mut self) {
         if !self.is_in_handler && !self.lease.is_settled() {
-            let why = if std::thread::panicking() { "its worker panicked" } else { "it was dropped" };
+            let why = if std::thread::panicking() { "the worker panicked" } else { "it was dropped" };
             drop(self.shared.settle(&self.lease, Ending::new(Outcome::Retry).because(why)));
         }
     }
 }
 
-/// How a settlement ends, in time. It is on its way already, and dropping this does not take it back.
+/// A future that resolves to the result of a settlement. The settlement is already queued, and dropping the
+/// future does not cancel it.
 ///
-/// `Ok` means that this settlement took effect. The outcome of an error is unknown if no leader has responded within
-/// [`settle_timeout`](super::QueueOptions::settle_timeout), so that the record may come again, or if
-/// [`Error::is_settlement_unconfirmed`]. After any other error the settlement had no effect, usually because another
-/// worker has the record (`LEASE_EXPIRED`).
+/// `Ok` means that this settlement took effect. The outcome is unknown if no leader responded within
+/// [`settle_timeout`](super::QueueOptions::settle_timeout), in which case the record may be redelivered, or
+/// if [`Error::is_settlement_unconfirmed`] is true. Any other error means that the settlement had no effect,
+/// usually because another worker has the record (`LEASE_EXPIRED`).
 #[derive(Debug)]
 #[must_use = "await it to learn whether the record was settled"]
 pub struct Settling(pub(super) oneshot::Receiver<Result<()>>);
@@ -183,7 +190,7 @@ impl Future for Settling {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Result<()>> {
         let closed =
-            |_| Err(Error::outcome_unknown("the queue consumer was dropped before a leader answered"));
+            |_| Err(Error::outcome_unknown("the queue consumer was dropped before a leader responded"));
         Pin::new(&mut self.0).poll(context).map(|answer| answer.unwrap_or_else(closed))
     }
 }

@@ -147,7 +147,7 @@ impl Shared {
     pub(crate) fn settle(&self, lease: &Lease, ending: Ending) -> Settling {
         let (answer, settling) = oneshot::channel();
         if !lease.take() {
-            let error = Error::invalid(format!("record {lease} was settled before"));
+            let error = Error::invalid(format!("record {lease} was already settled"));
             let _ = answer.send(Err(error));
             return Settling(settling);
         }
@@ -167,7 +167,7 @@ impl Shared {
             let Settlement { key, ending, answer, around, .. } = settlement;
             self.settlements.lock().count(&ending, &outcome);
             if let Err(error) = &outcome {
-                tracing::debug!(topic = %key.0, partition = %key.1, ending = ending.name(), %error, "a record was not settled");
+                tracing::debug!(topic = %key.0, partition = %key.1, ending = ending.name(), %error, "failed to settle a record");
             }
             if let (Some(trail), Some(around)) = (&self.trail, around) {
                 outcome = trail.settled(*around, &key, ending.name(), outcome);
@@ -191,6 +191,6 @@ impl Shared {
 
 /// What was to be settled there may have been settled, or not.
 fn not_read((topic, partition): &Key) -> Error {
-    let message = format!("partition {topic}/{partition} is not read any more");
+    let message = format!("partition {topic}/{partition} is no longer being consumed");
     Error::fatal(Reason::UnknownTopicOrPartition, message).with_outcome_unknown()
 }

@@ -18,12 +18,13 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 impl QueueConsumer {
-    /// Runs `handler` for each record, [`QueueOptions::concurrency`](super::QueueOptions::concurrency) at a time, each
-    /// in a task of its own. `Ok` acknowledges the record; an error says what becomes of it, see [`HandlerError`]; a
-    /// panic is a failed attempt. While a handler works, the record's lease is extended.
+    /// Runs `handler` for each record in a separate task, with up to
+    /// [`QueueOptions::concurrency`](super::QueueOptions::concurrency) tasks at a time. `Ok` acknowledges the
+    /// record, a [`HandlerError`] specifies another settlement, and a panic counts as a failed attempt. The
+    /// record's lease is extended while its handler runs.
     ///
-    /// Handlers that fail one after the other are given a rest, see [`BreakerOptions`](super::BreakerOptions). Ends with
-    /// the first error of a topic or partition.
+    /// Consecutive failures open the circuit breaker; see [`BreakerOptions`](super::BreakerOptions). Returns
+    /// on the first topic or partition error.
     pub async fn run<H, F>(&mut self, handler: H) -> Result<()>
     where
         H: Fn(LeasedRecord) -> F + Send + Sync + 'static,
@@ -32,9 +33,9 @@ impl QueueConsumer {
         self.run_until(std::future::pending(), handler).await
     }
 
-    /// Runs until `stop` is ready, or it fails. Handlers that run then have
-    /// [`QueueOptions::close_timeout`](super::QueueOptions::close_timeout) to end; those that do not are dropped, and
-    /// their records go to other workers.
+    /// Like [`Self::run`], but also returns when `stop` completes. Running handlers then have
+    /// [`QueueOptions::close_timeout`](super::QueueOptions::close_timeout) to finish. After that they are
+    /// cancelled, and their records are redelivered to other workers.
     pub async fn run_until<H, F>(&mut self, stop: impl Future<Output = ()>, handler: H) -> Result<()>
     where
         H: Fn(LeasedRecord) -> F + Send + Sync + 'static,

@@ -11,10 +11,11 @@ use tokio::sync::watch;
 /// Spans that wait for the collector.
 const QUEUE_SPANS: usize = 8_192;
 
-/// Sends spans to a collector. Any number of clients may use its [sink](Exporter::sink).
+/// Exports spans to a collector. Any number of clients can share its [sink](Exporter::sink).
 ///
-/// The client never waits for the collector: spans that find no room in the queue (8,192) or that it does not
-/// take are lost and counted. Dropped without a [close](Exporter::close), it takes what waits with it.
+/// The client never blocks on the collector. Spans are dropped and counted if the queue (8,192 spans) is full
+/// or the collector does not accept them. Dropping the exporter without calling [`close`](Exporter::close)
+/// discards the queued spans.
 #[derive(Debug)]
 pub struct Exporter {
     sink: Arc<Sink>,
@@ -23,16 +24,17 @@ pub struct Exporter {
     _task: Owned,
 }
 
-/// How many spans were exported and lost.
+/// Counts of exported and dropped spans.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SpanCounts {
-    /// The collector took them.
+    /// Spans that the collector accepted.
     pub exported: u64,
-    /// There was no room in the queue.
+    /// Spans that were dropped because the queue was full.
     pub no_room: u64,
-    /// The collector refused them, did not answer, or the end came first.
+    /// Spans that were dropped because the collector rejected them or did not respond, or the exporter was
+    /// closed.
     pub not_taken: u64,
-    /// Malformed contexts of records, which were ignored.
+    /// Malformed trace contexts in records, which were ignored.
     pub malformed: u64,
 }
 
@@ -51,8 +53,8 @@ struct Counted {
 }
 
 impl Exporter {
-    /// Sends to the collector at `http://host:port`, OTLP over gRPC, as `service`; `flotilla-client` where that is
-    /// empty. Must be called inside a tokio runtime.
+    /// Starts exporting to the collector at `http://host:port` using OTLP over gRPC. `service` is the service
+    /// name, and defaults to `flotilla-client` if empty. Must be called inside a tokio runtime.
     pub fn start(endpoint: &str, service: &str) -> Result<Self> {
         let name = if service.is_empty() { "flotilla-client" } else { service };
         let service = Service::new(name, std::process::id().to_string());
@@ -70,12 +72,12 @@ impl Exporter {
         Ok(Self { sink: Arc::new(Sink { queue, counted }), closing, closed, _task: task })
     }
 
-    /// Where spans are handed over: for [`Traces::to`](super::Traces::to).
+    /// Returns the span sink to pass to [`Traces::to`](super::Traces::to).
     pub fn sink(&self) -> Arc<dyn SpanSink> {
         Arc::clone(&self.sink) as Arc<dyn SpanSink>
     }
 
-    /// How many spans were exported and lost so far.
+    /// Returns the number of spans exported and dropped so far.
     pub fn counts(&self) -> SpanCounts {
         let Counted { exported, no_room, not_taken, malformed } = &*self.sink.counted;
         let [exported, no_room, not_taken, malformed] =
@@ -83,13 +85,13 @@ impl Exporter {
         SpanCounts { exported, no_room, not_taken, malformed }
     }
 
-    /// The same by its earlier name.
+    /// The former name of [`Self::counts`].
     #[deprecated(note = "renamed to `counts`")]
     pub fn fate(&self) -> SpanCounts {
         self.counts()
     }
 
-    /// Gives the spans that wait a second to leave, and takes no more.
+    /// Stops accepting spans and waits up to one second for the queued spans to be exported.
     pub async fn close(&self) -> SpanCounts {
         self.closing.send_replace(true);
         let mut closed = self.closed.clone();

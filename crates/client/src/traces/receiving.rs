@@ -21,7 +21,7 @@ pub(crate) struct Trail {
     processed: Mutex<BTreeMap<(TopicName, PartitionId), (Offset, TraceContext)>>,
 }
 
-/// How a record came: what [`ConsumedRecord::process`] needs to know. Nothing where the client is not traced.
+/// The tracing state that [`ConsumedRecord::process`] needs. Empty if tracing is disabled.
 #[derive(Clone, Debug, Default)]
 pub struct Received(Option<Arc<Way>>);
 
@@ -32,7 +32,7 @@ struct Way {
     receive: Option<TraceContext>,
 }
 
-/// Two records are alike, however they came.
+/// Tracing state is ignored when records are compared.
 impl PartialEq for Received {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -149,9 +149,9 @@ fn creation(record: &ConsumedRecord) -> Carried {
     header.map_or(Carried::Absent, |header| Carried::read(&header.value))
 }
 
-/// A record that is being processed. Dropping it says that the application is done with the record.
+/// A guard for a record that is being processed. Dropping it marks the end of processing.
 #[derive(Debug)]
-#[must_use = "what is dropped at once was processed in no time"]
+#[must_use = "the span ends as soon as this guard is dropped"]
 pub struct Processing(Option<Box<Open>>);
 
 #[derive(Debug)]
@@ -165,9 +165,8 @@ struct Open {
 }
 
 impl ConsumedRecord {
-    /// Says that the application begins to process the record; it is done when what is returned is dropped. Where
-    /// the record was created in a sampled trace and the client is traced, that becomes its span `process`. Else it
-    /// does nothing.
+    /// Starts the record's `process` span, which ends when the returned guard is dropped. Does nothing unless
+    /// tracing is enabled and the record's trace is sampled.
     ///
     /// ```no_run
     /// # async fn example(mut consumer: flotilla_client::Consumer, producer: flotilla_client::Producer)
@@ -176,7 +175,7 @@ impl ConsumedRecord {
     /// let record = consumer.next().await?;
     /// let mut processing = record.process();
     /// match std::str::from_utf8(record.value.as_deref().unwrap_or_default()) {
-    ///     // What follows from it stays in its trace.
+    ///     // The reply continues the trace of the record.
     ///     Ok(text) => {
     ///         let reply = Record::new(text.to_uppercase()).parent(processing.context());
     ///         producer.send("replies", reply).await?.await?;
@@ -210,13 +209,13 @@ impl ConsumedRecord {
 }
 
 impl Processing {
-    /// The context of what is done with the record: the parent of calls and records that follow from it. `None`
-    /// where it is not traced.
+    /// Returns the context of the `process` span, for use as the parent of downstream calls and records.
+    /// `None` if the record is not traced.
     pub fn context(&self) -> Option<TraceContext> {
         self.0.as_ref().map(|open| open.place.context)
     }
 
-    /// It failed: the kind of failure, of few kinds, and why, human-readable.
+    /// Marks the processing as failed, with a low-cardinality error type and a human-readable description.
     pub fn fail(&mut self, error_type: &'static str, why: impl Into<String>) {
         if let Some(open) = &mut self.0 {
             open.failed = Some((error_type, why.into()));

@@ -3,11 +3,12 @@
 use flotilla_types::trace::SpanSink;
 use std::sync::Arc;
 
-/// Which requests of a client are traced. Off by default: no span is made, no context is sent, and records' own
-/// `traceparent` headers pass through untouched.
+/// The tracing options of a client. Tracing is disabled by default: no spans are created, no context is sent,
+/// and the `traceparent` headers of records pass through unchanged.
 ///
-/// What brings a sampled context of its own is always traced: a record with a `traceparent` header or a
-/// [parent](crate::Record::parent), and on the other side a record that was. [`Traces::ratio`] is for the rest.
+/// When tracing is enabled, a record with a sampled context in its `traceparent` header or
+/// [parent](crate::Record::parent) is always traced, by both producers and consumers. [`Traces::ratio`]
+/// applies to everything else.
 #[derive(Clone, Debug, Default)]
 pub struct Traces {
     pub(super) sink: Option<Arc<dyn SpanSink>>,
@@ -17,31 +18,32 @@ pub struct Traces {
 }
 
 impl Traces {
-    /// Nothing is traced.
+    /// Disables tracing.
     pub fn off() -> Self {
         Self::default()
     }
 
-    /// Spans go to `sink`: with the feature `otlp` that is usually an `Exporter`.
+    /// Enables tracing and sends spans to `sink`. With the `otlp` feature, this is usually the sink of an
+    /// `Exporter`.
     pub fn to(sink: Arc<dyn SpanSink>) -> Self {
         Self { sink: Some(sink), ..Self::default() }
     }
 
-    /// Share of batches, fetches, transactions and calls without a context that are sampled, 0 to 1. Default 0:
-    /// the sink's own, which is usually none.
+    /// Sets the sampling ratio, from 0 to 1, for batches, fetches, transactions and calls that have no trace
+    /// context. The default of 0 defers to the sink's ratio, which is usually 0.
     pub fn ratio(mut self, ratio: f64) -> Self {
         self.ratio = ratio;
         self
     }
 
-    /// Each record of a sampled batch gets a span of its own, `create`, and its context goes with the record.
-    /// Default false: all records of a batch have the context of its `send`.
+    /// If true, each record of a sampled batch has its own `create` span, whose context is propagated with
+    /// the record. Default false: all records of a batch share the context of its `send` span.
     pub fn per_record(mut self, per_record: bool) -> Self {
         self.per_record = per_record;
         self
     }
 
-    /// `messaging.client.id` of all spans. Default none.
+    /// Sets the `messaging.client.id` attribute of all spans. Default: none.
     pub fn client_id(mut self, id: impl Into<String>) -> Self {
         self.client_id = Some(id.into());
         self

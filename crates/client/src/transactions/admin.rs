@@ -1,4 +1,4 @@
-//! Transactions for operators: which are open, since when, and how to abort them. Any node answers.
+//! Transaction administration: listing, describing and aborting transactions. Any node accepts these calls.
 //!
 //! The calls are methods of [`crate::Admin`].
 
@@ -13,29 +13,29 @@ use std::time::Duration;
 /// Items per page of a list; the lists here are gathered whole.
 const PAGE_SIZE: i32 = 1_000;
 
-/// What became of a transactional id's present or last transaction.
+/// The state of the current or most recent transaction of a transactional ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TransactionState {
-    /// The id is held, and nothing was sent yet.
+    /// A producer has the ID but has not sent anything yet.
     Empty,
-    /// Open.
+    /// The transaction is open.
     Ongoing,
-    /// Decided; partitions and groups are being told.
+    /// The commit is decided and is being propagated to partitions and groups.
     PrepareCommit,
-    /// Decided; partitions and groups are being told.
+    /// The abort is decided and is being propagated to partitions and groups.
     PrepareAbort,
-    /// All were told.
+    /// The commit is complete in all partitions and groups.
     CompleteCommit,
-    /// All were told.
+    /// The abort is complete in all partitions and groups.
     CompleteAbort,
-    /// The id was forgotten.
+    /// The transactional ID has expired.
     Dead,
-    /// Unknown to this library.
+    /// A state that this library does not know.
     Unknown,
 }
 
 impl TransactionState {
-    /// As the contract spells it: `ONGOING`.
+    /// Returns the API name, such as `ONGOING`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Empty => "EMPTY",
@@ -64,26 +64,26 @@ impl TransactionState {
     }
 }
 
-/// A transactional id and its present or last transaction.
+/// A transactional ID and its current or most recent transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionStatus {
-    /// The id.
+    /// The transactional ID.
     pub transactional_id: String,
-    /// Its holder.
+    /// The ID of the current producer.
     pub producer_id: i64,
-    /// Its holder's epoch.
+    /// The epoch of the current producer.
     pub producer_epoch: i64,
-    /// See there.
+    /// The transaction state.
     pub state: TransactionState,
-    /// When it was begun, in milliseconds since the Unix epoch; `None` if none is open.
+    /// The start time in milliseconds since the Unix epoch, or `None` if no transaction is open.
     pub started_at: Option<TimestampMs>,
-    /// The coordinator aborts it after this.
+    /// The transaction timeout, after which the coordinator aborts the transaction.
     pub timeout: Option<Duration>,
-    /// Partitions with records of it.
+    /// The partitions that the transaction has written to.
     pub partitions: Vec<(String, PartitionId)>,
-    /// Groups with positions in it.
+    /// The groups whose offsets are part of the transaction.
     pub groups: Vec<String>,
-    /// The node that decides it; `None` if a node of an earlier version answered.
+    /// The coordinator node, or `None` if the response came from an older node.
     pub coordinator: Option<NodeId>,
 }
 
@@ -105,7 +105,7 @@ impl TransactionStatus {
         }
     }
 
-    /// How long it has been open, or being finished; `None` if it is not.
+    /// Returns the age of a transaction that is open or completing, and `None` otherwise.
     pub fn age(&self, now: TimestampMs) -> Option<Duration> {
         let open = matches!(
             self.state,
@@ -117,7 +117,8 @@ impl TransactionStatus {
 }
 
 impl Admin {
-    /// Transactional ids, by name. `filter` is the contract's: `state=ONGOING age>5m topic=orders`; empty = all.
+    /// Lists transactions, sorted by transactional ID. `filter` uses the API's syntax, such as
+    /// `state=ONGOING age>5m topic=orders`. An empty filter matches all.
     pub async fn transactions(&self, filter: &str) -> Result<Vec<TransactionStatus>> {
         let mut found = Vec::new();
         let mut page_token = String::new();
@@ -137,7 +138,7 @@ impl Admin {
         }
     }
 
-    /// One transactional id.
+    /// Returns the status of one transactional ID.
     pub async fn transaction(&self, transactional_id: &str) -> Result<TransactionStatus> {
         let request = v1::GetTransactionRequest { transactional_id: transactional_id.to_owned() };
         let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
@@ -147,8 +148,8 @@ impl Admin {
         Ok(TransactionStatus::from_wire(answer.await?))
     }
 
-    /// Aborts an open transaction and fences its holder's present epoch: the operator's way out when a
-    /// process that is gone holds readers back. The same done twice aborts nothing more.
+    /// Aborts an open transaction and fences the producer's current epoch. Use it when the transaction of a
+    /// crashed producer blocks read-committed consumers. Repeating the call has no further effect.
     pub async fn abort_transaction(&self, transactional_id: &str) -> Result<TransactionStatus> {
         let request = v1::AbortTransactionRequest { transactional_id: transactional_id.to_owned() };
         // Not repeated once its outcome is unknown: its holder may have begun another one meanwhile.

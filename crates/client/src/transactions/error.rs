@@ -3,54 +3,54 @@
 use crate::error::Error;
 use flotilla_types::{Action, Reason};
 
-/// A call about a transaction failed.
+/// The error of a transactional operation.
 ///
 /// | Variant | What to do |
 /// | --- | --- |
-/// | [`Retriable`](Self::Retriable) | the same call again; after a commit, [`outcome`](super::TransactionalProducer::outcome) |
-/// | [`Abortable`](Self::Abortable) | abort (or drop) the transaction, go back to the committed offsets, begin another |
-/// | [`Fatal`](Self::Fatal) | end this producer; the id's new holder goes on with the work |
+/// | [`Retriable`](Self::Retriable) | retry the call; after a commit, call [`outcome`](super::TransactionalProducer::outcome) |
+/// | [`Abortable`](Self::Abortable) | abort or drop the transaction, rewind to the committed offsets and begin a new one |
+/// | [`Fatal`](Self::Fatal) | close this producer; if it was fenced, the new producer continues the work |
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
-    /// No answer came in time. The transaction is as it was, except after a commit: then its outcome is
+    /// The call timed out. The transaction is unchanged, except after a commit, whose outcome is then
     /// unknown.
     #[error("{0}")]
     Retriable(Error),
-    /// This transaction cannot be committed any more. The producer is fine.
+    /// The transaction can no longer be committed. The producer remains usable.
     #[error("transaction must be aborted: {0}")]
     Abortable(Error),
-    /// This producer can do nothing more: another holder of its transactional id has taken over, it may
-    /// not use the id at all, or the outcome of its last commit cannot be determined.
-    #[error("producer cannot go on: {0}")]
+    /// The producer is no longer usable: it was fenced by another producer with the same transactional ID, it
+    /// is not authorized to use the ID, or the outcome of its last commit cannot be determined.
+    #[error("fatal producer error: {0}")]
     Fatal(Error),
 }
 
 impl TransactionError {
-    /// What went wrong.
+    /// Returns the underlying error.
     pub fn error(&self) -> &Error {
         match self {
             Self::Retriable(error) | Self::Abortable(error) | Self::Fatal(error) => error,
         }
     }
 
-    /// The same without what to do.
+    /// Converts this error into the underlying error.
     pub fn into_error(self) -> Error {
         match self {
             Self::Retriable(error) | Self::Abortable(error) | Self::Fatal(error) => error,
         }
     }
 
-    /// Whether the same call may be made again.
+    /// Returns whether the call can be retried.
     pub fn is_retriable(&self) -> bool {
         matches!(self, Self::Retriable(_))
     }
 
-    /// Whether this transaction must be aborted, and another may be begun.
+    /// Returns whether the transaction must be aborted before a new one can begin.
     pub fn is_abortable(&self) -> bool {
         matches!(self, Self::Abortable(_))
     }
 
-    /// Whether this producer must be closed.
+    /// Returns whether the producer must be closed.
     pub fn is_fatal(&self) -> bool {
         matches!(self, Self::Fatal(_))
     }

@@ -1,40 +1,42 @@
-//! Transactions: records on any partitions, and a group's positions, that take effect together or not at all.
+//! Transactions, which atomically write records to any partitions and commit a consumer group's offsets.
 //!
-//! A [`TransactionalProducer`] holds a transactional id, which outlives its process. It begins one
-//! [`Transaction`] after the other; readers at read-committed, which is their default, see the records of
-//! finished transactions only. A [`Processor`] reads from a group, lets the application write, and commits
-//! both, which makes each record count exactly once.
+//! A [`TransactionalProducer`] has a transactional ID that persists across restarts, and runs one
+//! [`Transaction`] at a time. Read-committed consumers, which are the default, do not see the records of open
+//! or aborted transactions. A [`Processor`] runs a consume-transform-produce loop that commits input offsets
+//! and output records together, for exactly-once processing.
 //!
-//! # What is promised
+//! # Guarantees
 //!
-//! *All or nothing.* After a commit every record and every position of the transaction is there; after an
-//! abort, or if it was never committed, none is, whatever arrives late.
+//! *Atomicity.* After a commit, all records and offsets of the transaction are visible. If the transaction is
+//! aborted or never committed, none are, even if requests arrive late.
 //!
-//! *One holder.* A producer that starts with a transactional id takes it over. The previous holder can commit
-//! nothing more and gets: `PRODUCER_FENCED`, [`TransactionError::Fatal`].
+//! *Fencing.* Starting a producer fences any previous producer with the same transactional ID. The previous
+//! producer can no longer commit, and fails with `PRODUCER_FENCED` ([`TransactionError::Fatal`]).
 //!
-//! *One answer.* A commit whose answer was lost is asked for again under the same epoch; the coordinator
-//! knows it and answers alike. Only without an answer within the call timeout does it fail as retriable, and
-//! [`TransactionalProducer::outcome`] goes on asking.
+//! *Idempotent commits.* If the response to a commit is lost, the commit is retried with the same epoch, and
+//! the coordinator returns the same result. It fails as retriable only if there is no response within the
+//! call timeout. [`TransactionalProducer::outcome`] then continues to retry.
 //!
-//! *Not promised:* isolation between writers. Two producers' transactions may interleave within a
-//! partition, and records of both become visible in the order of their offsets, each once its own
-//! transaction ended and no earlier one is open.
+//! *No isolation between writers.* The transactions of two producers may interleave within a partition.
+//! Records become visible in offset order, each once its own transaction has ended and no earlier transaction
+//! is open.
 //!
 //! # Errors
 //!
-//! [`TransactionError`] says what to do. As a rule: on anything but retriable, drop the transaction; if it
-//! was abortable, [`rewind`](crate::groups::GroupHandle::rewind) what was read, and begin another.
-//! Producer state that a partition has forgotten (`PRODUCER_STATE_EXPIRED`) spoils a transaction only, since
-//! each one begins with a sequence of its own.
+//! The variant of a [`TransactionError`] indicates how to recover. In general, drop the transaction after any
+//! error that is not retriable. If the error is abortable, [`rewind`](crate::groups::GroupHandle::rewind) the
+//! consumer and begin a new transaction. Expired producer state in a partition (`PRODUCER_STATE_EXPIRED`)
+//! fails only the current transaction, because each transaction starts a new sequence.
 //!
 //! # Invariants
 //!
-//! - A transaction is committed at most once, and under the identity it began with (`tests/transactions.rs`).
-//! - A record that failed for good is never left out of a commit: the commit fails (`tests/transactions.rs`).
-//! - Nothing of one transaction travels under another's epoch: each has pipelines of its own (`pipeline`).
-//! - Positions are committed for exactly the records that were handed out: a partition lost in between
-//!   spoils the transaction (`tests/process.rs`).
+//! - A transaction is committed at most once, with the producer ID and epoch that it began with
+//!   (`tests/transactions.rs`).
+//! - If any record fails permanently, the commit fails (`tests/transactions.rs`).
+//! - No batch is sent with the epoch of another transaction, because each transaction has its own pipelines
+//!   (`pipeline`).
+//! - Offsets are committed for exactly the records that were returned. Losing a partition in between fails
+//!   the transaction (`tests/process.rs`).
 
 pub mod admin;
 mod error;

@@ -6,14 +6,13 @@ use std::time::Duration;
 /// Settings of a [`super::TransactionalProducer`].
 #[derive(Clone, Debug)]
 pub struct TransactionOptions {
-    /// The coordinator aborts a transaction that is open for longer. It bounds how long a process that died
-    /// in the midst of one holds readers back, so it should not be much longer than a transaction takes.
-    /// Default 60 s.
+    /// The coordinator aborts a transaction that stays open for longer than this. The timeout limits how long
+    /// the transaction of a crashed producer blocks read-committed consumers, so it should not be much longer
+    /// than a normal transaction. Default 60 s.
     pub transaction_timeout: Duration,
-    /// A call about the transaction (start, offsets, commit, abort), with all its retries, takes no longer.
-    /// Default 30 s.
+    /// Timeout of a coordinator call (start, offsets, commit or abort), including all retries. Default 30 s.
     pub call_timeout: Duration,
-    /// How records are sent. The delivery timeout is at most the transaction timeout.
+    /// The producer options. The delivery timeout is capped at the transaction timeout.
     pub producer: ProducerOptions,
 }
 

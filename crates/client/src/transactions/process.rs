@@ -32,47 +32,47 @@ const MAX_RECORDS: usize = 50_000;
 /// Why a [`Processor`] stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum ProcessError {
-    /// The transaction or its producer failed. From the application's closure, an abortable one means "again";
-    /// out of [`Processor::run`] only a fatal one comes.
+    /// The transaction or its producer failed. If the application's closure returns an abortable error, the
+    /// records are processed again. [`Processor::run`] returns only fatal errors.
     #[error(transparent)]
     Transaction(#[from] TransactionError),
-    /// The group cannot be read: see the error.
-    #[error("group cannot be read: {0}")]
+    /// Consuming from the group failed.
+    #[error("cannot consume from the group: {0}")]
     Group(Error),
-    /// The application gave up. Its transaction was aborted.
+    /// The application returned an error, and its transaction was aborted.
     #[error("{0}")]
     Application(Box<dyn std::error::Error + Send + Sync>),
 }
 
 impl ProcessError {
-    /// Of the application: ends the processor, and aborts what is open.
+    /// Creates an application error, which aborts the open transaction and stops the processor.
     pub fn application(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Self {
         Self::Application(error.into())
     }
 }
 
-/// A delivery that failed spoils its transaction.
+/// A failed delivery also fails its transaction.
 impl From<Error> for ProcessError {
     fn from(error: Error) -> Self {
         Self::Transaction(TransactionError::refused(error))
     }
 }
 
-/// What one step did.
+/// The result of [`Processor::step`].
 #[derive(Debug)]
 pub enum Step {
-    /// There was nothing to read.
+    /// No records were available.
     Idle,
-    /// So many records are processed, for good.
+    /// The transaction was committed, with this number of input records.
     Committed(usize),
-    /// The transaction was aborted, and its records come again.
+    /// The transaction was aborted, and its input records will be delivered again.
     Aborted(TransactionError),
 }
 
-/// Reads from a group and writes in transactions. Made by [`crate::Client::process`].
+/// An exactly-once consume-transform-produce loop. Created by [`crate::Client::process`].
 ///
-/// A dropped one leaves its transaction to be aborted and its partitions to the end of its session;
-/// [`Self::close`] hands them over at once.
+/// If a processor is dropped, its open transaction is aborted and its partitions stay assigned until its
+/// session expires. [`Self::close`] releases them immediately.
 #[derive(Debug)]
 pub struct Processor {
     consumer: GroupConsumer,
@@ -83,7 +83,7 @@ pub struct Processor {
     backoff: Backoff,
 }
 
-/// A processor to be.
+/// A builder for a [`Processor`].
 #[derive(Debug)]
 pub struct ProcessBuilder {
     client: Arc<Inner>,
@@ -94,26 +94,26 @@ pub struct ProcessBuilder {
 }
 
 impl ProcessBuilder {
-    /// A transaction takes records for this long before it is committed. Longer means fewer and larger
-    /// transactions, and output that is visible later. Default 100 ms.
+    /// Sets how long a transaction accumulates records before it is committed. A longer interval results in
+    /// fewer, larger transactions and higher output latency. Default 100 ms.
     pub fn commit_every(mut self, time: Duration) -> Self {
         self.commit_every = time;
         self
     }
 
-    /// A transaction with so many records is committed at once. Default 50,000.
+    /// Sets the number of records at which a transaction is committed immediately. Default 50,000.
     pub fn max_records(mut self, count: usize) -> Self {
         self.max_records = count.max(1);
         self
     }
 
-    /// How the producer behaves.
+    /// Sets the options of the transactional producer.
     pub fn options(mut self, options: TransactionOptions) -> Self {
         self.producer = self.producer.options(options);
         self
     }
 
-    /// Takes the transactional id over, and joins the group.
+    /// Initializes the transactional producer, fencing any previous one, and joins the group.
     pub async fn start(self) -> Result<Processor, ProcessError> {
         let Self { client, group, producer, commit_every, max_records } = self;
         // The id first: what the holder before left open is aborted before anything is read.
@@ -124,12 +124,12 @@ impl ProcessBuilder {
 }
 
 impl Processor {
-    /// The group, to look at positions or to be told of rebalances.
+    /// Returns a handle to the group consumer, for inspecting its positions and assignment.
     pub fn group(&self) -> GroupHandle {
         self.consumer.handle()
     }
 
-    /// Runs until it fails: see [`Self::step`] for what `work` gets.
+    /// Runs until an error occurs. See [`Self::step`] for how `work` is called.
     pub async fn run<F>(&mut self, work: F) -> Result<(), ProcessError>
     where
         F: AsyncFnMut(&[ConsumedRecord], &Transaction<'_>) -> Result<(), ProcessError>,
@@ -137,7 +137,7 @@ impl Processor {
         self.run_until(std::future::pending(), work).await
     }
 
-    /// Runs until `stop` is ready, or it fails. What is in hand then is committed first.
+    /// Runs until `stop` completes or an error occurs. The current transaction is committed before stopping.
     pub async fn run_until<F>(
         &mut self,
         stop: impl Future<Output = ()>,
@@ -167,7 +167,7 @@ impl Processor {
                     let pause = self.backoff.pause(&*self.client.options.random, why.error().retry_after());
                     tracing::info!(
                         id = self.producer.transactional_id(), %why, ?pause,
-                        "a transaction was aborted; its records are read again"
+                        "transaction aborted; reprocessing its records"
                     );
                     tokio::time::sleep(pause).await;
                 }
@@ -175,12 +175,12 @@ impl Processor {
         }
     }
 
-    /// One transaction, if there is anything to read. `work` gets the records of one poll, all of one
-    /// partition and in order, and writes what follows from them; it is called several times in one
-    /// transaction. What it keeps in memory must not count what is not committed: keep it by transaction,
-    /// or read it back after [`Step::Aborted`].
+    /// Runs one transaction, if records are available. `work` receives the records of one poll, in order and
+    /// from a single partition, and sends the output records. It may be called several times per transaction.
+    /// In-memory state must not include the effects of aborted transactions: keep it per transaction, or
+    /// reload it after [`Step::Aborted`].
     ///
-    /// Deliveries need not be awaited. An error of a `send` is passed on with `?`.
+    /// Deliveries do not need to be awaited. Propagate `send` errors with `?`.
     pub async fn step<F>(&mut self, work: &mut F) -> Result<Step, ProcessError>
     where
         F: AsyncFnMut(&[ConsumedRecord], &Transaction<'_>) -> Result<(), ProcessError>,
@@ -254,7 +254,7 @@ impl Processor {
                 }
                 Err(fatal @ TransactionError::Fatal(_)) => return Err(fatal.into()),
                 Err(again) => {
-                    tracing::debug!(error = %again, "the outcome of a transaction is unknown; asking again");
+                    tracing::debug!(error = %again, "transaction outcome is unknown; retrying");
                     let pause = backoff.pause(&*self.client.options.random, again.error().retry_after());
                     if !error.is_retriable() {
                         error = again;
@@ -265,15 +265,15 @@ impl Processor {
         }
     }
 
-    /// Leaves the group. Nothing is open between steps, so nothing is lost and nothing is done twice.
+    /// Leaves the group. No transaction is open between steps, so no records are lost or processed twice.
     pub async fn close(self) -> crate::Result<()> {
         self.consumer.close().await
     }
 }
 
 impl crate::Client {
-    /// A loop that reads from a group, writes in transactions, and commits both at once. Each running
-    /// instance needs a transactional id of its own, the same one whenever it starts again.
+    /// Returns a builder for a loop that consumes from a group and atomically commits its output records and
+    /// input offsets. Each instance needs its own transactional ID, which must stay the same across restarts.
     ///
     /// ```no_run
     /// # async fn example(client: flotilla_client::Client) -> Result<(), Box<dyn std::error::Error>> {

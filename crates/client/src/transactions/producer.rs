@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// How a transaction ended.
+/// The outcome of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Ended {
-    /// All of it is visible.
+    /// The transaction was committed.
     Committed,
-    /// None of it is, nor will be.
+    /// The transaction was aborted. Read-committed consumers never see its records.
     Aborted,
 }
 
@@ -58,17 +58,17 @@ pub(super) struct Core {
     session: Arc<tokio::sync::Mutex<Session>>,
 }
 
-/// Sends records in transactions. Made by [`crate::Client::transactional_producer`].
+/// Sends records in transactions. Created by [`crate::Client::transactional_producer`].
 ///
-/// One process at a time holds a transactional id: a new one takes it over, aborts what the previous holder
-/// left open, and makes every later call of that holder fail with `PRODUCER_FENCED`
+/// Only one producer can use a transactional ID at a time. Starting a new producer aborts the previous
+/// producer's open transaction and makes its subsequent calls fail with `PRODUCER_FENCED`
 /// ([`TransactionError::Fatal`]).
 #[derive(Debug)]
 pub struct TransactionalProducer {
     core: Arc<Core>,
 }
 
-/// A transactional producer to be.
+/// A builder for a [`TransactionalProducer`].
 #[derive(Debug)]
 pub struct TransactionalBuilder {
     client: Arc<Inner>,
@@ -77,7 +77,7 @@ pub struct TransactionalBuilder {
 }
 
 impl TransactionalBuilder {
-    /// All settings at once.
+    /// Replaces all options.
     pub fn options(mut self, options: TransactionOptions) -> Self {
         self.options = options;
         self
@@ -101,7 +101,8 @@ impl TransactionalBuilder {
         self
     }
 
-    /// Takes the transactional id over. The previous holder is fenced, and what it left open is aborted.
+    /// Initializes the producer. Fences any previous producer with the same transactional ID and aborts its
+    /// open transaction.
     pub async fn start(self) -> Result<TransactionalProducer, TransactionError> {
         let Self { client, transactional_id, options } = self;
         name::check(&transactional_id)
@@ -129,15 +130,15 @@ impl TransactionalBuilder {
 }
 
 impl TransactionalProducer {
-    /// The transactional id.
+    /// Returns the transactional ID.
     pub fn transactional_id(&self) -> &str {
         &self.core.transactional_id
     }
 
-    /// Begins a transaction. Nothing is sent yet.
+    /// Begins a transaction. No request is sent for it yet.
     ///
-    /// If the last one has not ended as far as is known (it was dropped, or its commit was not answered), it
-    /// is ended first, as it was asked to: see [`Self::outcome`].
+    /// If the previous transaction is unresolved, because it was dropped or its commit received no response,
+    /// its abort or commit is completed first. See [`Self::outcome`].
     pub async fn begin(&mut self) -> Result<Transaction<'_>, TransactionError> {
         let mut session = Arc::clone(&self.core.session).lock_owned().await;
         self.core.settle(&mut session).await?;
@@ -148,9 +149,10 @@ impl TransactionalProducer {
         Ok(Transaction::new(Arc::clone(&self.core), scope, session))
     }
 
-    /// How the last transaction ended: asks until it is known, or fails as retriable without an answer. A
-    /// commit that failed as [retriable](TransactionError::Retriable) is asked for again, under the same
-    /// epoch, so that it is carried out at most once. Before the first transaction: aborted.
+    /// Returns the outcome of the last transaction, retrying until it is known. Fails as retriable if the
+    /// coordinator does not respond. A commit that failed as [retriable](TransactionError::Retriable) is
+    /// retried with the same epoch, so it is applied at most once. Returns [`Ended::Aborted`] before the
+    /// first transaction.
     pub async fn outcome(&mut self) -> Result<Ended, TransactionError> {
         let mut session = self.core.session.lock().await;
         match self.core.settle(&mut session).await {
@@ -238,7 +240,7 @@ impl Core {
         if let Err(Unanswered { error, refused: true, .. }) = &answer
             && !is_end(error)
         {
-            tracing::debug!(id = %self.transactional_id, %error, "asking for the identity again");
+            tracing::debug!(id = %self.transactional_id, %error, "reinitializing the producer");
             let known = Some((session.id, session.epoch));
             answer = self.calls.init(&self.transactional_id, self.transaction_timeout, known).await;
         }
@@ -289,8 +291,8 @@ impl Session {
 }
 
 impl crate::Client {
-    /// A producer that sends in transactions, under an id that stays the same when its process starts again.
-    /// One process at a time can hold an id; give each instance of a program its own.
+    /// Returns a builder for a transactional producer. The transactional ID must stay the same across
+    /// restarts. Only one producer can use an ID at a time, so give each instance of an application its own.
     ///
     /// ```no_run
     /// # async fn example(client: flotilla_client::Client) -> Result<(), flotilla_client::TransactionError> {

@@ -135,9 +135,9 @@ impl Scope {
         let why = match &self.state.borrow().phase {
             Phase::Open => return None,
             Phase::Failed(cause) => {
-                format!("not in the log: another part of its transaction failed: {cause}")
+                format!("not written: another part of its transaction failed: {cause}")
             }
-            Phase::Over => "not in the log: its transaction was aborted".to_owned(),
+            Phase::Over => "not written: its transaction was aborted".to_owned(),
         };
         Some(Error::own(crate::Class::Fatal, Reason::TransactionAbortable, Action::AbortTransaction, why))
     }

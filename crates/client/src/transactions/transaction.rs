@@ -40,12 +40,12 @@ impl Included {
     }
 }
 
-/// A transaction. Everything sent through it becomes visible at once with [`Self::commit`], or never.
+/// An open transaction. All its records become visible atomically on [`Self::commit`], or not at all.
 ///
-/// One that is dropped without either is aborted: in the background, within
-/// [`call_timeout`](super::TransactionOptions::call_timeout), also if the producer is dropped with it. The
-/// next [`begin`](super::TransactionalProducer::begin) waits for that. If the process ends first, the next
-/// holder of the id or the transaction's timeout aborts it.
+/// A transaction that is dropped without a commit or abort is aborted in the background within
+/// [`call_timeout`](super::TransactionOptions::call_timeout), even if the producer is also dropped. The next
+/// [`begin`](super::TransactionalProducer::begin) waits for that abort. If the process exits first, the
+/// transaction is aborted when it times out or when another producer starts with the same ID.
 #[derive(Debug)]
 #[must_use = "a transaction that is dropped is aborted"]
 pub struct Transaction<'producer> {
@@ -63,17 +63,17 @@ impl Transaction<'_> {
         Self { core, scope, included, session: Some(session), _one_at_a_time: PhantomData }
     }
 
-    /// Takes a record, as [`Producer::send`](crate::Producer::send) does. The delivery need not be awaited:
-    /// the commit waits for all, and fails if one failed.
+    /// Queues a record, like [`Producer::send`](crate::Producer::send). The delivery does not need to be
+    /// awaited: the commit waits for all deliveries and fails if any of them failed.
     ///
-    /// Retriable: the buffer stays full, and the record was not taken. Every other error spoils the
-    /// transaction.
+    /// A retriable error means that the buffer stayed full and the record was not queued. Any other error
+    /// fails the transaction.
     pub async fn send(&self, topic: &str, record: impl Into<TimedRecord>) -> Result<Delivery> {
         self.open()?;
         self.taken(self.core.producer.send(topic, record).await)
     }
 
-    /// The same, to a partition of the caller's choice.
+    /// Like [`Self::send`], with an explicit partition.
     pub async fn send_to(
         &self,
         topic: &str,
@@ -84,7 +84,7 @@ impl Transaction<'_> {
         self.taken(self.core.producer.send_to(topic, partition, record).await)
     }
 
-    /// Takes records as one batch, as [`Producer::send_batch`](crate::Producer::send_batch) does.
+    /// Queues records as one batch, like [`Producer::send_batch`](crate::Producer::send_batch).
     pub async fn send_batch(
         &self,
         topic: &str,
@@ -96,17 +96,18 @@ impl Transaction<'_> {
         self.taken(self.core.producer.send_batch(topic, partition, records, expected_offset).await)
     }
 
-    /// Includes a group's positions: everything that its polls have returned so far counts as processed if
-    /// this commits, and comes again if not (after a [`rewind`](GroupHandle::rewind)).
+    /// Adds a group consumer's current positions to the transaction. If the transaction commits, all records
+    /// that the consumer has returned so far count as processed. Otherwise they are delivered again after a
+    /// [`rewind`](GroupHandle::rewind).
     ///
-    /// The group must be [transactional](crate::groups::GroupBuilder::transactional). A member that was
-    /// fenced, or that lost a partition with records of this transaction in it, gets an error. Every error
-    /// spoils the transaction: without its positions it would be processed twice.
+    /// The consumer must be [transactional](crate::groups::GroupBuilder::transactional). The call fails if
+    /// the member was fenced or has lost a partition that supplied records to this transaction. Any error
+    /// fails the transaction, because committing it without the offsets would process the records twice.
     pub async fn send_offsets(&self, group: &GroupHandle) -> Result<()> {
         self.include(&group.shared, SubscriptionState::handed).await
     }
 
-    /// The same with offsets of the application's choice: of each partition the next record to read.
+    /// Like [`Self::send_offsets`], with explicit offsets. Each is the offset of the next record to consume.
     pub async fn send_offsets_at(&self, group: &GroupHandle, offsets: &[CommitOffset]) -> Result<()> {
         let wanted = group.serials(offsets).map_err(|error| self.spoil(error))?;
         let pick = |subscriptions: &SubscriptionState| -> Vec<Pending> {
@@ -118,13 +119,13 @@ impl Transaction<'_> {
         self.include(&group.shared, pick).await
     }
 
-    /// Waits for every record, then commits; done once all of it is decided.
+    /// Waits for all deliveries, then commits. Returns once the coordinator has decided the outcome.
     ///
-    /// | Error | Means |
+    /// | Error | Meaning |
     /// | --- | --- |
-    /// | retriable | the outcome is unknown: [`outcome`](super::TransactionalProducer::outcome) asks again |
-    /// | abortable | it is not committed and will not be; it is being aborted |
-    /// | fatal | the producer has lost the id; it is not committed, unless the outcome is unknown |
+    /// | retriable | the outcome is unknown; call [`outcome`](super::TransactionalProducer::outcome) to retry |
+    /// | abortable | the transaction was not committed and is being aborted |
+    /// | fatal | the producer is no longer usable; the transaction was not committed, unless the outcome is unknown |
     pub async fn commit(mut self) -> Result<()> {
         let flushed = async {
             tokio::select! {
@@ -145,14 +146,14 @@ impl Transaction<'_> {
         ended
     }
 
-    /// Aborts, and waits until that is done. An error leaves it to the next
-    /// [`begin`](super::TransactionalProducer::begin).
+    /// Aborts the transaction and waits for the abort to complete. After an error, the next
+    /// [`begin`](super::TransactionalProducer::begin) retries the abort.
     pub async fn abort(mut self) -> Result<()> {
         let Some(mut session) = self.give_up() else { return Ok(()) };
         self.core.abort(&mut session).await
     }
 
-    /// What spoilt this transaction, if anything has. Nothing can mend it.
+    /// Returns the error that failed this transaction, if any. A failed transaction cannot be committed.
     pub fn failure(&self) -> Option<TransactionError> {
         self.scope.failure().map(refused)
     }
@@ -186,7 +187,7 @@ impl Transaction<'_> {
         self.open()?;
         if !group.options.transactional {
             let message = format!(
-                "member of group {} commits offsets itself; build it with transactional()",
+                "consumer of group {} is not transactional; build it with transactional()",
                 group.group
             );
             return Err(self.spoil(Error::invalid(message)));
@@ -219,7 +220,7 @@ impl Transaction<'_> {
             });
             if torn || !joined {
                 let message =
-                    "partitions with records of this transaction were lost to others or moved by a seek";
+                    "partitions with records of this transaction were reassigned or moved by a seek";
                 return Err(Error::fatal(Reason::FencedMemberEpoch, message));
             }
             if picked.is_empty() {
@@ -313,7 +314,7 @@ fn abort_behind(core: &Arc<Core>, mut session: OwnedMutexGuard<Session>) {
     let core = Arc::clone(core);
     task::leave_behind(&runtime, async move {
         if let Err(error) = core.abort(&mut session).await {
-            tracing::warn!(%id, %error, "a transaction could not be aborted yet");
+            tracing::warn!(%id, %error, "failed to abort a transaction");
         }
     });
 }

@@ -36,7 +36,7 @@ pub(crate) async fn new_identity(client: &Inner) -> Result<Identity> {
 }
 
 fn identity(id: i64, epoch: i64) -> Result<(ProducerId, ProducerEpoch)> {
-    let odd = |_| Error::outcome_unknown(format!("answer names producer {id} at epoch {epoch}"));
+    let odd = |_| Error::outcome_unknown(format!("invalid response: producer {id} at epoch {epoch}"));
     Ok((ProducerId(u64::try_from(id).map_err(odd)?), ProducerEpoch(u64::try_from(epoch).map_err(odd)?)))
 }
 
@@ -173,7 +173,7 @@ impl Calls {
             if left() <= pause {
                 return Err(Unanswered { error, refused: false, outcome_unknown });
             }
-            tracing::debug!(target: RETRIES, %error, pause_ms = pause.as_millis() as u64, "call about a transaction is made again");
+            tracing::debug!(target: RETRIES, %error, pause_ms = pause.as_millis() as u64, "retrying the transaction coordinator call");
             tokio::time::sleep(pause).await;
         }
     }

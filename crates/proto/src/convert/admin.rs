@@ -44,7 +44,7 @@ fn refuse_later_settings(wire: &v1::TopicConfig) -> Result<(), Invalid> {
     let later = |field| {
         Err(Invalid {
             reason: flotilla_types::Reason::UnsupportedVersion,
-            ..Invalid::new(field, "asks for what a later version brings")
+            ..Invalid::new(field, "requests a feature that this version does not support")
         })
     };
     match Cleanup::try_from(wire.cleanup) {

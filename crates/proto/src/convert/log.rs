@@ -81,7 +81,7 @@ pub fn refuse_filter(filter: Option<&v1::Filter>) -> Result<(), Invalid> {
         Some(f) if !f.keys.is_empty() || !f.header_equals.is_empty() || !f.expression.is_empty() => {
             Err(Invalid {
                 reason: flotilla_types::Reason::UnsupportedVersion,
-                ..Invalid::new("filter", "is set, which a later version evaluates")
+                ..Invalid::new("filter", "is not supported by this version")
             })
         }
         _ => Ok(()),

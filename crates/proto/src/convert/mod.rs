@@ -34,7 +34,7 @@ impl Invalid {
     pub fn unknown(field: &'static str, number: i32) -> Self {
         Self {
             field,
-            why: format!("is {number}, which this version does not know"),
+            why: format!("is {number}, which this version does not support"),
             reason: Reason::UnsupportedVersion,
         }
     }

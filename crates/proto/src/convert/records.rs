@@ -112,11 +112,14 @@ fn parts(wire: v1::RecordBatch) -> Result<(HeaderAndChecksum, Bytes), Invalid> {
         (Some(Body::Records(_)), _) => {
             return Err(Invalid::new(
                 "batch.records",
-                "is set where compression asks for compressed_records",
+                "is set, but a compressed batch must use compressed_records",
             ));
         }
         (Some(Body::CompressedRecords(_)), _) => {
-            return Err(Invalid::new("batch.compressed_records", "is set where compression is none"));
+            return Err(Invalid::new(
+                "batch.compressed_records",
+                "is set, but the batch specifies no compression",
+            ));
         }
         (None, _) => return Err(Invalid::missing("batch.body")),
     };
@@ -133,7 +136,7 @@ fn producer(wire: &v1::RecordBatch) -> Result<Option<ProducerStamp>, Invalid> {
         })),
         _ => Err(Invalid::new(
             "batch.producer_id",
-            "comes with producer_epoch and base_sequence, or none of the three",
+            "must be set together with producer_epoch and base_sequence",
         )),
     }
 }

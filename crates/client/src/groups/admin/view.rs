@@ -12,172 +12,172 @@ use std::time::Duration;
 pub enum GroupState {
     /// Not reported, or unknown to this library.
     Unknown,
-    /// It has no members; its offsets are kept for a while.
+    /// The group has no members. Its offsets are retained for a limited time.
     Empty,
-    /// The target is being computed.
+    /// The target assignment is being computed.
     Assigning,
-    /// Members revoke partitions and take others.
+    /// Members are converging on the target assignment.
     Reconciling,
-    /// Every member owns its target.
+    /// Every member owns its target assignment.
     Stable,
-    /// It is being deleted.
+    /// The group is being deleted.
     Dead,
 }
 
 /// How a group shares partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupType {
-    /// Each partition has one owner, and the group has offsets.
+    /// Each partition is assigned to one member, and progress is tracked by committed offsets.
     Consumer,
-    /// Workers share partitions record by record, see [`crate::queue`].
+    /// Workers share partitions and lease individual records. See [`crate::queue`].
     Queue,
 }
 
-/// A member's state, as its coordinator sees it.
+/// A member's state, as reported by the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
     /// Not reported, or unknown to this library.
     Unknown,
-    /// Owns its target.
+    /// The member owns its target assignment.
     Stable,
-    /// Has to revoke partitions.
+    /// The member has partitions that it must revoke.
     UnrevokedPartitions,
-    /// Waits for partitions that others still own.
+    /// The member is waiting for partitions that other members still own.
     UnreleasedPartitions,
 }
 
 /// A group. A queue group has no members, no epochs and no committed offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// Its name.
+    /// The group ID.
     pub group_id: String,
-    /// Its type.
+    /// The group type.
     pub group_type: GroupType,
-    /// Its state.
+    /// The group state.
     pub state: GroupState,
-    /// Rises with every change of members, subscriptions and partitions.
+    /// Incremented whenever the members, subscriptions or partitions change.
     pub group_epoch: i64,
-    /// The group epoch that the present target was computed for.
+    /// The group epoch for which the current target assignment was computed.
     pub assignment_epoch: i64,
-    /// The assignor.
+    /// The name of the assignor.
     pub assignor: String,
-    /// The node that coordinates it.
+    /// The coordinator node.
     pub coordinator: Option<NodeId>,
-    /// What members subscribe to by pattern, if they do.
+    /// The topic patterns that members subscribe to, if any.
     pub topic_regex: String,
-    /// Topics that any member reads.
+    /// The topics that at least one member subscribes to.
     pub topics: Vec<String>,
-    /// How many members it has.
+    /// The number of members.
     pub member_count: u32,
-    /// Records to be read, all partitions together, if the request asked for it.
+    /// The total lag in records across all partitions, if the call returns it.
     pub lag: Option<u64>,
-    /// Its members, if the request asked for them.
+    /// The members, if the call returns them.
     pub members: Vec<Member>,
-    /// Its partitions, if the request asked for them.
+    /// The position in each partition, if the call returns them.
     pub positions: Vec<Position>,
-    /// Paused until then, in milliseconds since the Unix epoch.
+    /// The time until which the group is paused, in milliseconds since the Unix epoch.
     pub paused_until: Option<TimestampMs>,
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its id, a UUID.
+    /// The member ID, a UUID.
     pub member_id: String,
-    /// Static membership; empty if it has none.
+    /// The instance ID of a static member. Empty for other members.
     pub instance_id: String,
-    /// Its client id.
+    /// The client ID.
     pub client_id: String,
-    /// The address of its client.
+    /// The client's network address.
     pub peer_address: String,
-    /// Its rack; empty if it has none.
+    /// The rack ID. Empty if not configured.
     pub rack_id: String,
-    /// The epoch it has reached.
+    /// The current member epoch.
     pub member_epoch: i64,
-    /// Its state.
+    /// The member state.
     pub state: MemberState,
-    /// What it owns.
+    /// The partitions that the member currently owns.
     pub assigned: Vec<TopicPartition>,
-    /// What it should own.
+    /// The member's target assignment.
     pub target: Vec<TopicPartition>,
-    /// What it reads, patterns resolved.
+    /// The subscribed topics, with patterns resolved.
     pub topics: Vec<String>,
-    /// In milliseconds since the Unix epoch.
+    /// The time of the last heartbeat, in milliseconds since the Unix epoch.
     pub last_heartbeat: Option<TimestampMs>,
 }
 
-/// How far a group is in a partition.
+/// A group's position in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: PartitionId,
-    /// The next record to read; `None` = nothing is committed.
+    /// The offset of the next record to consume, or `None` if no offset is committed.
     pub committed_offset: Option<Offset>,
-    /// The end of what readers see; `None` = the leader could not be asked.
+    /// The end offset visible to consumers, or `None` if the leader is unavailable.
     pub end_offset: Option<Offset>,
-    /// Records to be read; `None` = the leader could not be asked.
+    /// The lag in records, or `None` if the leader is unavailable.
     pub lag: Option<u64>,
-    /// How long ago the first of them was appended; `None` where there are none, or the leader could not be
-    /// asked.
+    /// The time since the first unconsumed record was appended. `None` if there is no lag or the leader is
+    /// unavailable.
     pub time_lag: Option<Duration>,
-    /// The member that reads it; empty = none.
+    /// The member that owns the partition. Empty if it is unassigned.
     pub member_id: String,
 }
 
-/// What a seek moves, or would move.
+/// The applied or planned changes of an offset reset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Partitions that are moved.
+    /// The partitions that are reset.
     pub moves: Vec<Move>,
-    /// Partitions that are not, and why.
+    /// The partitions that are not reset, with their errors.
     pub errors: Vec<(String, PartitionId, Error)>,
 }
 
-/// One partition of a seek.
+/// The offset change for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: PartitionId,
-    /// Where it was; `None` = nothing was committed.
+    /// The previous committed offset, or `None` if there was none.
     pub from_offset: Option<Offset>,
-    /// Where it goes.
+    /// The new committed offset.
     pub to_offset: Offset,
-    /// Where it was to go, if that is not in the log; `to_offset` is the nearest that is.
+    /// The requested offset, if it was out of range. In that case `to_offset` is the nearest valid offset.
     pub clamped_from: Option<i64>,
 }
 
-/// A reason why a group does not advance.
+/// A reason why a group is not making progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The topic; empty if it concerns the whole group.
+    /// The topic. Empty if the finding applies to the whole group.
     pub topic: String,
     /// The partition.
     pub partition: Option<PartitionId>,
-    /// As the contract spells it: `NO_MEMBERS`.
+    /// The API name of the cause, such as `NO_MEMBERS`.
     pub cause: String,
-    /// Human-readable: names the member, the offset and so on.
+    /// A human-readable description that identifies the member, offset or other cause.
     pub detail: String,
-    /// In milliseconds since the Unix epoch.
+    /// When the condition started, in milliseconds since the Unix epoch.
     pub since: Option<TimestampMs>,
 }
 
-/// What a group has committed in a partition.
+/// A group's committed offset for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupOffset {
-    /// Which.
+    /// The topic and partition.
     pub partition: TopicPartition,
-    /// The next record to read.
+    /// The offset of the next record to consume.
     pub committed_offset: Offset,
-    /// As the member gave it.
+    /// The metadata that was committed with the offset.
     pub metadata: String,
 }
 
 impl GroupState {
-    /// As the contract spells it: `STABLE`.
+    /// Returns the API name, such as `STABLE`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Unknown => "UNKNOWN",
@@ -203,7 +203,7 @@ impl GroupState {
 }
 
 impl GroupType {
-    /// As the contract spells it: `QUEUE`.
+    /// Returns the API name, such as `QUEUE`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Consumer => "CONSUMER",
@@ -217,7 +217,7 @@ impl GroupType {
 }
 
 impl MemberState {
-    /// As the contract spells it: `UNREVOKED_PARTITIONS`.
+    /// Returns the API name, such as `UNREVOKED_PARTITIONS`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Unknown => "UNKNOWN",
@@ -339,7 +339,10 @@ impl GroupOffset {
     pub(super) fn from_wire(wire: v1::OffsetCommit) -> Result<Self> {
         let partition = partition_from_wire(&wire.topic, wire.partition)?;
         let committed_offset = offset_from_wire(wire.committed_offset).ok_or_else(|| {
-            Error::outcome_unknown(format!("answer names offset {} of {partition}", wire.committed_offset))
+            Error::outcome_unknown(format!(
+                "invalid response: offset {} of {partition}",
+                wire.committed_offset
+            ))
         })?;
         Ok(Self { partition, committed_offset, metadata: wire.metadata })
     }

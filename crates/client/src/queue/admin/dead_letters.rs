@@ -13,23 +13,23 @@ use tonic::Streaming;
 /// Dead letters in one answer.
 const PAGE_SIZE: i32 = 100;
 
-/// Why a record was given up.
+/// Why a record was dead-lettered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Cause {
-    /// Its last attempt failed.
+    /// The record reached the maximum number of failed attempts.
     MaxDeliveries,
-    /// A handler rejected it.
+    /// A handler rejected the record.
     Rejected,
-    /// Its time was over before a worker had processed it.
+    /// The record expired before a worker processed it.
     Expired,
-    /// It does not match its schema.
+    /// The record does not match its schema.
     InvalidRecord,
-    /// A later version's.
+    /// A cause that this library does not know.
     Unknown,
 }
 
 impl Cause {
-    /// As the contract spells it: `REJECTED`.
+    /// Returns the API name, such as `REJECTED`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::MaxDeliveries => "MAX_DELIVERIES",
@@ -52,34 +52,34 @@ impl Cause {
     }
 }
 
-/// A record that a group has given up.
+/// A record that a queue group has dead-lettered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// Where the record is from.
+    /// The topic of the original record.
     pub topic: String,
-    /// Where it is from.
+    /// The partition of the original record.
     pub partition: PartitionId,
-    /// Where it is from.
+    /// The offset of the original record.
     pub offset: Offset,
-    /// The group that gave it up.
+    /// The group that dead-lettered the record.
     pub group_id: String,
-    /// Why.
+    /// Why the record was dead-lettered.
     pub cause: Cause,
-    /// What the last worker said of it.
+    /// The failure reason that the last worker reported.
     pub reason: String,
-    /// Attempts that failed.
+    /// The number of failed attempts.
     pub delivery_count: u32,
-    /// When it was first handed out, in milliseconds since the Unix epoch.
+    /// The time of the first delivery, in milliseconds since the Unix epoch.
     pub first_delivery: Option<TimestampMs>,
-    /// When it was given up.
+    /// When the record was dead-lettered.
     pub dead_lettered: Option<TimestampMs>,
-    /// The trace that it was created in; empty = none is known.
+    /// The ID of the record's trace. Empty if unknown.
     pub trace_id: String,
-    /// Its content, where that is still known. The contract does not say its time.
+    /// The record's contents, if available. The API does not return its timestamp.
     pub record: Option<Record>,
     /// The dead-letter topic and partition.
     pub stored_in: Option<(String, PartitionId)>,
-    /// Its place there, by which it is [chosen](Chosen::Offsets).
+    /// The offset in the dead-letter topic, which [selects](Chosen::Offsets) this dead letter in other calls.
     pub stored_offset: Offset,
 }
 
@@ -114,21 +114,22 @@ impl DeadLetter {
     }
 }
 
-/// Dead letters that were asked for.
+/// The result of listing dead letters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeadLetters {
-    /// As many as were asked for.
+    /// The dead letters, up to the requested limit.
     pub dead_letters: Vec<DeadLetter>,
-    /// How many there are.
+    /// The total number of matching dead letters.
     pub total_count: u64,
 }
 
-/// Which dead letters of a group and topic are meant.
+/// Selects dead letters of a group and topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Chosen {
-    /// Those that match the contract's filter: `cause=REJECTED reason~timeout age<1h`; empty = all.
+    /// Dead letters that match a filter in the API's syntax, such as `cause=REJECTED reason~timeout age<1h`.
+    /// An empty filter matches all.
     Filter(String),
-    /// Those with these [places](DeadLetter::stored_offset).
+    /// Dead letters with these [stored offsets](DeadLetter::stored_offset).
     Offsets(Vec<Offset>),
 }
 
@@ -146,35 +147,35 @@ impl Chosen {
     fn check(&self) -> Result<()> {
         match self {
             Self::Offsets(offsets) if offsets.is_empty() => {
-                Err(Error::invalid("no dead letters were chosen"))
+                Err(Error::invalid("no dead letters were selected"))
             }
             _ => Ok(()),
         }
     }
 }
 
-/// Where a dead letter goes that is sent again.
+/// The destination of a replayed dead letter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReplayTo {
-    /// The group that gave it up, and no other.
+    /// Redeliver it only to the group that dead-lettered it.
     #[default]
     Group,
-    /// The topic that it is from: every group sees it, as a new record.
+    /// Append it to the source topic, where every group receives it as a new record.
     Topic,
 }
 
-/// How far a replay or a purge is.
+/// The progress of a replay or purge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Dead letters that were chosen.
+    /// The number of selected dead letters.
     pub matched: u64,
-    /// Sent again, or deleted.
+    /// The number that were replayed or deleted.
     pub done: u64,
-    /// Left as they were.
+    /// The number that failed and were left unchanged.
     pub failed: u64,
 }
 
-/// A replay or a purge that goes on. Dropping it asks the node to stop; what is done stays done.
+/// A replay or purge in progress. Dropping it cancels the operation. Completed work is not rolled back.
 #[derive(Debug)]
 pub struct DeadLetterRun {
     answers: Streaming<v1::DeadLetterProgress>,
@@ -183,13 +184,13 @@ pub struct DeadLetterRun {
 }
 
 impl DeadLetterRun {
-    /// How far it is, each time that changes; `None` once it is finished.
+    /// Waits for the next progress update. Returns `None` once the operation has finished.
     pub async fn next(&mut self) -> Result<Option<Progress>> {
         if self.is_finished {
             return Ok(None);
         }
         let answer = self.answers.message().await.map_err(|status| Error::from_status(&status))?;
-        let ended = || Error::outcome_unknown("the node ended the run before it was finished");
+        let ended = || Error::outcome_unknown("the node closed the stream before the operation finished");
         let answer = answer.ok_or_else(ended)?;
         self.is_finished = answer.finished;
         let count = |number: i64| u64::try_from(number).unwrap_or(0);
@@ -203,7 +204,7 @@ impl DeadLetterRun {
         &self.failures
     }
 
-    /// Waits until it is finished, and says how far it came.
+    /// Waits for the operation to finish and returns its final progress.
     pub async fn finish(mut self) -> Result<Progress> {
         let mut last = Progress::default();
         while let Some(progress) = self.next().await? {
@@ -225,7 +226,8 @@ fn request(group: &str, topic: &str, filter: &str) -> v1::ListDeadLettersRequest
 }
 
 impl Admin {
-    /// The first `most` dead letters of a group and topic. `filter` is the contract's, as in [`Chosen::Filter`].
+    /// Lists up to `most` dead letters of a group and topic. See [`Chosen::Filter`] for the syntax of
+    /// `filter`.
     pub async fn dead_letters(
         &self,
         group: &str,
@@ -249,7 +251,7 @@ impl Admin {
         }
     }
 
-    /// The dead letter with this [place](DeadLetter::stored_offset).
+    /// Returns the dead letter with this [stored offset](DeadLetter::stored_offset).
     pub async fn dead_letter(&self, group: &str, topic: &str, stored_offset: Offset) -> Result<DeadLetter> {
         // A page that begins there has it first.
         let page_token = stored_offset.to_string();
@@ -270,8 +272,8 @@ impl Admin {
         answer.await
     }
 
-    /// Sends dead letters again, at most so many a second (0 = as fast as it goes). With `validate_only` it only counts
-    /// them. Not repeated once its outcome is unknown.
+    /// Replays dead letters at up to the given rate per second (0 means unlimited). With `validate_only`,
+    /// only counts them. The call is not retried after an unknown outcome.
     pub async fn replay_dead_letters(
         &self,
         group: &str,
@@ -304,7 +306,7 @@ impl Admin {
         Ok(DeadLetterRun { answers: answer.await?, is_finished: false, failures: Vec::new() })
     }
 
-    /// Deletes dead letters for good. With `validate_only` it only counts them.
+    /// Permanently deletes dead letters. With `validate_only`, only counts them.
     pub async fn purge_dead_letters(
         &self,
         group: &str,

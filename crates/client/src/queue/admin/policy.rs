@@ -11,39 +11,40 @@ use flotilla_proto::v1::queue_policy::{Backoff, Order};
 use flotilla_types::{Reason, limits};
 use std::time::Duration;
 
-/// A queue group's leases, retries, order and dead letters. Absent settings have the defaults.
+/// The lease, retry, ordering and dead-letter settings of a queue group. Unset fields use the defaults.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QueuePolicy {
-    /// How long a worker has a record where it asks for no other time: 100 ms to 12 h. Absent = 30 s.
+    /// The lease duration, unless the worker requests another: 100 ms to 12 h. Default 30 s.
     pub lease_duration: Option<Duration>,
-    /// With this many failed attempts a record becomes a dead letter: 1 to 1,000. Absent = 5.
+    /// The number of failed attempts after which a record is dead-lettered: 1 to 1,000. Default 5.
     pub max_deliveries: Option<u32>,
-    /// Records of one partition that workers have at once: 1 to 10,000. Absent = 2,000.
+    /// The maximum number of leased records per partition: 1 to 10,000. Default 2,000.
     pub max_in_flight: Option<u32>,
-    /// The next record of a key is handed out once the one before it is settled. Absent = no.
+    /// Whether a record is delivered only after the previous record with the same key is settled. Default
+    /// false.
     pub order_by_key: Option<bool>,
-    /// The pause after a record's first failure. Absent = 1 s.
+    /// The backoff after a record's first failed attempt. Default 1 s.
     pub backoff_initial: Option<Duration>,
-    /// The longest pause, at most 7 days. Absent = 5 min.
+    /// The maximum backoff, at most 7 days. Default 5 min.
     pub backoff_max: Option<Duration>,
-    /// Each pause is so many times the one before: 1 to 100. Absent = 2.
+    /// The factor by which the backoff grows after each failed attempt: 1 to 100. Default 2.
     pub backoff_multiplier: Option<f64>,
-    /// Share of a pause that is left to chance, 0 to 1. Absent = 0.2.
+    /// The randomized fraction of each backoff: 0 to 1. Default 0.2.
     pub backoff_jitter: Option<f64>,
-    /// Where dead letters go. Absent = `TOPIC.GROUP.dlq`.
+    /// The dead-letter topic. Default `TOPIC.GROUP.dlq`.
     pub dead_letter_topic: Option<String>,
-    /// Dead letters have a copy of the record, not only its place. Absent = yes.
+    /// Whether a dead letter contains a copy of the record instead of only a reference to it. Default true.
     pub dead_letter_copy_value: Option<bool>,
 }
 
 /// A queue group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct QueueGroup {
-    /// Its name.
+    /// The group ID.
     pub group_id: String,
-    /// The topics that workers have used it with, or that it was created in.
+    /// The topics that the group was created in or that its workers have consumed.
     pub topics: Vec<String>,
-    /// Its policy, the same in all its topics.
+    /// The policy, which applies to all the group's topics.
     pub policy: QueuePolicy,
 }
 
@@ -58,7 +59,7 @@ impl QueuePolicy {
         ];
         match zeros.into_iter().find(|(_, is_zero)| *is_zero) {
             Some((field, _)) => {
-                Err(Error::invalid(format!("{field} is 0, expected more")).with("field", field))
+                Err(Error::invalid(format!("{field} is 0, expected a positive value")).with("field", field))
             }
             None => Ok(()),
         }
@@ -108,7 +109,7 @@ impl QueuePolicy {
     }
 }
 
-/// Settings that contradict each other.
+/// A warning about conflicting settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueWarning {
@@ -131,12 +132,12 @@ impl QueueGroup {
 }
 
 impl Admin {
-    /// A queue group with its policy, in which nothing is absent but the name of a dead-letter topic.
+    /// Returns a queue group with its effective policy. Only `dead_letter_topic` can be unset.
     pub async fn queue_group(&self, group: &str) -> Result<QueueGroup> {
         QueueGroup::from_wire(self.get_queue_group(group).await?)
     }
 
-    /// The settings of a queue group and of its topics that contradict each other.
+    /// Returns warnings about conflicts between the settings of a queue group and its topics.
     pub async fn queue_warnings(&self, group: &str) -> Result<Vec<QueueWarning>> {
         let warnings = self.get_queue_group(group).await?.warnings.into_iter();
         Ok(warnings.map(|wire| QueueWarning { topic: wire.topic, message: wire.message }).collect())
@@ -151,8 +152,8 @@ impl Admin {
         answer.await
     }
 
-    /// Makes a queue group in these topics, where it begins with the first record that is kept. Fails if there is a
-    /// group of this name.
+    /// Creates a queue group for these topics, starting at the earliest retained record. Fails if the group
+    /// already exists.
     pub async fn create_queue_group(
         &self,
         group: &str,
@@ -161,7 +162,7 @@ impl Admin {
     ) -> Result<QueueGroup> {
         match self.queue_group(group).await {
             Ok(_) => {
-                let message = format!("queue group {group} exists");
+                let message = format!("queue group {group} already exists");
                 Err(Error::fatal(Reason::AlreadyExists, message).with("resource", "queue group"))
             }
             Err(error) if error.reason() == Some(Reason::NotFound) => {
@@ -171,8 +172,8 @@ impl Admin {
         }
     }
 
-    /// Replaces a queue group's policy as a whole, and makes the group in these topics where it is not there. Workers
-    /// keep their records.
+    /// Replaces a queue group's entire policy, and creates the group in any of these topics that do not have
+    /// it. Workers keep their leases.
     pub async fn update_queue_group(
         &self,
         group: &str,

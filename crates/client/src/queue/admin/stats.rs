@@ -9,36 +9,36 @@ use flotilla_proto::v1;
 use flotilla_types::PartitionId;
 use std::time::Duration;
 
-/// One partition of a queue.
+/// The queue statistics of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueStats {
     /// The topic.
     pub topic: String,
     /// The partition.
     pub partition: PartitionId,
-    /// Its records that are not settled, or why its leader did not say.
+    /// The queue depth, or the error if the leader could not be queried.
     pub depth: Result<Depth>,
 }
 
-/// Records that are not settled, by state.
+/// The number of unsettled records, by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Depth {
-    /// Ready for a worker.
+    /// Records that are ready for delivery.
     pub available: u64,
-    /// Leased to a worker.
+    /// Records that are leased to a worker.
     pub acquired: u64,
-    /// Wait for their backoff, or for the time that their producer gave.
+    /// Records that are waiting for their backoff or their scheduled delivery time.
     pub delayed: u64,
-    /// Wait for an earlier record of their key.
+    /// Records that are waiting for an earlier record with the same key.
     pub blocked: u64,
-    /// On their way to the dead letters.
+    /// Records that are being moved to the dead-letter topic.
     pub archiving: u64,
-    /// How long ago the oldest of them was appended; `None` where there is none.
+    /// The time since the oldest unsettled record was appended, or `None` if all records are settled.
     pub oldest_age: Option<Duration>,
 }
 
 impl Depth {
-    /// All of them.
+    /// Returns the total number of unsettled records.
     pub const fn total(&self) -> u64 {
         self.available + self.acquired + self.delayed + self.blocked + self.archiving
     }
@@ -75,13 +75,14 @@ impl QueueStats {
 }
 
 impl Admin {
-    /// How many records of each partition a queue group has not settled; `None` = of every topic that it has taken
-    /// records of.
+    /// Returns a queue group's depth in each partition of `topic`. If `topic` is `None`, includes every topic
+    /// that the group has consumed.
     pub async fn queue_stats(&self, group: &str, topic: Option<&str>) -> Result<Vec<QueueStats>> {
         Ok(self.queue_stats_with_retention(group, topic).await?.into_iter().map(|(stats, _)| stats).collect())
     }
 
-    /// The same with the effects of retention. They are zero where [`QueueStats::depth`] is an error.
+    /// Like [`Self::queue_stats`], with retention statistics. These are zero if [`QueueStats::depth`] is an
+    /// error.
     pub async fn queue_stats_with_retention(
         &self,
         group: &str,
