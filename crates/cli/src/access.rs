@@ -13,49 +13,49 @@ use serde_json::{Value, json};
 /// `flotilla access`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Allow a principal operations on a resource, on top of what it may do already
+    /// Grant a principal operations on a resource, in addition to its existing ACLs
     #[command(after_help = GRANT_EXAMPLES)]
     Grant {
-        /// Who: the principal of a token, or '*' for all that authenticate
+        /// Principal of a token or certificate, or '*' for all authenticated principals
         principal: String,
-        /// What: read, write, create, delete, alter, describe, admin; several with commas
+        /// Comma-separated operations: read, write, create, delete, alter, describe, admin
         #[arg(value_parser = operations)]
         operations: Operations,
-        /// On what: cluster, topic:NAME, group:NAME, transactional_id:NAME; with a * at the end for all that begin so
+        /// Resource: cluster, topic:NAME, group:NAME or transactional_id:NAME. A trailing '*' matches a prefix
         #[arg(value_parser = resource)]
         resource: ResourcePattern,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Take operations on a resource away from a principal
+    /// Revoke a principal's operations on a resource
     Revoke {
-        /// Who, as the rule has it
+        /// Principal, exactly as it appears in the ACL
         principal: String,
-        /// What, or all
+        /// Comma-separated operations to revoke, or 'all'
         #[arg(value_parser = revoked)]
         operations: Operations,
-        /// On what, as the rule has it
+        /// Resource, exactly as it appears in the ACL
         #[arg(value_parser = resource)]
         resource: ResourcePattern,
     },
-    /// Access rules
+    /// List ACLs
     List {
-        /// Only those of this principal
+        /// List only the ACLs of this principal
         #[arg(long, value_name = "NAME")]
         principal: Option<String>,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Whether a principal may do something, and which rule allows it. Exit code 4 if not
+    /// Check whether an operation is allowed and print the matching ACL (exit code 4 if denied)
     Check {
-        /// Who
+        /// Principal to check
         principal: String,
-        /// What: read, write, create, delete, alter, describe, admin
+        /// Operation: read, write, create, delete, alter, describe or admin
         #[arg(value_parser = operation)]
         operation: Operation,
-        /// On what: cluster, topic:NAME, group:NAME, transactional_id:NAME
+        /// Resource: cluster, topic:NAME, group:NAME or transactional_id:NAME
         #[arg(value_parser = resource)]
         resource: ResourcePattern,
         #[command(flatten)]
@@ -68,7 +68,8 @@ const GRANT_EXAMPLES: &str = "Examples:
   flotilla access grant billing read 'topic:orders.*'
   flotilla access grant billing read group:billing
   flotilla access grant shop write,create 'topic:orders.*'
-  flotilla access grant operations admin cluster        everything";
+  # Allow every operation on every resource
+  flotilla access grant operations admin cluster";
 
 impl Command {
     /// How the answer is printed.
@@ -88,7 +89,7 @@ fn operation(text: &str) -> Result<Operation, String> {
 
 fn operations(text: &str) -> Result<Operations, String> {
     let operations: Operations = text.parse()?;
-    if operations.is_empty() { Err("expected at least one".to_owned()) } else { Ok(operations) }
+    if operations.is_empty() { Err("expected at least one operation".to_owned()) } else { Ok(operations) }
 }
 
 fn revoked(text: &str) -> Result<Operations, String> {
@@ -100,11 +101,11 @@ fn resource(text: &str) -> Result<ResourcePattern, String> {
 }
 
 const RULE: Shape = Shape {
-    what: "an access rule",
+    what: "an ACL",
     columns: &[
-        Column::new("principal", "who, * = all that authenticate"),
-        Column::new("operations", "what"),
-        Column::new("resource", "on what"),
+        Column::new("principal", "principal name, or * for all authenticated principals"),
+        Column::new("operations", "allowed operations"),
+        Column::new("resource", "resource or resource prefix that the ACL applies to"),
     ],
 };
 
@@ -138,7 +139,9 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Check { principal, operation, resource, .. } => {
             match admin.check_access(&principal, operation, &resource).await? {
                 Some(rule) => print_one(output, &RULE, row(&rule)),
-                None => Err(Failed::NotAllowed(format!("{principal} may not {operation} {resource}"))),
+                None => Err(Failed::NotAllowed(format!(
+                    "{principal} is not authorized to {operation} {resource}"
+                ))),
             }
         }
     }

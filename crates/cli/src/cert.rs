@@ -13,34 +13,37 @@ use std::path::PathBuf;
 /// `flotilla cert`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Make an authority: ca.crt, which all nodes and clients trust, and ca.key, which stays with you
+    /// Create a CA certificate (ca.crt) and its private key (ca.key)
+    ///
+    /// Distribute ca.crt to all nodes and clients. Keep ca.key secret.
     Ca {
-        /// How long it is valid, in days
+        /// Validity period in days
         #[arg(long, value_name = "DAYS", default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=DAYS_MAX))]
         days: u32,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         place: Place,
     },
-    /// Make a node's certificate and key, NAME.crt and NAME.key, with the authority in the same directory
+    /// Create a node certificate (NAME.crt and NAME.key), signed by the CA in --dir
     Node {
-        /// What its files are called, such as node-1
+        /// Base name of the files, such as node-1
         name: String,
-        /// Where clients and other nodes reach it: names and addresses, without ports. localhost comes with them
+        /// Host names and IP addresses that clients and other nodes connect to, without ports. localhost is always
+        /// included
         #[arg(required = true, value_name = "HOST")]
         hosts: Vec<String>,
-        /// How long it is valid, in days
+        /// Validity period in days
         #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=DAYS_MAX))]
         days: u32,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         place: Place,
     },
-    /// Make a client's certificate and key, NAME.crt and NAME.key, with the authority in the same directory
+    /// Create a client certificate (NAME.crt and NAME.key), signed by the CA in --dir
     Client {
-        /// Who it is, such as billing
+        /// Principal name and base name of the files, such as billing
         name: String,
-        /// How long it is valid, in days
+        /// Validity period in days
         #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=DAYS_MAX))]
         days: u32,
         #[command(flatten)]
@@ -55,10 +58,10 @@ const DAYS_MAX: i64 = 36_500;
 /// Where files go.
 #[derive(Clone, Debug, Args)]
 pub struct Place {
-    /// The directory of the files
+    /// Directory of the CA and of the new files
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// Replace files that are there
+    /// Overwrite existing files
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -81,9 +84,9 @@ impl Command {
 const SHAPE: Shape = Shape {
     what: "a certificate",
     columns: &[
-        Column::new("certificate", "its file"),
-        Column::new("key", "the file with its private key, which only its owner can read"),
-        Column::new("days", "how long it is valid"),
+        Column::new("certificate", "path of the certificate file"),
+        Column::new("key", "path of the private key file, which only its owner can read"),
+        Column::new("days", "validity period in days"),
     ],
 };
 
@@ -121,9 +124,9 @@ fn authority(place: &Place, now: TimestampMs, lasts: u32) -> Result<Authority, F
     let [certificate, key] = ["ca.crt", "ca.key"].map(|name| place.dir.join(name));
     if !key.exists() {
         let why = format!("{} does not exist", key.display());
-        return Err(
-            Failed::NotFound(why).hinted("`flotilla cert ca` makes it; --dir says where it is".to_owned())
-        );
+        return Err(Failed::NotFound(why).hinted(
+            "create a CA with `flotilla cert ca`, or set --dir to the directory of an existing CA".to_owned(),
+        ));
     }
     Authority::read(&certificate, &key, days(now, lasts)).map_err(|error| Failed::Input(error.to_string()))
 }
@@ -131,10 +134,10 @@ fn authority(place: &Place, now: TimestampMs, lasts: u32) -> Result<Authority, F
 /// Refuses a name that is none for files, and the authority's: its key would be lost.
 fn check_name(name: &str) -> Result<(), Failed> {
     if name.is_empty() || name.starts_with('.') || name.contains(['/', '\\']) {
-        return Err(Failed::Usage(format!("{name:?} cannot be the name of a file")));
+        return Err(Failed::Usage(format!("{name:?} is not a valid file name")));
     }
     if name.eq_ignore_ascii_case("ca") {
-        return Err(Failed::Usage(format!("{name:?} names the authority's files, expected another name")));
+        return Err(Failed::Usage(format!("{name:?} is reserved for the CA's files; use another name")));
     }
     Ok(())
 }
@@ -143,7 +146,7 @@ fn save(place: &Place, name: &str, issued: &Issued) -> Result<[PathBuf; 2], Fail
     issued.save(&place.dir, name, place.force).map_err(|error| {
         let there = error.kind() == std::io::ErrorKind::AlreadyExists;
         let failed = Failed::Io(error);
-        if there { failed.hinted("--force replaces it".to_owned()) } else { failed }
+        if there { failed.hinted("use --force to overwrite it".to_owned()) } else { failed }
     })
 }
 

@@ -15,37 +15,37 @@ use std::time::Duration;
 /// `flotilla cluster`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// The cluster's health; exit code 10 if it is unhealthy
+    /// Check the health of the cluster (exit code 10 if unhealthy)
     Health(HealthArguments),
-    /// The nodes
+    /// List the nodes of the cluster
     Nodes {
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Partitions with leaders and replicas
+    /// List partitions with their leaders and replicas
     Partitions {
-        /// Only those without a leader
+        /// List only partitions without a leader
         #[arg(long, conflicts_with_all = ["under_replicated", "node"])]
         leaderless: bool,
-        /// Only those with a replica that is unreachable or behind
+        /// List only partitions with an unreachable or lagging replica
         #[arg(long, conflicts_with = "node")]
         under_replicated: bool,
-        /// Only those with a replica on this node
+        /// List only partitions with a replica on this node
         #[arg(long, value_name = "N")]
         node: Option<u32>,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Move a partition's leadership
+    /// Transfer the leadership of a partition to another replica
     TransferLeader {
-        /// The topic
+        /// Topic name
         #[arg(add = crate::completion::topics())]
         topic: String,
-        /// The partition
+        /// Partition number
         partition: u32,
-        /// To this node (else the cluster chooses)
+        /// Id of the new leader [default: chosen by the cluster]
         #[arg(long, value_name = "NODE")]
         to: Option<u32>,
         #[command(flatten)]
@@ -54,20 +54,20 @@ pub enum Command {
     },
     /// Show, hold or finalize the feature level during a rolling upgrade
     Upgrade(crate::upgrade::Arguments),
-    /// Move log time that a wrong clock has advanced back to the cluster time
+    /// Reset log time to the cluster time after an incorrect clock has advanced it
     ResetTime(crate::reset_time::Arguments),
 }
 
 /// `flotilla cluster health`.
 #[derive(Debug, Args)]
 pub struct HealthArguments {
-    /// Repeat every second
+    /// Repeat the check every second
     #[arg(long)]
     watch: bool,
     /// Wait until the cluster is healthy
     #[arg(long)]
     exit_when_healthy: bool,
-    /// Stop after this; exit code 10 if the cluster is not healthy by then
+    /// Stop after this time, with exit code 10 if the cluster is not healthy by then
     #[arg(long, value_parser = duration, value_name = "TIME")]
     timeout: Option<Duration>,
     #[command(flatten)]
@@ -89,26 +89,26 @@ impl Command {
 }
 
 const HEALTH: Shape = Shape {
-    what: "a check (in JSON: the cluster's status with its checks)",
+    what: "a health check (JSON contains the cluster status and its checks)",
     columns: &[
-        Column::new("name", "what was looked at"),
+        Column::new("name", "name of the check"),
         Column::new("status", "HEALTHY, DEGRADED or UNHEALTHY"),
-        Column::new("detail", "for people"),
-        Column::wide("partitions", "partitions it concerns"),
+        Column::new("detail", "human-readable explanation"),
+        Column::wide("partitions", "affected partitions"),
     ],
 };
 
 const NODE: Shape = Shape {
     what: "a node",
     columns: &[
-        Column::new("node_id", "its id"),
-        Column::new("endpoint", "where clients find it"),
-        Column::new("rack_id", "where it stands"),
-        Column::new("online", "whether it answers the others"),
-        Column::new("controller", "whether it leads the controller"),
-        Column::wide("draining", "whether its replicas are being moved away"),
-        Column::wide("version", "what it runs"),
-        Column::wide("cluster_id", "its cluster"),
+        Column::new("node_id", "node id"),
+        Column::new("endpoint", "address that clients connect to"),
+        Column::new("rack_id", "rack of the node"),
+        Column::new("online", "whether other nodes can reach the node"),
+        Column::new("controller", "whether the node is the controller leader"),
+        Column::wide("draining", "whether replicas are being moved off the node"),
+        Column::wide("version", "software version of the node"),
+        Column::wide("cluster_id", "cluster id"),
     ],
 };
 
@@ -186,7 +186,10 @@ async fn health(session: &Session, arguments: &HealthArguments) -> Result<(), Fa
             Ok(Err(error)) if again => return Err(Failed::Unhealthy(error.to_string())),
             Ok(Err(error)) => return Err(error),
             Err(_) => {
-                return Err(Failed::Unhealthy(format!("no answer within {:?}", timeout.unwrap_or_default())));
+                return Err(Failed::Unhealthy(format!(
+                    "no response within {:?}",
+                    timeout.unwrap_or_default()
+                )));
             }
         };
         let healthy = health.status == HealthStatus::Healthy;

@@ -14,8 +14,11 @@ use std::time::Duration;
 
 /// `flotilla completion`.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  # Enable completion in the current bash session
+  source <(flotilla completion bash)")]
 pub struct Arguments {
-    /// The shell. For bash: source <(flotilla completion bash)
+    /// Shell to generate the script for
     #[arg(value_enum, ignore_case = true)]
     shell: Shell,
 }
@@ -44,7 +47,9 @@ pub fn run(arguments: &Arguments) -> Result<(), Failed> {
         Shell::Fish => "fish",
     };
     let shells = Shells::builtins();
-    let shell = shells.completer(name).ok_or_else(|| Failed::Other(format!("no completion for {name}")))?;
+    let shell = shells
+        .completer(name)
+        .ok_or_else(|| Failed::Other(format!("completion is not supported for {name}")))?;
     Ok(shell.write_registration(VARIABLE, "flotilla", "flotilla", "flotilla", &mut std::io::stdout())?)
 }
 

@@ -10,13 +10,15 @@ pub fn confirm(what: &str, yes: bool) -> Result<(), Failed> {
     }
     let stdin = std::io::stdin();
     if !stdin.is_terminal() {
-        return Err(Failed::Usage(format!("this would {what}; say --yes to do it without a terminal")));
+        return Err(Failed::Usage(format!(
+            "this would {what}; stdin is not a terminal, so pass --yes to confirm"
+        )));
     }
-    eprint!("This will {what}. Go on? [y/N] ");
+    eprint!("This will {what}. Continue? [y/N] ");
     std::io::stderr().flush()?;
     let mut answer = String::new();
     stdin.lock().read_line(&mut answer)?;
-    if agrees(&answer) { Ok(()) } else { Err(Failed::Other("nothing was done".to_owned())) }
+    if agrees(&answer) { Ok(()) } else { Err(Failed::Other("canceled; no changes were made".to_owned())) }
 }
 
 fn agrees(answer: &str) -> bool {

@@ -15,29 +15,41 @@ use std::io::Write;
 use std::time::Duration;
 
 /// What `-h` says at its end.
-const LETTERS: &str = "Letters of --format: %t topic, %p partition, %o offset, %k key, %v value, %h headers, \
-    %d time that the producer gave, %e leader epoch, %x producer id, %y producer epoch, %i message id, %T %K %V lengths of topic, key, \
-    value, %% percent. Keys, values and headers take {hex}, {base64}, {json}: %v{hex}. Times take {rfc3339}, {s}, \
-    {ms} or a strftime layout: %d{%H:%M:%S}. \\n \\t \\xNN are bytes.\n\n\
-    Offsets: start, end, N, +N after the start, -N before the end, @TIME (RFC 3339, a date, Unix milliseconds, \
-    or -1h from now; the time when the log took the record), FROM:TO up to but without TO. Without an end or \
-    --partition, partitions that are added later are read from their start.";
+const LETTERS: &str = "Format placeholders:
+  %t  topic           %k  key             %d  producer timestamp
+  %p  partition       %v  value           %x  producer id
+  %o  offset          %h  headers         %y  producer epoch
+  %e  leader epoch    %i  message id      %%  percent sign
+  %T  topic length    %K  key length      %V  value length
+
+Keys, values and headers accept the modifiers {hex}, {base64} and {json}, as in %v{hex}. Timestamps accept \
+{rfc3339}, {s}, {ms} or a strftime layout, as in %d{%H:%M:%S}. The escapes \\n, \\t and \\xNN insert bytes.
+
+Offsets:
+  start, end  the start or the current end of each partition
+  N           offset N
+  +N, -N      N records after the start, or N records before the end
+  @TIME       the first record appended at or after TIME
+  FROM:TO     a range that excludes TO, such as 100:200, :end or @-48h:-24h
+
+TIME is an RFC 3339 timestamp, a date, Unix milliseconds or a relative time such as -1h. Partitions that are \
+added later are read from their start, unless an end offset or --partition is set.";
 
 /// `flotilla consume`.
 #[derive(Debug, Args)]
 #[command(after_help = LETTERS)]
 pub struct Arguments {
-    /// Topics
+    /// Topics to consume
     #[arg(required = true, add = crate::completion::topics())]
     pub(crate) topics: Vec<String>,
-    /// From where, and up to where: start end +N -N N N:M :end @TIME @-1h @-48h:-24h. With --group: where
-    /// a group without offsets starts: start end fail. With end, partitions added later are read from their start
+    /// Start offset or offset range; see Offsets below. With --group, where to start if the group has no committed
+    /// offset: start, end or fail. With end, partitions that are added later are read from their start
     #[arg(short = 'o', long, default_value = "start", allow_hyphen_values = true)]
     pub(crate) offset: String,
     /// Stop after this many records
     #[arg(short = 'n', long, value_name = "COUNT")]
     pub(crate) num: Option<u64>,
-    /// Stop at the end as it was when the command started
+    /// Stop at the end offsets that the partitions had when the command started
     #[arg(long)]
     pub(crate) until_end: bool,
     /// Stop if no record arrives for this long
@@ -55,10 +67,10 @@ pub struct Arguments {
 #[derive(Debug, Args)]
 #[command(after_help = LETTERS)]
 pub struct TailArguments {
-    /// The topic
+    /// Topic to follow
     #[arg(add = crate::completion::topics())]
     topic: String,
-    /// Begin with this many records of each partition
+    /// Number of existing records to print from each partition
     #[arg(short = 'n', long, default_value_t = 10, value_name = "COUNT")]
     num: u64,
     #[command(flatten)]
@@ -72,13 +84,13 @@ pub struct Reading {
     #[command(flatten)]
     #[expect(missing_docs, reason = "said there")]
     pub printing: Printing,
-    /// Only these partitions
+    /// Read only these partitions (comma-separated)
     #[arg(short = 'p', long = "partition", value_delimiter = ',', value_name = "N")]
     pub(crate) partitions: Vec<u32>,
-    /// See records of open and aborted transactions too
+    /// Include records of open and aborted transactions
     #[arg(long)]
     read_uncommitted: bool,
-    /// If records were removed that should be read: go on at the first one there is
+    /// If the next records have been deleted, skip to the earliest available offset instead of failing
     #[arg(long)]
     skip_removed: bool,
 }
@@ -86,28 +98,29 @@ pub struct Reading {
 /// How records are printed.
 #[derive(Debug, Args)]
 pub struct Printing {
-    /// How to print a record, from letters; see below
+    /// Format string for each record, such as '%k %v\n'; see `flotilla consume --help` for the placeholders
     #[arg(short = 'f', long, value_name = "FORMAT", allow_hyphen_values = true, conflicts_with_all = ["print_key", "print_offset", "print_partition", "print_timestamp", "print_headers"])]
     format: Option<String>,
-    /// The partition before each value
+    /// Print the partition before each value
     #[arg(long)]
     print_partition: bool,
-    /// The offset before each value
+    /// Print the offset before each value
     #[arg(long)]
     print_offset: bool,
-    /// The time that its producer gave before each value
+    /// Print the producer timestamp before each value
     #[arg(long)]
     print_timestamp: bool,
-    /// The headers before each value
+    /// Print the headers before each value
     #[arg(long)]
     print_headers: bool,
-    /// The key before each value
+    /// Print the key before each value
     #[arg(long)]
     print_key: bool,
-    /// Everything but the value
+    /// Print the metadata, key and headers of each record, but not its value
     #[arg(long)]
     meta_only: bool,
-    /// json or jsonl: one JSON value per record
+    /// Output format. json and jsonl print one JSON object per record, and table prints text as set by --format. The
+    /// other formats are not supported for records
     #[arg(long, value_enum, ignore_case = true, default_value_t, value_name = "FORMAT")]
     pub output: Output,
 }
@@ -134,7 +147,8 @@ impl Printing {
             Output::Table => {}
             _ => {
                 return Err(Failed::Usage(
-                    "--output prints records as json or jsonl only; see --format".to_owned(),
+                    "--output supports only json and jsonl for records; use --format for other layouts"
+                        .to_owned(),
                 ));
             }
         }

@@ -106,7 +106,7 @@ impl Failed {
                 eprintln!("hint: {hint}");
             }
             if let Some(trace) = self.trace_id() {
-                eprintln!("trace: {trace}; see it with: flotilla trace {trace}");
+                eprintln!("trace: {trace}; view it with: flotilla trace {trace}");
             }
         }
         ExitCode::from(self.code())
@@ -125,7 +125,7 @@ impl Failed {
             _ => return None,
         };
         if error.is_outcome_unknown() {
-            return Some("it may or may not have happened: look before trying again");
+            return Some("the outcome is unknown; check whether the operation took effect before you retry");
         }
         if let Some(cause) = error.metadata().get("tls") {
             return of_tls(cause);
@@ -136,34 +136,40 @@ impl Failed {
         let is_about = |what: &str| error.metadata().get("resource").is_some_and(|found| found == what);
         match error.reason()? {
             Reason::PermissionDenied if error.metadata().contains_key("principal") => {
-                Some("an administrator can allow it with `flotilla access grant`")
+                Some("an administrator can grant access with `flotilla access grant`")
             }
-            Reason::PermissionDenied => Some("--token-file, FLOTILLA_TOKEN or a profile say who calls"),
-            Reason::LeaderNotAvailable => {
-                Some("is a node running there? --endpoints, FLOTILLA_ENDPOINTS or a profile say where")
+            Reason::PermissionDenied => Some("authenticate with --token-file, FLOTILLA_TOKEN or a profile"),
+            Reason::LeaderNotAvailable => Some(
+                "check that a node is running at that address; set the address with --endpoints, FLOTILLA_ENDPOINTS or a profile",
+            ),
+            Reason::OffsetOutOfRange => Some("`flotilla topic offsets TOPIC` shows the available offsets"),
+            Reason::NotFound if is_about("group") => Some("`flotilla group list` lists the groups"),
+            Reason::NotFound if is_about("transaction") => {
+                Some("`flotilla txn list` lists the transactional ids")
             }
-            Reason::OffsetOutOfRange => Some("`flotilla topic offsets TOPIC` shows what there is"),
-            Reason::NotFound if is_about("group") => Some("`flotilla group list` shows what there is"),
-            Reason::NotFound if is_about("transaction") => Some("`flotilla txn list` shows what there is"),
-            Reason::NotFound if is_about("token") => Some("`flotilla token list` shows what there is"),
-            Reason::NotFound if is_about("access rule") => Some("`flotilla access list` shows what there is"),
+            Reason::NotFound if is_about("token") => Some("`flotilla token list` lists the tokens"),
+            Reason::NotFound if is_about("access rule") => Some("`flotilla access list` lists the ACLs"),
             Reason::NotFound if is_about("dead letter") => {
-                Some("`flotilla dead-letter list TOPIC -g GROUP` shows what there is")
+                Some("`flotilla dead-letter list TOPIC -g GROUP` lists the dead letters")
             }
             Reason::NotFound if is_about("queue group") => {
-                Some("`flotilla queue create` makes a queue group, and so does its first worker")
+                Some("create the queue group with `flotilla queue create`, or start its first worker")
             }
-            Reason::AlreadyExists if is_about("queue group") => Some("`flotilla queue update` changes it"),
-            Reason::GroupTypeMismatch => {
-                Some("both types of groups share their names: `flotilla group list` shows them")
+            Reason::AlreadyExists if is_about("queue group") => {
+                Some("use `flotilla queue update` to change an existing queue group")
             }
-            Reason::ProducerFenced => Some("another process has taken the transactional id over"),
-            Reason::NonEmptyGroup if is_about("queue group") => {
-                Some("stop its workers first: one that runs makes the group again; or --force")
+            Reason::GroupTypeMismatch => Some(
+                "consumer groups and queue groups share one namespace; `flotilla group list` shows each group's type",
+            ),
+            Reason::ProducerFenced => Some("another producer has started with the same transactional id"),
+            Reason::NonEmptyGroup if is_about("queue group") => Some(
+                "stop the group's workers first, because a running worker recreates the group, or use --force",
+            ),
+            Reason::NonEmptyGroup => {
+                Some("stop the members that `flotilla group describe GROUP --members` lists, or use --force")
             }
-            Reason::NonEmptyGroup => Some("`flotilla group describe GROUP --members` shows them; or --force"),
             Reason::UnknownTopicOrPartition | Reason::NotFound => {
-                Some("`flotilla topic list` shows what there is")
+                Some("`flotilla topic list` lists the topics")
             }
             _ => None,
         }
@@ -206,24 +212,26 @@ impl Failed {
 /// What to do where the cluster does not take the token of this call.
 fn of_token(cause: &str) -> &'static str {
     match cause {
-        "missing" => "--token-file, FLOTILLA_TOKEN, --cert or a profile say who calls",
-        "expired" | "revoked" => "an administrator can make another one with `flotilla token create`",
-        _ => "is it a token of this cluster? --token-file, FLOTILLA_TOKEN or a profile gave it",
+        "missing" => "authenticate with --token-file, FLOTILLA_TOKEN, --cert or a profile",
+        "expired" | "revoked" => "an administrator can create a new token with `flotilla token create`",
+        _ => "check that the token from --token-file, FLOTILLA_TOKEN or the profile belongs to this cluster",
     }
 }
 
 /// What to change, where the command and the cluster do not agree on TLS.
 fn of_tls(cause: &str) -> Option<&'static str> {
     match cause {
-        "no_tls" => {
-            Some("leave out https://, --cafile and --cert; FLOTILLA_CAFILE or a profile may have them too")
+        "no_tls" => Some(
+            "to connect without TLS, remove https://, --cafile and --cert; also check FLOTILLA_CAFILE and the profile",
+        ),
+        "tls_wanted" => {
+            Some("enable TLS with --cafile FILE, using the CA that signed the node's certificate")
         }
-        "tls_wanted" => Some("--cafile FILE names the authority of its certificate, and turns TLS on"),
-        "not_trusted" => {
-            Some("--cafile FILE names the authority of its certificate: the file in tls.ca of its nodes")
-        }
+        "not_trusted" => Some(
+            "set --cafile FILE to the CA that signed the node's certificate (the file in the node's tls.ca setting)",
+        ),
         "certificate_wanted" | "certificate_refused" => {
-            Some("--cert and --cert-key name this client's certificate; `flotilla cert client` makes one")
+            Some("set a client certificate with --cert and --cert-key; `flotilla cert client` creates one")
         }
         _ => None,
     }

@@ -50,8 +50,8 @@ impl Format {
         let mut rest = text;
         while let Some(letter) = rest.chars().next() {
             if letter == '\\' {
-                let (byte, after) =
-                    escape(rest).ok_or_else(|| format!("format {text:?}: no such escape at {rest:?}"))?;
+                let (byte, after) = escape(rest)
+                    .ok_or_else(|| format!("format {text:?}: invalid escape sequence at {rest:?}"))?;
                 plain.push(byte);
                 rest = after;
                 continue;
@@ -106,7 +106,7 @@ fn field(text: &str) -> Result<(Piece, &str), String> {
     }
     let letter = text.chars().next().ok_or("ends with a single %")?;
     if !"tpokvhdexyiTKV".contains(letter) {
-        return Err(format!("%{letter} is no letter of a format"));
+        return Err(format!("%{letter} is not a valid placeholder"));
     }
     let rest = &text[1..];
     let Some(inside) = rest.strip_prefix('{') else { return Ok((Piece::Field(letter, Style::Plain), rest)) };
@@ -116,7 +116,7 @@ fn field(text: &str) -> Result<(Piece, &str), String> {
         ('k' | 'v' | 'h' | 'i', "base64") => Style::Base64,
         ('k' | 'v' | 'h' | 'i' | 't', "json") => Style::Json,
         ('d', layout) => Style::Layout(layout.to_owned()),
-        _ => return Err(format!("%{letter} takes no {{{name}}}")),
+        _ => return Err(format!("%{letter} does not support the modifier {{{name}}}")),
     };
     Ok((Piece::Field(letter, style), rest))
 }
@@ -223,7 +223,7 @@ mod tests {
             ("%q", "%q"),
             ("%", "single %"),
             ("%v{hex", "not closed"),
-            ("%p{hex}", "%p takes no"),
+            ("%p{hex}", "%p does not support"),
             ("\\q", "escape"),
         ] {
             let error = Format::parse(format).unwrap_err();

@@ -62,10 +62,10 @@ impl InputFormat {
             if let Some(after) = rest.strip_prefix('%').filter(|after| !after.starts_with('%')) {
                 let (letter, style, after) = field(after).map_err(|why| wrong(&why))?;
                 if fields.last().is_some_and(|last| last.end.is_empty()) {
-                    return Err(wrong("two fields need text between them"));
+                    return Err(wrong("adjacent fields need a delimiter between them"));
                 }
                 if fields.iter().any(|known| known.letter == letter) {
-                    return Err(wrong(&format!("%{letter} comes twice")));
+                    return Err(wrong(&format!("%{letter} appears twice")));
                 }
                 fields.push(Field { letter, style, end: Vec::new() });
                 rest = after;
@@ -74,9 +74,9 @@ impl InputFormat {
             let end = fields
                 .last_mut()
                 .map(|last| &mut last.end)
-                .ok_or_else(|| wrong("must begin with a field such as %v, or be json"))?;
+                .ok_or_else(|| wrong("must start with a field such as %v, or be json"))?;
             if letter == '\\' {
-                let (byte, after) = escape(rest).ok_or_else(|| wrong("no such escape"))?;
+                let (byte, after) = escape(rest).ok_or_else(|| wrong("invalid escape sequence"))?;
                 end.push(byte);
                 rest = after;
             } else {
@@ -86,8 +86,8 @@ impl InputFormat {
             }
         }
         match fields.last() {
-            Some(last) if last.end.is_empty() => Err(wrong("must end with text, such as \\n")),
-            None => Err(wrong("names no field")),
+            Some(last) if last.end.is_empty() => Err(wrong("must end with a delimiter, such as \\n")),
+            None => Err(wrong("contains no fields")),
             Some(Field { letter: 'v', style: Style::Plain, end }) if fields.len() == 1 && end == b"\n" => {
                 Ok(Self::default())
             }
@@ -100,7 +100,7 @@ impl InputFormat {
 fn field(text: &str) -> Result<(char, Style, &str), String> {
     let letter = text.chars().next().ok_or("ends with a single %")?;
     if !"kvidh".contains(letter) {
-        return Err(format!("%{letter} cannot be read, only %k %v %i %d %h{{json}}"));
+        return Err(format!("%{letter} is not supported in input, expected one of %k %v %i %d %h{{json}}"));
     }
     let rest = &text[1..];
     let (style, rest) = match rest.strip_prefix('{').map(|inside| inside.split_once('}')) {
@@ -109,13 +109,13 @@ fn field(text: &str) -> Result<(char, Style, &str), String> {
         Some(Some(("base64", rest))) => (Style::Base64, rest),
         Some(Some(("json", rest))) => (Style::Json, rest),
         Some(Some(("ms", rest))) if letter == 'd' => (Style::Plain, rest),
-        Some(Some((other, _))) => return Err(format!("%{letter}{{{other}}} cannot be read")),
+        Some(Some((other, _))) => return Err(format!("%{letter}{{{other}}} is not supported in input")),
         Some(None) => return Err(format!("%{letter}{{ is not closed")),
     };
     match (letter, style) {
         ('k' | 'v', _) | ('i' | 'd', Style::Plain) | ('h', Style::Json) => Ok((letter, style, rest)),
-        ('h', _) => Err("headers are read as %h{json}".to_owned()),
-        _ => Err(format!("%{letter} takes no style when read")),
+        ('h', _) => Err("headers must be specified as %h{json}".to_owned()),
+        _ => Err(format!("%{letter} does not support a modifier in input")),
     }
 }
 
@@ -201,7 +201,7 @@ fn without_return(line: &[u8], has_end: bool, windows: &mut Option<bool>) -> usi
 fn missing(field: &Field, record: &[u8]) -> String {
     let shown = String::from_utf8_lossy(&record[..record.len().min(80)]).into_owned();
     let end = String::from_utf8_lossy(&field.end).into_owned();
-    format!("there is no {end:?} behind %{} in {shown:?}", field.letter)
+    format!("missing delimiter {end:?} after %{} in {shown:?}", field.letter)
 }
 
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -257,8 +257,8 @@ impl Records {
         };
         if knew.is_none() && self.windows == Some(true) {
             self.left_out = Some(match self.left_out {
-                Some(_) => "the byte order mark at the start, and \\r before the end of each line,",
-                None => "\\r before the end of each line, as Windows writes it,",
+                Some(_) => "the byte order mark and the \\r of CRLF line endings",
+                None => "the \\r of CRLF line endings",
             });
         }
         let next = next.map_err(|why| format!("line {} of the input: {why}", self.lines + 1))?;
@@ -276,7 +276,7 @@ impl Records {
     /// Looks at the first bytes; false if more must come first.
     fn begin(&mut self, buffer: &mut BytesMut, last: bool) -> Result<bool, String> {
         if UTF16_MARKS.iter().any(|mark| buffer.starts_with(mark)) {
-            let why = "the input is text in UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`, or send its bytes with --raw";
+            let why = "the input is UTF-16 text: convert it with `iconv -f UTF-16 -t UTF-8`, or use --raw to send it unchanged";
             return Err(why.to_owned());
         }
         let mut marks = UTF16_MARKS.into_iter().chain([UTF8_MARK]);
@@ -285,7 +285,7 @@ impl Records {
         }
         if buffer.starts_with(UTF8_MARK) {
             buffer.advance(UTF8_MARK.len());
-            self.left_out = Some("the byte order mark at the start");
+            self.left_out = Some("the byte order mark");
         }
         self.begun = true;
         Ok(true)
@@ -363,10 +363,10 @@ mod tests {
     #[test]
     fn slips_are_named() {
         for (format, why) in [
-            ("%k%v\\n", "text between"),
-            ("%v", "end with text"),
-            ("x%v\\n", "begin with a field"),
-            ("%q\\n", "%q cannot be read"),
+            ("%k%v\\n", "delimiter between"),
+            ("%v", "end with a delimiter"),
+            ("x%v\\n", "start with a field"),
+            ("%q\\n", "%q is not supported in input"),
             ("", "no field"),
             ("%v,%v\\n", "twice"),
         ] {
@@ -378,7 +378,7 @@ mod tests {
     #[test]
     fn a_separator_is_looked_for_within_its_record_only() {
         let error = read("%k\\t%v\\n", "a\t1\nno tab\nb\t2\n").unwrap_err();
-        assert_eq!(error, "line 2 of the input: there is no \"\\t\" behind %k in \"no tab\"");
+        assert_eq!(error, "line 2 of the input: missing delimiter \"\\t\" after %k in \"no tab\"");
         assert!(read("%k\\t%v\\n", "a\t1\n\nno tab").unwrap_err().starts_with("line 2 "), "an empty line");
         assert!(read("%k\\t%v\\n", "a\t1\nno tab").unwrap_err().starts_with("line 2 "));
         assert!(read("%d %v\\n", "17 a\n18 b\nx c\n").unwrap_err().starts_with("line 3 "));
@@ -417,13 +417,13 @@ mod tests {
         assert!(
             read("json", "{\"value\": \"a\"}\n\n{}\n")
                 .unwrap_err()
-                .starts_with("line 3 of the input: no value")
+                .starts_with("line 3 of the input: missing value")
         );
         for (format, why) in [
             ("%h\\n", "%h{json}"),
             ("%v{xml}\\n", "%v{xml}"),
             ("%v{hex\\n", "closed"),
-            ("%d{hex}\\n", "%d takes"),
+            ("%d{hex}\\n", "%d does not support"),
         ] {
             assert!(InputFormat::parse(format).unwrap_err().contains(why), "{format}");
         }

@@ -51,7 +51,7 @@ pub fn inline(bytes: Option<&[u8]>) -> Value {
 
 /// Reads what [`inline`] gave.
 pub fn from_inline(text: &[u8]) -> Result<Option<Bytes>, String> {
-    let wrong = || format!("{:?} is not JSON text or null", String::from_utf8_lossy(text));
+    let wrong = || format!("{:?} is not a JSON string or null", String::from_utf8_lossy(text));
     match serde_json::from_slice(text).map_err(|_| wrong())? {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.into())),
@@ -91,15 +91,16 @@ pub fn to_json(record: &ConsumedRecord) -> Value {
 /// Reads a record from a line of JSON.
 pub fn from_json(line: &[u8]) -> Result<Record, String> {
     let parsed: Value = serde_json::from_slice(line).map_err(|error| {
-        let hint = if error.is_eof() { "; each line is one record, `jq -c .` makes it so" } else { "" };
-        format!("not JSON: {error}{hint}")
+        let hint =
+            if error.is_eof() { "; each record must be on one line, which `jq -c .` ensures" } else { "" };
+        format!("invalid JSON: {error}{hint}")
     })?;
     let Value::Object(mut fields) = parsed else {
-        return Err(format!("a record is an object with {READ}, this is {}", kind(&parsed)));
+        return Err(format!("expected a record object with the fields {READ}, found {}", kind(&parsed)));
     };
     // A value that was forgotten must not delete anything as a tombstone.
     if !fields.contains_key("value") {
-        return Err("no value; null stands for a tombstone".to_owned());
+        return Err("missing value; use null for a tombstone".to_owned());
     }
     let record = Record {
         key: content(&mut fields, "key", "key_encoding")?,
@@ -115,7 +116,7 @@ pub fn from_json(line: &[u8]) -> Result<Record, String> {
         parent: None,
     };
     match fields.keys().find(|name| !STORED.contains(&name.as_str())) {
-        Some(unknown) => Err(format!("{unknown:?} is no field of a record, expected {READ}")),
+        Some(unknown) => Err(format!("{unknown:?} is not a record field, expected {READ}")),
         None => Ok(record),
     }
 }
@@ -128,13 +129,13 @@ pub fn read_headers(given: Value) -> Result<Vec<Header>, String> {
             let value = content(&mut fields, "value", "encoding")?;
             match (key, value, fields.keys().next()) {
                 (_, _, Some(unknown)) => {
-                    Err(format!("{unknown:?} is no field of a header, expected key, value, encoding"))
+                    Err(format!("{unknown:?} is not a header field, expected key, value, encoding"))
                 }
                 (Some(key), Some(value), None) => Ok(Header { key, value }),
-                _ => Err("a header has a key and a value".to_owned()),
+                _ => Err("a header must have a key and a value".to_owned()),
             }
         }
-        other => Err(format!("a header is an object with key and value, this is {}", kind(&other))),
+        other => Err(format!("expected a header object with key and value, found {}", kind(&other))),
     };
     match given {
         Value::Null => Ok(Vec::new()),
@@ -143,10 +144,10 @@ pub fn read_headers(given: Value) -> Result<Vec<Header>, String> {
             .into_iter()
             .map(|(key, value)| match value {
                 Value::String(value) => Ok(Header { key, value: value.into() }),
-                other => Err(format!("header {key:?} is {}, expected text", kind(&other))),
+                other => Err(format!("header {key:?} is {}, expected a string", kind(&other))),
             })
             .collect(),
-        other => Err(format!("headers are a list, this is {}", kind(&other))),
+        other => Err(format!("expected an array or object of headers, found {}", kind(&other))),
     }
 }
 
@@ -169,7 +170,7 @@ fn optional_text(value: Option<Value>, name: &str) -> Result<Option<String>, Str
     match value {
         None | Some(Value::Null) => Ok(None),
         Some(Value::String(text)) => Ok(Some(text)),
-        Some(other) => Err(format!("{name} is {}, expected text or null", kind(&other))),
+        Some(other) => Err(format!("{name} is {}, expected a string or null", kind(&other))),
     }
 }
 
@@ -177,10 +178,10 @@ fn optional_text(value: Option<Value>, name: &str) -> Result<Option<String>, Str
 const fn kind(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
-        Value::Bool(_) => "a truth value",
+        Value::Bool(_) => "a boolean",
         Value::Number(_) => "a number",
-        Value::String(_) => "text",
-        Value::Array(_) => "a list",
+        Value::String(_) => "a string",
+        Value::Array(_) => "an array",
         Value::Object(_) => "an object",
     }
 }
@@ -256,13 +257,13 @@ pub(crate) mod tests {
     #[test]
     fn slips_are_named() {
         for (line, why) in [
-            ("{", "each line is one record"),
-            ("plain text", "not JSON"),
-            ("[]", "a list"),
-            (r#"{"key": "k"}"#, "no value"),
-            (r#"{"value": {"a": 1}}"#, "value is an object, expected text"),
+            ("{", "each record must be on one line"),
+            ("plain text", "invalid JSON"),
+            ("[]", "an array"),
+            (r#"{"key": "k"}"#, "missing value"),
+            (r#"{"value": {"a": 1}}"#, "value is an object, expected a string"),
             (r#"{"value": 5}"#, "value is a number"),
-            (r#"{"value": "v", "kye": "k"}"#, "\"kye\" is no field"),
+            (r#"{"value": "v", "kye": "k"}"#, "\"kye\" is not a record field"),
             (r#"{"value": "?", "value_encoding": "base64"}"#, "value is not base64"),
             (r#"{"value": "v", "value_encoding": "latin-1"}"#, "expected utf-8 or base64"),
             (r#"{"value": "v", "timestamp_ms": 1793527200}"#, "in seconds"),

@@ -16,24 +16,25 @@ use std::time::Duration;
 
 /// What holds for members only.
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Groups")]
+#[command(next_help_heading = "Consumer group options")]
 pub struct Membership {
-    /// As a member of this group: its members share the partitions, and what was printed is committed
+    /// Consume as a member of this group. Members share the partitions and commit the offsets of printed records
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::consumer_groups())]
     pub group: Option<String>,
-    /// A static member: one that comes back soon under this name gets its partitions back
+    /// Instance id for static membership. A member that restarts within its session timeout keeps its partitions
     #[arg(long, value_name = "NAME", requires = "group")]
     instance_id: Option<String>,
-    /// This member's rack: it gets partitions that have a replica there, where that shares them evenly
+    /// Rack of this member. Partitions with a replica in this rack are preferred, as long as the assignment stays
+    /// balanced
     #[arg(long, value_name = "NAME", requires = "group")]
     rack: Option<String>,
-    /// How partitions are assigned: uniform or range
+    /// Partition assignment strategy: uniform or range
     #[arg(long, value_name = "NAME", requires = "group")]
     assignor: Option<String>,
-    /// The topic is a regular expression for whole names, also of topics to come
+    /// Treat the topic as a regular expression that must match the whole name. Topics that are created later also match
     #[arg(long, requires = "group")]
     regex: bool,
-    /// Commit this often what was printed [default: 1s]
+    /// Interval between offset commits [default: 1s]
     #[arg(long, value_parser = crate::args::duration, value_name = "TIME", requires = "group")]
     commit_interval: Option<Duration>,
 }
@@ -45,8 +46,8 @@ fn reset(text: &str) -> Result<OffsetReset, Failed> {
         "end" => Ok(OffsetReset::Latest),
         "fail" => Ok(OffsetReset::Fail),
         _ => Err(Failed::Usage(format!(
-            "-o {text}: a group goes on where it was; without an offset it begins at start or end, or fails \
-             (fail). `flotilla group seek` moves it"
+            "-o {text}: expected start, end or fail with --group. A group resumes from its committed offsets; \
+             use `flotilla group seek` to reset them"
         ))),
     }
 }
@@ -62,7 +63,7 @@ const HINT_FIRST: Duration = Duration::from_secs(1);
 pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Result<(), Failed> {
     let writer = arguments.reading.writer()?;
     if arguments.until_end || !arguments.reading.partitions.is_empty() {
-        let message = "--until-end and --partition do not go with --group, which decides who reads what";
+        let message = "--until-end and --partition cannot be used with --group, because the group assigns the partitions";
         return Err(Failed::Usage(message.to_owned()));
     }
     let membership = &arguments.membership;
@@ -83,7 +84,7 @@ pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Resul
     builder = match (membership.regex, arguments.topics.as_slice()) {
         (false, topics) => builder.topics(topics),
         (true, [pattern]) => builder.pattern(pattern),
-        (true, _) => return Err(Failed::Usage("--regex takes one pattern".to_owned())),
+        (true, _) => return Err(Failed::Usage("--regex requires exactly one pattern".to_owned())),
     };
     if let Some(rack) = &membership.rack {
         builder = builder.rack_id(rack);
@@ -186,7 +187,8 @@ async fn hints(session: &Session, consumer: &GroupConsumer, admin: &Admin, topic
     }
     if hints.is_empty() && owned.is_empty() {
         let state = crate::groups::state_name(consumer.state());
-        hints.push(format!("no partitions: this member of group {} is {state}", consumer.group_id()));
+        hints
+            .push(format!("no partitions assigned: this member of group {} is {state}", consumer.group_id()));
     }
     hints
 }
@@ -199,8 +201,8 @@ async fn tell(group: String, events: impl futures::Stream<Item = Event>) {
     let mut events = std::pin::pin!(events);
     while let Some(event) = events.next().await {
         match event {
-            Event::Assigned(partitions) => eprintln!("group {group}: reading {}", list(&partitions)),
-            Event::Revoked(partitions) => eprintln!("group {group}: gave up {}", list(&partitions)),
+            Event::Assigned(partitions) => eprintln!("group {group}: assigned {}", list(&partitions)),
+            Event::Revoked(partitions) => eprintln!("group {group}: revoked {}", list(&partitions)),
             Event::Lost { partitions, why } => eprintln!("group {group}: lost {}: {why}", list(&partitions)),
         }
     }

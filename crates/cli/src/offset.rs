@@ -53,7 +53,8 @@ impl Point {
                 _ => number(text).map(Self::At),
             },
         };
-        point.ok_or_else(|| format!("{text:?} is not start, end, N, +N, -N or @TIME"))
+        point
+            .ok_or_else(|| format!("{text:?} is not a valid offset, expected start, end, N, +N, -N or @TIME"))
     }
 }
 
@@ -79,7 +80,9 @@ impl Span {
                 return Ok(Self { from, to: Some(to) });
             }
         }
-        Err(format!("offset {text:?} is not start, end, N, +N, -N, @TIME or FROM:TO of these"))
+        Err(format!(
+            "{text:?} is not a valid offset, expected start, end, N, +N, -N, @TIME or a range FROM:TO"
+        ))
     }
 }
 
@@ -93,7 +96,7 @@ pub fn time(text: &str, now: TimestampMs) -> Result<TimestampMs, String> {
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if is_number && text.len() == 8 {
         let (year, month, day) = (&text[..4], &text[4..6], &text[6..]);
-        return Err(format!("{text:?} is no time; a date is written {year}-{month}-{day}"));
+        return Err(format!("{text:?} is not a valid time; write a date as {year}-{month}-{day}"));
     }
     if is_number {
         return unix_ms(text);
@@ -105,7 +108,7 @@ pub fn time(text: &str, now: TimestampMs) -> Result<TimestampMs, String> {
         Err(error) => Err(error),
     };
     parsed.map(jiff::Timestamp::as_millisecond).map_err(|_| {
-        format!("{text:?} is not a time such as 2026-11-01T10:00Z, 2026-11-01, 1762000000000 or -1h")
+        format!("{text:?} is not a valid time, expected a value such as 2026-11-01T10:00Z, 2026-11-01, 1762000000000 or -1h")
     })
 }
 
@@ -206,7 +209,7 @@ mod tests {
             let why = Span::parse(text, NOW).unwrap_err();
             assert!(why.ends_with(&format!("expected Unix milliseconds: {right}")), "{why}");
         }
-        assert!(Span::parse("@20261101", NOW).unwrap_err().ends_with("a date is written 2026-11-01"));
+        assert!(Span::parse("@20261101", NOW).unwrap_err().ends_with("write a date as 2026-11-01"));
         assert_eq!(unix_ms("0"), Ok(0));
         assert!(unix_ms("x").is_err() && unix_ms("").is_err());
     }

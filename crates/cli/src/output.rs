@@ -9,20 +9,20 @@ use std::io::Write;
 /// How an answer is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// Columns, the telling ones
+    /// Table with the main columns
     #[default]
     Table,
-    /// Columns, all of them
+    /// Table with all columns
     Wide,
-    /// One JSON value
+    /// A single JSON value
     Json,
     /// One JSON value per line
     Jsonl,
     /// YAML
     Yaml,
-    /// Comma-separated, with a header, all columns
+    /// CSV with a header row and all columns
     Csv,
-    /// The shape of the answer instead of the answer
+    /// Describe the output fields instead of running the command
     Help,
 }
 
@@ -100,7 +100,7 @@ fn help(shape: &Shape) -> String {
     let width = shape.columns.iter().map(|column| column.field.len()).max().unwrap_or(0);
     let mut text = format!("Each item is {}:\n", shape.what);
     for Column { field, about, wide } in shape.columns {
-        let note = if *wide { " (not in the narrow table)" } else { "" };
+        let note = if *wide { " (omitted by -o table)" } else { "" };
         text.push_str(&format!("  {field:width$}  {about}{note}\n"));
     }
     text

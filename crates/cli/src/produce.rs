@@ -28,72 +28,84 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// What `-h` says at its end.
-const FORMATS: &str = "Formats: %k key, %v value, %i message id, %d Unix milliseconds, %h{json} headers, each up to the \
-    text that follows it. Keys and values take {hex}, {base64}, {json}: %k{json} keeps an absent key (null) apart from \
-    an empty one.\n\
-    json reads what `flotilla consume --output jsonl` prints, one record a line, with keys, headers, times and message \
-    ids: flotilla consume a --until-end --output jsonl | flotilla produce b -f json";
+const FORMATS: &str = "Input format placeholders:
+  %k  key           %i  message id    %h{json}  headers
+  %v  value         %d  timestamp in Unix milliseconds
+
+Each field extends to the delimiter that follows it in the format. Keys and values accept the modifiers {hex}, \
+{base64} and {json}. %k{json} distinguishes a null key from an empty key.
+
+The format json reads the output of `flotilla consume --output jsonl`: one record per line, including its key, \
+headers, timestamp and message id.
+
+Examples:
+  echo hello | flotilla produce orders
+  # Read tab-separated keys and values from a file
+  flotilla produce orders -i orders.tsv -f '%k\\t%v\\n'
+  # Copy one topic to another
+  flotilla consume orders --until-end --output jsonl | flotilla produce backup -f json";
 
 /// `flotilla produce`.
 #[derive(Debug, Args)]
 #[command(after_help = FORMATS)]
 pub struct Arguments {
-    /// The topic
+    /// Topic to produce to
     #[arg(add = crate::completion::topics())]
     topic: String,
-    /// Read this file instead of stdin
+    /// Read records from this file instead of stdin
     #[arg(short = 'i', long, value_name = "FILE")]
     input: Option<PathBuf>,
-    /// How a record is written in the input, such as '%k\\t%v\\n', or json; see below (else each line is a value)
+    /// Input format: a format string such as '%k\t%v\n', or json; see below [default: one value per line]
     #[arg(short = 'f', long, value_name = "FORMAT", allow_hyphen_values = true)]
     format: Option<String>,
-    /// Byte for byte: else a byte order mark at the start, and \r where lines end in \r\n, are no part of records
+    /// Keep the input bytes unchanged. By default, a leading byte order mark and the \r of CRLF line endings are
+    /// removed
     #[arg(long)]
     raw: bool,
-    /// A key for every record
+    /// Key to set on every record
     #[arg(short = 'k', long, allow_hyphen_values = true)]
     key: Option<String>,
-    /// A header for every record
+    /// Header to add to every record. Can be repeated
     #[arg(short = 'H', long = "header", value_parser = pair, value_name = "KEY=VALUE", allow_hyphen_values = true)]
     headers: Vec<(String, String)>,
-    /// Send to this partition (else by key, or evenly)
+    /// Partition to produce to [default: chosen by key; records without a key are spread evenly]
     #[arg(short = 'p', long)]
     partition: Option<u32>,
-    /// The hash that chooses a key's partition; crc32 as clients built on librdkafka have it
+    /// Hash function that maps keys to partitions
     #[arg(long, value_enum, ignore_case = true, default_value_t, value_name = "HASH")]
     partitioner: PartitionerName,
-    /// An empty value is a tombstone
+    /// Produce empty values as tombstones (null values)
     #[arg(long)]
     tombstone: bool,
-    /// How batches are compressed
+    /// Compression codec for batches
     #[arg(short = 'z', long, value_enum, ignore_case = true, default_value_t)]
     compression: CompressionName,
-    /// How long a batch waits for more records
+    /// Time that a batch waits for more records
     #[arg(long, value_parser = duration, default_value = "5ms", value_name = "TIME")]
     linger: Duration,
-    /// A batch is closed at this size
+    /// Maximum batch size in bytes
     #[arg(long, value_parser = size, default_value = "512KiB", value_name = "SIZE")]
     batch_bytes: ByteSize,
-    /// A record that is not acknowledged after this fails
+    /// Fail a record that is not acknowledged within this time
     #[arg(long, value_parser = duration, default_value = "120s", value_name = "TIME")]
     delivery_timeout: Duration,
-    /// In transactions under this id: readers see all of one or nothing. A new producer with the same id fences the old
-    /// one
-    #[arg(long, value_name = "ID", help_heading = "Transactions")]
+    /// Produce in transactions with this transactional id. Consumers see all records of a transaction or none. A new
+    /// producer with the same id fences the previous one
+    #[arg(long, value_name = "ID", help_heading = "Transaction options")]
     transactional_id: Option<String>,
-    /// Commit this often (else once, at the end of the input)
-    #[arg(long, value_parser = duration, value_name = "TIME", requires = "transactional_id", help_heading = "Transactions")]
+    /// Interval between commits [default: commit once, at the end of the input]
+    #[arg(long, value_parser = duration, value_name = "TIME", requires = "transactional_id", help_heading = "Transaction options")]
     commit_every: Option<Duration>,
-    /// The cluster aborts a transaction that is open for longer [default: 60s]
-    #[arg(long, value_parser = duration, value_name = "TIME", requires = "transactional_id", help_heading = "Transactions")]
+    /// Time after which the cluster aborts an open transaction [default: 60s]
+    #[arg(long, value_parser = duration, value_name = "TIME", requires = "transactional_id", help_heading = "Transaction options")]
     transaction_timeout: Option<Duration>,
-    /// Workers of queues get a record this long after it was sent; consumers read it at once
-    #[arg(long, value_parser = duration, value_name = "TIME", help_heading = "Queues")]
+    /// Delay delivery to queue workers by this duration. Consumers can read the record immediately
+    #[arg(long, value_parser = duration, value_name = "TIME", help_heading = "Queue options")]
     deliver_after: Option<Duration>,
-    /// A record that no worker was given by then becomes a dead letter
-    #[arg(long, value_parser = duration, value_name = "TIME", help_heading = "Queues")]
+    /// Dead-letter a record that is not delivered to a worker within this time
+    #[arg(long, value_parser = duration, value_name = "TIME", help_heading = "Queue options")]
     expire_after: Option<Duration>,
-    /// Print partition, tab, offset of each record, in the order of the input
+    /// Print the partition and offset of each record, tab-separated and in input order
     #[arg(long)]
     print_deliveries: bool,
     #[command(flatten)]
@@ -104,22 +116,22 @@ pub struct Arguments {
 /// A compression on the command line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum CompressionName {
-    /// As it is
+    /// No compression
     None,
-    /// LZ4, fast
+    /// LZ4, optimized for speed
     #[default]
     Lz4,
-    /// Zstandard, small
+    /// Zstandard, optimized for size
     Zstd,
 }
 
 /// A partitioner on the command line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum PartitionerName {
-    /// As Kafka's clients in Java
+    /// Compatible with Kafka's Java client
     #[default]
     Murmur2,
-    /// As librdkafka
+    /// Compatible with librdkafka
     Crc32,
 }
 
@@ -143,15 +155,15 @@ impl From<CompressionName> for Compression {
 }
 
 const SUMMARY: Shape = Shape {
-    what: "what was produced (a table is printed only if -o asks for one)",
+    what: "a summary of the produced records (not printed with the default -o table)",
     columns: &[
-        Column::new("topic", "where to"),
-        Column::new("records", "how many were acknowledged"),
-        Column::new("bytes", "bytes of their keys and values"),
-        Column::new("duplicates", "how many were stored already"),
-        Column::new("transactions", "how many were committed, absent = none were asked for"),
-        Column::new("elapsed_ms", "how long it took"),
-        Column::wide("partitions", "by partition: records, first and last offset"),
+        Column::new("topic", "topic name"),
+        Column::new("records", "number of acknowledged records"),
+        Column::new("bytes", "total size of their keys and values"),
+        Column::new("duplicates", "number of records that were already stored"),
+        Column::new("transactions", "number of committed transactions; empty without --transactional-id"),
+        Column::new("elapsed_ms", "elapsed time in milliseconds"),
+        Column::wide("partitions", "record count, first offset and last offset of each partition"),
     ],
 };
 
@@ -214,7 +226,7 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
     };
     let stored = sending.summary.records;
     let ended = ended.map_err(|failed| match failed {
-        Failed::Input(why) => Failed::Input(format!("{why} (records before it: {stored} stored)")),
+        Failed::Input(why) => Failed::Input(format!("{why} ({stored} earlier records were stored)")),
         other => other,
     });
     sending.progress.records = sending.summary.records;
@@ -449,7 +461,7 @@ impl Sending {
     async fn take(&mut self, outlet: Outlet<'_>, last: bool) -> Result<(), Failed> {
         while let Some(record) = self.records.next(&mut self.buffer, last).map_err(Failed::Input)? {
             if let Some(what) = self.records.left_out().filter(|_| self.progress.is_shown()) {
-                eprintln!("{what} is no part of records; --raw keeps it");
+                eprintln!("removing {what} from the input; use --raw to keep the input unchanged");
             }
             self.send(outlet, record).await?;
         }

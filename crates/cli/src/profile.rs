@@ -28,30 +28,33 @@ use std::path::{Path, PathBuf};
 /// `flotilla profile`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// All profiles
+    /// List profiles
     List {
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Make a profile the current one
+    /// Switch the current profile
     Use {
-        /// Its name
+        /// Profile name
         name: String,
     },
-    /// Make or change a profile, with what --endpoints, --token-file, --cafile, --cert, --cert-key, --otlp and --trace-ratio say
+    /// Create or update a profile
+    ///
+    /// The profile stores the values of the global options --endpoints, --token-file, --cafile, --cert, --cert-key,
+    /// --otlp and --trace-ratio.
     Create {
-        /// Its name
+        /// Profile name
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
-        /// Jaeger's query API, which `flotilla trace` then asks: http://host:16686 ('' = none)
+        /// URL of the Jaeger query API for `flotilla trace`, such as http://host:16686. An empty value removes it
         #[arg(long, value_name = "URL")]
         jaeger: Option<String>,
-        /// Make it the current one
+        /// Also switch to this profile
         #[arg(long)]
         r#use: bool,
     },
-    /// The profile in use
+    /// Show the active profile
     Current {
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
@@ -114,7 +117,7 @@ pub struct Profile {
 /// A list, or text as the flag takes it: `"a:7401,b:7401"`.
 fn endpoints<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
-    #[serde(untagged, expecting = "endpoints are no list of host:port")]
+    #[serde(untagged, expecting = "endpoints must be a list of host:port")]
     enum Typed {
         Text(String),
         List(Vec<String>),
@@ -129,8 +132,11 @@ impl Profiles {
     fn path() -> Result<PathBuf, Failed> {
         let directory = std::env::var_os("XDG_CONFIG_HOME").filter(|d| !d.is_empty()).map(PathBuf::from);
         let directory = directory.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".config")));
-        let directory =
-            directory.ok_or_else(|| Failed::Other("HOME is not set, so there are no profiles".to_owned()))?;
+        let directory = directory.ok_or_else(|| {
+            Failed::Other(
+                "cannot locate the profile file: neither XDG_CONFIG_HOME nor HOME is set".to_owned(),
+            )
+        })?;
         Ok(directory.join("flotilla").join("config.toml"))
     }
 
@@ -179,16 +185,16 @@ impl Profiles {
 const SHAPE: Shape = Shape {
     what: "a profile",
     columns: &[
-        Column::new("name", "its name"),
-        Column::new("current", "whether it is the one in use"),
-        Column::new("endpoints", "nodes to begin with"),
-        Column::wide("token_file", "the file with the token that says who calls, absent = none"),
+        Column::new("name", "profile name"),
+        Column::new("current", "whether this is the current profile"),
+        Column::new("endpoints", "bootstrap nodes"),
+        Column::wide("token_file", "file containing the bearer token; empty if none is set"),
         Column::wide(
             "cafile",
-            "the authorities that a node's certificate may be of, absent = no TLS, or the machine's",
+            "CA file that verifies node certificates; empty without TLS or with the system's CAs",
         ),
-        Column::wide("cert", "this client's certificate"),
-        Column::wide("jaeger", "Jaeger's query API, absent = traces are asked for at the nodes"),
+        Column::wide("cert", "client certificate file"),
+        Column::wide("jaeger", "URL of the Jaeger query API; empty if traces are read from the nodes"),
     ],
 };
 
@@ -210,7 +216,7 @@ pub fn run(session: &Session, command: Command) -> Result<(), Failed> {
         ),
         Command::Current { output } => {
             let name = session.profile_name().map(str::to_owned).or(all.current.clone());
-            let name = name.ok_or_else(|| Failed::NotFound("no profile is in use".to_owned()))?;
+            let name = name.ok_or_else(|| Failed::NotFound("no profile is active".to_owned()))?;
             let profile = all.chosen(Some(&name))?.unwrap_or_default();
             crate::output::print_one(output.output, &SHAPE, row(&all, &name, &profile))
         }
@@ -294,7 +300,7 @@ mod tests {
         let profile: Profile = toml::from_str("cafile = \"ca.crt\"").unwrap();
         assert_eq!(profile.endpoints, Vec::<String>::new());
         let refused = toml::from_str::<Profile>("endpoints = 7401").unwrap_err().to_string();
-        assert!(refused.contains("no list of host:port"), "{refused}");
+        assert!(refused.contains("must be a list of host:port"), "{refused}");
     }
 
     #[test]

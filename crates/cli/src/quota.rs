@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 /// `flotilla quota`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Set how much a principal may use a second, on each node. What is not named has no limit
+    /// Set a principal's rate limits, which apply per node. Omitted limits are unlimited
     #[command(after_help = SET_EXAMPLES)]
     Set {
-        /// Who: the principal of a token or certificate, or '*' for each that has no quota of its own
+        /// Principal of a token or certificate, or '*' for every principal without its own quota
         principal: String,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
@@ -24,7 +24,7 @@ pub enum Command {
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Quotas
+    /// List quotas
     List {
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
@@ -32,7 +32,7 @@ pub enum Command {
     },
     /// Remove a principal's quota
     Remove {
-        /// Who
+        /// Principal whose quota to remove
         principal: String,
     },
 }
@@ -45,13 +45,13 @@ const SET_EXAMPLES: &str = "Examples:
 #[derive(Clone, Copy, Debug, Args)]
 #[group(required = true, multiple = true)]
 pub struct Limits {
-    /// Bytes of records that it sends: 10MiB
+    /// Maximum bytes produced per second, such as 10MiB
     #[arg(long, value_parser = size, value_name = "SIZE")]
     produce: Option<ByteSize>,
-    /// Bytes of records that it reads: 50MiB
+    /// Maximum bytes fetched per second, such as 50MiB
     #[arg(long, value_parser = size, value_name = "SIZE")]
     fetch: Option<ByteSize>,
-    /// Calls, and batches of records
+    /// Maximum requests per second. Each produced batch counts as a request
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
     requests: Option<u32>,
 }
@@ -70,7 +70,7 @@ impl Limits {
 fn size(text: &str) -> Result<ByteSize, String> {
     let size: ByteSize = text.parse()?;
     if size.0 == 0 {
-        Err("expected more; `flotilla quota remove` removes a quota".to_owned())
+        Err("expected a size greater than 0; use `flotilla quota remove` to remove a quota".to_owned())
     } else {
         Ok(size)
     }
@@ -87,12 +87,15 @@ impl Command {
 }
 
 const QUOTA: Shape = Shape {
-    what: "a quota: what a principal may use a second, on each node",
+    what: "a principal's quota, which applies per node",
     columns: &[
-        Column::new("principal", "who, * = each that has no quota of its own"),
-        Column::new("produce_bytes_per_second", "bytes of records that it sends, absent = no limit"),
-        Column::new("fetch_bytes_per_second", "bytes of records that it reads, absent = no limit"),
-        Column::new("requests_per_second", "calls, and batches of records, absent = no limit"),
+        Column::new("principal", "principal name, or * for every principal without its own quota"),
+        Column::new("produce_bytes_per_second", "maximum bytes produced per second; empty if unlimited"),
+        Column::new("fetch_bytes_per_second", "maximum bytes fetched per second; empty if unlimited"),
+        Column::new(
+            "requests_per_second",
+            "maximum requests and produced batches per second; empty if unlimited",
+        ),
     ],
 };
 
@@ -124,7 +127,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         }
         Command::Remove { principal } => {
             if !admin.quotas().await?.iter().any(|(name, _)| *name == principal) {
-                return Err(Failed::NotFound(format!("{principal} has no quota of its own")));
+                return Err(Failed::NotFound(format!("no quota is set for principal {principal}")));
             }
             Ok(admin.set_quota(&principal, Quota::default()).await?)
         }

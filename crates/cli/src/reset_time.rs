@@ -13,7 +13,7 @@ use std::time::Duration;
 /// `flotilla cluster reset-time`.
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// List the logs that are ahead, and change nothing
+    /// List the logs that are ahead of the cluster time without resetting them
     #[arg(long)]
     dry_run: bool,
     /// Do not prompt for confirmation
@@ -26,7 +26,7 @@ pub struct Arguments {
 const LOG: Shape = Shape {
     what: "a log whose time was ahead",
     columns: &[
-        Column::new("log", "a partition or a coordinator"),
+        Column::new("log", "partition or coordinator that owns the log"),
         Column::new("ahead", "how far its time was ahead of the cluster time"),
     ],
 };

@@ -93,7 +93,7 @@ impl Session {
         for setting in &self.global.set {
             let (key, value) = pair(setting).map_err(|why| Failed::Usage(format!("-X {why}")))?;
             if !SETTINGS.split(", ").any(|known| known == key) {
-                let why = format!("-X {key}: no such setting, expected one of {SETTINGS}");
+                let why = format!("-X {key}: unknown setting, expected one of {SETTINGS}");
                 return Err(Failed::Usage(why));
             }
             if key == wanted {
@@ -165,7 +165,7 @@ impl Session {
     pub fn traces(&self) -> Result<(Option<String>, Option<f64>), Failed> {
         let share = |text: &str| match text.trim().parse::<f64>() {
             Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
-            _ => Err(format!("{text:?} is no share, expected 0 to 1")),
+            _ => Err(format!("{text:?} is not a valid ratio, expected 0 to 1")),
         };
         let typed = self.set("otlp")?.or_else(|| self.global.otlp.clone());
         let variable = self.environment.get("FLOTILLA_OTLP").map(str::to_owned);
@@ -176,7 +176,7 @@ impl Session {
         let variable = self.environment.parse("FLOTILLA_TRACE_RATIO", share)?;
         let ratio = self.setting(typed, variable, |profile| profile.trace_ratio)?;
         if let Some(odd) = ratio.filter(|ratio| !(0.0..=1.0).contains(ratio)) {
-            return Err(Failed::Usage(format!("trace ratio {odd} is no share, expected 0 to 1")));
+            return Err(Failed::Usage(format!("trace ratio {odd} is not a valid ratio, expected 0 to 1")));
         }
         Ok((otlp.filter(|endpoint| !endpoint.is_empty()), ratio))
     }
@@ -286,7 +286,7 @@ fn warn_of_plain_text(endpoints: &[String]) {
     let has_tls = |typed: &String| endpoint::parse(typed).is_ok_and(|(_, tls)| tls);
     if !endpoints.iter().any(has_tls) && !endpoints.iter().all(|typed| endpoint::is_loopback(typed)) {
         ONCE.call_once(|| {
-            eprintln!("warning: the token goes over the network without TLS: others can read it");
+            eprintln!("warning: the token is sent without TLS and can be intercepted");
         });
     }
 }

@@ -16,55 +16,61 @@ use std::time::Duration;
 /// `flotilla token`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Make a token for a principal, and print it: the cluster keeps only its hash
+    /// Create a token for a principal and print it
+    ///
+    /// The cluster stores only a hash of the token, so it cannot be shown again.
     #[command(after_help = CREATE_EXAMPLES)]
     Create {
-        /// Who will call with it, such as billing
+        /// Principal that the token authenticates, such as billing
         principal: String,
-        /// How long it is valid: 90d (else until it is revoked)
+        /// Lifetime of the token, such as 90d [default: valid until revoked]
         #[arg(long, value_parser = duration, value_name = "TIME")]
         lifetime: Option<Duration>,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Tokens, without their secrets; those that have ended for another 30 days
+    /// List tokens without their secrets
+    ///
+    /// Expired and revoked tokens remain in the list for 30 days.
     List {
-        /// Only those of this principal
+        /// List only the tokens of this principal
         #[arg(long, value_name = "NAME")]
         principal: Option<String>,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Make a token that replaces another one, and print it
+    /// Replace a token with a new one and print the new token
     Rotate {
-        /// The old token's id
+        /// Id of the token to replace
         token_id: String,
-        /// How long the old token stays valid, so that programs can change over
+        /// Time that the old token remains valid, so that clients can switch to the new one
         #[arg(long, value_parser = duration, value_name = "TIME", default_value = "1d")]
         overlap: Duration,
-        /// How long the new one is valid: 90d (else as long as the old one was)
+        /// Lifetime of the new token, such as 90d [default: the lifetime of the old token]
         #[arg(long, value_parser = duration, value_name = "TIME")]
         lifetime: Option<Duration>,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// End a token at once
+    /// Revoke a token immediately
     Revoke {
-        /// Its id
+        /// Id of the token to revoke
         token_id: String,
-        /// Do not ask
+        /// Do not prompt for confirmation
         #[arg(long)]
         yes: bool,
     },
-    /// Print a token for auth.admin_token_file of new nodes, without asking a cluster
+    /// Generate a token for the auth.admin_token_file of new nodes, without contacting a cluster
     Generate,
 }
 
 const CREATE_EXAMPLES: &str = "Examples:
-  (umask 077; flotilla token create billing > billing.token)   a file that only you can read
+  # Save a new token in a file that only you can read
+  (umask 077; flotilla token create billing > billing.token)
+  # Authenticate with the token
   flotilla topic list --token-file billing.token";
 
 impl Command {
@@ -79,12 +85,13 @@ impl Command {
     }
 }
 
-const ID: Column = Column::new("token_id", "part of the token's text, not secret");
-const PRINCIPAL: Column = Column::new("principal", "who calls with it");
-const CREATED: Column = Column::new("create_time", "when it was made");
-const EXPIRES: Column = Column::new("expire_time", "when it ends, absent = when it is revoked");
-const REVOKED: Column = Column::new("revoke_time", "when it was revoked, or will be: rotated");
-const SECRET: Column = Column::new("secret", "the whole token, and all that the narrow table has");
+const ID: Column = Column::new("token_id", "token id, which is the public part of the token");
+const PRINCIPAL: Column = Column::new("principal", "principal that the token authenticates");
+const CREATED: Column = Column::new("create_time", "creation time");
+const EXPIRES: Column = Column::new("expire_time", "expiry time; empty if the token is valid until revoked");
+const REVOKED: Column =
+    Column::new("revoke_time", "revocation time, which is in the future during a rotation's overlap");
+const SECRET: Column = Column::new("secret", "the complete token; -o table prints only this field");
 
 const TOKEN: Shape = Shape { what: "a token", columns: &[ID, PRINCIPAL, CREATED, EXPIRES, REVOKED] };
 const NEW: Shape = Shape { what: "a new token", columns: &[ID, PRINCIPAL, CREATED, EXPIRES, SECRET] };
@@ -104,9 +111,9 @@ fn id(typed: &str) -> Result<String, Failed> {
     let typed = typed.trim();
     let id = TokenId::parse(typed).or_else(|| Token::parse(typed).map(|token| token.id()));
     id.map(|id| id.to_string()).ok_or_else(|| {
-        let shown = if typed.len() > 20 { "this".to_owned() } else { format!("{typed:?}") };
-        let expected = "expected 16 hex digits; `flotilla token list` shows them";
-        Failed::Usage(format!("{shown} is no token id, {expected}"))
+        let shown = if typed.len() > 20 { "the value".to_owned() } else { format!("{typed:?}") };
+        let expected = "expected 16 hex digits; `flotilla token list` shows the ids";
+        Failed::Usage(format!("{shown} is not a valid token id, {expected}"))
     })
 }
 
@@ -127,7 +134,7 @@ fn print_secret(secret: &str) -> Result<(), Failed> {
 /// Says which nodes do not know of a change that takes something away.
 pub(crate) fn warn_of(unreached: &[NodeId]) {
     for node in unreached {
-        eprintln!("warning: node {node} could not be told, and goes by the old state until it is reached");
+        eprintln!("warning: node {node} is unreachable and applies the old access rules until it reconnects");
     }
 }
 
@@ -153,7 +160,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         }
         Command::Revoke { token_id, yes } => {
             let token_id = id(&token_id)?;
-            confirm(&format!("end token {token_id} at once"), yes)?;
+            confirm(&format!("revoke token {token_id} immediately"), yes)?;
             let (_, unreached) = session.client().await?.admin().revoke_token(&token_id).await?;
             warn_of(&unreached);
             Ok(())
@@ -172,7 +179,7 @@ mod tests {
         for typed in [token.id().to_string(), format!(" {}\n", token.reveal())] {
             assert_eq!(id(&typed).unwrap(), token.id().to_string());
         }
-        assert!(id("billing").unwrap_err().to_string().starts_with("\"billing\" is no token id"));
+        assert!(id("billing").unwrap_err().to_string().starts_with("\"billing\" is not a valid token id"));
         let cut = &token.reveal()[..60];
         assert!(!id(cut).unwrap_err().to_string().contains(&cut[..20]));
     }

@@ -19,18 +19,18 @@ use std::time::Duration;
 /// `flotilla topic`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// All topics
+    /// List topics
     List {
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// One topic
+    /// Describe a topic
     Describe {
-        /// Its name
+        /// Topic name
         #[arg(add = crate::completion::topics())]
         topic: String,
-        /// Its partitions instead of its settings
+        /// List the topic's partitions instead of its settings
         #[arg(short = 'p', long)]
         partitions: bool,
         #[command(flatten)]
@@ -39,47 +39,47 @@ pub enum Command {
     },
     /// Create a topic
     Create(CreateArguments),
-    /// Change a topic's settings, labels or number of partitions
+    /// Update a topic's settings, labels or partition count
     Update(UpdateArguments),
-    /// Delete a topic with all its records
+    /// Delete a topic and all of its records
     Delete {
-        /// Its name
+        /// Topic name
         #[arg(add = crate::completion::topics())]
         topic: String,
-        /// Do not ask
+        /// Do not prompt for confirmation
         #[arg(long)]
         yes: bool,
-        /// It is fine if there is no such topic
+        /// Do not fail if the topic does not exist
         #[arg(long)]
         if_exists: bool,
     },
-    /// Where each partition starts and ends, or was at some time
+    /// Show the start and end offsets of each partition, or look up offsets by time
     Offsets {
-        /// The topic
+        /// Topic name
         #[arg(add = crate::completion::topics())]
         topic: String,
-        /// Also the first record that the log took at or after this time: 2026-11-01T10:00Z, -1h
+        /// Also show the offset of the first record appended at or after this time, such as 2026-11-01T10:00Z or -1h
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
         at: Option<String>,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Remove records below an offset
+    /// Delete the records before an offset
     Trim {
-        /// The topic
+        /// Topic name
         #[arg(add = crate::completion::topics())]
         topic: String,
-        /// The first offset to keep: end, N, -N, @TIME
+        /// First offset to keep: end, N, -N (N records before the end) or @TIME
         #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
         before: String,
-        /// Only these partitions
+        /// Trim only these partitions (comma-separated)
         #[arg(short = 'p', long = "partition", value_delimiter = ',', value_name = "N")]
         partitions: Vec<u32>,
-        /// Do not ask
+        /// Do not prompt for confirmation
         #[arg(long)]
         yes: bool,
-        /// Say what would be removed, and remove nothing
+        /// Print the new start offsets without deleting records
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
@@ -91,23 +91,23 @@ pub enum Command {
 /// `flotilla topic create`.
 #[derive(Debug, Args)]
 pub struct CreateArguments {
-    /// Its name: 1 to 249 of A-Z a-z 0-9 . _ -
+    /// Topic name: 1 to 249 characters from A-Z, a-z, 0-9, '.', '_' and '-'
     topic: String,
-    /// How many partitions
+    /// Number of partitions
     #[arg(short = 'p', long, default_value_t = 1)]
     partitions: u32,
-    /// How many replicas of each (0 = the cluster's default)
+    /// Number of replicas per partition; 0 uses the cluster's default
     #[arg(short = 'r', long, default_value_t = 0)]
     replication_factor: u32,
     #[command(flatten)]
     settings: Settings,
-    /// A label
+    /// Label to set on the topic. Can be repeated
     #[arg(long = "label", value_parser = pair, value_name = "KEY=VALUE")]
     labels: Vec<(String, String)>,
-    /// It is fine if the topic is there already
+    /// Do not fail if the topic already exists
     #[arg(long)]
     if_not_exists: bool,
-    /// Check, and make nothing
+    /// Validate the request without creating the topic
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -117,21 +117,22 @@ pub struct CreateArguments {
 /// `flotilla topic update`.
 #[derive(Debug, Args)]
 pub struct UpdateArguments {
-    /// Its name
+    /// Topic name
     #[arg(add = crate::completion::topics())]
     topic: String,
-    /// New number of partitions; it only grows, and keys move
+    /// New number of partitions. The count can only increase, and increasing it maps keys to different partitions
     #[arg(short = 'p', long)]
     partitions: Option<u32>,
     #[command(flatten)]
     settings: Settings,
-    /// The labels, all of them
+    /// Label to set. Can be repeated. The given labels replace all existing labels
     #[arg(long = "label", value_parser = pair, value_name = "KEY=VALUE")]
     labels: Vec<(String, String)>,
-    /// Back to the default: retention, retention_bytes, max_batch_bytes, dedup_window
+    /// Reset these settings to their defaults (comma-separated): retention, retention_bytes, max_batch_bytes,
+    /// dedup_window
     #[arg(long, value_delimiter = ',', value_name = "SETTING")]
     unset: Vec<String>,
-    /// Check, and change nothing
+    /// Validate the request without updating the topic
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -141,16 +142,16 @@ pub struct UpdateArguments {
 /// A topic's settings on the command line.
 #[derive(Debug, Args)]
 struct Settings {
-    /// How long records are kept: 7d, 12h, unlimited
+    /// Retention time, such as 7d, 12h or unlimited
     #[arg(long, value_parser = retention, value_name = "TIME", allow_hyphen_values = true)]
     retention: Option<Retention>,
-    /// How many bytes are kept per partition: 10GiB, unlimited
+    /// Retention size per partition, such as 10GiB or unlimited
     #[arg(long, value_parser = bytes_kept, value_name = "SIZE", allow_hyphen_values = true)]
     retention_bytes: Option<BytesKept>,
-    /// The largest batch: 1KiB to 8MiB
+    /// Maximum batch size, from 1KiB to 8MiB
     #[arg(long, value_parser = size, value_name = "SIZE")]
     max_batch_bytes: Option<ByteSize>,
-    /// How long message ids are remembered: 10m
+    /// Time window in which records are deduplicated by message id, such as 10m
     #[arg(long, value_parser = duration, value_name = "TIME")]
     dedup_window: Option<Duration>,
 }
@@ -173,16 +174,16 @@ impl Command {
 const TOPIC: Shape = Shape {
     what: "a topic",
     columns: &[
-        Column::new("topic", "its name"),
-        Column::new("partition_count", "how many partitions it has"),
-        Column::new("replication_factor", "how many replicas each should have"),
-        Column::new("config.retention", "how long records are kept"),
-        Column::new("config.retention_bytes", "bytes kept per partition, absent = no limit"),
-        Column::wide("config.max_batch_bytes", "the largest batch"),
-        Column::wide("config.dedup_window", "how long message ids are remembered, absent = not at all"),
-        Column::wide("labels", "for people and programs"),
-        Column::wide("topic_id", "the topic's id; a topic made again has another"),
-        Column::new("create_time", "when it was made"),
+        Column::new("topic", "topic name"),
+        Column::new("partition_count", "number of partitions"),
+        Column::new("replication_factor", "configured number of replicas per partition"),
+        Column::new("config.retention", "retention time"),
+        Column::new("config.retention_bytes", "retention size per partition; empty if unlimited"),
+        Column::wide("config.max_batch_bytes", "maximum batch size"),
+        Column::wide("config.dedup_window", "deduplication window for message ids; empty if disabled"),
+        Column::wide("labels", "user-defined labels"),
+        Column::wide("topic_id", "unique id, which changes if the topic is recreated"),
+        Column::new("create_time", "creation time"),
     ],
 };
 
@@ -190,42 +191,42 @@ const TOPIC: Shape = Shape {
 pub(crate) const PARTITION: Shape = Shape {
     what: "a partition",
     columns: &[
-        Column::new("topic", "its topic"),
-        Column::new("partition", "its place in the topic"),
-        Column::new("leader_node_id", "the leader, 0 = none now"),
-        Column::new("leader_epoch", "the leadership"),
-        Column::new("replica_node_ids", "where it is"),
-        Column::new("offline_node_ids", "replicas that do not answer"),
-        Column::new("log_start_offset", "the first offset kept"),
-        Column::new("high_watermark", "the end of what readers see"),
-        Column::wide("last_stable_offset", "the end of what committed-only readers see"),
-        Column::wide("log_end_offset", "the end of what the leader has"),
-        Column::wide("size_bytes", "bytes kept"),
+        Column::new("topic", "topic name"),
+        Column::new("partition", "partition number"),
+        Column::new("leader_node_id", "node id of the leader; 0 if there is no leader"),
+        Column::new("leader_epoch", "Raft term of the current leader"),
+        Column::new("replica_node_ids", "nodes that host a replica"),
+        Column::new("offline_node_ids", "nodes whose replica is unreachable"),
+        Column::new("log_start_offset", "earliest retained offset"),
+        Column::new("high_watermark", "end offset of the records that consumers can read"),
+        Column::wide("last_stable_offset", "end offset for read-committed consumers"),
+        Column::wide("log_end_offset", "end offset of the leader's log"),
+        Column::wide("size_bytes", "size of the retained records"),
     ],
 };
 
 const OFFSETS: Shape = Shape {
     what: "a partition's offsets",
     columns: &[
-        Column::new("topic", "the topic"),
-        Column::new("partition", "the partition"),
-        Column::new("log_start_offset", "the first offset kept"),
-        Column::new("high_watermark", "the end of what readers see"),
-        Column::new("records", "how many there are"),
+        Column::new("topic", "topic name"),
+        Column::new("partition", "partition number"),
+        Column::new("log_start_offset", "earliest retained offset"),
+        Column::new("high_watermark", "end offset of the records that consumers can read"),
+        Column::new("records", "number of retained records"),
         Column::new(
             "offset_at",
-            "the first record that the log took at or after the time, absent = there is none",
+            "offset of the first record appended at or after --at; empty if there is none",
         ),
     ],
 };
 
 const TRIMMED: Shape = Shape {
-    what: "a partition that was trimmed, or not",
+    what: "the result for one partition",
     columns: &[
-        Column::new("topic", "the topic"),
-        Column::new("partition", "the partition"),
-        Column::new("before_offset", "the first offset to keep"),
-        Column::new("error", "why it was not trimmed, if it was not"),
+        Column::new("topic", "topic name"),
+        Column::new("partition", "partition number"),
+        Column::new("before_offset", "first offset to keep"),
+        Column::new("error", "error message if the partition was not trimmed"),
     ],
 };
 
@@ -241,7 +242,7 @@ fn retention(text: &str) -> Result<Retention, String> {
     match duration(text) {
         Ok(time) if time < Duration::from_secs(1) => Err("expected at least 1s, or unlimited".to_owned()),
         Ok(time) => Ok(Retention::For(time)),
-        Err(why) => Err(format!("{why}, nor unlimited")),
+        Err(why) => Err(format!("{why}; use \"unlimited\" for no limit")),
     }
 }
 
@@ -256,7 +257,7 @@ fn bytes_kept(text: &str) -> Result<BytesKept, String> {
     match size(text) {
         Ok(size) if size.0 < 1024 => Err("expected at least 1KiB, or unlimited".to_owned()),
         Ok(size) => Ok(BytesKept(Some(size.0))),
-        Err(why) => Err(format!("{why}, nor unlimited")),
+        Err(why) => Err(format!("{why}; use \"unlimited\" for no limit")),
     }
 }
 
@@ -365,7 +366,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Create(arguments) => create(session, arguments).await,
         Command::Update(arguments) => update(session, arguments).await,
         Command::Delete { topic, yes, if_exists } => {
-            confirm(&format!("delete topic {topic} with all its records"), yes)?;
+            confirm(&format!("delete topic {topic} and all of its records"), yes)?;
             match session.client().await?.admin().delete_topic(&topic).await {
                 Err(error) if if_exists && Failed::from(error.clone()).code() == 3 => Ok(()),
                 ended => Ok(ended?),
@@ -380,7 +381,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let trims = trims(session, &admin, &topic, &before, &partitions).await?;
             warnings::of_trim(&admin, &topic).await;
             if !dry_run {
-                confirm(&format!("remove the records of {topic} before {before}"), yes)?;
+                confirm(&format!("delete the records of {topic} before {before}"), yes)?;
             }
             trim(&admin, output, &topic, &trims, dry_run).await
         }
@@ -421,7 +422,9 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
         mask.push("labels".to_owned());
     }
     if mask.is_empty() {
-        return Err(Failed::Usage("nothing to change was given".to_owned()));
+        return Err(Failed::Usage(
+            "nothing to update: specify a setting, --partitions, --label or --unset".to_owned(),
+        ));
     }
     let update = TopicUpdate {
         mask,

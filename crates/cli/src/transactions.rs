@@ -14,35 +14,38 @@ use serde_json::{Value, json};
 /// `flotilla txn`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Transactional ids, with their present or last transaction
+    /// List transactional ids with their current or last transaction
     #[command(after_help = LIST_EXAMPLES)]
     List {
-        /// Only those in this state: empty, ongoing, prepare_commit, prepare_abort, complete_commit, complete_abort
+        /// List only transactions in this state: empty, ongoing, prepare_commit, prepare_abort, complete_commit or
+        /// complete_abort
         #[arg(long, value_name = "STATE")]
         state: Option<String>,
-        /// Only those with records in this topic
+        /// List only transactions with records in this topic
         #[arg(long, add = crate::completion::topics())]
         topic: Option<String>,
-        /// Only those that have been open so long: '>5m'
+        /// List only open transactions whose age matches a condition, such as '>5m'
         #[arg(long, value_parser = Time::parse, value_name = "'>TIME'")]
         age: Option<Time>,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// One transactional id
+    /// Describe a transactional id and its current or last transaction
     Describe {
-        /// The id
+        /// Transactional id
         transactional_id: String,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Abort an open transaction; its holder is told, and goes on with another one
+    /// Abort an open transaction
+    ///
+    /// The producer receives TRANSACTION_ABORTABLE and can continue with a new transaction.
     Abort {
-        /// The id
+        /// Transactional id
         transactional_id: String,
-        /// Do not ask
+        /// Do not prompt for confirmation
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
@@ -52,7 +55,9 @@ pub enum Command {
 }
 
 const LIST_EXAMPLES: &str = "Examples:
-  flotilla txn list --age '>5m'                  what holds readers back
+  # Find long-running transactions that block read-committed consumers
+  flotilla txn list --age '>5m'
+  # List all open transactions
   flotilla txn list --state ongoing -o json";
 
 impl Command {
@@ -67,21 +72,21 @@ impl Command {
 }
 
 const TRANSACTION: Shape = Shape {
-    what: "a transactional id with its present or last transaction",
+    what: "a transactional id with its current or last transaction",
     columns: &[
-        Column::new("transactional_id", "the id"),
+        Column::new("transactional_id", "transactional id"),
         Column::new(
             "state",
-            "EMPTY, ONGOING, PREPARE_COMMIT, PREPARE_ABORT, COMPLETE_COMMIT, COMPLETE_ABORT",
+            "EMPTY, ONGOING, PREPARE_COMMIT, PREPARE_ABORT, COMPLETE_COMMIT or COMPLETE_ABORT",
         ),
-        Column::new("age", "how long it has been open, absent = none is"),
-        Column::new("partitions", "where it has records"),
-        Column::new("group_ids", "groups with positions in it"),
-        Column::wide("start_time", "when it was begun"),
-        Column::wide("timeout", "the coordinator aborts it after this"),
-        Column::wide("producer_id", "its holder"),
-        Column::wide("producer_epoch", "its holder's epoch"),
-        Column::wide("coordinator_node_id", "who decides it"),
+        Column::new("age", "age of the open transaction; empty if none is open"),
+        Column::new("partitions", "partitions that the transaction has written to"),
+        Column::new("group_ids", "groups whose offsets are part of the transaction"),
+        Column::wide("start_time", "start time of the transaction"),
+        Column::wide("timeout", "time after which the coordinator aborts the transaction"),
+        Column::wide("producer_id", "id of the current producer"),
+        Column::wide("producer_epoch", "epoch of the current producer"),
+        Column::wide("coordinator_node_id", "node id of the transaction coordinator"),
     ],
 };
 

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 pub struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Output format; help describes the fields
+    /// Output format; 'help' describes the output fields
     #[arg(
         short = 'o',
         long,
@@ -33,9 +33,9 @@ enum Command {
     Status,
     /// Keep the current feature level until `finalize`, so that nodes can be rolled back
     Hold,
-    /// Raise the feature level now and end a hold; older builds are refused afterwards
+    /// Raise the feature level now and end a hold. Older builds can no longer join
     Finalize {
-        /// Do not wait for these offline nodes; they can return only with a newer build
+        /// Do not wait for these offline nodes (comma-separated). They can rejoin only with a newer build
         #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
         without: Vec<u32>,
     },

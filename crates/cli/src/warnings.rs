@@ -50,7 +50,7 @@ pub(crate) async fn of_topic(admin: &Admin, topic: &Topic, dry_run: bool) {
     if let Some((window, retention)) = config.dedup_window.zip(config.retention).filter(|(w, r)| w > r) {
         let (window, retention) = (duration::format(window), duration::format(retention));
         warn(&format!(
-            "dedup_window {window} is longer than retention {retention}: a message id is forgotten when its record is removed"
+            "dedup_window {window} is longer than retention {retention}: a message id is no longer deduplicated after its record is deleted"
         ));
     }
     if dry_run {
@@ -85,7 +85,7 @@ pub(crate) async fn of_delay(admin: &Admin, topic: &str, delay: Duration, expiry
         if !admin.queue_groups().await?.iter().any(|group| group.topics.iter().any(|name| name == topic)) {
             warn(&format!(
                 "{option} is not within the retention of {}, and only a queue group keeps records longer: run \
-                 `flotilla queue create {topic} -g GROUP` before then",
+                 `flotilla queue create {topic} -g GROUP` before the records expire",
                 duration::format(retention)
             ));
         }
@@ -104,7 +104,7 @@ pub(crate) async fn of_trim(admin: &Admin, topic: &str) {
             let unsettled: u64 = stats.iter().filter_map(|one| Some(one.depth.as_ref().ok()?.total())).sum();
             if unsettled > 0 {
                 let group = &group.group_id;
-                warn(&format!("queue group {group} has {unsettled} unsettled records in {topic}; those that are trimmed never run"));
+                warn(&format!("queue group {group} has {unsettled} unsettled records in {topic}; trimmed records will not be delivered"));
             }
             failed = failed.or(stats.into_iter().find_map(|one| one.depth.err()));
         }

@@ -19,12 +19,12 @@ use std::time::Duration;
 pub struct Which {
     #[command(flatten)]
     of: Of,
-    /// Only these, by their stored_offset
+    /// Select dead letters by their stored_offset [default: all that match the filters]
     #[arg(value_name = "STORED_OFFSET", conflicts_with_all = ["cause", "reason", "age"])]
     stored_offsets: Vec<u64>,
     #[command(flatten)]
     filter: Filter,
-    /// Say how many they are, and leave them alone
+    /// Count the matching dead letters without changing them
     #[arg(long)]
     dry_run: bool,
 }
@@ -34,10 +34,11 @@ pub struct Which {
 pub struct ReplayArguments {
     #[command(flatten)]
     which: Which,
-    /// Append them to their topic, where every group sees them (else only the group that gave them up)
+    /// Append the records to their source topic, where every group receives them. By default, only the group that
+    /// dead-lettered them receives them again
     #[arg(long)]
     republish: bool,
-    /// At most so many a second: 50/s
+    /// Maximum number of records to replay per second, such as 50/s
     #[arg(long, value_name = "RATE", value_parser = rate)]
     rate: Option<u32>,
     #[command(flatten)]
@@ -49,7 +50,7 @@ pub struct ReplayArguments {
 pub struct PurgeArguments {
     #[command(flatten)]
     which: Which,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -57,18 +58,18 @@ pub struct PurgeArguments {
 }
 
 const PROGRESS: Shape = Shape {
-    what: "what was done",
+    what: "the result of the operation",
     columns: &[
-        Column::new("matched", "dead letters that were chosen"),
-        Column::new("done", "sent again, or deleted"),
-        Column::new("failed", "left as they were"),
+        Column::new("matched", "number of dead letters selected"),
+        Column::new("done", "number of dead letters replayed or deleted"),
+        Column::new("failed", "number of dead letters left unchanged because of an error"),
     ],
 };
 
 fn rate(text: &str) -> Result<u32, String> {
     match text.trim_end_matches("/s").parse::<u32>() {
         Ok(rate) if rate > 0 => Ok(rate),
-        _ => Err(format!("{text:?} is no rate, expected 50/s")),
+        _ => Err(format!("{text:?} is not a valid rate, expected a positive whole number such as 50/s")),
     }
 }
 
@@ -91,8 +92,8 @@ impl Which {
         if self.stored_offsets.is_empty() {
             return Ok(());
         }
-        let failed = Failed::NotFound(format!("group {group} has no such dead letter of topic {topic}"));
-        Err(failed.hinted(format!("`flotilla dead-letter list {topic} -g {group}` shows what there is")))
+        let failed = Failed::NotFound(format!("group {group} has no such dead letter for topic {topic}"));
+        Err(failed.hinted(format!("`flotilla dead-letter list {topic} -g {group}` lists the dead letters")))
     }
 }
 
@@ -107,11 +108,11 @@ pub(super) async fn replay(session: &Session, arguments: &ReplayArguments) -> Re
     let (group, topic) = (&which.of.group, &which.of.topic);
     let admin = session.client().await?.admin();
     let mut run = admin.replay_dead_letters(group, topic, &which.chosen(), to, rate, which.dry_run).await?;
-    let progress = follow(session, &mut run, tells_more(session, output), "sent again").await?;
+    let progress = follow(session, &mut run, tells_more(session, output), "replayed").await?;
     which.check_matched(&admin, progress).await?;
     print_one(output, &PROGRESS, row(progress))?;
-    let hint = "--republish appends the copies in the dead letters to the topic";
-    verdict(progress, "sent again", run.failures())
+    let hint = "use --republish to append the copies stored in the dead letters to the topic";
+    verdict(progress, "replayed", run.failures())
         .map_err(|failed| if arguments.republish { failed } else { failed.hinted(hint.to_owned()) })
 }
 
@@ -127,8 +128,10 @@ pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Resu
     let mut progress = admin.purge_dead_letters(group, topic, &chosen, true).await?.finish().await?;
     which.check_matched(&admin, progress).await?;
     if !which.dry_run && progress.matched > 0 {
-        let what =
-            format!("delete {} dead letters of group {group} and topic {topic} for good", progress.matched);
+        let what = format!(
+            "permanently delete {} dead letters of group {group} and topic {topic}",
+            progress.matched
+        );
         confirm(&what, arguments.yes)?;
         let chosen = match chosen {
             Chosen::Filter(filter) if !arguments.yes => {
@@ -166,7 +169,7 @@ async fn follow(
             progress = run.next() => progress?,
             () = signals.any() => {
                 if shown {
-                    eprintln!("interrupted: {} of {} dead letters are {done}", last.done, last.matched);
+                    eprintln!("interrupted: {} of {} dead letters {done}", last.done, last.matched);
                 }
                 return Err(Failed::Interrupted);
             }
@@ -176,7 +179,7 @@ async fn follow(
         let now = session.clock.monotonic();
         if shown && now >= next_line {
             next_line = now.plus(crate::progress::EVERY);
-            eprintln!("{} of {} dead letters are {done}", last.done, last.matched);
+            eprintln!("{} of {} dead letters {done}", last.done, last.matched);
         }
     }
 }

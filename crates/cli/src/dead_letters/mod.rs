@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 /// `flotilla dead-letter`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// The dead letters of a group and topic
+    /// List the dead letters of a queue group and topic
     #[command(after_help = LIST_EXAMPLES)]
     List {
         #[command(flatten)]
@@ -26,29 +26,29 @@ pub enum Command {
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         filter: Filter,
-        /// Show at most so many
+        /// Maximum number of dead letters to list
         #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
         num: usize,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// One dead letter with its record
+    /// Show a dead letter and its record
     Show {
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         of: Of,
-        /// Its stored_offset, as list shows it
+        /// The stored_offset of the dead letter, as shown by `flotilla dead-letter list`
         #[arg(value_name = "STORED_OFFSET")]
         stored_offset: u64,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Send dead letters again
+    /// Replay dead letters, so that workers receive them again
     #[command(after_help = REPLAY_EXAMPLES)]
     Replay(changes::ReplayArguments),
-    /// Delete dead letters for good
+    /// Permanently delete dead letters
     Purge(changes::PurgeArguments),
 }
 
@@ -57,10 +57,14 @@ const LIST_EXAMPLES: &str = "Examples:
   flotilla dead-letter list orders -g billing -o json";
 
 const REPLAY_EXAMPLES: &str = "Examples:
-  flotilla dead-letter replay orders -g billing --dry-run           how many there are
+  # Count the dead letters that would be replayed
+  flotilla dead-letter replay orders -g billing --dry-run
+  # Replay those whose reason contains 'timeout', at a limited rate
   flotilla dead-letter replay orders -g billing --reason timeout --rate 50/s
-  flotilla dead-letter replay orders 17 18 -g billing               these two
-  flotilla dead-letter replay orders 17 -g billing --republish      every group sees it again";
+  # Replay two dead letters by stored offset
+  flotilla dead-letter replay orders 17 18 -g billing
+  # Append a record to the topic again, for all groups
+  flotilla dead-letter replay orders 17 -g billing --republish";
 
 impl Command {
     /// How the answer is printed.
@@ -76,10 +80,10 @@ impl Command {
 /// Whose dead letters.
 #[derive(Debug, Args)]
 pub struct Of {
-    /// The topic that they are from
+    /// Source topic of the records
     #[arg(add = crate::completion::topics())]
     topic: String,
-    /// The queue group that has given them up
+    /// Queue group that dead-lettered the records
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
     group: String,
 }
@@ -87,13 +91,13 @@ pub struct Of {
 /// Which of them.
 #[derive(Debug, Default, Args)]
 pub struct Filter {
-    /// Only those with this cause
+    /// Select only dead letters with this cause
     #[arg(long, value_enum, ignore_case = true)]
     cause: Option<Cause>,
-    /// Only those whose reason has this word in it
+    /// Select only dead letters whose reason contains this word
     #[arg(long, value_name = "WORD", value_parser = word)]
     reason: Option<String>,
-    /// Only those that were given up so long ago: '<1h', '>7d'
+    /// Select by the time since the record was dead-lettered, such as '<1h' or '>7d'
     #[arg(long, value_parser = Time::parse, value_name = "'<TIME'")]
     age: Option<Time>,
 }
@@ -111,7 +115,7 @@ enum Cause {
 /// The contract's filter has blanks between its conditions.
 fn word(text: &str) -> Result<String, String> {
     if text.is_empty() || text.contains(char::is_whitespace) {
-        return Err(format!("{text:?} is not one word"));
+        return Err(format!("{text:?} must be a single word"));
     }
     Ok(text.to_owned())
 }
@@ -137,22 +141,22 @@ impl Filter {
 const DEAD_LETTER: Shape = Shape {
     what: "a dead letter",
     columns: &[
-        Column::new("stored_offset", "its name among the dead letters of its group and topic"),
-        Column::new("partition", "where the record is from"),
-        Column::new("offset", "where it is from"),
+        Column::new("stored_offset", "offset that identifies the dead letter within its group and topic"),
+        Column::new("partition", "source partition of the record"),
+        Column::new("offset", "source offset of the record"),
         Column::new("cause", "MAX_DELIVERIES, REJECTED, EXPIRED or INVALID_RECORD"),
-        Column::new("reason", "what the last worker said"),
-        Column::new("delivery_count", "attempts that failed"),
-        Column::new("dead_lettered", "when it was given up"),
-        Column::wide("first_delivery", "when it was first handed out"),
-        Column::wide("topic", "the topic"),
-        Column::wide("group_id", "the group"),
-        Column::wide("trace_id", "the trace that the record was created in"),
-        Column::wide("stored_in", "the dead-letter topic and partition"),
-        Column::wide("record.key", "the record's key"),
-        Column::wide("record.value", "its value"),
-        Column::wide("record.headers", "its headers"),
-        Column::wide("record.message_id", "its message id"),
+        Column::new("reason", "failure reason that the last worker reported"),
+        Column::new("delivery_count", "number of failed delivery attempts"),
+        Column::new("dead_lettered", "time when the record was dead-lettered"),
+        Column::wide("first_delivery", "time of the first delivery"),
+        Column::wide("topic", "source topic"),
+        Column::wide("group_id", "queue group"),
+        Column::wide("trace_id", "id of the trace in which the record was produced"),
+        Column::wide("stored_in", "dead-letter topic and partition"),
+        Column::wide("record.key", "record key"),
+        Column::wide("record.value", "record value"),
+        Column::wide("record.headers", "record headers"),
+        Column::wide("record.message_id", "message id of the record"),
     ],
 };
 
@@ -173,7 +177,10 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             }
             print(output, &DEAD_LETTER, found.dead_letters.iter().map(row).collect())?;
             if shown >= num && found.total_count > shown as u64 && tells_more(session, output) {
-                eprintln!("{shown} of {} dead letters; --num shows more", found.total_count);
+                eprintln!(
+                    "showing {shown} of {} dead letters; increase --num to see more",
+                    found.total_count
+                );
             }
             Ok(())
         }

@@ -12,16 +12,19 @@ pub(crate) fn reasons(group: &Group, member_id: &str, now: TimestampMs) -> Vec<S
     };
     let partitions = |topic: &str| group.positions.iter().filter(|position| position.topic == topic).count();
     let missing = own.topics.iter().filter(|topic| partitions(topic) == 0);
-    let mut reasons: Vec<String> =
-        missing.map(|topic| format!("topic {topic} does not exist; it is read once it is created")).collect();
+    let mut reasons: Vec<String> = missing
+        .map(|topic| format!("topic {topic} does not exist; it will be consumed once it is created"))
+        .collect();
     if own.topics.is_empty() {
-        reasons.push("no topic matches; one that does is read once it is created".to_owned());
+        reasons.push(
+            "no topic matches the pattern; matching topics will be consumed once they are created".to_owned(),
+        );
     }
     if let Some(until) = group.paused_until.filter(|until| *until > now) {
         let until = super::time(Some(until));
         let until = until.as_str().unwrap_or_default();
         reasons.push(format!(
-            "group {id} is paused until {until}; `flotilla group update {id} --resume` ends that"
+            "group {id} is paused until {until}; resume it with `flotilla group update {id} --resume`"
         ));
         return reasons;
     }
@@ -35,13 +38,13 @@ pub(crate) fn reasons(group: &Group, member_id: &str, now: TimestampMs) -> Vec<S
     reasons.extend(held.into_values().map(|(owner, partitions)| {
         let Member { member_id, client_id, peer_address, .. } = owner;
         let partitions = partitions.join(" ");
-        format!("waiting for member {member_id} ({client_id} at {peer_address}) to give up {partitions}")
+        format!("waiting for member {member_id} ({client_id} at {peer_address}) to release {partitions}")
     }));
     let all: usize = own.topics.iter().map(|topic| partitions(topic)).sum();
     if all > 0 && own.target.is_empty() && own.assigned.is_empty() {
         let members = group.member_count;
         reasons.push(format!(
-            "group {id} has {members} members for {all} partitions: this one stands by for one that leaves"
+            "group {id} has {members} members for {all} partitions: this member is idle until another one leaves"
         ));
     }
     reasons
@@ -109,28 +112,28 @@ mod tests {
     fn each_reason_names_what_is_waited_for() {
         let other = || member("b", &["orders"], &[0, 1], &[0, 1]);
         let paused = "group billing is paused until 1970-01-01T00:00:05Z; \
-                      `flotilla group update billing --resume` ends that";
+                      resume it with `flotilla group update billing --resume`";
         let cases = [
             (
                 vec![member("a", &["ordres"], &[], &[])],
                 None,
-                "topic ordres does not exist; it is read once it is created",
+                "topic ordres does not exist; it will be consumed once it is created",
             ),
             (
                 vec![member("a", &[], &[], &[])],
                 None,
-                "no topic matches; one that does is read once it is created",
+                "no topic matches the pattern; matching topics will be consumed once they are created",
             ),
             (vec![member("a", &["orders"], &[0, 1], &[0, 1])], Some(5000), paused),
             (
                 vec![member("a", &["orders"], &[], &[1]), other()],
                 None,
-                "waiting for member b (client-b at 10.0.0.1:5000) to give up orders/1",
+                "waiting for member b (client-b at 10.0.0.1:5000) to release orders/1",
             ),
             (
                 vec![member("a", &["orders"], &[], &[]), other()],
                 None,
-                "group billing has 2 members for 2 partitions: this one stands by for one that leaves",
+                "group billing has 2 members for 2 partitions: this member is idle until another one leaves",
             ),
             (vec![member("a", &["orders"], &[0, 1], &[0, 1])], Some(1000), ""),
             (vec![other()], None, ""),

@@ -23,16 +23,16 @@ const LOOKS_MAX: usize = 16;
 /// `flotilla group lag`.
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// Groups (else all of them)
+    /// Groups to show [default: all groups]
     #[arg(add = crate::completion::groups())]
     groups: Vec<String>,
-    /// What a line stands for (else a partition; with all groups, a group)
+    /// Aggregation level [default: partition, or group if no groups are specified]
     #[arg(long, value_enum, ignore_case = true)]
     by: Option<By>,
-    /// Only lines so far behind, in records: '>1000', '>=1', '=0'
+    /// Show only rows whose lag in records matches a condition, such as '>1000', '>=1' or '=0'
     #[arg(long, value_parser = Records::parse, value_name = "'>N'")]
     lag: Option<Records>,
-    /// Only lines so far behind, in time: '>30s'
+    /// Show only rows whose time lag matches a condition, such as '>30s'
     #[arg(long, value_parser = Time::parse, value_name = "'>TIME'")]
     time_lag: Option<Time>,
     #[command(flatten)]
@@ -91,51 +91,57 @@ impl Time {
 }
 
 const PARTITION: Shape = Shape {
-    what: "a group's place in a partition",
+    what: "a group's position in a partition",
     columns: &[
-        Column::new("group_id", "the group"),
-        Column::new("topic", "the topic"),
-        Column::new("partition", "the partition"),
-        Column::new("committed_offset", "the next record to read, absent = nothing is committed"),
-        Column::new("end_offset", "the end of what it may read"),
-        Column::new("lag", "records between, absent = its leader could not be asked"),
-        Column::new("time_lag", "how long ago the first of them was appended"),
-        Column::new("member_id", "who reads it"),
+        Column::new("group_id", "group id"),
+        Column::new("topic", "topic name"),
+        Column::new("partition", "partition number"),
+        Column::new(
+            "committed_offset",
+            "offset of the next record to consume; empty if no offset is committed",
+        ),
+        Column::new("end_offset", "end offset of the records that the group can read"),
+        Column::new(
+            "lag",
+            "records between the committed and end offsets; empty if the leader is unavailable",
+        ),
+        Column::new("time_lag", "age of the oldest unconsumed record"),
+        Column::new("member_id", "member that the partition is assigned to"),
     ],
 };
 
 const TOPIC: Shape = Shape {
     what: "a group's lag in a topic",
     columns: &[
-        Column::new("group_id", "the group"),
-        Column::new("topic", "the topic"),
-        Column::new("partitions", "how many partitions"),
-        Column::new("lag", "records to be read, absent = unknown for one of its partitions"),
-        Column::new("time_lag", "the longest of its partitions"),
+        Column::new("group_id", "group id"),
+        Column::new("topic", "topic name"),
+        Column::new("partitions", "number of partitions"),
+        Column::new("lag", "records not yet consumed; empty if the lag of any partition is unknown"),
+        Column::new("time_lag", "highest time lag of any partition"),
     ],
 };
 
 const MEMBER: Shape = Shape {
     what: "a member's lag",
     columns: &[
-        Column::new("group_id", "the group"),
-        Column::new("member_id", "the member, absent = partitions without an owner"),
-        Column::new("partitions", "how many partitions"),
-        Column::new("lag", "records to be read, absent = unknown for one of its partitions"),
-        Column::new("time_lag", "the longest of its partitions"),
+        Column::new("group_id", "group id"),
+        Column::new("member_id", "member id; empty for unassigned partitions"),
+        Column::new("partitions", "number of partitions"),
+        Column::new("lag", "records not yet consumed; empty if the lag of any partition is unknown"),
+        Column::new("time_lag", "highest time lag of any partition"),
     ],
 };
 
 const GROUP: Shape = Shape {
     what: "a group's lag",
     columns: &[
-        Column::new("group_id", "the group"),
+        Column::new("group_id", "group id"),
         Column::wide("group_type", "CONSUMER or QUEUE"),
-        Column::new("state", "how it is"),
-        Column::new("member_count", "how many members it has"),
-        Column::new("partitions", "how many partitions"),
-        Column::new("lag", "records to be read, absent = unknown for one of its partitions"),
-        Column::new("time_lag", "the longest of its partitions"),
+        Column::new("state", "group state"),
+        Column::new("member_count", "number of members"),
+        Column::new("partitions", "number of partitions"),
+        Column::new("lag", "records not yet consumed; empty if the lag of any partition is unknown"),
+        Column::new("time_lag", "highest time lag of any partition"),
     ],
 };
 

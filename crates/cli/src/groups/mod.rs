@@ -20,88 +20,89 @@ use std::time::Duration;
 /// `flotilla group`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// All groups: consumer groups and queue groups
+    /// List consumer groups and queue groups
     List {
-        /// Only those of this type
+        /// List only groups of this type
         #[arg(long = "type", value_enum, ignore_case = true, value_name = "TYPE")]
         group_type: Option<Type>,
-        /// Only those in this state: empty, assigning, reconciling, stable
+        /// List only groups in this state: empty, assigning, reconciling or stable
         #[arg(long, value_name = "STATE")]
         state: Option<String>,
-        /// Only those that read this topic, or take its records
+        /// List only groups that consume this topic
         #[arg(long, add = crate::completion::topics())]
         topic: Option<String>,
-        /// Only those that are so far behind, in records: '>1000', '>=1', '=0'
+        /// List only groups whose lag in records matches a condition, such as '>1000', '>=1' or '=0'
         #[arg(long, value_parser = lag::Records::parse, value_name = "'>N'")]
         lag: Option<lag::Records>,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// One group
+    /// Describe a group
     Describe {
-        /// Its name
+        /// Group id
         #[arg(add = crate::completion::groups())]
         group: String,
-        /// Its members instead of its state
+        /// List the group's members instead of its state
         #[arg(short = 'm', long)]
         members: bool,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// How far groups are behind, in records and in time
+    /// Show the lag of groups in records and in time
     Lag(lag::Arguments),
-    /// Move a group's committed offsets, also while members read
+    /// Reset a group's committed offsets, even while its members are consuming
     Seek(seek::Arguments),
     /// Pause or resume a group
     Update {
-        /// Its name
+        /// Group id
         #[arg(add = crate::completion::consumer_groups())]
         group: String,
-        /// Give its members no records for so long: 10m
+        /// Pause delivery to the group's members for this duration, such as 10m
         #[arg(long, value_parser = duration, value_name = "TIME", required_unless_present = "resume")]
         pause: Option<Duration>,
-        /// Resume it
+        /// Resume a paused group
         #[arg(long, conflicts_with = "pause")]
         resume: bool,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
-    /// Delete a group with its committed offsets, or with what its workers have settled
+    /// Delete a group and its committed offsets or queue state
     Delete {
-        /// Its name
+        /// Group id
         #[arg(add = crate::completion::groups())]
         group: String,
-        /// Also if it has members, which lose their partitions, or workers with records, which cannot settle them
+        /// Delete the group even if it is active. Members lose their partitions, and workers can no longer settle their
+        /// leased records
         #[arg(long)]
         force: bool,
-        /// Do not ask
+        /// Do not prompt for confirmation
         #[arg(long)]
         yes: bool,
-        /// It is fine if there is no such group
+        /// Do not fail if the group does not exist
         #[arg(long)]
         if_exists: bool,
     },
-    /// Delete a group's committed offsets of a topic that its members do not subscribe to
+    /// Delete a group's committed offsets for a topic that no member subscribes to
     DeleteOffsets {
-        /// The group
+        /// Group id
         #[arg(add = crate::completion::consumer_groups())]
         group: String,
-        /// The topic
+        /// Topic whose offsets to delete
         #[arg(long, value_name = "TOPIC", add = crate::completion::topics())]
         topic: String,
-        /// Only these partitions
+        /// Delete only the offsets of these partitions (comma-separated)
         #[arg(short = 'p', long = "partition", value_delimiter = ',', value_name = "N")]
         partitions: Vec<u32>,
-        /// Do not ask
+        /// Do not prompt for confirmation
         #[arg(long)]
         yes: bool,
     },
-    /// Why a group does not advance
+    /// Explain why a group is not making progress
     Explain {
-        /// Its name
+        /// Group id
         #[arg(add = crate::completion::consumer_groups())]
         group: String,
         #[command(flatten)]
@@ -113,9 +114,9 @@ pub enum Command {
 /// How a group shares partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Type {
-    /// Each partition has one member; offsets are committed
+    /// Consumer group: each partition is assigned to one member, which commits offsets
     Consumer,
-    /// Workers share partitions record by record
+    /// Queue group: workers share partitions and lease individual records
     Queue,
 }
 
@@ -146,47 +147,47 @@ impl Command {
 const GROUP: Shape = Shape {
     what: "a group",
     columns: &[
-        Column::new("group_id", "its name"),
+        Column::new("group_id", "group id"),
         Column::new("group_type", "CONSUMER or QUEUE"),
         Column::new("state", "EMPTY, ASSIGNING, RECONCILING or STABLE"),
-        Column::new("member_count", "how many members it has"),
-        Column::new("topics", "what they read"),
-        Column::new("lag", "records to be read, or not settled, where that was counted"),
-        Column::wide("time_lag", "how long ago the first of them was appended, where that was asked"),
-        Column::new("group_epoch", "rises with every change"),
-        Column::wide("assignment_epoch", "the group epoch of the present target"),
-        Column::wide("assignor", "who decides who gets what"),
-        Column::wide("topic_regex", "the pattern they subscribe by"),
-        Column::new("coordinator_node_id", "who keeps it"),
-        Column::wide("paused_until", "paused until then"),
+        Column::new("member_count", "number of members"),
+        Column::new("topics", "subscribed topics"),
+        Column::new("lag", "number of unconsumed or unsettled records; empty if not computed"),
+        Column::wide("time_lag", "age of the oldest unconsumed or unsettled record; empty if not computed"),
+        Column::new("group_epoch", "epoch of the group, which increases with every change"),
+        Column::wide("assignment_epoch", "group epoch of the current target assignment"),
+        Column::wide("assignor", "partition assignment strategy"),
+        Column::wide("topic_regex", "regular expression that the members subscribe to"),
+        Column::new("coordinator_node_id", "node id of the group coordinator"),
+        Column::wide("paused_until", "time when the paused group resumes"),
     ],
 };
 
 const MEMBER: Shape = Shape {
     what: "a member",
     columns: &[
-        Column::new("member_id", "its id"),
-        Column::new("instance_id", "its static name"),
-        Column::new("client_id", "as it calls itself"),
-        Column::new("peer_address", "where it calls from"),
+        Column::new("member_id", "member id"),
+        Column::new("instance_id", "instance id of a static member"),
+        Column::new("client_id", "client id that the member reports"),
+        Column::new("peer_address", "network address of the member"),
         Column::new("state", "STABLE, UNREVOKED_PARTITIONS or UNRELEASED_PARTITIONS"),
-        Column::new("member_epoch", "the epoch it has reached"),
-        Column::new("assigned", "what it owns"),
-        Column::wide("target", "what it should own"),
-        Column::wide("topics", "what it reads"),
-        Column::wide("rack_id", "where it stands"),
-        Column::wide("last_heartbeat", "when it was last heard of"),
+        Column::new("member_epoch", "current epoch of the member"),
+        Column::new("assigned", "currently assigned partitions"),
+        Column::wide("target", "partitions in the target assignment"),
+        Column::wide("topics", "subscribed topics"),
+        Column::wide("rack_id", "rack of the member"),
+        Column::wide("last_heartbeat", "time of the last heartbeat"),
     ],
 };
 
 const FINDING: Shape = Shape {
-    what: "a reason why a group does not advance",
+    what: "a reason why the group is not making progress",
     columns: &[
-        Column::new("topic", "the topic, absent = the whole group"),
-        Column::new("partition", "the partition"),
-        Column::new("cause", "NO_MEMBERS, UNREVOKED, NO_LEADER and so on"),
-        Column::new("detail", "for people"),
-        Column::new("since", "since when"),
+        Column::new("topic", "topic name; empty if the cause affects the whole group"),
+        Column::new("partition", "partition number"),
+        Column::new("cause", "cause code, such as NO_MEMBERS, UNREVOKED or NO_LEADER"),
+        Column::new("detail", "human-readable explanation"),
+        Column::new("since", "time when the condition started"),
     ],
 };
 
@@ -229,7 +230,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             print_one(output, &GROUP, group_row(&group))
         }
         Command::Delete { group, force, yes, if_exists } => {
-            confirm(&format!("delete group {group} with all that it has committed or settled"), yes)?;
+            confirm(&format!("delete group {group} and all of its committed offsets or queue state"), yes)?;
             match session.client().await?.admin().delete_group(&group, force).await {
                 Err(error) if if_exists && Failed::from(error.clone()).code() == 3 => Ok(()),
                 ended => Ok(ended?),
@@ -253,7 +254,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             }
             let findings = session.client().await?.admin().explain_group(&group).await?;
             if findings.is_empty() && session.shows_progress() {
-                eprintln!("group {group}: nothing holds it up");
+                eprintln!("group {group}: no problems found");
             }
             print(output, &FINDING, findings.iter().map(finding_row).collect())
         }
@@ -268,7 +269,7 @@ fn in_use(error: flotilla_client::Error) -> Failed {
         return failed;
     }
     failed.hinted(
-        "`flotilla group seek` moves offsets that members use; to delete them, stop these members".to_owned(),
+        "stop the members that use these offsets before you delete them, or reset the offsets with `flotilla group seek`".to_owned(),
     )
 }
 
@@ -348,7 +349,7 @@ pub(crate) const fn state_name(state: State) -> &'static str {
         State::Fenced => "fenced",
         State::PreparingToLeave | State::Leaving => "leaving",
         State::Stale => "stale",
-        State::Fatal => "refused",
+        State::Fatal => "rejected",
     }
 }
 

@@ -32,7 +32,9 @@ impl Columns {
             (Some(topic), Some(partition), Some(offset)) => {
                 Ok(Some(Self { topic, partition, offset, count: words.len() }))
             }
-            (Some(_), Some(_), None) => Err(format!("no column is named {}", OFFSET.join(", "))),
+            (Some(_), Some(_), None) => {
+                Err(format!("missing offset column, expected one of {}", OFFSET.join(", ")))
+            }
             _ => Ok(None),
         }
     }
@@ -63,28 +65,33 @@ pub(super) fn read(text: &str) -> Result<Vec<CommitOffset>, String> {
             |known: &CommitOffset| known.topic == offset.topic && known.partition == offset.partition;
         if offsets.iter().any(is_double) {
             return Err(format!(
-                "line {number}: partition {}/{} is there twice",
+                "line {number}: partition {}/{} is listed twice",
                 offset.topic, offset.partition
             ));
         }
         offsets.push(offset);
     }
-    if offsets.is_empty() { Err("there are no offsets in it".to_owned()) } else { Ok(offsets) }
+    if offsets.is_empty() { Err("the file contains no offsets".to_owned()) } else { Ok(offsets) }
 }
 
 fn one(words: &[String], columns: Columns) -> Result<CommitOffset, String> {
     if words.len() != columns.count {
-        return Err(format!("{} words, expected {}: topic, partition, offset", words.len(), columns.count));
+        return Err(format!(
+            "found {} fields, expected {}: topic, partition, offset",
+            words.len(),
+            columns.count
+        ));
     }
     let (topic, partition, offset) =
         (&words[columns.topic], &words[columns.partition], &words[columns.offset]);
     if topic.is_empty() {
-        return Err("no topic".to_owned());
+        return Err("missing topic".to_owned());
     }
-    let partition = partition.parse().map_err(|_| format!("{partition:?} is no partition"))?;
+    let partition =
+        partition.parse().map_err(|_| format!("{partition:?} is not a valid partition number"))?;
     let offset = offset.parse().map_err(|_| match offset.as_str() {
-        "" | "-" => "no offset (write one, or remove the line)".to_owned(),
-        other => format!("{other:?} is no offset, expected digits only"),
+        "" | "-" => "missing offset (add one, or remove the line)".to_owned(),
+        other => format!("{other:?} is not a valid offset, expected digits only"),
     })?;
     Ok(CommitOffset::new(topic, PartitionId(partition), Offset(offset)))
 }
@@ -137,12 +144,12 @@ mod tests {
     #[test]
     fn slips_are_named_with_their_line() {
         for (text, why) in [
-            ("orders 0 17\norders 1", "line 2: 2 words"),
-            ("orders 0 -1", "\"-1\" is no offset"),
+            ("orders 0 17\norders 1", "line 2: found 2 fields"),
+            ("orders 0 -1", "\"-1\" is not a valid offset"),
             ("orders 0 1.8E+12", "digits only"),
             ("topic;partition;offset\norders;0;17,5", "line 2"),
-            ("group_id,topic,partition,committed_offset,lag\ng,orders,0,,5", "no offset (write one"),
-            ("topic,partition,lag\norders,0,5", "no column is named offset"),
+            ("group_id,topic,partition,committed_offset,lag\ng,orders,0,,5", "missing offset (add one"),
+            ("topic,partition,lag\norders,0,5", "missing offset column, expected one of offset"),
             ("orders 0 1\norders 0 2", "twice"),
             ("# nothing", "no offsets"),
         ] {

@@ -25,22 +25,23 @@ use std::io::Read;
 /// `flotilla group seek`.
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// The group
+    /// Group id
     #[arg(add = crate::completion::consumer_groups())]
     group: String,
-    /// Where to: start, end, N, +N on, -N back, @TIME, @-1h, group:X, file:F
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
+    /// Target position: start, end, N (an offset), +N (forward), -N (back), @TIME (such as @-1h), group:GROUP (copy
+    /// another group's offsets) or file:FILE (lines of topic, partition and offset; file:- reads stdin)
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     to: String,
-    /// Only these topics (else all that the group has offsets of)
+    /// Reset only these topics (comma-separated) [default: all topics with committed offsets]
     #[arg(long = "topic", value_delimiter = ',', value_name = "TOPIC", add = crate::completion::topics())]
     topics: Vec<String>,
-    /// Only these partitions of the topic
+    /// Reset only these partitions of --topic (comma-separated)
     #[arg(short = 'p', long = "partition", value_delimiter = ',', value_name = "N", requires = "topics")]
     partitions: Vec<u32>,
-    /// Say what would be moved, and move nothing
+    /// Print the new offsets without committing them
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -48,15 +49,15 @@ pub struct Arguments {
 }
 
 const MOVE: Shape = Shape {
-    what: "a partition that was moved, or not",
+    what: "the result for one partition",
     columns: &[
-        Column::new("topic", "the topic"),
-        Column::new("partition", "the partition"),
-        Column::new("from_offset", "where it was, absent = nothing was committed"),
-        Column::new("to_offset", "where it goes"),
-        Column::new("moved_by", "records on, or back if negative"),
-        Column::new("clamped_from", "where it was to go, if that is not in the log"),
-        Column::new("error", "why it was not moved, if it was not"),
+        Column::new("topic", "topic name"),
+        Column::new("partition", "partition number"),
+        Column::new("from_offset", "previous committed offset; empty if none was committed"),
+        Column::new("to_offset", "new committed offset"),
+        Column::new("moved_by", "number of records skipped; negative if the offset moved back"),
+        Column::new("clamped_from", "requested offset, if it was outside the log"),
+        Column::new("error", "error message if the offset was not reset"),
     ],
 };
 
@@ -92,7 +93,7 @@ impl Destination {
         };
         destination
             .or_else(|| Some(Self::To(SeekTo::Time(crate::offset::time(text, now).ok()?))))
-            .ok_or_else(|| format!("{text:?} is not start, end, N, +N, -N, @TIME, group:X or file:F"))
+            .ok_or_else(|| format!("{text:?} is not a valid position, expected start, end, N, +N, -N, @TIME, group:GROUP or file:FILE"))
     }
 }
 
@@ -136,11 +137,14 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
         (Destination::File(_), None) => SeekTo::Offsets(Vec::new()),
     };
     if to == SeekTo::Offsets(Vec::new()) {
-        return Err(Failed::NotFound(format!("group {} has no partition to move", arguments.group)));
+        return Err(Failed::NotFound(format!(
+            "group {} has no matching partitions to reset",
+            arguments.group
+        )));
     }
     if !arguments.dry_run {
         confirm(
-            &format!("move the offsets of group {} to {}", arguments.group, arguments.to),
+            &format!("reset the offsets of group {} to {}", arguments.group, arguments.to),
             arguments.yes,
         )?;
     }

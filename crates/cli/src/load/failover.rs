@@ -15,13 +15,13 @@ pub fn check(arguments: &FailoverArguments) -> Result<(), Failed> {
     let last = arguments.kill_at + arguments.kill_every * (arguments.kills - 1);
     if last >= arguments.load.duration {
         return Err(Failed::Usage(format!(
-            "--duration is {:?}, and the last of {} kills is at {last:?}: make it longer, by the time a failover may take",
+            "--duration is {:?}, but the last of {} kills is at {last:?}: increase it so that the last failover can complete",
             arguments.load.duration, arguments.kills
         )));
     }
     if arguments.load.rate <= 0.0 {
         return Err(Failed::Usage(
-            "--rate is 0, expected a rate: gaps are counted between records that were due".to_owned(),
+            "--rate is 0, expected a positive rate: gaps are measured between scheduled records".to_owned(),
         ));
     }
     Ok(())

@@ -196,7 +196,7 @@ impl Measure {
             let now = self.elapsed();
             let mut inner = self.inner();
             let rate = (inner.ended - before) as f64 / now.saturating_sub(at).as_secs_f64();
-            let asked = if asked > 0.0 { format!("asked {asked:.0}/s ") } else { String::new() };
+            let asked = if asked > 0.0 { format!("target {asked:.0}/s ") } else { String::new() };
             let asked = if now < self.warm_up { format!("warming up, {asked}") } else { asked };
             let failures = match &inner.last_error {
                 Some(error) => format!(" failed {} unknown {} ({error})", inner.failed, inner.unknown),
@@ -205,16 +205,16 @@ impl Measure {
             let waiting = inner.sent.saturating_sub(inner.ended + inner.failed + inner.unknown);
             let latency = match (inner.second.len(), inner.sent) {
                 (0, 0) => String::new(),
-                (0, _) => format!(" nothing ended, waiting {waiting}"),
+                (0, _) => format!(" none completed, pending {waiting}"),
                 _ => format!(
-                    " p50 {} p99 {} max {} us, waiting {waiting}",
+                    " p50 {} p99 {} max {} us, pending {waiting}",
                     inner.second.value_at_quantile(0.5),
                     inner.second.value_at_quantile(0.99),
                     inner.second.max(),
                 ),
             };
             if self.shown {
-                eprintln!("{:3.0}s {asked}reached {rate:.0}/s{latency}{failures}", now.as_secs_f64());
+                eprintln!("{:3.0}s {asked}actual {rate:.0}/s{latency}{failures}", now.as_secs_f64());
             }
             before = inner.ended;
             at = now;

@@ -32,35 +32,42 @@ use workers::Workers;
 /// `flotilla bench`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Send at a rate; latency from due to acknowledged
+    /// Measure produce throughput and the latency from scheduled send to acknowledgement
     #[command(after_help = PRODUCE_EXAMPLES)]
     Produce(ProduceArguments),
-    /// Read what is there, as fast as it comes; checks what `bench produce` wrote
+    /// Measure consume throughput and verify the records from `bench produce`
     #[command(after_help = CONSUME_EXAMPLES)]
     Consume(ConsumeArguments),
-    /// Send at a rate and read it back; latency from due to read
+    /// Measure end-to-end latency from scheduled send to consumption
     #[command(after_help = E2E_EXAMPLES)]
     E2e(ProduceArguments),
-    /// Send at a rate, kill nodes, and see how long nothing is acknowledged; reads all of it back
+    /// Kill nodes under load, measure the gaps in acknowledgements and verify all records
     #[command(after_help = FAILOVER_EXAMPLES)]
     Failover(FailoverArguments),
-    /// Send at a rate to workers of a queue; latency from due to acknowledged by a worker
+    /// Measure queue latency from scheduled send to acknowledgement by a worker
     #[command(after_help = QUEUE_EXAMPLES)]
     Queue(QueueArguments),
 }
 
 const PRODUCE_EXAMPLES: &str =
-    "A write is acknowledged once a majority of the replicas has synced it: there is no weaker setting.
+    "A write is acknowledged after a majority of the replicas has synced it to disk. \
+There is no weaker setting.
 
 Examples:
   flotilla bench produce load --partitions 12 --rate 1000 --duration 30s --warm-up 5s
-  flotilla bench produce load --rate 0 --window 1000 -o json     as fast as they are taken
-  flotilla bench produce load --rate 0 --window 1                one after the other
+  # Measure maximum throughput
+  flotilla bench produce load --rate 0 --window 1000 -o json
+  # Send one record at a time
+  flotilla bench produce load --rate 0 --window 1
+  # Produce in transactions
   flotilla bench produce load --rate 0 --transactional-id bench --commit-every 100ms
-  flotilla bench produce load --rate 0 --no-idempotence          at least once, to compare with";
+  # Compare with at-least-once delivery
+  flotilla bench produce load --rate 0 --no-idempotence";
 
 const CONSUME_EXAMPLES: &str = "Examples:
-  flotilla bench consume load                    all there is, checked
+  # Consume and verify the whole topic
+  flotilla bench consume load
+  # Consume 100,000 records, starting one hour ago
   flotilla bench consume load --from @-1h -n 100000 -o json";
 
 const E2E_EXAMPLES: &str = "Examples:
@@ -68,12 +75,13 @@ const E2E_EXAMPLES: &str = "Examples:
 
 const FAILOVER_EXAMPLES: &str = "Examples:
   flotilla bench failover load --rate 200 --duration 20s --kill 'kill -KILL $(cat node-2.pid)'
-  flotilla bench failover load --rate 1000 --duration 10m --kills 50 --kill-at 5s --kill-every 11s \\
-    --kill ./kill-leader --restore ./start-again --max-gap 300ms -o json";
+  flotilla bench failover load --rate 1000 --duration 10m --kills 50 --kill-at 5s \\
+    --kill-every 11s --kill ./kill-leader --restore ./start-again --max-gap 300ms -o json";
 
 const QUEUE_EXAMPLES: &str = "Examples:
   flotilla bench queue load --partitions 12 --rate 1000 --duration 30s --warm-up 5s
-  flotilla bench queue load --rate 0 --window 1000 --workers 50 -o json     as fast as they are worked off";
+  # Measure maximum throughput with 50 workers
+  flotilla bench queue load --rate 0 --window 1000 --workers 50 -o json";
 
 impl Command {
     /// How the answer is printed.
@@ -140,7 +148,9 @@ fn plain_only(mode: &str, arguments: &ProduceArguments) -> Result<(), Failed> {
         ProduceArguments { no_idempotence: true, .. } => "--no-idempotence",
         _ => return Ok(()),
     };
-    Err(Failed::Usage(format!("{flag} is for bench produce: bench {mode} reads back what was acknowledged")))
+    Err(Failed::Usage(format!(
+        "{flag} is supported only by bench produce: bench {mode} verifies that each acknowledged record is read once"
+    )))
 }
 
 fn measure(session: &Session, warm_up: Duration) -> Measure {

@@ -14,13 +14,13 @@ use std::time::Duration;
 /// What every command that sends takes.
 #[derive(Debug, Args)]
 pub struct ProduceArguments {
-    /// The topic
+    /// Topic to produce to
     #[arg(add = crate::completion::topics())]
     pub topic: String,
-    /// Make the topic with so many partitions if it is not there (else it must be)
+    /// Create the topic with this many partitions if it does not exist. Without this option, the topic must exist
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub partitions: Option<u32>,
-    /// Replicas of a topic that is made (else the cluster's default)
+    /// Replication factor of the new topic [default: the cluster's default]
     #[arg(
         long,
         value_name = "COUNT",
@@ -29,56 +29,58 @@ pub struct ProduceArguments {
         hide_default_value = true
     )]
     pub replication_factor: u32,
-    /// Records per second, all producers together; 0 = as fast as they are taken
+    /// Target rate in records per second across all producers; 0 is unlimited
     #[arg(short = 'r', long, default_value_t = 1_000.0, value_parser = rate)]
     pub rate: f64,
-    /// How long
+    /// Duration of the measurement
     #[arg(short = 'd', long, value_parser = duration, default_value = "10s", value_name = "TIME")]
     pub duration: Duration,
-    /// Send this long before anything counts; it comes on top of --duration
+    /// Warm-up time before the measurement starts, in addition to --duration
     #[arg(long, value_parser = duration, default_value = "0s", value_name = "TIME")]
     pub warm_up: Duration,
     /// Stop after this many records
     #[arg(short = 'n', long, value_name = "COUNT")]
     pub records: Option<u64>,
-    /// Size of a value, at least 48 bytes
+    /// Size of each record value, at least 48 bytes
     #[arg(short = 's', long, value_parser = size, default_value = "1KiB", value_name = "SIZE")]
     pub size: ByteSize,
-    /// Producers, each with connections of its own
+    /// Number of producers, each with its own connections
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub producers: u32,
-    /// How batches are compressed
+    /// Compression codec for batches
     #[arg(short = 'z', long, value_enum, ignore_case = true, default_value = "none")]
     pub compression: CompressionName,
-    /// How long a batch waits for more records behind another (else 5ms with --rate 0, and not at all with a rate)
+    /// Time that a batch waits for more records while another batch is in flight [default: 5ms with --rate 0, otherwise
+    /// 0ms]
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub linger: Option<Duration>,
-    /// A batch is closed at this size
+    /// Maximum batch size in bytes
     #[arg(long, value_parser = size, default_value = "512KiB", value_name = "SIZE")]
     pub batch_bytes: ByteSize,
-    /// A batch is closed at so many records
+    /// Maximum number of records per batch
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub batch_records: Option<u32>,
-    /// Records that a producer holds until they are answered; its partitions share this, which bounds their batches
+    /// Buffer size per producer for unacknowledged records. All partitions share the buffer, which limits their batch
+    /// sizes
     #[arg(long, value_parser = buffer_bytes, default_value = "32MiB", value_name = "SIZE")]
     pub buffer_bytes: ByteSize,
-    /// Batches of a partition on the way at once, 1 to 5 (the default)
+    /// Maximum number of in-flight batches per partition, from 1 to 5 [default: 5]
     #[arg(long, value_name = "COUNT", value_parser = in_flight)]
     pub in_flight: Option<usize>,
-    /// Records of a producer and partition on the way at once; with --rate 0 --window 1, one after the other (else
-    /// 65536, and with --rate 0 the partition's share of the producer's buffer)
+    /// Maximum number of in-flight records per producer and partition. Use --rate 0 --window 1 to send one record at a
+    /// time [default: 65536, or with --rate 0 the partition's share of the buffer]
     #[arg(short = 'w', long, value_name = "COUNT", value_parser = window)]
     pub window: Option<u32>,
-    /// In transactions: each producer under this id and its number
+    /// Produce in transactions. Each producer appends its number to this transactional id
     #[arg(long, value_name = "ID")]
     pub transactional_id: Option<String>,
-    /// How long each transaction takes records
+    /// Interval between transaction commits
     #[arg(long, value_parser = duration, default_value = "100ms", value_name = "TIME", requires = "transactional_id")]
     pub commit_every: Duration,
-    /// Batches without the producer's sequence: what is sent again may be stored twice (to compare with)
+    /// Disable idempotence for comparison. Retried batches can be stored twice
     #[arg(long, conflicts_with = "transactional_id")]
     pub no_idempotence: bool,
-    /// A record that is not acknowledged after this fails
+    /// Fail a record that is not acknowledged within this time
     #[arg(long, value_parser = duration, default_value = "120s", value_name = "TIME")]
     pub delivery_timeout: Duration,
     #[command(flatten)]
@@ -128,22 +130,22 @@ pub struct FailoverArguments {
     #[command(flatten)]
     #[expect(missing_docs, reason = "said there")]
     pub load: ProduceArguments,
-    /// A shell command that kills, stops or cuts off a node
+    /// Shell command that kills, stops or isolates a node
     #[arg(long, value_name = "COMMAND")]
     pub kill: String,
-    /// When, after the warm-up
+    /// Time of the first kill, measured from the end of the warm-up
     #[arg(long, value_parser = duration, default_value = "3s", value_name = "TIME")]
     pub kill_at: Duration,
-    /// How many kills
+    /// Number of kills
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub kills: u32,
-    /// Time between kills
+    /// Interval between kills
     #[arg(long, value_parser = duration, default_value = "10s", value_name = "TIME")]
     pub kill_every: Duration,
-    /// A shell command that brings the node back, after half the time between kills
+    /// Shell command that restores the node. It runs after half of --kill-every
     #[arg(long, value_name = "COMMAND")]
     pub restore: Option<String>,
-    /// Fail if nothing was acknowledged for longer than this
+    /// Fail if no record is acknowledged for longer than this
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub max_gap: Option<Duration>,
 }
@@ -154,13 +156,13 @@ pub struct QueueArguments {
     #[command(flatten)]
     #[expect(missing_docs, reason = "said there")]
     pub load: ProduceArguments,
-    /// Workers, each with connections of its own
+    /// Number of workers, each with its own connections
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub workers: u32,
-    /// Records that one worker has in work at once
+    /// Maximum number of in-flight records per worker
     #[arg(short = 'c', long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub concurrency: u32,
-    /// The queue group
+    /// Queue group of the workers
     #[arg(short = 'g', long, value_name = "GROUP", default_value = "bench")]
     pub group: String,
 }
@@ -168,16 +170,16 @@ pub struct QueueArguments {
 /// `flotilla bench consume`.
 #[derive(Debug, Args)]
 pub struct ConsumeArguments {
-    /// The topic
+    /// Topic to consume
     #[arg(add = crate::completion::topics())]
     pub topic: String,
-    /// From where, as for `flotilla consume -o`
+    /// Start offset or offset range, as for `flotilla consume --offset`
     #[arg(long, default_value = "start", allow_hyphen_values = true)]
     pub from: String,
-    /// Stop after this many records (else at what was the end when the run began)
+    /// Stop after this many records [default: stop at the end offsets that the run started with]
     #[arg(short = 'n', long, value_name = "COUNT")]
     pub records: Option<u64>,
-    /// Stop after this
+    /// Stop after this time
     #[arg(short = 'd', long, value_parser = duration, value_name = "TIME")]
     pub duration: Option<Duration>,
     #[command(flatten)]
@@ -186,8 +188,13 @@ pub struct ConsumeArguments {
 }
 
 fn rate(text: &str) -> Result<f64, String> {
-    let number = text.trim_end_matches("/s").parse::<f64>().map_err(|_| format!("{text:?} is not a rate"))?;
-    if number.is_finite() && number >= 0.0 { Ok(number) } else { Err(format!("rate {text} is below 0")) }
+    let number =
+        text.trim_end_matches("/s").parse::<f64>().map_err(|_| format!("{text:?} is not a valid rate"))?;
+    if number.is_finite() && number >= 0.0 {
+        Ok(number)
+    } else {
+        Err(format!("rate is {text}, expected a finite number of at least 0"))
+    }
 }
 
 /// A run, ready to go.
@@ -305,7 +312,7 @@ async fn make(client: &Client, topic: &str, partitions: u32, replicas: u32) -> R
                 return Ok(());
             }
             Err(Failed::Usage(format!(
-                "--partitions {partitions}: topic {topic} has {has}; leave the flag out, or use another topic"
+                "--partitions {partitions}: topic {topic} already exists with {has} partitions; omit the option or use another topic"
             )))
         }
         made => Ok(made.map(drop)?),

@@ -14,44 +14,50 @@ pub const REPORT: Shape = Shape {
     what: "the report of one run",
     columns: &[
         Column::new("mode", "produce, consume, e2e, failover or queue"),
-        Column::new("asked_rate", "records per second asked for, 0 = as fast as possible"),
-        Column::new("reached_rate", "records per second that ended well"),
-        Column::wide("reached_mib_per_second", "the same in MiB of values"),
-        Column::new("records", "records that ended well: acknowledged, or read back"),
-        Column::new("failed", "records that certainly were not stored"),
-        Column::new("unknown", "records of unknown outcome"),
-        Column::new("latency_us.p50", "microseconds from due to end: half of all"),
-        Column::wide("latency_us.p90", "nine tenths"),
-        Column::wide("latency_us.p95", "95 of 100"),
-        Column::new("latency_us.p99", "99 of 100"),
-        Column::new("latency_us.p999", "999 of 1000"),
-        Column::new("latency_us.max", "all"),
-        Column::wide("commits.count", "with --transactional-id: how many transactions were committed"),
-        Column::wide("commits.p50_us", "microseconds that a commit took, with its flush: half of all"),
-        Column::wide("commits.p99_us", "99 of 100"),
-        Column::new("longest_gap_ms", "longest time without an end"),
-        Column::wide("longest_partition_gap_ms", "the same within one partition"),
-        Column::wide("kills.count", "failover: how many kills there were"),
-        Column::wide("kills.longest_gap_ms", "after any of them, the longest time without an end"),
-        Column::wide("kills.longest_partition_gap_ms", "the same within one partition"),
-        Column::wide("kills.first_new_ms", "longest from a kill until a record due after it had ended"),
+        Column::new("asked_rate", "target rate in records per second; 0 if unlimited"),
+        Column::new("reached_rate", "achieved rate in completed records per second"),
+        Column::wide("reached_mib_per_second", "achieved throughput in MiB of values per second"),
+        Column::new(
+            "records",
+            "number of completed records: acknowledged or consumed, depending on the mode",
+        ),
+        Column::new("failed", "number of records that were definitely not stored"),
+        Column::new("unknown", "number of records with an unknown outcome"),
+        Column::new("latency_us.p50", "median latency from scheduled send to completion, in microseconds"),
+        Column::wide("latency_us.p90", "90th percentile latency"),
+        Column::wide("latency_us.p95", "95th percentile latency"),
+        Column::new("latency_us.p99", "99th percentile latency"),
+        Column::new("latency_us.p999", "99.9th percentile latency"),
+        Column::new("latency_us.max", "maximum latency"),
+        Column::wide("commits.count", "number of committed transactions (with --transactional-id)"),
+        Column::wide("commits.p50_us", "median commit latency including the flush, in microseconds"),
+        Column::wide("commits.p99_us", "99th percentile commit latency"),
+        Column::new("longest_gap_ms", "longest interval in which no record completed"),
+        Column::wide("longest_partition_gap_ms", "longest gap in a single partition"),
+        Column::wide("kills.count", "number of kills (failover mode)"),
+        Column::wide("kills.longest_gap_ms", "longest gap after any kill"),
+        Column::wide("kills.longest_partition_gap_ms", "longest gap in a single partition after any kill"),
+        Column::wide(
+            "kills.first_new_ms",
+            "longest time from a kill until a record scheduled after it completed",
+        ),
         Column::wide(
             "kills.all_partitions_ms",
-            "the same until it was so in every partition, absent = never",
+            "longest time from a kill until all partitions recovered; empty if one never did",
         ),
-        Column::new("lost", "acknowledged and not read"),
-        Column::new("repeated", "read more than once"),
+        Column::new("lost", "records that were acknowledged but not consumed"),
+        Column::new("repeated", "records that were consumed more than once"),
         Column::new(
             "out_of_order",
-            "read after a later one, absent for a queue: its workers are not in line",
+            "records consumed after a later record; empty in queue mode, which is unordered",
         ),
-        Column::new("corrupt", "read, and not what was written"),
-        Column::wide("refused_but_stored", "failed for certain, and read"),
-        Column::wide("unknown_but_stored", "of unknown outcome, and read"),
-        Column::wide("elapsed_ms", "from the end of the warm-up to the last end"),
-        Column::wide("last_error", "the last failure"),
-        Column::wide("topic", "where"),
-        Column::wide("run", "the run's number, in hex"),
+        Column::new("corrupt", "records whose content differs from what was produced"),
+        Column::wide("refused_but_stored", "records that were reported as failed but were consumed"),
+        Column::wide("unknown_but_stored", "records with an unknown outcome that were consumed"),
+        Column::wide("elapsed_ms", "time from the end of the warm-up until the last record completed"),
+        Column::wide("last_error", "most recent error"),
+        Column::wide("topic", "topic name"),
+        Column::wide("run", "run id in hexadecimal"),
     ],
 };
 
@@ -191,7 +197,7 @@ impl Report {
         let longest = self.measured.longest_gap;
         match most {
             Some(most) if longest > most => Err(Failed::Other(format!(
-                "nothing was acknowledged for {longest:.1?}, limit --max-gap {most:?}"
+                "no record was acknowledged for {longest:.1?}, which exceeds --max-gap {most:?}"
             ))),
             _ => Ok(()),
         }
@@ -208,13 +214,13 @@ impl Report {
         }
         if let Some(wanted) = self.wanted.filter(|wanted| self.measured.ended < *wanted) {
             return Err(Failed::Other(format!(
-                "{} records were read in the time there was, --records asks for {wanted}",
+                "only {} records were read before the run ended, but --records is {wanted}",
                 self.measured.ended
             )));
         }
         match &self.measured.last_error {
             Some(error) if self.measured.ended == 0 => {
-                Err(Failed::Other(format!("nothing was stored: {error}")))
+                Err(Failed::Other(format!("no records were stored: {error}")))
             }
             _ => Ok(()),
         }

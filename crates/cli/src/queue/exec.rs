@@ -71,7 +71,7 @@ pub(super) async fn run(
         }
         let running = work.counts().running;
         if running > 0 && session.shows_progress() {
-            eprintln!("waiting for {running} commands; interrupt again to end them");
+            eprintln!("waiting for {running} commands; interrupt again to kill them");
         }
     };
     let killed = async {
@@ -105,7 +105,7 @@ fn summary(counts: &SettlementCounts) -> String {
     let SettlementCounts { acknowledged, retried, rejected, released, .. } = *counts;
     let released = if released > 0 { format!(", {released} released") } else { String::new() };
     format!(
-        "handled {} records: {acknowledged} done, {retried} again later, {rejected} dead letters{released}{}",
+        "processed {} records: {acknowledged} acknowledged, {retried} to be retried, {rejected} dead-lettered{released}{}",
         counts.total(),
         unconfirmed(counts)
     )
@@ -235,7 +235,7 @@ fn meaning(status: ExitStatus, is_stopping: bool) -> Meaning {
         (Some(0), _) => Meaning::Done,
         (Some(65), _) => Meaning::Dead("exit code 65".to_owned()),
         (Some(code @ (126 | 127)), _) => {
-            Meaning::Unusable(format!("the shell cannot run it (exit code {code})"))
+            Meaning::Unusable(format!("the shell cannot run the command (exit code {code})"))
         }
         _ if is_stopping && is_signalled(status) => Meaning::Stopped,
         (Some(code), _) => Meaning::Again(format!("exit code {code}")),

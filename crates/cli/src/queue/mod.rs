@@ -14,15 +14,17 @@ use clap::Subcommand;
 /// `flotilla queue`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Take records as a worker: look at them, acknowledge them, or run a command for each
+    /// Receive records as a worker: preview, acknowledge, reject or run a command for each
     Receive(receive::Arguments),
-    /// How many records are not done, by state, and how old the oldest is
+    /// Show the number of unsettled records by state, and the age of the oldest
     Stats(stats::Arguments),
-    /// What a group asks for: leases, retries, order, dead letters
+    /// Show a queue group's policy for leases, retries, ordering and dead letters
     Describe(policy::DescribeArguments),
-    /// Make a group that asks for more than the defaults; others are made by their first worker
+    /// Create a queue group with a custom policy
+    ///
+    /// This step is optional: the first worker creates its group with the default policy.
     Create(policy::CreateArguments),
-    /// Change what a group asks for
+    /// Update a queue group's policy or add topics to it
     Update(policy::UpdateArguments),
 }
 

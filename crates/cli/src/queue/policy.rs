@@ -14,7 +14,7 @@ use std::time::Duration;
 /// `flotilla queue describe`.
 #[derive(Debug, Args)]
 pub struct DescribeArguments {
-    /// The queue group
+    /// Queue group id
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
     group: String,
     #[command(flatten)]
@@ -23,18 +23,18 @@ pub struct DescribeArguments {
 
 /// `flotilla queue create`.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:
+#[command(after_help = "Examples:
   flotilla queue create orders -g billing --max-deliveries 10 --backoff-max 1h --order key")]
 pub struct CreateArguments {
-    /// Topics
+    /// Topics that the group receives records from
     #[arg(required = true, add = crate::completion::topics())]
     topics: Vec<String>,
-    /// The new queue group
+    /// Id of the new queue group
     #[arg(short = 'g', long, value_name = "GROUP")]
     group: String,
     #[command(flatten)]
     settings: Settings,
-    /// It is fine if the group is there already; it stays as it is
+    /// Do not fail if the group already exists, and leave it unchanged
     #[arg(long)]
     if_not_exists: bool,
     #[command(flatten)]
@@ -45,17 +45,18 @@ pub struct CreateArguments {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   flotilla queue update -g billing --lease-duration 2m --unset order
-  flotilla queue update payments -g billing                          also for this topic")]
+  # Add a topic to the group
+  flotilla queue update payments -g billing")]
 pub struct UpdateArguments {
-    /// Topics that are new to the group
+    /// Topics to add to the group
     #[arg(add = crate::completion::topics())]
     topics: Vec<String>,
-    /// The queue group; its workers keep their records
+    /// Queue group id. Its workers keep their leased records
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
     group: String,
     #[command(flatten)]
     settings: Settings,
-    /// Back to the default
+    /// Reset these settings to their defaults (comma-separated)
     #[arg(long, value_enum, ignore_case = true, value_delimiter = ',', value_name = "SETTING")]
     unset: Vec<Setting>,
     #[command(flatten)]
@@ -65,34 +66,36 @@ pub struct UpdateArguments {
 /// A policy on the command line.
 #[derive(Debug, Default, Args)]
 struct Settings {
-    /// How long a worker has a record where it asks for no other time: 100ms to 12h (default 30s)
+    /// Lease duration for workers that do not request their own, from 100ms to 12h. New groups default to 30s
     #[arg(long, value_parser = lease, value_name = "TIME")]
     lease_duration: Option<Duration>,
-    /// With this many failed attempts a record becomes a dead letter: 1 to 1000 (default 5)
+    /// Number of failed delivery attempts after which a record is dead-lettered, from 1 to 1000. New groups default to
+    /// 5
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::QUEUE_DELIVERIES_MAX)))]
     max_deliveries: Option<u32>,
-    /// Records of one partition that workers have at once: 1 to 10000 (default 2000)
+    /// Maximum number of in-flight records per partition, from 1 to 10000. New groups default to 2000
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::QUEUE_IN_FLIGHT_MAX)))]
     max_in_flight: Option<u32>,
-    /// By key: the next record of a key is handed out once the one before it is settled (default none)
+    /// Delivery order. With key, a record is delivered only after the previous record with the same key is settled. New
+    /// groups default to none
     #[arg(long, value_enum, ignore_case = true)]
     order: Option<Order>,
-    /// The pause after a record's first failure (default 1s)
+    /// Retry backoff after a record's first failure. New groups default to 1s
     #[arg(long, value_parser = pause, value_name = "TIME")]
     backoff_initial: Option<Duration>,
-    /// The longest pause: at most 7d (default 5m)
+    /// Maximum retry backoff, up to 7d. New groups default to 5m
     #[arg(long, value_parser = pause, value_name = "TIME")]
     backoff_max: Option<Duration>,
-    /// Each pause is so many times the one before: 1 to 100 (default 2)
+    /// Factor by which the backoff grows after each failure, from 1 to 100. New groups default to 2
     #[arg(long, value_parser = multiplier, value_name = "NUMBER")]
     backoff_multiplier: Option<f64>,
-    /// Share of a pause that is left to chance: 0 to 1 (default 0.2)
-    #[arg(long, value_parser = share, value_name = "SHARE")]
+    /// Fraction of the backoff that is randomized, from 0 to 1. New groups default to 0.2
+    #[arg(long, value_parser = share, value_name = "RATIO")]
     backoff_jitter: Option<f64>,
-    /// Where dead letters go (default TOPIC.GROUP.dlq)
+    /// Topic that stores the dead letters. New groups default to TOPIC.GROUP.dlq
     #[arg(long, value_name = "TOPIC")]
     dead_letter_topic: Option<String>,
-    /// Whether dead letters have a copy of the record, or only say where it is (default true)
+    /// Store a copy of the record in each dead letter, instead of only its position. New groups default to true
     #[arg(long, value_name = "BOOL")]
     dead_letter_copy_value: Option<bool>,
 }
@@ -121,18 +124,24 @@ enum Setting {
 const POLICY: Shape = Shape {
     what: "a queue group with its policy",
     columns: &[
-        Column::new("group_id", "the group"),
-        Column::new("topics", "what it was used with, or made in"),
-        Column::new("lease_duration", "how long a worker has a record where it asks for no other time"),
-        Column::new("max_deliveries", "with this many failed attempts a record becomes a dead letter"),
-        Column::wide("max_in_flight", "records of one partition that workers have at once"),
+        Column::new("group_id", "queue group id"),
+        Column::new("topics", "topics that the group was created for or has received from"),
+        Column::new("lease_duration", "lease duration for workers that do not request their own"),
+        Column::new(
+            "max_deliveries",
+            "number of failed delivery attempts after which a record is dead-lettered",
+        ),
+        Column::wide("max_in_flight", "maximum number of in-flight records per partition"),
         Column::new("order", "NONE or KEY"),
-        Column::wide("backoff.initial", "the pause after a record's first failure"),
-        Column::wide("backoff.max", "the longest pause"),
-        Column::wide("backoff.multiplier", "each pause is so many times the one before"),
-        Column::wide("backoff.jitter", "share of a pause that is left to chance"),
-        Column::new("dead_letter_topic", "where dead letters go, absent = TOPIC.GROUP.dlq"),
-        Column::wide("dead_letter_copy_value", "whether dead letters have a copy of the record"),
+        Column::wide("backoff.initial", "retry backoff after a record's first failure"),
+        Column::wide("backoff.max", "maximum retry backoff"),
+        Column::wide("backoff.multiplier", "factor by which the backoff grows after each failure"),
+        Column::wide("backoff.jitter", "fraction of the backoff that is randomized"),
+        Column::new(
+            "dead_letter_topic",
+            "topic that stores the dead letters; empty for the default, TOPIC.GROUP.dlq",
+        ),
+        Column::wide("dead_letter_copy_value", "whether dead letters contain a copy of the record"),
     ],
 };
 
@@ -184,7 +193,7 @@ impl Settings {
         match (policy.backoff_initial, policy.backoff_max) {
             (Some(initial), Some(max)) if initial > max => {
                 let (initial, max) = (durations::format(initial), durations::format(max));
-                let message = format!("--backoff-initial {initial} is above --backoff-max {max}: set both");
+                let message = format!("--backoff-initial {initial} exceeds --backoff-max {max}: set both");
                 Err(Failed::Usage(message))
             }
             _ => Ok(policy),
@@ -248,7 +257,9 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     let UpdateArguments { topics, group, settings, unset, .. } = arguments;
     let is_plain = settings.over(QueuePolicy::default())? == QueuePolicy::default();
     if is_plain && unset.is_empty() && topics.is_empty() {
-        return Err(Failed::Usage("nothing to change was given".to_owned()));
+        return Err(Failed::Usage(
+            "nothing to update: specify a setting, --unset or a topic to add".to_owned(),
+        ));
     }
     let admin = session.client().await?.admin();
     let mut policy = admin.queue_group(group).await?.policy;
@@ -296,7 +307,7 @@ mod tests {
         let refused = minute.over(second).unwrap_err();
         assert_eq!(
             (refused.code(), refused.to_string().as_str()),
-            (2, "--backoff-initial 1m is above --backoff-max 1s: set both")
+            (2, "--backoff-initial 1m exceeds --backoff-max 1s: set both")
         );
     }
 

@@ -22,41 +22,54 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::time::Duration;
 
-const EXAMPLES: &str = "Examples:
-  flotilla queue receive orders -g billing                       the next records, at most 10; they stay in the queue
-  flotilla queue receive orders -g billing --ack --output jsonl  takes records for good, until it is interrupted
-  flotilla queue receive orders -g billing --exec ./charge -c 8
-  flotilla queue receive orders -g billing --exec 'jq -e .amount' -n 1
+const EXAMPLES: &str = "Without --ack, --reject or --exec, the command previews records: it prints them and \
+releases them to the queue.
 
---exec: the command gets the value on stdin (or what --format or --output json say), and RECORD_TOPIC, RECORD_PARTITION,
-RECORD_OFFSET and RECORD_ATTEMPT. Exit code 0: done. 65: dead letter. 75 or any other: again later.";
+With --exec, the shell command receives the value on stdin, or the record as formatted by --format or \
+--output json. Its environment contains RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET and RECORD_ATTEMPT.
+
+Exit codes of the shell command:
+  0             acknowledge the record
+  65            dead-letter the record
+  126, 127      release the record and stop, because the shell cannot run the command
+  75 or other   retry the record after a backoff
+
+Examples:
+  # Preview up to 10 records, which stay in the queue
+  flotilla queue receive orders -g billing
+  # Print and acknowledge records until interrupted
+  flotilla queue receive orders -g billing --ack --output jsonl
+  # Run a command for each record, eight at a time
+  flotilla queue receive orders -g billing --exec ./charge -c 8
+  # Process a single record
+  flotilla queue receive orders -g billing --exec 'jq -e .amount' -n 1";
 
 /// `flotilla queue receive`.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, mut_arg("output", |output| output.short('o')))]
 pub struct Arguments {
-    /// Topics
+    /// Topics to receive records from
     #[arg(required = true, add = crate::completion::topics())]
     pub(super) topics: Vec<String>,
-    /// The queue group: its workers share the records
+    /// Queue group to join. Its workers share the records
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
     pub(super) group: String,
-    /// A record is done once it is printed
+    /// Acknowledge each record after printing it
     #[arg(long, group = "ending")]
     ack: bool,
-    /// A record becomes a dead letter once it is printed
+    /// Dead-letter each record with this reason after printing it
     #[arg(long, value_name = "REASON", group = "ending")]
     reject: Option<String>,
-    /// Run a shell command for each record; its exit code says what becomes of the record, see below
+    /// Run a shell command for each record. Its exit code determines how the record is settled; see below
     #[arg(long, value_name = "COMMAND", group = "ending")]
     pub(super) exec: Option<String>,
-    /// Commands that run at once
+    /// Number of --exec commands to run concurrently
     #[arg(short = 'c', long, value_name = "COUNT", default_value_t = 1, requires = "exec", conflicts_with_all = ["ack", "reject"], value_parser = clap::value_parser!(u16).range(1..=1_000))]
     pub(super) concurrency: u16,
-    /// Stop after this many records [default: 10 if they are given back]
+    /// Stop after this many records [default: 10 when previewing]
     #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) num: Option<u64>,
-    /// Stop if nothing comes for this long [default: 2s if they are given back]
+    /// Stop if no record arrives for this long [default: 2s when previewing]
     #[arg(long, value_parser = crate::args::duration, value_name = "TIME")]
     pub(super) idle_timeout: Option<Duration>,
     #[command(flatten)]
@@ -79,7 +92,7 @@ const HINT_FIRST: Duration = Duration::from_secs(1);
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The end of the summary if records stay in the queue.
-const GIVEN_BACK: &str = ", given back: --ack takes them for good";
+const GIVEN_BACK: &str = " and left them in the queue (use --ack to acknowledge them)";
 
 /// What becomes of a record that was printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +110,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         && let Some(letter) = format.uses(&['e', 'x', 'y'])
     {
         return Err(Failed::Usage(format!(
-            "--format %{letter}: a queue does not tell a record's producer and leader; consume does"
+            "--format %{letter}: queue deliveries do not include the producer or leader epoch; use `flotilla consume`"
         )));
     }
     if let Some(command) = &arguments.exec {
@@ -113,8 +126,9 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         _ => arguments.num,
     };
     if ending == Ending::GiveBack && left > Some(LOOK_RECORDS_MAX) {
-        let message =
-            format!("--num is above {LOOK_RECORDS_MAX}: records that are given back are held until then");
+        let message = format!(
+            "--num exceeds {LOOK_RECORDS_MAX}, the limit for a preview, which holds all records until it ends; lower --num or use --ack"
+        );
         return Err(Failed::Usage(message));
     }
     let mut signals = Signals::new()?;
@@ -339,7 +353,7 @@ impl Hints {
                 tokio::time::timeout(LOOK_EVERY, admin.queue_stats_with_retention(&self.group, Some(topic)))
                     .await;
             let idle = asked.ok().and_then(Result::ok).and_then(|stats| stats::why_idle(&stats));
-            hints.extend(idle.map(|why| format!("nothing to receive from {topic}: {why}")));
+            hints.extend(idle.map(|why| format!("no records available in {topic}: {why}")));
         }
         if hints != self.told {
             hints.iter().for_each(|hint| eprintln!("{hint}"));

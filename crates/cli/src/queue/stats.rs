@@ -14,13 +14,13 @@ use std::collections::BTreeMap;
 /// `flotilla queue stats`.
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// The topic (else all that the group has taken records of)
+    /// Topic name [default: all topics of the group]
     #[arg(add = crate::completion::topics())]
     topic: Option<String>,
-    /// The queue group
+    /// Queue group id
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
     group: String,
-    /// What a line stands for
+    /// Aggregation level
     #[arg(long, value_enum, ignore_case = true, default_value = "topic")]
     by: By,
     #[command(flatten)]
@@ -34,23 +34,23 @@ enum By {
 }
 
 const STATS: Shape = Shape {
-    what: "a queue, or one partition of it",
+    what: "the queue statistics of a topic or partition",
     columns: &[
-        Column::new("group_id", "the group"),
-        Column::new("topic", "the topic"),
-        Column::new("partition", "the partition, absent = all of them"),
-        Column::new("available", "ready for a worker"),
-        Column::new("acquired", "leased to a worker"),
-        Column::new("delayed", "wait for their next attempt, or for their time"),
-        Column::wide("blocked", "wait for an earlier record of their key"),
-        Column::wide("archiving", "on their way to the dead letters"),
-        Column::new("total", "all of these, absent = the leader of a partition cannot be asked"),
-        Column::new("oldest_age", "how long ago the oldest of them was appended, absent = there is none"),
-        Column::wide("error", "why there are no figures"),
-        Column::new("past_retention", "records that the group keeps past the topic's retention time"),
+        Column::new("group_id", "queue group id"),
+        Column::new("topic", "topic name"),
+        Column::new("partition", "partition number; empty for the total of a topic"),
+        Column::new("available", "records that are ready for delivery"),
+        Column::new("acquired", "records that are leased to a worker"),
+        Column::new("delayed", "records waiting for a retry or for their scheduled delivery time"),
+        Column::wide("blocked", "records waiting for an earlier record with the same key"),
+        Column::wide("archiving", "records being moved to the dead-letter topic"),
+        Column::new("total", "all unsettled records; empty if a partition leader is unavailable"),
+        Column::new("oldest_age", "age of the oldest unsettled record; empty if there is none"),
+        Column::wide("error", "error message if the statistics are unavailable"),
+        Column::new("past_retention", "records that the group retains beyond the topic's retention time"),
         Column::new(
             "dropped",
-            "records that retention_bytes or a trim deleted before they were settled, in total",
+            "total records that retention_bytes or a trim deleted before they were settled",
         ),
     ],
 };
@@ -139,8 +139,8 @@ pub(super) fn why_idle(stats: &[Stats]) -> Option<String> {
     }
     let states = [
         (all.acquired, "leased to workers"),
-        (all.delayed, "wait for their time"),
-        (all.blocked, "wait for an earlier one of their key"),
+        (all.delayed, "delayed"),
+        (all.blocked, "blocked by an earlier record with the same key"),
         (stats.iter().map(|(_, retention)| retention.dropped).sum(), "were dropped before they were settled"),
     ];
     let states: Vec<String> = states
@@ -148,7 +148,7 @@ pub(super) fn why_idle(stats: &[Stats]) -> Option<String> {
         .filter(|(count, _)| *count > 0)
         .map(|(count, state)| format!("{count} {state}"))
         .collect();
-    Some(if states.is_empty() { "every record is done".to_owned() } else { states.join(", ") })
+    Some(if states.is_empty() { "all records are settled".to_owned() } else { states.join(", ") })
 }
 
 #[cfg(test)]
@@ -193,11 +193,8 @@ mod tests {
         let idle = |depth| why_idle(&[stats("orders", 0, Ok(depth))]);
         assert_eq!(idle(depth(1, 4, 9)), None);
         assert_eq!(idle(depth(0, 4, 9)).unwrap(), "4 leased to workers");
-        assert_eq!(
-            idle(Depth { delayed: 2, ..depth(0, 4, 9) }).unwrap(),
-            "4 leased to workers, 2 wait for their time"
-        );
-        assert_eq!(idle(Depth::default()).unwrap(), "every record is done");
+        assert_eq!(idle(Depth { delayed: 2, ..depth(0, 4, 9) }).unwrap(), "4 leased to workers, 2 delayed");
+        assert_eq!(idle(Depth::default()).unwrap(), "all records are settled");
         let mut after_drop = stats("orders", 0, Ok(Depth::default()));
         after_drop.1.dropped = 9;
         assert_eq!(why_idle(&[after_drop]).unwrap(), "9 were dropped before they were settled");

@@ -104,9 +104,9 @@ impl<'a> Picture<'a> {
         let took = elapsed(self.tree.to - self.tree.from);
         let failed = spans.iter().filter(|span| span.failed).count();
         let failed = if failed > 0 { format!(", {failed} failed") } else { String::new() };
-        let began = jiff::Timestamp::from_nanosecond(self.tree.from).map(|at| format!(", began {at:.6}"));
+        let began = jiff::Timestamp::from_nanosecond(self.tree.from).map(|at| format!(", started {at:.6}"));
         let counts = format!(
-            "{} of {}{failed}, {took}{}",
+            "{} in {}{failed}, {took}{}",
             counted(spans.len(), "span"),
             counted(self.styles.len(), "service"),
             began.unwrap_or_default()
@@ -127,11 +127,11 @@ impl<'a> Picture<'a> {
         match row.what {
             What::Span(placed) => self.span(row, placed, out)?,
             What::Missing(parent) => {
-                let line = format!("? span {parent} is not here; below it:");
+                let line = format!("? span {parent} is missing; its children:");
                 writeln!(out, "{}", self.paint(REMARK, &line))?;
             }
             What::Circle => {
-                let line = "? no first span: these are each other's parents";
+                let line = "? no root span: the parents of these spans form a cycle";
                 writeln!(out, "{}", self.paint(REMARK, line))?;
             }
         }
@@ -231,14 +231,17 @@ impl<'a> Picture<'a> {
         for ((service, other), shift) in self.tree.skews.iter().take(SKEWS) {
             let (by, how) = (elapsed(shift.abs()), if *shift > 0 { "behind" } else { "ahead of" });
             let line = format!(
-                "~ the clock of {} is at least {by} {how} that of {}: spans of the former are moved",
+                "~ the clock of {} is at least {by} {how} that of {}: its spans were adjusted",
                 printable(service),
                 printable(other)
             );
             writeln!(out, "{}", self.paint(REMARK, &line))?;
         }
         if self.tree.skews.len() > SKEWS {
-            let line = format!("~ and {} more pairs of clocks disagree", self.tree.skews.len() - SKEWS);
+            let line = format!(
+                "~ clock skew was found between {} more pairs of services",
+                self.tree.skews.len() - SKEWS
+            );
             writeln!(out, "{}", self.paint(REMARK, &line))?;
         }
         Ok(())

@@ -58,9 +58,9 @@ async fn at_jaeger(session: &Session, trace: TraceId, jaeger: Jaeger) -> Result<
     let (_, options) = session.settings()?;
     let spans = jaeger.trace(trace, options.call_timeout).await?;
     if spans.is_empty() {
-        let hint = "spans arrive there some seconds late, and only those of sampled, slow and failed requests; \
-                    --jaeger '' asks the nodes for what they still have";
-        return Err(Failed::NotFound(format!("Jaeger at {jaeger} does not know trace {trace}"))
+        let hint = "spans reach Jaeger after a few seconds, and only for sampled, slow and failed requests; \
+                    use --jaeger '' to query the nodes instead";
+        return Err(Failed::NotFound(format!("trace {trace} was not found in Jaeger at {jaeger}"))
             .hinted(hint.to_owned()));
     }
     Ok(Found { trace, spans, nodes: Vec::new(), jaeger: Some(jaeger) })
@@ -68,7 +68,7 @@ async fn at_jaeger(session: &Session, trace: TraceId, jaeger: Jaeger) -> Result<
 
 fn at_nodes(trace: TraceId, kept: KeptTrace) -> Result<Found, Failed> {
     if kept.spans.is_empty() {
-        let message = format!("no node that answered knows trace {trace}{}", answered(&kept.nodes));
+        let message = format!("trace {trace} was not found on any reachable node{}", answered(&kept.nodes));
         return Err(Failed::NotFound(message).hinted(why_unknown(&kept.nodes)));
     }
     Ok(Found { trace, spans: kept.spans, nodes: kept.nodes, jaeger: None })
@@ -77,10 +77,8 @@ fn at_nodes(trace: TraceId, kept: KeptTrace) -> Result<Found, Failed> {
 /// The trace that a record itself says it belongs to.
 async fn of_record(client: &Client, place: &RecordPosition, nodes: &[NodeTrace]) -> Result<TraceId, Failed> {
     read_header(client, place).await?.map_err(|why| {
-        let message = format!(
-            "no node that answered knows which request appended record {place}{}, and {why}",
-            answered(nodes)
-        );
+        let message =
+            format!("no reachable node has a trace for record {place}{}, and {why}", answered(nodes));
         Failed::NotFound(message).hinted(why_unknown(nodes))
     })
 }
@@ -95,12 +93,12 @@ async fn read_header(client: &Client, place: &RecordPosition) -> Result<Result<T
     };
     let end = listed(OffsetQuery::Latest).await?;
     if place.offset >= end {
-        let message = format!("there is no record {place} yet: the partition ends before offset {end}");
+        let message = format!("record {place} does not exist yet: the partition's end offset is {end}");
         return Err(Failed::NotFound(message));
     }
     let start = listed(OffsetQuery::Earliest).await?;
     if place.offset < start {
-        return Ok(Err(format!("the record is removed: the partition begins at offset {start}")));
+        return Ok(Err(format!("the record was deleted: the partition starts at offset {start}")));
     }
     // As little as can be, its batch and the next: what is fetched is delivered, and its traces say so.
     let options = ConsumerOptions {
@@ -115,7 +113,7 @@ async fn read_header(client: &Client, place: &RecordPosition) -> Result<Result<T
     consumer.assign(topic, place.partition, Position::Offset(place.offset))?;
     let records = consumer.poll_up_to(1, READ_WITHIN).await?;
     let Some(record) = records.first().filter(|record| record.offset == place.offset) else {
-        return Ok(Err("no record is at that offset (it may be the end of a transaction)".to_owned()));
+        return Ok(Err("there is no record at that offset (it may be a transaction marker)".to_owned()));
     };
     let header = record.headers.iter().find(|header| header.key == TRACEPARENT);
     Ok(match header.map(|header| Carried::read(&header.value)) {
@@ -134,8 +132,8 @@ fn answered(nodes: &[NodeTrace]) -> String {
 fn away(node: &NodeTrace) -> Option<String> {
     let error = node.answer.as_ref().err()?;
     Some(match node.endpoint.as_str() {
-        "" => format!("node {} could not be asked: {}", node.node, error.message()),
-        endpoint => format!("node {} at {endpoint} could not be asked: {}", node.node, error.message()),
+        "" => format!("node {} could not be queried: {}", node.node, error.message()),
+        endpoint => format!("node {} at {endpoint} could not be queried: {}", node.node, error.message()),
     })
 }
 
@@ -145,11 +143,11 @@ fn why_unknown(nodes: &[NodeTrace]) -> String {
         .filter_map(|node| Some((node.node, node.answer.as_ref().ok()?.since?)))
         .map(|(node, since)| format!("node {node} since {}", moment(since)))
         .collect();
-    let since = if since.is_empty() { "none was forgotten yet".to_owned() } else { since.join(", ") };
+    let since = if since.is_empty() { "none evicted yet".to_owned() } else { since.join(", ") };
     format!(
-        "recorded is what its caller samples, the share trace_sample_ratio of a topic or \
-         telemetry.traces.sample_ratio of the rest, and what is slow or failed; each node keeps its newest \
-         telemetry.traces.ring_spans spans ({since}); a collector has older ones: --jaeger URL"
+        "nodes record requests that the client samples, slow and failed requests, and a fraction of the rest \
+         (the topic's trace_sample_ratio, or telemetry.traces.sample_ratio); each node keeps its latest \
+         telemetry.traces.ring_spans spans ({since}); use --jaeger URL to query older traces"
     )
 }
 
@@ -166,7 +164,7 @@ impl Found {
             let since = node.answer.as_ref().ok().and_then(|kept| kept.since);
             if let Some(since) = since.filter(|since| i128::from(*since) * 1_000_000 > i128::from(first)) {
                 notes.push(format!(
-                    "node {} has forgotten spans of before {}: some may be missing",
+                    "node {} has evicted spans older than {}: some may be missing",
                     node.node,
                     moment(since)
                 ));
@@ -176,15 +174,17 @@ impl Found {
         let parents: HashSet<_> = self.spans.iter().filter_map(|span| span.parent).collect();
         let missing = parents.difference(&known).count();
         if missing > 0 {
-            let spans = if missing == 1 { "1 span is".to_owned() } else { format!("{missing} spans are") };
+            let spans = if missing == 1 {
+                "1 parent span is".to_owned()
+            } else {
+                format!("{missing} parent spans are")
+            };
             notes.push(match &self.jaeger {
                 None => format!(
-                    "{spans} missing that others are children of: a client's own spans are not at the nodes but \
-                     at its collector (--jaeger URL)"
+                    "{spans} missing: clients export their spans to a collector, not to the nodes \
+                     (use --jaeger URL)"
                 ),
-                Some(_) => format!(
-                    "{spans} missing that others are children of: not exported, dropped, or not there yet"
-                ),
+                Some(_) => format!("{spans} missing: not exported, dropped, or not yet received by Jaeger"),
             });
         }
         notes
@@ -220,9 +220,9 @@ mod tests {
         assert_eq!(
             found(produced(), nodes).notes(),
             [
-                "node 2 has forgotten spans of before 2026-11-01T10:00:01.5Z: some may be missing",
-                "2 spans are missing that others are children of: a client's own spans are not at the nodes but \
-                 at its collector (--jaeger URL)",
+                "node 2 has evicted spans older than 2026-11-01T10:00:01.5Z: some may be missing",
+                "2 parent spans are missing: clients export their spans to a collector, not to the nodes \
+                 (use --jaeger URL)",
             ]
         );
         let at_jaeger = Found {
@@ -231,7 +231,7 @@ mod tests {
         };
         assert_eq!(
             at_jaeger.notes(),
-            ["1 span is missing that others are children of: not exported, dropped, or not there yet"]
+            ["1 parent span is missing: not exported, dropped, or not yet received by Jaeger"]
         );
     }
 
@@ -240,12 +240,15 @@ mod tests {
         let kept = |nodes| KeptTrace { trace: Some(trace()), spans: Vec::new(), nodes };
         let unknown = at_nodes(trace(), kept(vec![node(1, 0, None), node(2, 0, Some(0))])).unwrap_err();
         assert_eq!(unknown.code(), 3);
-        assert_eq!(unknown.to_string(), "no node that answered knows trace 4bf92f3577b34da6a3ce929d0e0e4736");
+        assert_eq!(
+            unknown.to_string(),
+            "trace 4bf92f3577b34da6a3ce929d0e0e4736 was not found on any reachable node"
+        );
         let Failed::Hinted { hint, .. } = unknown else { panic!("it says what to do") };
         assert!(hint.contains("(node 2 since 1970-01-01T00:00:00Z)"), "{hint}");
         assert!(hint.contains("telemetry.traces.sample_ratio") && hint.contains("--jaeger URL"), "{hint}");
         let young = at_nodes(trace(), kept(vec![node(1, 0, None)])).unwrap_err();
         let Failed::Hinted { hint, .. } = young else { panic!("it says what to do") };
-        assert!(hint.contains("(none was forgotten yet)"), "{hint}");
+        assert!(hint.contains("(none evicted yet)"), "{hint}");
     }
 }

@@ -42,7 +42,7 @@ impl Jaeger {
     pub async fn trace(&self, trace: TraceId, timeout: Duration) -> Result<Vec<TraceSpan>, Failed> {
         let asked = tokio::time::timeout(timeout, self.get(trace)).await;
         let (status, body) = asked.map_err(|_| {
-            Failed::Timeout(format!("Jaeger at {self} did not answer within {timeout:.0?}"))
+            Failed::Timeout(format!("Jaeger at {self} did not respond within {timeout:.0?}"))
         })??;
         let answer = serde_json::from_slice::<Answer>(&body);
         match (status, answer) {
@@ -50,14 +50,15 @@ impl Jaeger {
             // Its own way to say that it does not know a trace; a page that is not there says no such thing.
             (StatusCode::NOT_FOUND, Ok(answer)) if answer.errors.is_some() => Ok(Vec::new()),
             (StatusCode::OK, Err(error)) => {
-                Err(Failed::Other(format!("Jaeger at {self} answered with what is no trace: {error}")))
+                Err(Failed::Other(format!("Jaeger at {self} returned an invalid trace: {error}")))
             }
             (status, answer) => {
                 let told = answer.ok().and_then(|answer| answer.errors).unwrap_or_default();
                 let told = told.into_iter().next().map(|error| error.msg);
                 let told = told.unwrap_or_else(|| String::from_utf8_lossy(&body).into_owned());
                 let told: String = crate::output::printable(told.trim()).chars().take(SHOWN).collect();
-                let message = format!("Jaeger at {self} answered {status} ({told}): is its query API there?");
+                let message =
+                    format!("Jaeger at {self} returned {status} ({told}); check the URL of its query API");
                 Err(Failed::Other(message))
             }
         }
@@ -65,12 +66,12 @@ impl Jaeger {
 
     async fn get(&self, trace: TraceId) -> Result<(StatusCode, Vec<u8>), Failed> {
         let server = WebServer::new(self.0.clone(), ClientFiles::default())
-            .map_err(|error| Failed::Other(format!("Jaeger at {self} cannot be asked: {error}")))?;
+            .map_err(|error| Failed::Other(format!("cannot query Jaeger at {self}: {error}")))?;
         let answer = server.get(&format!("/api/traces/{trace}?raw=true"), ANSWER_MAX_BYTES).await;
         answer.map(|(status, body)| (status, body.into())).map_err(|error| match error {
-            NoAnswer::Away(why) => Failed::Unavailable(format!("Jaeger at {self} cannot be asked: {why}")),
+            NoAnswer::Away(why) => Failed::Unavailable(format!("cannot query Jaeger at {self}: {why}")),
             NoAnswer::TooLarge(limit) => Failed::Other(format!(
-                "the answer of Jaeger at {self} has more than {limit} bytes, the limit"
+                "the response from Jaeger at {self} exceeds the limit of {limit} bytes"
             )),
         })
     }

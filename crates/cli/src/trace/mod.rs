@@ -23,27 +23,35 @@ use serde_json::{Value, json};
 use std::io::{BufWriter, IsTerminal, Write};
 use target::Target;
 
-const EXAMPLES: &str = "Examples:
-  flotilla trace 4bf92f3577b34da6a3ce929d0e0e4736
-  flotilla trace orders/0@42 -v                      what appended that record, with attributes
-  flotilla trace orders/0@42 --jaeger http://127.0.0.1:16686
-  flotilla trace 4bf92f3577b34da6a3ce929d0e0e4736 -o json
+const EXAMPLES: &str = "Nodes keep only their own most recent spans. A collector such as Jaeger also stores client \
+spans, and retains them longer. The default output is a waterfall chart; -o wide, csv and jsonl print one row \
+per span.
 
-Nodes keep the newest spans of their own; a collector such as Jaeger has the clients' too, and for longer. \
-In the picture, ✗ marks a span that failed, ? one that is not here, and ~ one that was moved because the \
-clocks of two processes disagree. -o table is the picture; -o wide, csv and jsonl have a line per span.";
+Markers in the chart:
+  ✗  the span failed
+  ?  the parent span is missing
+  ~  the start time was adjusted for clock skew between two processes
+
+Examples:
+  flotilla trace 4bf92f3577b34da6a3ce929d0e0e4736
+  flotilla trace 4bf92f3577b34da6a3ce929d0e0e4736 -o json
+  # Show the request that appended a record, with span attributes
+  flotilla trace orders/0@42 -v
+  # Read the trace from Jaeger
+  flotilla trace orders/0@42 --jaeger http://127.0.0.1:16686";
 
 /// `flotilla trace`.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct Arguments {
-    /// A trace's id, or TOPIC/PARTITION@OFFSET: the trace of the request that appended that record
+    /// Trace id, or TOPIC/PARTITION@OFFSET for the trace of the request that appended that record
     #[arg(value_name = "TRACE", value_parser = Target::parse)]
     target: Target,
-    /// Ids, attributes, events and links of each span too
+    /// Also print the id, attributes, events and links of each span
     #[arg(short = 'v', long)]
     verbose: bool,
-    /// Ask Jaeger's query API instead of the nodes, http://host:16686 (else --profile's, FLOTILLA_JAEGER, the current profile's; '' asks the nodes)
+    /// Query Jaeger at this URL instead of the nodes, such as http://host:16686. Overrides FLOTILLA_JAEGER and the
+    /// profile; an empty value queries the nodes
     #[arg(long, value_name = "URL")]
     jaeger: Option<String>,
     #[command(flatten)]
@@ -52,22 +60,22 @@ pub struct Arguments {
 }
 
 const SPAN: Shape = Shape {
-    what: "a span (in JSON: the trace with its spans, and what each node said)",
+    what: "a span (JSON contains the trace, its spans and each node's response)",
     columns: &[
-        Column::new("name", "what was done"),
-        Column::new("service", "who did it"),
-        Column::new("start_us", "microseconds after the first span's start"),
-        Column::new("duration_us", "how long it took, in microseconds"),
-        Column::new("failed", "whether it failed"),
-        Column::wide("status_message", "why it failed"),
-        Column::wide("kind", "INTERNAL, SERVER, CLIENT, PRODUCER, CONSUMER"),
-        Column::wide("span_id", "itself"),
-        Column::wide("parent_span_id", "whose child it is, absent = the first of its trace"),
-        Column::wide("start_unix_ns", "nanoseconds since the Unix epoch, on the clock of its service"),
-        Column::wide("end_unix_ns", "the same for its end"),
-        Column::wide("attributes", "more about it"),
-        Column::wide("events", "what happened within it"),
-        Column::wide("links", "spans it has to do with that are not its parent"),
+        Column::new("name", "span name"),
+        Column::new("service", "service that recorded the span"),
+        Column::new("start_us", "start time in microseconds, relative to the first span"),
+        Column::new("duration_us", "duration in microseconds"),
+        Column::new("failed", "whether the span failed"),
+        Column::wide("status_message", "error message of a failed span"),
+        Column::wide("kind", "INTERNAL, SERVER, CLIENT, PRODUCER or CONSUMER"),
+        Column::wide("span_id", "span id"),
+        Column::wide("parent_span_id", "id of the parent span; empty for a root span"),
+        Column::wide("start_unix_ns", "start time in Unix nanoseconds, by the service's clock"),
+        Column::wide("end_unix_ns", "end time in Unix nanoseconds, by the service's clock"),
+        Column::wide("attributes", "span attributes"),
+        Column::wide("events", "span events"),
+        Column::wide("links", "links to related spans other than the parent"),
     ],
 };
 

@@ -47,7 +47,7 @@ impl Target {
             .or_else(|| TraceContext::parse(lower.as_bytes()).map(|context| context.trace));
         id.map(Self::Trace).ok_or_else(|| {
             let why = if text.len() == 32 && text.bytes().all(|b| b == b'0') {
-                "is all zeros, which is no trace".to_owned()
+                "is all zeros, which is not a valid trace id".to_owned()
             } else if text.bytes().all(|b| b.is_ascii_hexdigit()) {
                 format!("has {} hexadecimal digits, expected 32", text.len())
             } else {
@@ -59,7 +59,7 @@ impl Target {
 }
 
 fn place(text: &str) -> Result<RecordPosition, String> {
-    const FORM: &str = "a record is TOPIC/PARTITION@OFFSET, such as orders/0@42";
+    const FORM: &str = "expected TOPIC/PARTITION@OFFSET, such as orders/0@42";
     let Some((partition, offset)) = text.rsplit_once('@') else {
         return Err(format!("{} has no offset: {FORM}", shown(text)));
     };
@@ -119,13 +119,13 @@ mod tests {
 
     #[test]
     fn what_is_neither_is_named_with_what_would_be_right() {
-        const FORM: &str = "a record is TOPIC/PARTITION@OFFSET, such as orders/0@42";
+        const FORM: &str = "expected TOPIC/PARTITION@OFFSET, such as orders/0@42";
         const NEITHER: &str = "is neither a trace id of 32 hexadecimal digits nor TOPIC/PARTITION@OFFSET";
         let long = "z".repeat(100);
         for (text, told) in [
             ("", "\"\" has 0 hexadecimal digits, expected 32".to_owned()),
             ("4bf92f", "\"4bf92f\" has 6 hexadecimal digits, expected 32".to_owned()),
-            (&"0".repeat(32), format!("\"{}\" is all zeros, which is no trace", "0".repeat(32))),
+            (&"0".repeat(32), format!("\"{}\" is all zeros, which is not a valid trace id", "0".repeat(32))),
             ("orders", format!("\"orders\" {NEITHER}")),
             (&format!("01{ID}zz"), format!("\"01{ID}zz\" {NEITHER}")),
             (&long, format!("\"{}…\" {NEITHER}", "z".repeat(64))),

@@ -80,16 +80,16 @@ async fn what_is_no_answer_of_jaeger_is_told() {
         (
             "404 Not Found",
             "404 page not found\n",
-            "answered 404 Not Found (404 page not found): is its query API",
+            "returned 404 Not Found (404 page not found); check the URL of its query API",
         ),
         (
             "500 Internal Server Error",
             r#"{"data":null,"errors":[{"code":500,"msg":"storage is away"}]}"#,
-            "answered 500 Internal Server Error (storage is away)",
+            "returned 500 Internal Server Error (storage is away)",
         ),
-        ("200 OK", "<html>", "answered with what is no trace: expected value at line 1 column 1"),
-        ("200 OK", r#"{"data":[{"spans":[{"spanID":7}]}]}"#, "answered with what is no trace: invalid type"),
-        ("301 Moved Permanently", "", "answered 301 Moved Permanently ()"),
+        ("200 OK", "<html>", "returned an invalid trace: expected value at line 1 column 1"),
+        ("200 OK", r#"{"data":[{"spans":[{"spanID":7}]}]}"#, "returned an invalid trace: invalid type"),
+        ("301 Moved Permanently", "", "returned 301 Moved Permanently ()"),
     ] {
         let (spans, _) = asked("", status, body.as_bytes()).await;
         let failed = spans.unwrap_err();
@@ -98,7 +98,7 @@ async fn what_is_no_answer_of_jaeger_is_told() {
     }
     let large = vec![b' '; ANSWER_MAX_BYTES + 1];
     let failed = asked("", "200 OK", &large).await.0.unwrap_err();
-    assert!(failed.to_string().contains("more than 67108864 bytes"), "{failed}");
+    assert!(failed.to_string().contains("exceeds the limit of 67108864 bytes"), "{failed}");
 }
 
 #[tokio::test]
@@ -107,12 +107,12 @@ async fn a_server_that_does_not_answer_is_named() {
     let address = listener.local_addr().unwrap();
     let jaeger = Jaeger::parse(&format!("http://{address}")).unwrap();
     let slow = jaeger.trace(trace(), Duration::from_millis(50)).await.unwrap_err();
-    assert_eq!(slow.to_string(), format!("Jaeger at http://{address} did not answer within 50ms"));
+    assert_eq!(slow.to_string(), format!("Jaeger at http://{address} did not respond within 50ms"));
     assert_eq!(slow.code(), 6);
     drop(listener);
     let away = jaeger.trace(trace(), SOON).await.unwrap_err();
     let told = away.to_string();
-    assert!(told.starts_with(&format!("Jaeger at http://{address} cannot be asked: ")), "{told}");
+    assert!(told.starts_with(&format!("cannot query Jaeger at http://{address}: ")), "{told}");
     assert!(told.contains("refused"), "{told}");
     assert_eq!(away.code(), 7);
 }
