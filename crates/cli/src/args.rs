@@ -9,13 +9,9 @@ use std::num::{IntErrorKind, ParseIntError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Topics, records and the state of a Flotilla cluster.
+/// Produce and consume records, and manage a Flotilla cluster.
 #[derive(Debug, Parser)]
-#[command(name = "flotilla", version, about, max_term_width = 100, infer_subcommands = false)]
-#[command(
-    after_help = "Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 permission, 5 conflict or fenced, \
-    6 timeout, 7 unavailable, 8 throttled, 10 unhealthy, 130 interrupted."
-)]
+#[command(name = "flotilla", version, max_term_width = 100, infer_subcommands = false)]
 pub struct Cli {
     /// What holds for every command.
     #[command(flatten)]
@@ -28,89 +24,91 @@ pub struct Cli {
 /// What holds for every command.
 #[derive(Clone, Debug, Args)]
 pub struct Global {
-    /// Nodes to begin with, host:port,host:port, with https:// before them for TLS (else --profile's, FLOTILLA_ENDPOINTS, the current profile's, 127.0.0.1:7401)
-    #[arg(long, global = true, value_name = "LIST", help_heading = "Cluster")]
+    /// Comma-separated bootstrap nodes as host:port, or https://host:port for TLS [default: 127.0.0.1:7401]
+    #[arg(long, global = true, value_name = "LIST", help_heading = "Connection options")]
     pub endpoints: Option<String>,
-    /// The profile to use (else FLOTILLA_PROFILE, the current one)
-    #[arg(long, global = true, value_name = "NAME", help_heading = "Cluster")]
+    /// Profile to use instead of the current profile
+    #[arg(long, global = true, value_name = "NAME", help_heading = "Connection options")]
     pub profile: Option<String>,
-    /// A setting for this call: endpoints, token_file, cafile, cert, cert_key, connect_timeout, call_timeout, otlp, trace_ratio
-    #[arg(short = 'X', global = true, value_name = "KEY=VALUE", help_heading = "Cluster")]
+    /// Override a setting for this command: endpoints, token_file, cafile, cert, cert_key, connect_timeout,
+    /// call_timeout, otlp or trace_ratio. Can be repeated
+    #[arg(short = 'X', global = true, value_name = "KEY=VALUE", help_heading = "Connection options")]
     pub set: Vec<String>,
-    /// The file with the token that says who calls (else --profile's, the token in FLOTILLA_TOKEN, the current profile's, none)
-    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Cluster")]
+    /// File containing the bearer token
+    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "Connection options")]
     pub token_file: Option<String>,
-    /// The authorities that a node's certificate may be of, PEM; turns TLS on (else --profile's, FLOTILLA_CAFILE, the current profile's, with https:// the machine's)
-    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "TLS")]
+    /// PEM file of the CAs that verify node certificates. Enables TLS. Without it, https:// endpoints use the system's
+    /// CAs
+    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "TLS options")]
     pub cafile: Option<String>,
-    /// This client's certificate, PEM, which says who calls where no token does; turns TLS on (else --profile's, FLOTILLA_CERT, the current profile's, none)
-    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "TLS")]
+    /// PEM file of the client certificate, which authenticates the client if no token is set. Enables TLS
+    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "TLS options")]
     pub cert: Option<String>,
-    /// The certificate's private key, PEM (else --profile's, FLOTILLA_CERT_KEY, the current profile's, in the certificate's file)
-    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "TLS")]
+    /// PEM file of the client certificate's private key [default: the --cert file]
+    #[arg(long, global = true, value_name = "FILE", value_hint = ValueHint::FilePath, help_heading = "TLS options")]
     pub cert_key: Option<String>,
-    /// No progress lines on stderr
-    #[arg(long, global = true, help_heading = "Cluster")]
+    /// Do not print progress to stderr
+    #[arg(long, global = true, help_heading = "Output options")]
     pub no_progress: bool,
-    /// Send this command's spans to a collector, OTLP over gRPC: http://host:4317 (else --profile's, FLOTILLA_OTLP, the current profile's, none)
-    #[arg(long, global = true, value_name = "ENDPOINT", help_heading = "Traces")]
+    /// Export this command's spans to an OTLP/gRPC collector, such as http://host:4317
+    #[arg(long, global = true, value_name = "ENDPOINT", help_heading = "Tracing options")]
     pub otlp: Option<String>,
-    /// Share of batches and calls that are traced, 0 to 1 (else --profile's, FLOTILLA_TRACE_RATIO, the current profile's, 1 with a collector)
-    #[arg(long, global = true, value_name = "RATIO", help_heading = "Traces")]
+    /// Fraction of batches and requests to trace, from 0 to 1 [default: 1 with --otlp]
+    #[arg(long, global = true, value_name = "RATIO", help_heading = "Tracing options")]
     pub trace_ratio: Option<String>,
-    /// Also say on stderr which traces were begun
-    #[arg(short = 'v', long, global = true, help_heading = "Traces")]
+    /// Print the ids of sampled traces to stderr
+    #[arg(short = 'v', long, global = true, help_heading = "Output options")]
     pub verbose: bool,
 }
 
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// List, make, change, delete topics
+    /// Create, list, update and delete topics
     #[command(subcommand)]
     Topic(crate::topics::Command),
-    /// Send records from stdin or a file
+    /// Produce records from stdin or a file
     Produce(crate::produce::Arguments),
-    /// Print records
+    /// Consume records and print them to stdout
     Consume(crate::consume::Arguments),
-    /// Print the last records and what comes
+    /// Print the latest records of a topic and follow new ones
     Tail(crate::consume::TailArguments),
-    /// Groups: members, lag, offsets
+    /// Inspect groups and their lag, and manage committed offsets
     #[command(subcommand)]
     Group(crate::groups::Command),
-    /// Work queues: take records one by one, see how deep a queue is, set leases and retries
+    /// Receive records from work queues and manage queue groups
     #[command(subcommand)]
     Queue(crate::queue::Command),
-    /// Records that a queue group has given up: look, send again, delete
+    /// List, replay and purge the dead letters of a queue group
     #[command(subcommand, visible_alias = "dlq")]
     DeadLetter(crate::dead_letters::Command),
-    /// Transactions: open ones by age, the operator's way out
+    /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(crate::transactions::Command),
-    /// Where a request or a record's append spent its time, on all nodes
+    /// Show the trace of a request or record across all nodes
     Trace(crate::trace::Arguments),
-    /// Health, nodes, partitions, leaders, upgrades
+    /// Check cluster health and manage partition leaders and upgrades
     #[command(subcommand)]
     Cluster(crate::cluster::Command),
-    /// Tokens, with which programs say who calls
+    /// Create, list, rotate and revoke authentication tokens
     #[command(subcommand)]
     Token(crate::token::Command),
-    /// Access rules: who may do what
+    /// Grant, revoke, list and check ACLs
     #[command(subcommand)]
     Access(crate::access::Command),
-    /// Quotas: how much principals may use a second
+    /// Set, list and remove rate quotas for principals
     #[command(subcommand)]
     Quota(crate::quota::Command),
-    /// Measure under load, and check that nothing is lost, repeated or out of order
+    /// Run benchmarks that also check for lost, duplicate and reordered records
     #[command(subcommand)]
     Bench(crate::load::Command),
-    /// Certificates for clusters whose owner has none
+    /// Create a CA and certificates for nodes and clients
     #[command(subcommand)]
     Cert(crate::cert::Command),
-    /// Clusters this command knows by name
+    /// Manage profiles, which store the connection settings of a cluster
     #[command(subcommand)]
     Profile(crate::profile::Command),
-    /// Print the shell's completion script
+    /// Print a shell completion script
     Completion(crate::completion::Arguments),
 }
 
@@ -152,7 +150,7 @@ impl Command {
 /// `-o`, for every command that does not mean an offset by it.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct OutputArgument {
-    /// How to print; help prints the shape
+    /// Output format; 'help' describes the output fields
     #[arg(
         short = 'o',
         long = "output",
@@ -178,7 +176,7 @@ pub fn size(text: &str) -> Result<flotilla_types::bytesize::ByteSize, String> {
 pub fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err(format!("{text:?} is not key=value")),
+        _ => Err(format!("{text:?} is not in the form KEY=VALUE")),
     }
 }
 
@@ -204,7 +202,7 @@ fn from_home(home: Option<&OsStr>, typed: &Path) -> PathBuf {
 pub fn explained(mut error: clap::Error) -> clap::Error {
     let number = error.source().and_then(|source| source.downcast_ref::<ParseIntError>());
     if number.is_some_and(|number| *number.kind() == IntErrorKind::InvalidDigit) {
-        let tip = "write a whole number with digits alone, such as 5000";
+        let tip = "use a whole number without units or separators, such as 5000";
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
@@ -253,7 +251,7 @@ mod tests {
             "flotilla cert ca --days 365d",
             "flotilla consume orders -n 1_000",
         ] {
-            assert!(told(line).contains("tip: write a whole number"), "{line}: {}", told(line));
+            assert!(told(line).contains("tip: use a whole number"), "{line}: {}", told(line));
         }
         assert!(!told("flotilla cert ca --days 0").contains("tip:"));
     }

@@ -32,6 +32,7 @@ pub mod environment;
 pub mod exit;
 pub mod format;
 pub mod groups;
+mod help;
 pub mod input;
 pub mod json;
 pub mod load;
@@ -54,7 +55,6 @@ pub mod transactions;
 pub mod upgrade;
 mod warnings;
 
-use clap::Parser;
 use exit::Failed;
 use std::process::ExitCode;
 
@@ -71,7 +71,7 @@ fn end_on_panic() {
 pub fn main() -> ExitCode {
     end_on_panic();
     completion::answer_shell();
-    let cli = args::Cli::try_parse().unwrap_or_else(|error| args::explained(error).exit());
+    let cli = help::parse(std::env::args_os()).unwrap_or_else(|error| args::explained(error).exit());
     let output = cli.command.output();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

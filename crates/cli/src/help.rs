@@ -1,0 +1,99 @@
+//! The layout of `--help`. `flotilla --help` describes the global options. A subcommand's help describes its own options
+//! and only names the global ones.
+
+use crate::args::Cli;
+use clap::{Arg, Command, CommandFactory, FromArgMatches};
+use std::ffi::OsString;
+
+/// The order in which [`crate::session::Session`] looks up a setting.
+pub(crate) const PRECEDENCE: &str = "Global options are accepted before and after the subcommand. Each setting, \
+    including the token, comes from the first source that sets it: -X, the setting's own option, the profile named by \
+    --profile, the setting's environment variable, and finally the profile named by FLOTILLA_PROFILE or the current \
+    profile.";
+
+/// Environment variables and their descriptions.
+pub(crate) const VARIABLES: &[(&str, &str)] = &[
+    ("FLOTILLA_ENDPOINTS", "Default for --endpoints"),
+    ("FLOTILLA_PROFILE", "Profile to use instead of the current profile"),
+    ("FLOTILLA_TOKEN", "Bearer token (the token itself, not a file name)"),
+    ("FLOTILLA_CAFILE", "Default for --cafile"),
+    ("FLOTILLA_CERT", "Default for --cert"),
+    ("FLOTILLA_CERT_KEY", "Default for --cert-key"),
+    ("FLOTILLA_OTLP", "Default for --otlp"),
+    ("FLOTILLA_TRACE_RATIO", "Default for --trace-ratio"),
+    ("FLOTILLA_JAEGER", "Default for the --jaeger option of `flotilla trace`"),
+    ("XDG_CONFIG_HOME", "Profiles are stored in flotilla/config.toml under it (default: ~/.config)"),
+    ("NO_COLOR", "Disables colored output"),
+];
+
+/// The values of [`crate::exit::Failed::code`], and 0.
+pub(crate) const EXIT_CODES: &[(&str, &str)] = &[
+    ("0", "Success"),
+    ("1", "Any error without a more specific code"),
+    ("2", "Invalid usage"),
+    ("3", "Not found"),
+    ("4", "Not authenticated, or permission denied"),
+    ("5", "Conflict, or fenced"),
+    ("6", "Timeout"),
+    ("7", "Unavailable"),
+    ("8", "Throttled, overloaded or out of capacity"),
+    ("10", "The cluster is unhealthy"),
+    ("130", "Interrupted by SIGINT or SIGTERM"),
+];
+
+const FOOTER: &str = "Global options (see `flotilla --help`):";
+
+/// Parses a command line, including the program name. A request for help is returned as an error, as in clap.
+pub(crate) fn parse<T: Into<OsString> + Clone>(
+    words: impl IntoIterator<Item = T>,
+) -> Result<Cli, clap::Error> {
+    let mut root = command();
+    let mut matches = root.try_get_matches_from_mut(words)?;
+    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut root))
+}
+
+/// The command tree for parsing and help. Shell completion uses `Cli::command` instead, because clap does not offer hidden
+/// options next to visible ones.
+fn command() -> Command {
+    let root = Cli::command();
+    let globals: Vec<Arg> = root.get_arguments().filter(|option| option.is_global_set()).cloned().collect();
+    let after_help = format!(
+        "{PRECEDENCE}\n\nEnvironment variables:\n{}\n\nExit codes:\n{}",
+        columns(VARIABLES),
+        columns(EXIT_CODES)
+    );
+    root.after_help(after_help).mut_subcommands(|subcommand| hide_globals(subcommand, &globals))
+}
+
+/// Clap copies a global option into a subcommand only if the subcommand has no argument with that id. A hidden copy
+/// therefore takes its place, and is inherited by nested subcommands. `trace` keeps its own `--verbose` by the same rule.
+fn hide_globals(command: Command, globals: &[Arg]) -> Command {
+    let inherited =
+        globals.iter().filter(|global| command.get_arguments().all(|own| own.get_id() != global.get_id()));
+    let hidden: Vec<Arg> = inherited.map(|global| global.clone().hide(true)).collect();
+    let flags: Vec<String> = hidden.iter().filter_map(flag).collect();
+    append_footer(command.args(hidden), &format!("{FOOTER}\n  {}", flags.join(", ")))
+}
+
+fn append_footer(command: Command, footer: &str) -> Command {
+    let after_help = match command.get_after_help() {
+        Some(own) => format!("{own}\n\n{footer}"),
+        None => footer.to_owned(),
+    };
+    command.after_help(after_help).mut_subcommands(|subcommand| append_footer(subcommand, footer))
+}
+
+/// The long flag, or else the short one. `None` for a positional argument.
+fn flag(argument: &Arg) -> Option<String> {
+    let long = argument.get_long().map(|long| format!("--{long}"));
+    long.or_else(|| argument.get_short().map(|short| format!("-{short}")))
+}
+
+fn columns(rows: &[(&str, &str)]) -> String {
+    let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+    let lines: Vec<String> = rows.iter().map(|(name, text)| format!("  {name:width$}  {text}")).collect();
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests;

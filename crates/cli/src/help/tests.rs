@@ -1,0 +1,215 @@
+//! Every subcommand has help, shows its own options first, and accepts the global options.
+
+use super::*;
+use clap::error::ErrorKind;
+
+/// Every command without subcommands, and its required arguments.
+const COMMANDS: &[(&str, &str)] = &[
+    ("topic list", ""),
+    ("topic describe", "orders"),
+    ("topic create", "orders"),
+    ("topic update", "orders"),
+    ("topic delete", "orders"),
+    ("topic offsets", "orders"),
+    ("topic trim", "orders --before end"),
+    ("produce", "orders"),
+    ("consume", "orders"),
+    ("tail", "orders"),
+    ("group list", ""),
+    ("group describe", "billing"),
+    ("group lag", ""),
+    ("group seek", "billing --to end"),
+    ("group update", "billing --resume"),
+    ("group delete", "billing"),
+    ("group delete-offsets", "billing --topic orders"),
+    ("group explain", "billing"),
+    ("queue receive", "orders -g billing"),
+    ("queue stats", "-g billing"),
+    ("queue describe", "-g billing"),
+    ("queue create", "orders -g billing"),
+    ("queue update", "-g billing"),
+    ("dead-letter list", "orders -g billing"),
+    ("dead-letter show", "orders 17 -g billing"),
+    ("dead-letter replay", "orders -g billing"),
+    ("dead-letter purge", "orders -g billing"),
+    ("txn list", ""),
+    ("txn describe", "transfers-1"),
+    ("txn abort", "transfers-1"),
+    ("trace", "orders/0@42"),
+    ("cluster health", ""),
+    ("cluster nodes", ""),
+    ("cluster partitions", ""),
+    ("cluster transfer-leader", "orders 0"),
+    ("cluster upgrade status", ""),
+    ("cluster upgrade hold", ""),
+    ("cluster upgrade finalize", ""),
+    ("cluster reset-time", ""),
+    ("token create", "billing"),
+    ("token list", ""),
+    ("token rotate", "0123456789abcdef"),
+    ("token revoke", "0123456789abcdef"),
+    ("token generate", ""),
+    ("access grant", "billing read cluster"),
+    ("access revoke", "billing read cluster"),
+    ("access list", ""),
+    ("access check", "billing read cluster"),
+    ("quota set", "billing --requests 10"),
+    ("quota list", ""),
+    ("quota remove", "billing"),
+    ("bench produce", "load"),
+    ("bench consume", "load"),
+    ("bench e2e", "load"),
+    ("bench failover", "load --kill true"),
+    ("bench queue", "load"),
+    ("cert ca", ""),
+    ("cert node", "node-1 localhost"),
+    ("cert client", "billing"),
+    ("profile list", ""),
+    ("profile use", "local"),
+    ("profile create", "local"),
+    ("profile current", ""),
+    ("completion", "bash"),
+];
+
+/// Every global option.
+const GLOBALS: &str = "--endpoints a:1 --profile p -X call_timeout=1s --token-file t --cafile ca --cert c --cert-key k \
+    --no-progress --otlp o --trace-ratio 1 --verbose";
+
+/// All subcommands at any depth, each with its path below `parent`.
+fn subcommands(parent: &Command) -> Vec<(String, Command)> {
+    let mut all = Vec::new();
+    for subcommand in parent.get_subcommands() {
+        let name = subcommand.get_name();
+        all.push((name.to_owned(), subcommand.clone()));
+        all.extend(
+            subcommands(subcommand).into_iter().map(|(path, nested)| (format!("{name} {path}"), nested)),
+        );
+    }
+    all
+}
+
+/// Undoes line wrapping, which depends on the terminal.
+fn unwrapped(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn help_of(line: &str) -> String {
+    let error = parse(line.split_whitespace()).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::DisplayHelp, "{line}: {error}");
+    unwrapped(&error.to_string())
+}
+
+fn description(argument: &Arg) -> String {
+    unwrapped(&argument.get_help().map(ToString::to_string).unwrap_or_default())
+}
+
+#[test]
+fn the_table_lists_every_command() {
+    command().debug_assert();
+    let all = subcommands(&Cli::command());
+    let leaves = all.iter().filter(|(_, subcommand)| !subcommand.has_subcommands());
+    let paths: Vec<&str> = leaves.map(|(path, _)| path.as_str()).collect();
+    assert_eq!(paths, COMMANDS.iter().map(|(path, _)| *path).collect::<Vec<_>>());
+}
+
+#[test]
+fn every_command_and_argument_has_help() {
+    let mut all = subcommands(&Cli::command());
+    all.push(("flotilla".to_owned(), Cli::command()));
+    for (path, subcommand) in all {
+        let about = subcommand.get_about().map(ToString::to_string).unwrap_or_default();
+        // Without a summary of its own, a subcommand inherits its type's rustdoc, which starts with a backtick.
+        assert!(about.starts_with(char::is_uppercase), "{path}: {about:?}");
+        for argument in subcommand.get_arguments() {
+            assert_ne!(description(argument), "", "{path}: {}", argument.get_id());
+        }
+    }
+}
+
+#[test]
+fn a_subcommand_describes_its_own_options_and_then_names_the_global_ones() {
+    let root = Cli::command();
+    for (path, subcommand) in subcommands(&root) {
+        for line in [
+            format!("flotilla {path} -h"),
+            format!("flotilla {path} --help"),
+            format!("flotilla help {path}"),
+        ] {
+            let help = help_of(&line);
+            let (own, footer) = help.split_once(FOOTER).unwrap_or_else(|| panic!("{line}: {help}"));
+            for argument in subcommand.get_arguments() {
+                assert!(
+                    own.contains(&description(argument)),
+                    "{line}: {} is missing: {help}",
+                    argument.get_id()
+                );
+            }
+            for global in root.get_arguments() {
+                assert!(
+                    !help.contains(&description(global)),
+                    "{line}: {} is described: {help}",
+                    global.get_id()
+                );
+            }
+            let named: Vec<&str> = footer.trim().split(", ").collect();
+            let mut expected: Vec<String> = root.get_arguments().filter_map(flag).collect();
+            expected.retain(|name| path != "trace" || name != "--verbose");
+            assert_eq!(named, expected, "{line}");
+        }
+    }
+}
+
+#[test]
+fn the_top_level_help_describes_the_global_options() {
+    let help = help_of("flotilla --help");
+    for global in Cli::command().get_arguments() {
+        assert!(help.contains(&description(global)), "{} is missing: {help}", global.get_id());
+    }
+    assert_eq!(help.matches(PRECEDENCE).count(), 1, "{help}");
+    assert!(help.contains("FLOTILLA_TOKEN") && help.contains("Exit codes: 0 Success"), "{help}");
+}
+
+#[test]
+fn global_options_are_parsed_before_and_after_every_command() {
+    for name in Cli::command().get_arguments().filter_map(flag) {
+        assert!(GLOBALS.split(' ').any(|word| word == name), "{name} is not tested");
+    }
+    for (path, required) in COMMANDS {
+        for line in
+            [format!("flotilla {GLOBALS} {path} {required}"), format!("flotilla {path} {required} {GLOBALS}")]
+        {
+            let global =
+                parse(line.split_whitespace()).unwrap_or_else(|error| panic!("{line}: {error}")).global;
+            let values = [
+                global.endpoints,
+                global.profile,
+                global.token_file,
+                global.cafile,
+                global.cert,
+                global.cert_key,
+                global.otlp,
+                global.trace_ratio,
+            ];
+            assert_eq!(
+                values.map(Option::unwrap_or_default),
+                ["a:1", "p", "t", "ca", "c", "k", "o", "1"],
+                "{line}"
+            );
+            assert_eq!(global.set, ["call_timeout=1s"], "{line}");
+            assert!(global.no_progress && global.verbose, "{line}");
+        }
+    }
+}
+
+/// Only commands without positional arguments: completing a topic or group name would contact a cluster.
+#[test]
+fn shell_completion_offers_the_global_options_after_a_subcommand() {
+    for line in ["flotilla topic list --", "flotilla cluster upgrade hold --"] {
+        let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+        let last = words.len() - 1;
+        let offered = clap_complete::engine::complete(&mut Cli::command(), words, last, None).unwrap();
+        for name in GLOBALS.split(' ').filter(|word| word.starts_with("--")) {
+            assert!(offered.iter().any(|candidate| candidate.get_value() == name), "{line}: {name}");
+        }
+    }
+}
