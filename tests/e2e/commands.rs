@@ -78,7 +78,7 @@ async fn a_file_from_windows_is_read_like_any_other_and_slips_are_named() {
 
     let refused = run(&cluster, &words("produce lines -f json"), "{\"value\": \"third\"}\n{\"vlaue\": 1}\n");
     assert_eq!(refused.code, Some(1), "{refused:?}");
-    let expected = ["line 2 of the input", "records before it: 1 stored"];
+    let expected = ["line 2 of the input", "1 earlier records were stored"];
     assert!(expected.iter().all(|text| refused.errors.contains(text)), "{refused:?}");
 }
 
@@ -109,7 +109,7 @@ async fn what_cannot_work_is_refused_and_what_is_tried_again_says_so() {
     let waits = Going::start(&cluster, "waits", &words("topic create wide -r 3 -X call_timeout=1h"));
     until("the reason of a wait", async || {
         let errors = waits.errors();
-        if errors.contains("trying again: ") { Ok(()) } else { Err(errors) }
+        if errors.contains("retrying: ") { Ok(()) } else { Err(errors) }
     })
     .await;
 }

@@ -137,7 +137,7 @@ async fn a_reader_does_not_go_on_at_its_old_offset_in_a_topic_made_again() {
     let [strict, others @ ..] = &mut readers;
     let error = strict.next().await.expect_err("another topic");
     assert_eq!(error.reason(), Some(types::Reason::OffsetOutOfRange));
-    assert!(error.message().contains("topic orders was deleted and made again"), "{error}");
+    assert!(error.message().contains("topic orders was deleted and recreated"), "{error}");
     strict.seek(TOPIC, types::PartitionId(0), Position::Offset(types::Offset(6))).expect("assigned");
     assert_eq!(strict.next().await.expect("a record of the second topic").offset.get(), 6);
     for reader in others {

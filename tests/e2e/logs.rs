@@ -71,7 +71,7 @@ async fn reloaded(node: &Node, config: &str, level: &str) -> Vec<Value> {
     std::fs::write(node.config(), config).expect("the test's own file");
     node.hang_up();
     said(node, from, &format!("that it is {level}"), |line| {
-        text(line, "message") == "log.level was read again" && text(line, "log_level") == level
+        text(line, "message") == "log.level reloaded" && text(line, "log_level") == level
     })
     .await;
     lines(node).split_off(from)
@@ -100,7 +100,7 @@ async fn sighup_changes_how_much_is_said_and_nothing_else() {
     let later: Vec<_> = told.iter().filter(|line| text(line, "level") == "WARN").collect();
     let [later] = later.as_slice() else { panic!("one line tells of both: {told:?}") };
     assert_eq!(text(later, "keys"), "limits.connections, listen.http", "{later}");
-    assert!(text(later, "message").contains("before it is started again"), "{later}");
+    assert!(text(later, "message").contains("only after a restart"), "{later}");
     let from = lines(node).len();
     refused(node).await;
     assert!(node.ready(), "it listens where it did");
@@ -123,7 +123,7 @@ async fn sighup_changes_how_much_is_said_and_nothing_else() {
         node.hang_up();
         let refusal = said(node, from, "that it was refused", |line| text(line, "level") == "ERROR").await;
         println!("{refusal}");
-        assert!(text(&refusal, "message").contains("everything stays as it is"), "{refusal}");
+        assert!(text(&refusal, "message").contains("keeping the current settings"), "{refusal}");
         assert!(text(&refusal, "why").contains(why), "{why}: {refusal}");
     }
     std::fs::remove_file(node.config()).expect("it is there");

@@ -28,7 +28,7 @@ async fn records_that_were_looked_at_stay_in_the_queue_and_acknowledged_ones_do_
     run(&mock, &["queue", "create", TOPIC, "-g", "billing"], "").succeeded();
     let looked = receive(&mock, &["-n", "2", "-f", "%o %v\n"]).succeeded();
     assert_eq!(looked.out, "0 a\n1 b\n");
-    assert!(looked.errors.contains("received 2 records, given back"), "{looked:?}");
+    assert!(looked.errors.contains("received 2 records and left them in the queue"), "{looked:?}");
     let untouched = |mock: &Mock| {
         mock.with_queue(|q| {
             q.entries.values().all(|entry| entry.state == State::Available && entry.failures == 0)
@@ -57,7 +57,10 @@ async fn a_commands_exit_code_says_what_becomes_of_its_record() {
         r#"case "$(cat)" in a) ;; b) exit 65;; *) exit 75;; esac; echo "$RECORD_OFFSET $RECORD_ATTEMPT""#;
     let ended = receive(&mock, &["--exec", command, "-n", "3"]).succeeded();
     assert_eq!(ended.out, "0 1\n");
-    assert!(ended.errors.contains("handled 3 records: 1 done, 1 again later, 1 dead letters"), "{ended:?}");
+    assert!(
+        ended.errors.contains("processed 3 records: 1 acknowledged, 1 to be retried, 1 dead-lettered"),
+        "{ended:?}"
+    );
     let settled = mock.with_queue(|q| [Outcome::Ack, Outcome::Reject, Outcome::Retry].map(|how| q.with(how)));
     assert_eq!(settled, [[0], [1], [2]]);
 
@@ -159,9 +162,14 @@ async fn a_summary_counts_only_settlements_that_the_cluster_confirmed() {
     let expired = QueueFault::Refuse(ErrorReason::LeaseExpired, ErrorAction::Fail);
     let (exec, ack): (&[&str], &[&str]) = (&["--exec", "true"], &["--ack"]);
     for (flags, fault, remembers, expected) in [
-        (exec, QueueFault::SettleAndBreak, true, "1 done, 0 again later, 0 dead letters\n"),
-        (exec, QueueFault::SettleAndBreak, false, "0 done, 0 again later, 0 dead letters, 1 with unknown"),
-        (exec, expired, true, "0 done, 0 again later, 0 dead letters, 1 not accepted"),
+        (exec, QueueFault::SettleAndBreak, true, "1 acknowledged, 0 to be retried, 0 dead-lettered\n"),
+        (
+            exec,
+            QueueFault::SettleAndBreak,
+            false,
+            "0 acknowledged, 0 to be retried, 0 dead-lettered, 1 with unknown",
+        ),
+        (exec, expired, true, "0 acknowledged, 0 to be retried, 0 dead-lettered, 1 not accepted"),
         (ack, QueueFault::SettleAndBreak, true, "received 1 records\n"),
         (ack, QueueFault::SettleAndBreak, false, "received 1 records, 1 with unknown"),
     ] {

@@ -68,16 +68,19 @@ async fn what_is_missing_for_tls_is_said() {
     let list = ["topic", "list", "-o", "json"];
     let plain = run(&cluster, &["topic", "list"], "");
     assert_eq!(plain.code, Some(4), "{plain:?}");
-    assert!(plain.errors.contains("the server wants TLS") && plain.errors.contains("--cafile"), "{plain:?}");
+    assert!(
+        plain.errors.contains("the server requires TLS") && plain.errors.contains("--cafile"),
+        "{plain:?}"
+    );
     let secure = format!("https://{}", cluster.nodes[0].client());
     let untrusting = run_at(&secure, &["topic", "list"], "");
     assert_eq!(untrusting.code, Some(4), "{untrusting:?}");
-    assert!(untrusting.errors.contains("signed by no authority"), "{untrusting:?}");
-    assert!(untrusting.errors.contains("hint: --cafile FILE"), "{untrusting:?}");
+    assert!(untrusting.errors.contains("not signed by a trusted CA"), "{untrusting:?}");
+    assert!(untrusting.errors.contains("hint: set --cafile FILE"), "{untrusting:?}");
     run_at(&secure, &[&list[..], &["--cafile", &ca]].concat(), "").succeeded();
 
     let again = cert(files.path(), "ca");
-    assert!(again.code == Some(1) && again.errors.contains("--force replaces it"), "{again:?}");
+    assert!(again.code == Some(1) && again.errors.contains("use --force to overwrite it"), "{again:?}");
     let lost = cert(&files.path().join("elsewhere"), "client billing");
     assert!(lost.code == Some(3) && lost.errors.contains("flotilla cert ca"), "{lost:?}");
 }

@@ -77,12 +77,12 @@ async fn a_record_is_followed_over_all_nodes_by_the_command_line() {
         println!("{}", drawn.out);
         assert_eq!(drawn.code, Some(0), "{drawn:?}");
         assert!(drawn.out.starts_with(&format!("trace {TRACE}\n")), "{drawn:?}");
-        assert!(drawn.out.contains("? span 00f067aa0ba902b7 is not here; below it:\n"), "{drawn:?}");
+        assert!(drawn.out.contains("? span 00f067aa0ba902b7 is missing; its children:\n"), "{drawn:?}");
         assert_eq!(drawn.out.matches("raft append_entries").count(), 2, "{drawn:?}");
         for node in 1..=3 {
             assert!(drawn.out.contains(&format!(" flotilla-node-{node} ")), "{drawn:?}");
         }
-        assert!(drawn.out.contains("note: 1 span is missing"), "{drawn:?}");
+        assert!(drawn.out.contains("note: 1 parent span is missing"), "{drawn:?}");
         assert!(!drawn.out.contains('\u{1b}'), "no colour without a terminal: {drawn:?}");
         let verbose = run(&cluster, &["trace", asked, "-v"], "").out;
         assert!(verbose.contains("messaging.flotilla.offset = 1\n"), "{verbose}");
@@ -95,15 +95,15 @@ async fn a_record_is_followed_over_all_nodes_by_the_command_line() {
     let nobody = "000000000000000000000000000000ff";
     let error = told(&run(&cluster, &["trace", nobody, "-o", "json"], ""), 3);
     let message = error["error"]["message"].as_str().unwrap_or_default();
-    assert_eq!(message, format!("no node that answered knows trace {nobody}"));
+    assert_eq!(message, format!("trace {nobody} was not found on any reachable node"));
     assert!(
         error["error"]["hint"].as_str().is_some_and(|hint| hint.contains("trace_sample_ratio")),
         "{error}"
     );
     for (record, why) in [
         ("orders/0@0", "the record has no traceparent header"),
-        ("orders/0@7", "there is no record orders/0@7 yet: the partition ends before offset 2"),
-        ("orders/5@0", "topic \"orders\" has 1 partitions, so none with number 5"),
+        ("orders/0@7", "record orders/0@7 does not exist yet: the partition's end offset is 2"),
+        ("orders/5@0", "topic \"orders\" has no partition 5; its partition count is 1"),
         ("payments/0@0", "topic \"payments\" does not exist"),
     ] {
         let refused = run(&cluster, &["trace", record], "");
@@ -121,7 +121,7 @@ async fn a_record_is_followed_over_all_nodes_by_the_command_line() {
     }
     let plain = format!("https://{}", cluster.nodes[0].http());
     let https = run(&cluster, &["trace", TRACE, "--jaeger", &plain], "");
-    assert!(https.code == Some(7) && https.errors.contains("the server speaks no TLS"), "{https:?}");
+    assert!(https.code == Some(7) && https.errors.contains("the server does not use TLS"), "{https:?}");
 
     // A command that fails prints the trace that was recorded of its call, and that trace can be seen.
     let twice = run(&cluster, &["topic", "create", TOPIC, "-o", "json"], "");
@@ -131,19 +131,19 @@ async fn a_record_is_followed_over_all_nodes_by_the_command_line() {
     let call = spans(&trace, "flotilla.v1.Admin/CreateTopic")[0];
     assert!(call["failed"] == true && call["attributes"]["error.type"] == "ALREADY_EXISTS", "{trace}");
     let twice = run(&cluster, &["topic", "create", TOPIC], "");
-    assert!(twice.errors.contains("; see it with: flotilla trace "), "{twice:?}");
+    assert!(twice.errors.contains("; view it with: flotilla trace "), "{twice:?}");
 
     // A dead node is named, and costs its own spans alone: here the leader, whose followers' spans have lost their
     // parents. No node remembers any more which request appended the record, but the record names its trace.
     let dead = cluster.leader(TOPIC, 0).await;
     cluster.node(dead).kill();
-    let note = format!("note: node {dead} at {} could not be asked: ", cluster.node(dead).client());
+    let note = format!("note: node {dead} at {} could not be queried: ", cluster.node(dead).client());
     for asked in [TRACE, &place] {
         let rest = run(&cluster, &["trace", asked], "");
         assert_eq!(rest.code, Some(0), "{rest:?}");
         assert!(rest.out.starts_with(&format!("trace {TRACE}\n")) && rest.out.contains(&note), "{rest:?}");
         assert!(rest.out.matches("raft append_entries").count() >= 2, "{rest:?}");
-        assert!(rest.out.matches(" is not here; below it:\n").count() >= 2, "{rest:?}");
+        assert!(rest.out.matches(" is missing; its children:\n").count() >= 2, "{rest:?}");
     }
     let unknown = run(&cluster, &["trace", nobody], "");
     assert!(unknown.code == Some(3) && unknown.errors.contains(&format!("(node {dead} at")), "{unknown:?}");

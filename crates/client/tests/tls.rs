@@ -9,7 +9,7 @@ async fn a_cluster_without_tls_is_told_from_one_that_is_away() {
     let addresses = mock.endpoints().into_iter().map(|endpoint| format!("https://{endpoint}"));
     let refused = Client::connect(addresses, Options::default()).await.unwrap_err();
     assert_eq!(refused.metadata().get("tls").map(String::as_str), Some("no_tls"), "{refused}");
-    assert!(refused.is_about_tls() && refused.message().contains("speaks no TLS"), "{refused}");
+    assert!(refused.is_about_tls() && refused.message().contains("does not use TLS"), "{refused}");
 
     let tls = Tls { ca: Some("/no/such/ca.crt".into()), ..Tls::default() };
     let options = Options { tls: Some(tls), ..Options::default() };

@@ -132,9 +132,9 @@ fn urls_are_of_one_kind() {
     for (url, why) in [
         ("jaeger:16686", "does not begin with http:// or https://"),
         ("ftp://jaeger", "does not begin with http:// or https://"),
-        ("http://me:secret@jaeger", "has a user's name, which is not supported"),
+        ("http://me:secret@jaeger", "contains a user name, which is not supported"),
         ("http://jaeger?x=1", "has a query"),
-        ("http://a b", "is no URL"),
+        ("http://a b", "is not a valid URL"),
         ("/api", "does not begin with http:// or https://"),
     ] {
         let refused = Jaeger::parse(url).unwrap_err();
