@@ -14,7 +14,7 @@ PROBE = os.path.join(WORK, "bin", "probe")
 # name: script, mode, driver, how it stands in the tables, what an acknowledgement means
 SERVERS = {
     "flotilla": ("flotilla.sh", "", "flotilla", "Flotilla", "synced on a majority before every acknowledgement"),
-    "flotilla-rust": ("flotilla.sh", "", "flotilla", "Flotilla, Rust client", "the same; the load comes from `flotilla bench`"),
+    "flotilla-rust": ("flotilla.sh", "", "flotilla", "Flotilla, Rust client", "the same, with `flotilla bench` as the load generator"),
     "flotilla-tls": ("flotilla.sh", "tls", "flotilla", "Flotilla, Rust client, TLS", "the same; with TLS between nodes too"),
     "kafka-fsync": ("kafka.sh", "fsync", "kafka", "Kafka, fsync per append",
                     "RF 3, min ISR 2, acks=all, `log.flush.interval.messages=1`: synced on all in-sync replicas"),
@@ -61,6 +61,22 @@ WORKS = {
     "f": ("Leader killed (SIGKILL) at 200 records/s", [("longest_ack_gap_ms", "longest gap ms", 0), ("p99_ms", "p99 ms", 1)]),
     "g": ("Idle with 100 partitions", [("cpu_pct", "CPU % of a core, per node", 2), ("rss_mb", "memory MB, per node", 0)]),
 }
+# Tables of the page: heading, caption, columns (work, figure, title). A p50 is followed by its p99.
+TABLES = [
+    ("Throughput", "Records/s. Producers have 4,000 records in flight with 1 partition, and 1,000 per partition with 12.",
+     [("a1", "msg_per_s", "Produce, 1 partition"), ("a12", "msg_per_s", "Produce, 12 partitions"),
+      ("d1", "msg_per_s", "Catch-up read, 1 partition"), ("d12", "msg_per_s", "Catch-up read, 12 partitions")]),
+    ("Latency", "Milliseconds, p50 / p99. Produce latency ends at the acknowledgement, and end-to-end latency at consumption.",
+     [("c", "p50_ms", "Produce, one record in flight"), ("b", "p50_ms", "Produce, 1,000 records/s"),
+      ("e", "p50_ms", "End to end, 1,000 records/s")]),
+    ("Work queues", "Throughput is measured with 4,000 records in flight, and latency with 50 workers at 1,000 records/s. A record is complete\n"
+     "when the server confirms the worker's acknowledgement. RabbitMQ sends no confirmation, so its records are complete when\n"
+     "the acknowledgement is sent.",
+     [("h1", "msg_per_s", "Records/s, 1 worker"), ("h50", "msg_per_s", "Records/s, 50 workers"), ("i", "p50_ms", "Latency in ms, p50 / p99")]),
+    ("Leader failure and idle usage", "The leader is killed with SIGKILL at 200 records/s. Idle usage is per node, with 100 partitions.",
+     [("f", "longest_ack_gap_ms", "Longest acknowledgement gap, ms"), ("g", "cpu_pct", "Idle CPU, % of a core"),
+      ("g", "rss_mb", "Idle memory, MB")]),
+]
 # letter: workers, records per second (0 = as many as they take)
 QUEUES: dict[str, tuple[int, int]] = {"h1": (1, 0), "h50": (50, 0), "i": (50, 1000)}
 # Who has work queues with an acknowledgement of each record. The probe's own driver for Flotilla has none.
@@ -338,16 +354,20 @@ def page():
     versions = {l["server"]: l["version"] for l in lines if l["kind"] == "version"}
     runs = [l for l in lines if l["kind"] == "run"]
     here = [s for s in SERVERS if any(r["server"] == s for r in runs)]
-    out = ["Three nodes and the load generator share one machine and one disk. These figures compare the servers under equal conditions; they do not show "
-           "what each can do on dedicated machines.", ""]
-    out += [f"- When: {m['at']}, commit {m['commit']}", f"- Command: `{m['command']}`",
-            f"- Machine: {m['cpu']}, {m['cores']} cores, {m['memory_gib']} GiB, Linux {m['kernel']}, {m['filesystem']}; "
-            f"a synced 4 KiB append takes {m['calm']} µs on the idle disk",
-            f"- Each figure is the median of {m['rounds']} rounds (lowest–highest). Records are 1 KiB and incompressible; the replication factor is 3. Throughput runs last {m['seconds']:g} s, "
-            f"latency runs {m['latency_seconds']:g} s. The servers run one at a time, in rotating order, and start empty in each round.",
-            "- A run is noisy if fsync latency doubled or other processes used more than a tenth of a core. Noisy runs are repeated; "
-            "† marks figures for which the repeats were noisy too. Latency is measured from a record's scheduled send time.", ""]
-    out += ["| server | version | durability at acknowledgement |", "| --- | --- | --- |"]
+    noisy = sum(bool(r["noisy"]) for r in runs)
+    fs = [x for r in runs for x in r["disk_fsync_us_before_after"]]
+    busy = f", and {statistics.median(fs):,.0f} µs ({min(fs):,}–{max(fs):,}) before and after the runs" if fs else ""
+    out = [f"- **Run:** commit {m['commit']}, {m['at']},", f"  `{m['command']}`",
+           f"- **Machine:** {m['cpu']}, {m['cores']} cores, {m['memory_gib']} GiB, Linux {m['kernel']}, {m['filesystem']}.",
+           f"  A 4 KiB append with fsync takes {m['calm']} µs on the idle disk{busy}.",
+           f"- **Method:** Each figure is the median of {m['rounds']} rounds (lowest–highest). Throughput runs last {m['seconds']:g} s, "
+           f"and latency runs {m['latency_seconds']:g} s.",
+           "  Records are incompressible. The servers run one at a time, in rotating order, and start empty in each round. Latency is",
+           "  measured from a record's scheduled send time. A NATS stream or a RabbitMQ queue takes the place of a partition, and",
+           "  reading a RabbitMQ queue deletes its records. `benches/peers` has the server settings and the load generator.",
+           f"- **Noise:** † marks figures that include noisy runs ({noisy} of {len(runs)} runs). A run is noisy if fsync latency doubled, other",
+           "  processes used more than 10 % of a core, or CPU steal exceeded 5 %. A noisy run is repeated up to `--repeats` times.", ""]
+    out += ["| Server | Version | Durability at acknowledgement |", "| --- | --- | --- |"]
     out += [f"| {SERVERS[s][3]} | {versions.get(s, '?')} | {SERVERS[s][4]} |" for s in here]
 
     def counted(server, work):
@@ -359,28 +379,27 @@ def page():
         last = {r["round"]: r for r in mine if r["round"] not in {q["round"] for q in quiet}}
         return quiet + list(last.values()), "†"
 
-    def figure(server, work, key, digits):
+    def figure(server, work, key):
         rs, mark = counted(server, work)
         v = [r["probe"][key] for r in rs if key in r["probe"]]
         if not v:
-            return None, "–"
-        middle, f = statistics.median(v), lambda x: f"{x:,.{digits}f}"
+            return "–"
+        digits = next(d for k, _, d in WORKS[work][1] if k == key)
+        f = lambda x: f"{x:,.{digits}f}"
         spread = f" ({f(min(v))}–{f(max(v))})" if len(v) > 1 else ""
-        return middle, f(middle) + spread + mark
+        p99 = [r["probe"]["p99_ms"] for r in rs if key == "p50_ms" and "p99_ms" in r["probe"]]
+        return f(statistics.median(v)) + spread + (f" / {f(statistics.median(p99))}" if p99 else "") + mark
 
-    for work, (title, figures) in WORKS.items():
-        if not any(r["work"] == work for r in runs):
+    for heading, caption, columns in TABLES:
+        columns = [c for c in columns if any(r["work"] == c[0] for r in runs)]
+        if not columns:
             continue
-        key, _, digits = figures[0]
-        ours = figure("flotilla-rust" if work in QUEUES else "flotilla", work, key, digits)[0]
-        out += ["", f"### {title}", "", f"| server | {' | '.join(t for _, t, _ in figures)} | Flotilla / server ({figures[0][1]}) |",
-                "| --- |" + " ---: |" * (len(figures) + 1)]
-        for s in (s for s in here if does(s, work)):
-            theirs = figure(s, work, key, digits)[0]
-            ratio = f"{ours / theirs:.2f} ×" if ours and theirs and not s.startswith("flotilla") else ""
-            out.append(f"| {SERVERS[s][3]} | {' | '.join(figure(s, work, k, d)[1] for k, _, d in figures)} | {ratio} |")
-    out += ["", "### Cost", "", "Measured during batched produce to 12 partitions. Server CPU is the sum of all three nodes; bytes written are those of the node that wrote most.", "",
-            "| server | CPU seconds per million records, servers | client | peak memory MB, largest node | bytes written per payload byte |", "| --- | ---: | ---: | ---: | ---: |"]
+        out += ["", f"### {heading}", "", caption, "", f"| Server | {' | '.join(title for _, _, title in columns)} |",
+                "| --- |" + " ---: |" * len(columns)]
+        out += [f"| {SERVERS[s][3]} | {' | '.join(figure(s, work, key) for work, key, _ in columns)} |"
+                for s in here if does(s, columns[0][0])]
+    out += ["", "### Resource usage", "", "Measured while producing to 12 partitions. CPU is in seconds per million records. Memory and writes are the per-node maximum.", "",
+            "| Server | CPU, all nodes | CPU, client | Peak memory, MB | Bytes written per payload byte |", "| --- | ---: | ---: | ---: | ---: |"]
     for s in here:
         rs, mark = counted(s, "a12")
         cells = []
@@ -391,20 +410,12 @@ def page():
         out.append(f"| {SERVERS[s][3]} | {' | '.join(cells)} |")
     troubles = [f"- {SERVERS[r['server']][3]}, {r['work']}, round {r['round'] + 1}: {r.get('failed') or r.get('why')}" for r in lines
                 if r["kind"] == "broken" or r["kind"] == "run" and r["failed"]]
-    noisy = sum(bool(r["noisy"]) for r in runs)
-    out += ["", "### Runs", "", f"{len(runs)} runs, {noisy} of them noisy."]
-    fs = [x for r in runs for x in r["disk_fsync_us_before_after"]]
-    if fs:
-        out.append(f"Disk fsync latency before and after the runs: median {statistics.median(fs):,.0f} µs ({min(fs):,}–{max(fs):,}).")
     out += ["", "Failed runs, which are excluded:", "", *troubles] if troubles else []
-    out += ["", "The server settings are in `benches/peers/*.sh`, and the load generator is `benches/peers/probe`. A NATS stream or a RabbitMQ queue "
-            "takes the place of a partition. Consuming from a RabbitMQ queue deletes the records. A work queue record is complete when the server confirms the "
-            "worker's acknowledgement; RabbitMQ does not confirm acknowledgements, so its records are complete when the acknowledgement is sent.", ""]
     # The rest of the page has other figures and stays as it is.
     begin, end = "<!-- comparison: written by scripts/bench -->", "<!-- end of comparison -->"
     before = open(o.page).read() if os.path.exists(o.page) else "# Comparison with other servers\n\n"
     head, marked, rest = before.partition(begin)
-    section = "\n".join([begin, "", *out, end])
+    section = "\n".join([begin, "", *out, "", end])
     with open(o.page, "w") as f:
         f.write(head + section + (rest.partition(end)[2] if marked else "\n"))
     say(f"written: {o.page}\nruns: {o.runs}")

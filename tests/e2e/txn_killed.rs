@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! FLOTILLA_TEST_KILLS=200 FLOTILLA_TEST_RECORDS=1000000 \
-//!     cargo test --release -p flotilla-tests --test e2e txn_killed -- --test-threads=1 --nocapture
+//!     cargo test --release -p flotilla-tests --test e2e txn_killed -- --include-ignored --test-threads=1 --nocapture
 //! ```
 
 use flotilla_client::{

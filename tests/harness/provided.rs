@@ -6,7 +6,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Set to 1 where nothing may be left out: a program that is missing is a failure then. `scripts/check` sets it.
+/// Set to 1 where nothing may be left out: a program that is missing is a failure then. `scripts/soak` sets it.
 pub const REQUIRED: &str = "FLOTILLA_TEST_REQUIRED";
 
 /// A real Jaeger: `FLOTILLA_TEST_JAEGER`, else a released Jaeger 2 on the `PATH`, else the build of `deploy/jaeger`. With

@@ -69,7 +69,7 @@ impl GroupCoordinator {
                     looked.findings.push(Finding { partition, cause: cause.to_owned(), detail, since });
                 };
             if let Some(until) = group.paused_until().filter(|until| *until > now) {
-                find(None, cause::PAUSED, format!("paused until {until} ms"), None);
+                find(None, cause::PAUSED, format!("paused until Unix time {until} ms"), None);
             }
             if group.members().is_empty() {
                 find(None, cause::NO_MEMBERS, "the group has no members".to_owned(), group.empty_since());
