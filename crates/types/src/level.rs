@@ -1,7 +1,7 @@
 //! Feature levels: which commands, rows, frames and disk format a cluster may use.
 //!
 //! A cluster has one level, which never falls. Each build supports a range of levels. To add a level, see "Feature
-//! levels" in `docs/architecture.md`.
+//! levels" on the architecture page of the docs.
 
 use crate::error::{Describe, Failure, Reason};
 use crate::id::{NodeId, number};

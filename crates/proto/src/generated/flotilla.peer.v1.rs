@@ -7,7 +7,7 @@ pub struct ProbeRequest {
     pub node_id: u32,
     #[prost(uint32, tag = "3")]
     pub target_node_id: u32,
-    /// a quarantined node requests the cluster's health for its client
+    /// Set by a quarantined node to request the cluster's health on behalf of a client.
     #[prost(bool, tag = "4")]
     pub health: bool,
 }
@@ -15,19 +15,19 @@ pub struct ProbeRequest {
 pub struct ProbeResponse {
     #[prost(enumeration = "NodeState", tag = "1")]
     pub state: i32,
-    /// why the node is out of service, and the remedy
+    /// Why the node is out of service, and how to fix it.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
-    /// of an empty node, the id that its store will have
+    /// The store ID. For an empty node, the ID that its store will have.
     #[prost(string, tag = "3")]
     pub store_id: ::prost::alloc::string::String,
-    /// unset if the node has no record of the caller
+    /// Unset if the node has no record of the caller.
     #[prost(message, optional, tag = "4")]
     pub caller: ::core::option::Option<PeerRecord>,
-    /// of the controller; of an empty node, its initial nodes
+    /// The members of the controller. For an empty node, its initial nodes.
     #[prost(uint32, repeated, tag = "5")]
     pub members: ::prost::alloc::vec::Vec<u32>,
-    /// an encoded flotilla.v1.Health
+    /// An encoded flotilla.v1.Health message.
     #[prost(bytes = "bytes", tag = "6")]
     pub health: ::prost::bytes::Bytes,
 }
@@ -36,62 +36,63 @@ pub struct ProbeResponse {
 pub struct PeerRecord {
     #[prost(string, tag = "1")]
     pub store_id: ::prost::alloc::string::String,
-    /// the highest that it reported; 0 if none
+    /// The highest synced batch number that the peer has reported, or 0 if none.
     #[prost(uint64, tag = "2")]
     pub synced_batch: u64,
-    /// of the process that reported it
+    /// The incarnation of the process that reported synced_batch.
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
 }
-/// Who is speaking, to whom, about which cluster. Anything that does not match is refused.
+/// The handshake, which identifies the sender, the receiver and the cluster. Any mismatch is
+/// rejected.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
     #[prost(string, tag = "1")]
     pub cluster_id: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub node_id: u32,
-    /// the data directory; a node id with another one is refused
+    /// Identifies the data directory. A known node ID with a different store ID is rejected.
     #[prost(string, tag = "3")]
     pub store_id: ::prost::alloc::string::String,
     #[prost(uint32, tag = "4")]
     pub target_node_id: u32,
     #[prost(uint32, tag = "5")]
     pub wire_version: u32,
-    /// differs for each start of the process
+    /// Changes each time the process starts.
     #[prost(uint64, tag = "6")]
     pub incarnation: u64,
     #[prost(enumeration = "Lane", tag = "7")]
     pub lane: i32,
-    /// unset in builds from before feature levels: level 0 only
+    /// Unset in builds that predate feature levels, which support only level 0.
     #[prost(message, optional, tag = "8")]
     pub levels: ::core::option::Option<FeatureLevels>,
-    /// the store's last batch when the process started; 0 from older builds
+    /// The store's last batch number when the process started. Older builds send 0.
     #[prost(uint64, tag = "9")]
     pub start_batch: u64,
-    /// the sender's record of the receiver
+    /// The sender's record of the receiver.
     #[prost(message, optional, tag = "10")]
     pub target: ::core::option::Option<PeerRecord>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FeatureLevels {
-    /// the range that the sender's build supports
+    /// The range of levels that the sender's build supports.
     #[prost(uint32, tag = "1")]
     pub min: u32,
     #[prost(uint32, tag = "2")]
     pub max: u32,
-    /// the cluster's level, as far as the sender knows
+    /// The cluster's current level, as known to the sender.
     #[prost(uint32, tag = "3")]
     pub current: u32,
 }
-/// Whatever the shards of a node had waiting for one peer, up to about 1 MiB.
+/// The pending frames of all shards for one peer, up to about 1 MiB.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Packet {
-    /// first packet of a stream only
+    /// Set only in the first packet of a stream.
     #[prost(message, optional, tag = "1")]
     pub hello: ::core::option::Option<Hello>,
     #[prost(message, repeated, tag = "2")]
     pub frames: ::prost::alloc::vec::Vec<Frame>,
-    /// the last batch that the sending process has synced; 0 if none
+    /// The last batch number that the sending process has synced, or 0 if none.
     #[prost(uint64, tag = "3")]
     pub synced_batch: u64,
 }
@@ -99,35 +100,35 @@ pub struct Packet {
 pub struct Frame {
     #[prost(uint32, tag = "1")]
     pub shard: u32,
-    /// an answer carries its request's
+    /// Correlation ID. A response has the same value as its request.
     #[prost(uint64, tag = "2")]
     pub call: u64,
     #[prost(uint32, tag = "3")]
     pub kind: u32,
-    /// encoded by raft; opaque here
+    /// Encoded by the Raft layer and opaque to the transport.
     #[prost(bytes = "bytes", tag = "4")]
     pub header: ::prost::bytes::Bytes,
-    /// bodies of batches, as their makers sent them
+    /// Record batch bodies, exactly as the producers sent them.
     #[prost(bytes = "bytes", repeated, tag = "5")]
     pub payloads: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Entries of this frame whose trace is sampled. Beside the entries, never in them: a log is the same bytes
-    /// whether it was traced or not. Hints: what does not fit is ignored.
+    /// Trace contexts of the sampled entries in this frame. They are separate from the entries, so
+    /// tracing does not change the bytes of the log. They are hints: invalid ones are ignored.
     #[prost(message, repeated, tag = "6")]
     pub traces: ::prost::alloc::vec::Vec<EntryTrace>,
-    /// the sender's feature level; the receiver adopts it first
+    /// The sender's feature level. The receiver adopts it before processing the frame.
     #[prost(uint32, tag = "7")]
     pub level: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EntryTrace {
-    /// of the entry, in its shard's log
+    /// The index of the entry in its shard's log.
     #[prost(fixed64, tag = "1")]
     pub index: u64,
     #[prost(fixed64, tag = "2")]
     pub trace_id_high: u64,
     #[prost(fixed64, tag = "3")]
     pub trace_id_low: u64,
-    /// the leader's `raft replicate` span
+    /// The ID of the leader's `raft replicate` span.
     #[prost(fixed64, tag = "4")]
     pub span_id: u64,
 }
@@ -142,7 +143,7 @@ pub struct ForwardRequest {
     pub hello: ::core::option::Option<Hello>,
     #[prost(bytes = "bytes", tag = "2")]
     pub request: ::prost::bytes::Bytes,
-    /// of the call that is passed on, if it has one
+    /// The trace context of the forwarded call, if any.
     #[prost(string, tag = "3")]
     pub traceparent: ::prost::alloc::string::String,
 }
@@ -155,10 +156,10 @@ pub struct ForwardResponse {
 #[repr(i32)]
 pub enum NodeState {
     Unspecified = 0,
-    /// its records cannot be read yet
+    /// The store is being opened, and its peer records cannot be read yet.
     Opening = 1,
     Empty = 2,
-    /// the store is open, consensus has not started
+    /// The store is open, but consensus has not started.
     Starting = 3,
     Serving = 4,
     Quarantined = 5,
@@ -195,9 +196,9 @@ impl NodeState {
 #[repr(i32)]
 pub enum Lane {
     Unspecified = 0,
-    /// votes, liveness, transfers: never behind bulk
+    /// Votes, liveness checks and leadership transfers, which must not wait behind bulk data.
     Control = 1,
-    /// entries and snapshots
+    /// Log entries and snapshots.
     Data = 2,
 }
 impl Lane {
@@ -313,10 +314,10 @@ pub mod peer_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// One-way: frames from the calling node to the answering one. A node keeps two such streams to each
-        /// peer, on connections of their own: one per lane. Answers to a frame are frames on the peer's own
-        /// stream back. The first packet holds the hello; the first receipt answers it or the stream ends with
-        /// FAILED_PRECONDITION and says why.
+        /// Streams frames in one direction, from the caller to the callee. A node keeps one stream per
+        /// lane to each peer, each on a separate connection. The response to a frame is sent as a frame on
+        /// the peer's own stream. The first packet contains the Hello. The callee responds with the first
+        /// receipt, or ends the stream with FAILED_PRECONDITION and the reason.
         pub async fn exchange(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::Packet>,
@@ -341,7 +342,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("flotilla.peer.v1.Peer", "Exchange"));
             self.inner.streaming(req, path, codec).await
         }
-        /// A control call that another node answers; both sides' bytes belong to the broker.
+        /// Forwards a control request to another node. The broker encodes the request and the response.
         pub async fn forward(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardRequest>,
@@ -387,15 +388,15 @@ pub mod peer_server {
             >
             + std::marker::Send
             + 'static;
-        /// One-way: frames from the calling node to the answering one. A node keeps two such streams to each
-        /// peer, on connections of their own: one per lane. Answers to a frame are frames on the peer's own
-        /// stream back. The first packet holds the hello; the first receipt answers it or the stream ends with
-        /// FAILED_PRECONDITION and says why.
+        /// Streams frames in one direction, from the caller to the callee. A node keeps one stream per
+        /// lane to each peer, each on a separate connection. The response to a frame is sent as a frame on
+        /// the peer's own stream. The first packet contains the Hello. The callee responds with the first
+        /// receipt, or ends the stream with FAILED_PRECONDITION and the reason.
         async fn exchange(
             &self,
             request: tonic::Request<tonic::Streaming<super::Packet>>,
         ) -> std::result::Result<tonic::Response<Self::ExchangeStream>, tonic::Status>;
-        /// A control call that another node answers; both sides' bytes belong to the broker.
+        /// Forwards a control request to another node. The broker encodes the request and the response.
         async fn forward(
             &self,
             request: tonic::Request<super::ForwardRequest>,
@@ -615,7 +616,8 @@ pub mod discovery_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Served from the start of the process, also by an empty or quarantined node. Older builds do not have it.
+    /// Discovery is available from process start, even on an empty or quarantined node. Older builds do
+    /// not implement it.
     #[derive(Debug, Clone)]
     pub struct DiscoveryClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -696,7 +698,8 @@ pub mod discovery_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Changes nothing. Fails with FAILED_PRECONDITION at another node or cluster than the request names.
+        /// Returns the node's state without changing it. Fails with FAILED_PRECONDITION if the request is
+        /// addressed to a different node or cluster.
         pub async fn probe(
             &mut self,
             request: impl tonic::IntoRequest<super::ProbeRequest>,
@@ -733,13 +736,15 @@ pub mod discovery_server {
     /// Generated trait containing gRPC methods that should be implemented for use with DiscoveryServer.
     #[async_trait]
     pub trait Discovery: std::marker::Send + std::marker::Sync + 'static {
-        /// Changes nothing. Fails with FAILED_PRECONDITION at another node or cluster than the request names.
+        /// Returns the node's state without changing it. Fails with FAILED_PRECONDITION if the request is
+        /// addressed to a different node or cluster.
         async fn probe(
             &self,
             request: tonic::Request<super::ProbeRequest>,
         ) -> std::result::Result<tonic::Response<super::ProbeResponse>, tonic::Status>;
     }
-    /// Served from the start of the process, also by an empty or quarantined node. Older builds do not have it.
+    /// Discovery is available from process start, even on an empty or quarantined node. Older builds do
+    /// not implement it.
     #[derive(Debug)]
     pub struct DiscoveryServer<T> {
         inner: Arc<T>,

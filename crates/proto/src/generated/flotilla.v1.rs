@@ -3,7 +3,7 @@
 pub struct Leader {
     #[prost(int32, tag = "1")]
     pub node_id: i32,
-    /// host:port
+    /// The client address of the node, as `host:port`.
     #[prost(string, tag = "2")]
     pub endpoint: ::prost::alloc::string::String,
     #[prost(int64, tag = "3")]
@@ -26,7 +26,8 @@ pub struct Error {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// The request may still take effect: retry only with the same producer sequence, or look first.
+    /// If true, the request may have taken effect or may still do so. Retry only with the same
+    /// producer sequence, or check the result first.
     #[prost(bool, tag = "7")]
     pub outcome_unknown: bool,
 }
@@ -39,25 +40,25 @@ pub struct PartitionError {
     #[prost(message, optional, tag = "3")]
     pub error: ::core::option::Option<Error>,
 }
-/// What the caller must do. The server decides, so that client libraries do not each
-/// have to keep their own table of which code is fatal.
+/// The action that a client must take after an error. The server specifies it, so client libraries
+/// do not need their own table of fatal and retriable errors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorAction {
     Unspecified = 0,
-    /// do not retry this call
+    /// Do not retry the call.
     Fail = 1,
-    /// same call again after retry_after
+    /// Retry the same call after retry_after.
     Retry = 2,
-    /// go to `leader`, or refresh, then retry
+    /// Retry on `leader` if it is set. Otherwise refresh the metadata and retry.
     RefreshMetadata = 3,
-    /// drop assignment, heartbeat with member_epoch = 0
+    /// Drop the assignment and rejoin the group by sending a heartbeat with member_epoch 0.
     Rejoin = 4,
-    /// wait for the next heartbeat's epoch, then retry
+    /// Wait for the next heartbeat response, then retry with its member epoch.
     RefreshMember = 5,
-    /// EndTransaction(abort), then go on
+    /// Abort the transaction with EndTransaction, then continue with a new one.
     AbortTransaction = 6,
-    /// InitProducer again
+    /// Call InitProducer again.
     ReinitProducer = 7,
 }
 impl ErrorAction {
@@ -96,34 +97,30 @@ impl ErrorAction {
 #[repr(i32)]
 pub enum ErrorReason {
     Unspecified = 0,
-    /// request
     InvalidArgument = 1,
     Unauthenticated = 2,
     PermissionDenied = 3,
     UnsupportedVersion = 4,
-    /// metadata.resource says of what
+    /// The `resource` entry of the metadata identifies the type of the missing resource.
     NotFound = 5,
     AlreadyExists = 6,
-    /// placement
     UnknownTopicOrPartition = 10,
-    /// carries `leader`
+    /// Error.leader identifies the leader, if known.
     NotLeader = 11,
     LeaderNotAvailable = 12,
     FencedLeaderEpoch = 13,
     UnknownLeaderEpoch = 14,
-    /// carries `leader`
+    /// Error.leader identifies the coordinator, if known.
     NotCoordinator = 15,
     CoordinatorLoading = 16,
-    /// log
     OffsetOutOfRange = 20,
     BatchTooLarge = 21,
     CorruptBatch = 22,
-    /// expected_offset did not match
+    /// The batch would not have been appended at expected_offset.
     OffsetConflict = 23,
     StorageFailure = 24,
-    /// outcome unknown; safe to retry when idempotent
+    /// The outcome is unknown. Retrying is safe if the request is idempotent.
     RequestTimedOut = 25,
-    /// producer and transactions
     OutOfOrderSequence = 30,
     InvalidProducerEpoch = 31,
     ProducerFenced = 32,
@@ -132,7 +129,6 @@ pub enum ErrorReason {
     ConcurrentTransactions = 35,
     TransactionAbortable = 36,
     TransactionTimedOut = 37,
-    /// groups
     UnknownMemberId = 40,
     FencedMemberEpoch = 41,
     StaleMemberEpoch = 42,
@@ -142,23 +138,18 @@ pub enum ErrorReason {
     GroupTypeMismatch = 46,
     NonEmptyGroup = 47,
     UnstableOffsetCommit = 48,
-    /// queue
-    ///
-    /// the delivery_id is not the record's latest one
+    /// The delivery_id does not belong to the latest delivery of the record.
     LeaseExpired = 60,
     InvalidRecordState = 61,
-    /// admission
-    ///
-    /// carries retry_after
+    /// A quota or a limit was exceeded. Error.retry_after is set if the wait is known.
     QuotaExceeded = 70,
-    /// queue-depth or memory limit; carries retry_after
+    /// A queue depth or memory limit was reached. Error.retry_after is set.
     Overloaded = 71,
     NotEnoughReplicas = 72,
-    /// produce is refused; reads, offset commits and transaction ends go on
+    /// Produce requests are rejected. Reads, offset commits and EndTransaction still work.
     DiskFull = 73,
-    /// schemas
     UnknownSchema = 80,
-    /// body does not match its schema
+    /// The record body does not match its schema.
     InvalidRecord = 81,
     IncompatibleSchema = 82,
 }
@@ -276,7 +267,7 @@ impl ErrorReason {
 pub struct Topic {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// a recreated topic gets a new one; commits are bound to it
+    /// Unique ID of the topic. A recreated topic has a new ID. Committed offsets are bound to the ID.
     #[prost(string, tag = "2")]
     pub topic_id: ::prost::alloc::string::String,
     #[prost(int32, tag = "3")]
@@ -292,14 +283,16 @@ pub struct Topic {
     >,
     #[prost(message, optional, tag = "7")]
     pub create_time: ::core::option::Option<::prost_types::Timestamp>,
-    /// GetTopic only
+    /// The partitions of the topic. Set only by GetTopic.
     #[prost(message, repeated, tag = "8")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionState>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TopicConfig {
+    /// How long records are retained. A negative value means unlimited. If unset, the default applies.
     #[prost(message, optional, tag = "1")]
     pub retention: ::core::option::Option<::prost_types::Duration>,
+    /// The maximum retained size of each partition. 0 and -1 mean unlimited.
     #[prost(int64, tag = "2")]
     pub retention_bytes: i64,
     #[prost(enumeration = "topic_config::Cleanup", tag = "3")]
@@ -308,14 +301,16 @@ pub struct TopicConfig {
     pub flush: i32,
     #[prost(int32, tag = "5")]
     pub max_batch_bytes: i32,
-    /// 0 = off; by Record.message_id, per partition
+    /// How long each partition remembers a Record.message_id for deduplication. 0 disables
+    /// deduplication.
     #[prost(message, optional, tag = "6")]
     pub dedup_window: ::core::option::Option<::prost_types::Duration>,
+    /// Not implemented: if set, the request fails with UNIMPLEMENTED.
     #[prost(string, tag = "7")]
     pub schema_subject: ::prost::alloc::string::String,
     #[prost(enumeration = "topic_config::SchemaCheck", tag = "8")]
     pub schema_check: i32,
-    /// for records that come without a trace context
+    /// Trace sampling ratio for records that arrive without a trace context.
     #[prost(double, tag = "9")]
     pub trace_sample_ratio: f64,
 }
@@ -336,6 +331,7 @@ pub mod topic_config {
     pub enum Cleanup {
         Unspecified = 0,
         Delete = 1,
+        /// Log compaction. Not implemented: the request fails with UNIMPLEMENTED.
         Compact = 2,
     }
     impl Cleanup {
@@ -374,9 +370,10 @@ pub mod topic_config {
     #[repr(i32)]
     pub enum Flush {
         Unspecified = 0,
-        /// default
+        /// Flush to disk before acknowledging a write. This is the default.
         BeforeAck = 1,
-        /// a quorum in memory acknowledges; transactions still flush
+        /// Acknowledge a write once a quorum has it in memory. Transactions are still flushed. Not
+        /// implemented: the request fails with UNIMPLEMENTED.
         Periodic = 2,
     }
     impl Flush {
@@ -414,9 +411,11 @@ pub mod topic_config {
     )]
     #[repr(i32)]
     pub enum SchemaCheck {
-        /// off
+        /// Records are not validated.
         Unspecified = 0,
+        /// Not implemented: the request fails with UNIMPLEMENTED.
         Id = 1,
+        /// Not implemented: the request fails with UNIMPLEMENTED.
         Body = 2,
     }
     impl SchemaCheck {
@@ -594,13 +593,15 @@ pub struct TrimTopicResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quota {
-    /// exact name, or "\*": each that has no quota of its own
+    /// The name of a principal, or "\*" for the default quota of each principal that has no quota of
+    /// its own.
     #[prost(string, tag = "1")]
     pub principal: ::prost::alloc::string::String,
-    /// not supported
+    /// Not implemented: if set, the request fails with UNIMPLEMENTED. A quota covers all clients of a
+    /// principal.
     #[prost(string, tag = "2")]
     pub client_id: ::prost::alloc::string::String,
-    /// on each node, like the others; 0 = no limit
+    /// This limit and the following ones apply per node. 0 means unlimited.
     #[prost(int64, tag = "3")]
     pub produce_bytes_per_second: i64,
     #[prost(int64, tag = "4")]
@@ -631,18 +632,19 @@ pub struct ListQuotasResponse {
 pub struct Acl {
     #[prost(string, tag = "1")]
     pub acl_id: ::prost::alloc::string::String,
-    /// mTLS subject or token subject; "\*" = all that authenticate
+    /// The subject of a client certificate or token, or "\*" for all authenticated principals.
     #[prost(string, tag = "2")]
     pub principal: ::prost::alloc::string::String,
     #[prost(enumeration = "acl::ResourceType", tag = "3")]
     pub resource_type: i32,
-    /// name, or prefix ending in "\*"
+    /// A resource name, or a prefix followed by "\*".
     #[prost(string, tag = "4")]
     pub resource: ::prost::alloc::string::String,
-    /// read, write, create, delete, alter, describe, admin
+    /// The allowed operations: read, write, create, delete, alter, describe or admin.
     #[prost(string, repeated, tag = "5")]
     pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// not supported: what no rule allows is refused
+    /// Not implemented: if true, the request fails with UNIMPLEMENTED. Any operation that no ACL
+    /// allows is denied.
     #[prost(bool, tag = "6")]
     pub deny: bool,
 }
@@ -708,7 +710,7 @@ pub struct ListAclsRequest {
     pub page_size: i32,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
-    /// principal=NAME
+    /// Optional filter of the form `principal=NAME`.
     #[prost(string, tag = "3")]
     pub filter: ::prost::alloc::string::String,
 }
@@ -723,13 +725,13 @@ pub struct ListAclsResponse {
 pub struct DeleteAclRequest {
     #[prost(string, tag = "1")]
     pub acl_id: ::prost::alloc::string::String,
-    /// only these; empty = the whole rule
+    /// The operations to revoke. If empty, the entire ACL is deleted.
     #[prost(string, repeated, tag = "2")]
     pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteAclResponse {
-    /// Nodes that could not be told. They go by the old rule until they are reached.
+    /// Nodes that could not be notified. They apply the old ACL until they are reachable again.
     #[prost(int32, repeated, tag = "1")]
     pub unreached_node_ids: ::prost::alloc::vec::Vec<i32>,
 }
@@ -739,7 +741,7 @@ pub struct CheckAccessRequest {
     pub principal: ::prost::alloc::string::String,
     #[prost(enumeration = "acl::ResourceType", tag = "2")]
     pub resource_type: i32,
-    /// name, or prefix ending in "\*"
+    /// A resource name, or a prefix followed by "\*".
     #[prost(string, tag = "3")]
     pub resource: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
@@ -749,20 +751,20 @@ pub struct CheckAccessRequest {
 pub struct CheckAccessResponse {
     #[prost(bool, tag = "1")]
     pub allowed: bool,
-    /// a rule that allows it
+    /// An ACL that allows the operation, if any.
     #[prost(message, optional, tag = "2")]
     pub acl: ::core::option::Option<Acl>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Token {
-    /// part of the token's text, not secret
+    /// The ID of the token. It is part of the token string and is not secret.
     #[prost(string, tag = "1")]
     pub token_id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub principal: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub create_time: ::core::option::Option<::prost_types::Timestamp>,
-    /// absent = valid until it is revoked
+    /// When the token expires. If unset, the token is valid until it is revoked.
     #[prost(message, optional, tag = "4")]
     pub expire_time: ::core::option::Option<::prost_types::Timestamp>,
     #[prost(message, optional, tag = "5")]
@@ -772,7 +774,7 @@ pub struct Token {
 pub struct CreateTokenRequest {
     #[prost(string, tag = "1")]
     pub principal: ::prost::alloc::string::String,
-    /// absent = until it is revoked
+    /// How long the token is valid. If unset, it is valid until it is revoked.
     #[prost(message, optional, tag = "2")]
     pub lifetime: ::core::option::Option<::prost_types::Duration>,
 }
@@ -781,7 +783,7 @@ pub struct CreateTokenRequest {
 pub struct CreateTokenResponse {
     #[prost(message, optional, tag = "1")]
     pub token: ::core::option::Option<Token>,
-    /// the whole token; the cluster keeps only its hash
+    /// The complete token string. The cluster stores only its hash, so it cannot be retrieved later.
     #[prost(string, tag = "2")]
     pub secret: ::prost::alloc::string::String,
 }
@@ -791,7 +793,7 @@ pub struct ListTokensRequest {
     pub page_size: i32,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
-    /// principal=NAME
+    /// Optional filter of the form `principal=NAME`.
     #[prost(string, tag = "3")]
     pub filter: ::prost::alloc::string::String,
 }
@@ -806,10 +808,10 @@ pub struct ListTokensResponse {
 pub struct RotateTokenRequest {
     #[prost(string, tag = "1")]
     pub token_id: ::prost::alloc::string::String,
-    /// how long the old token stays valid
+    /// How long the old token remains valid.
     #[prost(message, optional, tag = "2")]
     pub overlap: ::core::option::Option<::prost_types::Duration>,
-    /// absent = as long as the old token's
+    /// Lifetime of the new token. Defaults to the lifetime of the old token.
     #[prost(message, optional, tag = "3")]
     pub lifetime: ::core::option::Option<::prost_types::Duration>,
 }
@@ -822,7 +824,7 @@ pub struct RevokeTokenRequest {
 pub struct RevokeTokenResponse {
     #[prost(message, optional, tag = "1")]
     pub token: ::core::option::Option<Token>,
-    /// nodes that could not be told; the token is valid there until they are
+    /// Nodes that could not be notified. They accept the token until they are reachable again.
     #[prost(int32, repeated, tag = "2")]
     pub unreached_node_ids: ::prost::alloc::vec::Vec<i32>,
 }
@@ -917,6 +919,7 @@ pub mod admin_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Creates a topic.
         pub async fn create_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateTopicRequest>,
@@ -938,6 +941,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "CreateTopic"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a topic with the state of its partitions.
         pub async fn get_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::GetTopicRequest>,
@@ -959,6 +963,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "GetTopic"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists topics, without their partitions.
         pub async fn list_topics(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTopicsRequest>,
@@ -983,6 +988,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "ListTopics"));
             self.inner.unary(req, path, codec).await
         }
+        /// Updates the configuration or labels of a topic, or increases its partition count.
         pub async fn update_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateTopicRequest>,
@@ -1004,6 +1010,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "UpdateTopic"));
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a topic and all its records.
         pub async fn delete_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteTopicRequest>,
@@ -1028,6 +1035,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "DeleteTopic"));
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes the records below the given offsets.
         pub async fn trim_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::TrimTopicRequest>,
@@ -1052,6 +1060,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "TrimTopic"));
             self.inner.unary(req, path, codec).await
         }
+        /// Sets the quota of a principal.
         pub async fn set_quota(
             &mut self,
             request: impl tonic::IntoRequest<super::SetQuotaRequest>,
@@ -1073,6 +1082,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "SetQuota"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists quotas.
         pub async fn list_quotas(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQuotasRequest>,
@@ -1097,6 +1107,8 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "ListQuotas"));
             self.inner.unary(req, path, codec).await
         }
+        /// Grants operations. They are added to the existing ACL for the same principal and resource, if
+        /// any.
         pub async fn create_acl(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateAclRequest>,
@@ -1118,6 +1130,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "CreateAcl"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists ACLs.
         pub async fn list_acls(
             &mut self,
             request: impl tonic::IntoRequest<super::ListAclsRequest>,
@@ -1142,6 +1155,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "ListAcls"));
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes an ACL, or revokes some of its operations.
         pub async fn delete_acl(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteAclRequest>,
@@ -1166,6 +1180,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "DeleteAcl"));
             self.inner.unary(req, path, codec).await
         }
+        /// Checks whether a principal may perform an operation on a resource.
         pub async fn check_access(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckAccessRequest>,
@@ -1190,6 +1205,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "CheckAccess"));
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a bearer token for a principal.
         pub async fn create_token(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateTokenRequest>,
@@ -1214,6 +1230,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "CreateToken"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists tokens, without their secrets.
         pub async fn list_tokens(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTokensRequest>,
@@ -1238,6 +1255,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "ListTokens"));
             self.inner.unary(req, path, codec).await
         }
+        /// Creates a new token for the same principal and revokes the old one after an overlap.
         pub async fn rotate_token(
             &mut self,
             request: impl tonic::IntoRequest<super::RotateTokenRequest>,
@@ -1262,6 +1280,7 @@ pub mod admin_client {
                 .insert(GrpcMethod::new("flotilla.v1.Admin", "RotateToken"));
             self.inner.unary(req, path, codec).await
         }
+        /// Revokes a token immediately.
         pub async fn revoke_token(
             &mut self,
             request: impl tonic::IntoRequest<super::RevokeTokenRequest>,
@@ -1301,14 +1320,17 @@ pub mod admin_server {
     /// Generated trait containing gRPC methods that should be implemented for use with AdminServer.
     #[async_trait]
     pub trait Admin: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a topic.
         async fn create_topic(
             &self,
             request: tonic::Request<super::CreateTopicRequest>,
         ) -> std::result::Result<tonic::Response<super::Topic>, tonic::Status>;
+        /// Returns a topic with the state of its partitions.
         async fn get_topic(
             &self,
             request: tonic::Request<super::GetTopicRequest>,
         ) -> std::result::Result<tonic::Response<super::Topic>, tonic::Status>;
+        /// Lists topics, without their partitions.
         async fn list_topics(
             &self,
             request: tonic::Request<super::ListTopicsRequest>,
@@ -1316,10 +1338,12 @@ pub mod admin_server {
             tonic::Response<super::ListTopicsResponse>,
             tonic::Status,
         >;
+        /// Updates the configuration or labels of a topic, or increases its partition count.
         async fn update_topic(
             &self,
             request: tonic::Request<super::UpdateTopicRequest>,
         ) -> std::result::Result<tonic::Response<super::Topic>, tonic::Status>;
+        /// Deletes a topic and all its records.
         async fn delete_topic(
             &self,
             request: tonic::Request<super::DeleteTopicRequest>,
@@ -1327,6 +1351,7 @@ pub mod admin_server {
             tonic::Response<super::DeleteTopicResponse>,
             tonic::Status,
         >;
+        /// Deletes the records below the given offsets.
         async fn trim_topic(
             &self,
             request: tonic::Request<super::TrimTopicRequest>,
@@ -1334,10 +1359,12 @@ pub mod admin_server {
             tonic::Response<super::TrimTopicResponse>,
             tonic::Status,
         >;
+        /// Sets the quota of a principal.
         async fn set_quota(
             &self,
             request: tonic::Request<super::SetQuotaRequest>,
         ) -> std::result::Result<tonic::Response<super::Quota>, tonic::Status>;
+        /// Lists quotas.
         async fn list_quotas(
             &self,
             request: tonic::Request<super::ListQuotasRequest>,
@@ -1345,10 +1372,13 @@ pub mod admin_server {
             tonic::Response<super::ListQuotasResponse>,
             tonic::Status,
         >;
+        /// Grants operations. They are added to the existing ACL for the same principal and resource, if
+        /// any.
         async fn create_acl(
             &self,
             request: tonic::Request<super::CreateAclRequest>,
         ) -> std::result::Result<tonic::Response<super::Acl>, tonic::Status>;
+        /// Lists ACLs.
         async fn list_acls(
             &self,
             request: tonic::Request<super::ListAclsRequest>,
@@ -1356,6 +1386,7 @@ pub mod admin_server {
             tonic::Response<super::ListAclsResponse>,
             tonic::Status,
         >;
+        /// Deletes an ACL, or revokes some of its operations.
         async fn delete_acl(
             &self,
             request: tonic::Request<super::DeleteAclRequest>,
@@ -1363,6 +1394,7 @@ pub mod admin_server {
             tonic::Response<super::DeleteAclResponse>,
             tonic::Status,
         >;
+        /// Checks whether a principal may perform an operation on a resource.
         async fn check_access(
             &self,
             request: tonic::Request<super::CheckAccessRequest>,
@@ -1370,6 +1402,7 @@ pub mod admin_server {
             tonic::Response<super::CheckAccessResponse>,
             tonic::Status,
         >;
+        /// Creates a bearer token for a principal.
         async fn create_token(
             &self,
             request: tonic::Request<super::CreateTokenRequest>,
@@ -1377,6 +1410,7 @@ pub mod admin_server {
             tonic::Response<super::CreateTokenResponse>,
             tonic::Status,
         >;
+        /// Lists tokens, without their secrets.
         async fn list_tokens(
             &self,
             request: tonic::Request<super::ListTokensRequest>,
@@ -1384,6 +1418,7 @@ pub mod admin_server {
             tonic::Response<super::ListTokensResponse>,
             tonic::Status,
         >;
+        /// Creates a new token for the same principal and revokes the old one after an overlap.
         async fn rotate_token(
             &self,
             request: tonic::Request<super::RotateTokenRequest>,
@@ -1391,6 +1426,7 @@ pub mod admin_server {
             tonic::Response<super::CreateTokenResponse>,
             tonic::Status,
         >;
+        /// Revokes a token immediately.
         async fn revoke_token(
             &self,
             request: tonic::Request<super::RevokeTokenRequest>,
@@ -2224,27 +2260,30 @@ pub struct Header {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Record {
-    /// A record's offset is base_offset plus its place in the batch. Present only in a batch that
-    /// compaction has thinned out; producers leave it absent.
+    /// By default, a record's offset is base_offset plus its index in the batch. This field is set
+    /// only in batches from which compaction has removed records. Producers leave it unset.
     #[prost(int64, optional, tag = "1")]
     pub offset_delta: ::core::option::Option<i64>,
-    /// ms from RecordBatch.base_timestamp
+    /// Milliseconds relative to RecordBatch.base_timestamp.
     #[prost(int64, tag = "2")]
     pub timestamp_delta: i64,
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub key: ::core::option::Option<::prost::bytes::Bytes>,
-    /// absent = tombstone
+    /// Unset for a tombstone.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub value: ::core::option::Option<::prost::bytes::Bytes>,
-    /// traceparent, tracestate, content-type, correlation-id ...
+    /// Headers such as traceparent, tracestate, content-type and correlation-id.
     #[prost(message, repeated, tag = "5")]
     pub headers: ::prost::alloc::vec::Vec<Header>,
-    /// idempotency key; checked when the topic has a dedup window
+    /// Idempotency key. Used for deduplication if the topic has a dedup_window.
     #[prost(string, optional, tag = "6")]
     pub message_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// Queue delivery only; log readers see the record at once and in order.
+    /// The earliest delivery time, in milliseconds since the Unix epoch. It applies only to queue
+    /// groups. Log consumers receive the record immediately and in order.
     #[prost(int64, optional, tag = "7")]
     pub deliver_at_ms: ::core::option::Option<i64>,
+    /// The expiry time, in milliseconds since the Unix epoch. After it, queue groups dead-letter the
+    /// record instead of delivering it.
     #[prost(int64, optional, tag = "8")]
     pub expire_at_ms: ::core::option::Option<i64>,
 }
@@ -2253,21 +2292,26 @@ pub struct Records {
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<Record>,
 }
-/// The unit of append, replication, storage and fetch. It is atomic: all of its records
-/// become visible together. The broker checks the header and the CRC and stores the body
-/// verbatim; it decodes records only where a topic feature needs them (dedup window,
-/// schema check, key order, delay). On the wire a message field and a bytes field look the
-/// same, so the Rust code reads `records` as bytes while other languages see plain records.
+/// A batch of records: the unit of append, replication, storage and fetch. A batch is atomic, so all
+/// of its records become visible together.
+///
+/// The broker validates the header and the CRC and stores the body unchanged. It decodes records
+/// only if a feature requires it (deduplication, schema validation, key ordering or delayed
+/// delivery).
+///
+/// Message fields and bytes fields have the same wire encoding, so the Rust code treats `records` as
+/// bytes, while other languages see a `Records` message.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordBatch {
-    /// Given by the broker when a batch is fetched; the stored bytes hold neither.
+    /// The broker sets base_offset and leader_epoch in fetch responses. They are not part of the
+    /// stored bytes.
     #[prost(int64, tag = "1")]
     pub base_offset: i64,
     #[prost(int64, tag = "2")]
     pub leader_epoch: i64,
     #[prost(int32, tag = "3")]
     pub record_count: i32,
-    /// ms since the epoch; 0 = the broker's append time
+    /// Milliseconds since the Unix epoch. If 0, the broker's append time is used.
     #[prost(int64, tag = "4")]
     pub base_timestamp: i64,
     #[prost(int64, optional, tag = "5")]
@@ -2280,12 +2324,13 @@ pub struct RecordBatch {
     pub transactional: bool,
     #[prost(enumeration = "Compression", tag = "9")]
     pub compression: i32,
-    /// CRC32C over, all little-endian: record_count i32, base_timestamp i64, producer_id, producer_epoch,
-    /// base_sequence i64 (-1 where absent), transactional u8, compression u8, schema_id i32 (-1 where
-    /// absent), then the bytes of `body` as sent. A thin client may leave it absent: the broker fills it in.
+    /// CRC32C of the following values, in little-endian byte order: record_count (i32), base_timestamp
+    /// (i64), producer_id, producer_epoch and base_sequence (i64 each, -1 if unset), transactional
+    /// (u8), compression (u8) and schema_id (i32, -1 if unset), followed by the bytes of `body` as
+    /// sent. If a producer leaves it unset, the broker computes it.
     #[prost(fixed32, optional, tag = "10")]
     pub crc32c: ::core::option::Option<u32>,
-    /// all records of a batch share one schema
+    /// The schema of all records in the batch.
     #[prost(int32, optional, tag = "13")]
     pub schema_id: ::core::option::Option<i32>,
     #[prost(oneof = "record_batch::Body", tags = "11, 12")]
@@ -2297,7 +2342,7 @@ pub mod record_batch {
     pub enum Body {
         #[prost(bytes, tag = "11")]
         Records(::prost::bytes::Bytes),
-        /// a compressed, serialised `Records`
+        /// A serialized and compressed `Records` message.
         #[prost(bytes, tag = "12")]
         CompressedRecords(::prost::bytes::Bytes),
     }
@@ -2305,7 +2350,7 @@ pub mod record_batch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Compression {
-    /// none
+    /// No compression.
     Unspecified = 0,
     Lz4 = 1,
     Zstd = 2,
@@ -2335,7 +2380,7 @@ impl Compression {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum IsolationLevel {
-    /// read committed
+    /// Same as ISOLATION_LEVEL_READ_COMMITTED.
     Unspecified = 0,
     ReadCommitted = 1,
     ReadUncommitted = 2,
@@ -2371,10 +2416,11 @@ pub struct GetTraceRequest {
 pub mod get_trace_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Of {
-        /// 32 lowercase hexadecimal digits
+        /// The trace ID, as 32 lowercase hexadecimal digits.
         #[prost(string, tag = "1")]
         TraceId(::prost::alloc::string::String),
-        /// The trace of the request that appended this record, where the node that led then still has it.
+        /// Selects the trace of the request that appended this record, if the node that was the leader
+        /// at the time still retains it.
         #[prost(message, tag = "2")]
         Record(super::RecordPosition),
     }
@@ -2388,18 +2434,18 @@ pub struct RecordPosition {
     #[prost(int64, tag = "3")]
     pub offset: i64,
 }
-/// What the answering node has. A trace passes several nodes: ask each of them.
+/// The spans that one node retains. A trace usually involves several nodes, so query each of them.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetTraceResponse {
-    /// empty: nothing is known here
+    /// Empty if this node does not know the trace.
     #[prost(string, tag = "1")]
     pub trace_id: ::prost::alloc::string::String,
-    /// in order of their starts
+    /// The spans, ordered by start time.
     #[prost(message, repeated, tag = "2")]
     pub spans: ::prost::alloc::vec::Vec<TraceSpan>,
     #[prost(int32, tag = "3")]
     pub node_id: i32,
-    /// Spans are forgotten, oldest first. Before this moment some may be missing.
+    /// Spans are evicted oldest first. Spans from before this time may be missing.
     #[prost(message, optional, tag = "4")]
     pub kept_since: ::core::option::Option<::prost_types::Timestamp>,
 }
@@ -2407,17 +2453,17 @@ pub struct GetTraceResponse {
 pub struct TraceSpan {
     #[prost(string, tag = "1")]
     pub trace_id: ::prost::alloc::string::String,
-    /// 16 lowercase hexadecimal digits
+    /// The span ID, as 16 lowercase hexadecimal digits.
     #[prost(string, tag = "2")]
     pub span_id: ::prost::alloc::string::String,
-    /// empty: the first of its trace
+    /// Empty for a root span.
     #[prost(string, tag = "3")]
     pub parent_span_id: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub name: ::prost::alloc::string::String,
     #[prost(enumeration = "trace_span::Kind", tag = "5")]
     pub kind: i32,
-    /// of the process that made it
+    /// The service name of the process that recorded the span.
     #[prost(string, tag = "6")]
     pub service: ::prost::alloc::string::String,
     #[prost(fixed64, tag = "7")]
@@ -2526,7 +2572,7 @@ pub struct Node {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMetadataRequest {
-    /// empty = all the caller may see
+    /// The topics to return. If empty, all topics that the caller is authorized to see are returned.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -2538,7 +2584,7 @@ pub struct Metadata {
     pub controller_node_id: i32,
     #[prost(message, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<Node>,
-    /// in a watch: only the changed ones
+    /// Routes by topic. Updates in a WatchMetadata stream contain only the topics that changed.
     #[prost(message, repeated, tag = "4")]
     pub topics: ::prost::alloc::vec::Vec<metadata::TopicRoute>,
     #[prost(int64, tag = "5")]
@@ -2552,7 +2598,8 @@ pub mod metadata {
         pub topic: ::prost::alloc::string::String,
         #[prost(string, tag = "2")]
         pub topic_id: ::prost::alloc::string::String,
-        /// index = partition; node_id 0 = none now
+        /// The leaders, indexed by partition. A node_id of 0 means that the partition currently has no
+        /// leader.
         #[prost(message, repeated, tag = "3")]
         pub leaders: ::prost::alloc::vec::Vec<super::Leader>,
         #[prost(bool, tag = "4")]
@@ -2572,7 +2619,8 @@ pub struct Health {
 pub mod health {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Check {
-        /// nodes, leaders, under_replicated, disk, fsync_latency, clock, raft_backlog
+        /// The name of the check, such as nodes, leaders, under_replicated, disk, fsync_latency, clock
+        /// or raft_backlog.
         #[prost(string, tag = "1")]
         pub name: ::prost::alloc::string::String,
         #[prost(enumeration = "Status", tag = "2")]
@@ -2597,9 +2645,9 @@ pub mod health {
     pub enum Status {
         Unspecified = 0,
         Healthy = 1,
-        /// serves, with less redundancy
+        /// The cluster is available, but with reduced redundancy.
         Degraded = 2,
-        /// something cannot be written or read
+        /// Some data cannot be written or read.
         Unhealthy = 3,
     }
     impl Status {
@@ -2633,7 +2681,7 @@ pub struct ListPartitionsRequest {
     pub page_size: i32,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
-    /// e.g. leaderless, under_replicated, node=2
+    /// Optional filter, such as `leaderless`, `under_replicated` or `node=2`.
     #[prost(string, tag = "3")]
     pub filter: ::prost::alloc::string::String,
 }
@@ -2698,10 +2746,10 @@ pub struct MoveProgress {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchEventsRequest {
-    /// empty = all
+    /// The event kinds to stream. If empty, all kinds are streamed.
     #[prost(string, repeated, tag = "1")]
     pub kinds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// begin with up to this many of the latest
+    /// The maximum number of recent events to send before new ones.
     #[prost(int32, tag = "2")]
     pub recent: i32,
 }
@@ -2709,7 +2757,7 @@ pub struct WatchEventsRequest {
 pub struct Event {
     #[prost(message, optional, tag = "1")]
     pub time: ::core::option::Option<::prost_types::Timestamp>,
-    /// GROUP_REBALANCE, LEADER_CHANGE, EVENTS_DROPPED
+    /// The event kind: GROUP_REBALANCE, GROUP_STABLE, LEADER_CHANGE or EVENTS_DROPPED.
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
     #[prost(int32, tag = "3")]
@@ -2730,7 +2778,7 @@ pub struct GetFeaturesRequest {}
 pub struct UpdateFeaturesRequest {
     #[prost(enumeration = "update_features_request::Action", tag = "1")]
     pub action: i32,
-    /// with ACTION_FINALIZE: offline nodes that are not waited for
+    /// With ACTION_FINALIZE, the offline nodes to proceed without.
     #[prost(int32, repeated, tag = "2")]
     pub without_node_ids: ::prost::alloc::vec::Vec<i32>,
 }
@@ -2750,9 +2798,9 @@ pub mod update_features_request {
     #[repr(i32)]
     pub enum Action {
         Unspecified = 0,
-        /// keep the current level until ACTION_FINALIZE
+        /// Keep the current level until ACTION_FINALIZE.
         Hold = 1,
-        /// raise the level now and end a hold; cannot be undone
+        /// Raise the level now and release any hold. This cannot be undone.
         Finalize = 2,
     }
     impl Action {
@@ -2780,18 +2828,18 @@ pub mod update_features_request {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Features {
-    /// never falls
+    /// The current feature level. It never decreases.
     #[prost(int32, tag = "1")]
     pub level: i32,
-    /// the highest level that any connected node supports
+    /// The highest level that any connected node supports.
     #[prost(int32, tag = "2")]
     pub target_level: i32,
     #[prost(enumeration = "features::State", tag = "3")]
     pub state: i32,
-    /// set in STATE_SCHEDULED
+    /// Time until the level is raised. Set in STATE_SCHEDULED.
     #[prost(message, optional, tag = "4")]
     pub finalize_in: ::core::option::Option<::prost_types::Duration>,
-    /// human-readable
+    /// A human-readable description of the state.
     #[prost(string, tag = "5")]
     pub detail: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "6")]
@@ -2805,7 +2853,8 @@ pub mod features {
         pub node_id: i32,
         #[prost(bool, tag = "2")]
         pub online: bool,
-        /// from the node's most recent handshake; unset if there was none
+        /// The supported range, from the node's most recent handshake. Unset if there has been no
+        /// handshake.
         #[prost(int32, optional, tag = "3")]
         pub min_level: ::core::option::Option<i32>,
         #[prost(int32, optional, tag = "4")]
@@ -2825,13 +2874,13 @@ pub mod features {
     #[repr(i32)]
     pub enum State {
         Unspecified = 0,
-        /// no connected node supports a higher level
+        /// No connected node supports a higher level.
         Finalized = 1,
-        /// some nodes support a higher level; others are older or offline
+        /// Some nodes support a higher level, but others are older or offline.
         Waiting = 2,
-        /// all nodes support a higher level, and the delay is running
+        /// All nodes support a higher level, which takes effect after a delay.
         Scheduled = 3,
-        /// the level rises only by ACTION_FINALIZE
+        /// The level increases only on ACTION_FINALIZE.
         Held = 4,
     }
     impl State {
@@ -2863,7 +2912,7 @@ pub mod features {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResetLogTimeRequest {
-    /// only list the logs that are ahead
+    /// If true, only list the logs that are ahead of the cluster time.
     #[prost(bool, tag = "1")]
     pub validate_only: bool,
 }
@@ -2871,7 +2920,7 @@ pub struct ResetLogTimeRequest {
 pub struct ResetLogTimeResponse {
     #[prost(message, optional, tag = "1")]
     pub cluster_time: ::core::option::Option<::prost_types::Timestamp>,
-    /// those that were ahead
+    /// The logs that were ahead of the cluster time.
     #[prost(message, repeated, tag = "2")]
     pub logs: ::prost::alloc::vec::Vec<reset_log_time_response::Log>,
 }
@@ -2879,7 +2928,7 @@ pub struct ResetLogTimeResponse {
 pub mod reset_log_time_response {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Log {
-        /// `orders/3` or `coordinator 2`
+        /// The name of the log, such as `orders/3` or `coordinator 2`.
         #[prost(string, tag = "1")]
         pub name: ::prost::alloc::string::String,
         #[prost(message, optional, tag = "2")]
@@ -2977,7 +3026,8 @@ pub mod cluster_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// What a client needs to route: nodes and leaders. Any node answers from local state.
+        /// Returns the nodes and partition leaders that a client needs for routing, from the node's local
+        /// state.
         pub async fn get_metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::GetMetadataRequest>,
@@ -2999,7 +3049,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "GetMetadata"));
             self.inner.unary(req, path, codec).await
         }
-        /// The same, and then every change.
+        /// Streams the current metadata, followed by every change.
         pub async fn watch_metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::GetMetadataRequest>,
@@ -3024,6 +3074,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "WatchMetadata"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Returns the results of the cluster's health checks.
         pub async fn get_health(
             &mut self,
             request: impl tonic::IntoRequest<super::GetHealthRequest>,
@@ -3045,6 +3096,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "GetHealth"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists partitions with their replicas.
         pub async fn list_partitions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPartitionsRequest>,
@@ -3069,6 +3121,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "ListPartitions"));
             self.inner.unary(req, path, codec).await
         }
+        /// Transfers the leadership of a partition to another replica.
         pub async fn transfer_leadership(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeadershipRequest>,
@@ -3090,6 +3143,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "TransferLeadership"));
             self.inner.unary(req, path, codec).await
         }
+        /// Moves the replicas of a partition to other nodes. Not implemented: returns UNIMPLEMENTED.
         pub async fn move_replicas(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveReplicasRequest>,
@@ -3114,6 +3168,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "MoveReplicas"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Moves all replicas off a node. Not implemented: returns UNIMPLEMENTED.
         pub async fn drain_node(
             &mut self,
             request: impl tonic::IntoRequest<super::DrainNodeRequest>,
@@ -3138,6 +3193,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "DrainNode"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Adds a node to the cluster. Not implemented: returns UNIMPLEMENTED.
         pub async fn add_node(
             &mut self,
             request: impl tonic::IntoRequest<super::AddNodeRequest>,
@@ -3159,6 +3215,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "AddNode"));
             self.inner.unary(req, path, codec).await
         }
+        /// Removes a node from the cluster. Not implemented: returns UNIMPLEMENTED.
         pub async fn remove_node(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveNodeRequest>,
@@ -3183,6 +3240,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "RemoveNode"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Streams cluster events, such as leader changes and group rebalances.
         pub async fn watch_events(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchEventsRequest>,
@@ -3207,7 +3265,7 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "WatchEvents"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// What this node still has of a trace.
+        /// Returns the spans of a trace that this node still retains.
         pub async fn get_trace(
             &mut self,
             request: impl tonic::IntoRequest<super::GetTraceRequest>,
@@ -3232,7 +3290,8 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "GetTrace"));
             self.inner.unary(req, path, codec).await
         }
-        /// The cluster's feature level. Nodes from before feature levels return UNIMPLEMENTED: try another node.
+        /// Returns the cluster's feature level. Nodes that predate feature levels return UNIMPLEMENTED;
+        /// retry on another node.
         pub async fn get_features(
             &mut self,
             request: impl tonic::IntoRequest<super::GetFeaturesRequest>,
@@ -3276,7 +3335,8 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "UpdateFeatures"));
             self.inner.unary(req, path, codec).await
         }
-        /// Moves log time that a wrong clock has advanced back to the cluster time. Idempotent. Requires feature level 2.
+        /// Resets log time that an incorrect clock has advanced to the cluster time. Idempotent. Requires
+        /// feature level 2.
         pub async fn reset_log_time(
             &mut self,
             request: impl tonic::IntoRequest<super::ResetLogTimeRequest>,
@@ -3316,7 +3376,8 @@ pub mod cluster_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServer.
     #[async_trait]
     pub trait Cluster: std::marker::Send + std::marker::Sync + 'static {
-        /// What a client needs to route: nodes and leaders. Any node answers from local state.
+        /// Returns the nodes and partition leaders that a client needs for routing, from the node's local
+        /// state.
         async fn get_metadata(
             &self,
             request: tonic::Request<super::GetMetadataRequest>,
@@ -3327,7 +3388,7 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
-        /// The same, and then every change.
+        /// Streams the current metadata, followed by every change.
         async fn watch_metadata(
             &self,
             request: tonic::Request<super::GetMetadataRequest>,
@@ -3335,10 +3396,12 @@ pub mod cluster_server {
             tonic::Response<Self::WatchMetadataStream>,
             tonic::Status,
         >;
+        /// Returns the results of the cluster's health checks.
         async fn get_health(
             &self,
             request: tonic::Request<super::GetHealthRequest>,
         ) -> std::result::Result<tonic::Response<super::Health>, tonic::Status>;
+        /// Lists partitions with their replicas.
         async fn list_partitions(
             &self,
             request: tonic::Request<super::ListPartitionsRequest>,
@@ -3346,6 +3409,7 @@ pub mod cluster_server {
             tonic::Response<super::ListPartitionsResponse>,
             tonic::Status,
         >;
+        /// Transfers the leadership of a partition to another replica.
         async fn transfer_leadership(
             &self,
             request: tonic::Request<super::TransferLeadershipRequest>,
@@ -3356,6 +3420,7 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
+        /// Moves the replicas of a partition to other nodes. Not implemented: returns UNIMPLEMENTED.
         async fn move_replicas(
             &self,
             request: tonic::Request<super::MoveReplicasRequest>,
@@ -3369,10 +3434,12 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
+        /// Moves all replicas off a node. Not implemented: returns UNIMPLEMENTED.
         async fn drain_node(
             &self,
             request: tonic::Request<super::DrainNodeRequest>,
         ) -> std::result::Result<tonic::Response<Self::DrainNodeStream>, tonic::Status>;
+        /// Adds a node to the cluster. Not implemented: returns UNIMPLEMENTED.
         async fn add_node(
             &self,
             request: tonic::Request<super::AddNodeRequest>,
@@ -3383,6 +3450,7 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
+        /// Removes a node from the cluster. Not implemented: returns UNIMPLEMENTED.
         async fn remove_node(
             &self,
             request: tonic::Request<super::RemoveNodeRequest>,
@@ -3393,6 +3461,7 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
+        /// Streams cluster events, such as leader changes and group rebalances.
         async fn watch_events(
             &self,
             request: tonic::Request<super::WatchEventsRequest>,
@@ -3400,7 +3469,7 @@ pub mod cluster_server {
             tonic::Response<Self::WatchEventsStream>,
             tonic::Status,
         >;
-        /// What this node still has of a trace.
+        /// Returns the spans of a trace that this node still retains.
         async fn get_trace(
             &self,
             request: tonic::Request<super::GetTraceRequest>,
@@ -3408,7 +3477,8 @@ pub mod cluster_server {
             tonic::Response<super::GetTraceResponse>,
             tonic::Status,
         >;
-        /// The cluster's feature level. Nodes from before feature levels return UNIMPLEMENTED: try another node.
+        /// Returns the cluster's feature level. Nodes that predate feature levels return UNIMPLEMENTED;
+        /// retry on another node.
         async fn get_features(
             &self,
             request: tonic::Request<super::GetFeaturesRequest>,
@@ -3418,7 +3488,8 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::UpdateFeaturesRequest>,
         ) -> std::result::Result<tonic::Response<super::Features>, tonic::Status>;
-        /// Moves log time that a wrong clock has advanced back to the cluster time. Idempotent. Requires feature level 2.
+        /// Resets log time that an incorrect clock has advanced to the cluster time. Idempotent. Requires
+        /// feature level 2.
         async fn reset_log_time(
             &self,
             request: tonic::Request<super::ResetLogTimeRequest>,
@@ -4178,25 +4249,27 @@ pub struct ProduceRequest {
     pub correlation_id: u64,
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
-    /// the client picks it: by the published hash of the key, or sticky
+    /// The client chooses the partition, using the documented key hash or, without a key, sticky
+    /// partitioning.
     #[prost(int32, tag = "3")]
     pub partition: i32,
     #[prost(message, optional, tag = "4")]
     pub batch: ::core::option::Option<RecordBatch>,
     #[prost(int32, tag = "6")]
     pub timeout_ms: i32,
-    /// the first batch adds the partition to the transaction
+    /// Set for transactional writes. The first batch adds the partition to the transaction.
     #[prost(string, optional, tag = "7")]
     pub transactional_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// append only if it would get this offset
+    /// If set, the batch is appended only if its first record would have this offset.
     #[prost(int64, optional, tag = "8")]
     pub expected_offset: ::core::option::Option<i64>,
-    /// context of the client's send span
+    /// The W3C trace context of the client's send span.
     #[prost(string, tag = "9")]
     pub traceparent: ::prost::alloc::string::String,
     #[prost(string, tag = "10")]
     pub tracestate: ::prost::alloc::string::String,
-    /// refuses a topic that was deleted and made again
+    /// If set, the request is rejected if the topic has been deleted and recreated with a different
+    /// ID.
     #[prost(string, optional, tag = "11")]
     pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -4214,13 +4287,13 @@ pub struct ProduceResponse {
     pub log_append_time: i64,
     #[prost(int64, tag = "6")]
     pub log_start_offset: i64,
-    /// already stored; base_offset is the first copy's
+    /// True if the batch was already stored. In that case base_offset is the offset of the original.
     #[prost(bool, tag = "7")]
     pub duplicate: bool,
-    /// schema and size errors, by index
+    /// Schema and size errors of individual records, by index in the batch.
     #[prost(message, repeated, tag = "8")]
     pub record_errors: ::prost::alloc::vec::Vec<produce_response::RecordError>,
-    /// advice: slow down before the hard limit
+    /// How long the client should wait before it sends the next batch, to stay within its quota.
     #[prost(int64, tag = "9")]
     pub throttle_time_ms: i64,
 }
@@ -4240,13 +4313,15 @@ pub struct FetchRequest {
     pub partitions: ::prost::alloc::vec::Vec<FetchPartition>,
     #[prost(int32, tag = "2")]
     pub min_bytes: i32,
-    /// 0 = at most 3 MiB, which every gRPC client takes
+    /// The maximum response size. 0 means 3 MiB, which fits the default message size limit of gRPC
+    /// clients.
     #[prost(int32, tag = "3")]
     pub max_bytes: i32,
     #[prost(int32, tag = "4")]
     pub max_wait_ms: i32,
     #[prost(enumeration = "IsolationLevel", tag = "5")]
     pub isolation_level: i32,
+    /// Not implemented: a non-empty filter fails with UNIMPLEMENTED.
     #[prost(message, optional, tag = "6")]
     pub filter: ::core::option::Option<Filter>,
 }
@@ -4258,10 +4333,10 @@ pub struct FetchPartition {
     pub partition: i32,
     #[prost(int64, tag = "3")]
     pub fetch_offset: i64,
-    /// fences a client with stale metadata
+    /// The leader epoch known to the client. Used to fence clients with stale metadata.
     #[prost(int64, optional, tag = "4")]
     pub current_leader_epoch: ::core::option::Option<i64>,
-    /// lets the leader report divergence
+    /// The leader epoch of the last fetched batch, for divergence detection. Currently ignored.
     #[prost(int64, optional, tag = "5")]
     pub last_fetched_epoch: ::core::option::Option<i64>,
     #[prost(int32, tag = "6")]
@@ -4269,7 +4344,8 @@ pub struct FetchPartition {
     #[prost(string, optional, tag = "7")]
     pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// Selective consumption, evaluated by the leader.
+/// Selects records on the leader. Not implemented: a request with a non-empty filter fails with
+/// UNIMPLEMENTED.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Filter {
     #[prost(bytes = "bytes", repeated, tag = "1")]
@@ -4279,7 +4355,7 @@ pub struct Filter {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// later: CEL over headers, key, timestamp
+    /// Reserved for a CEL expression over the headers, key and timestamp.
     #[prost(string, tag = "3")]
     pub expression: ::prost::alloc::string::String,
 }
@@ -4304,12 +4380,14 @@ pub struct FetchedPartition {
     pub last_stable_offset: i64,
     #[prost(int64, tag = "6")]
     pub log_start_offset: i64,
-    /// Aborted records are already removed for read-committed readers.
+    /// With read committed isolation, the server has already removed aborted records.
     #[prost(message, repeated, tag = "7")]
     pub batches: ::prost::alloc::vec::Vec<RecordBatch>,
-    /// Where to go on: past filtered, aborted and compacted records, also when batches is empty.
+    /// The offset to fetch next, even if batches is empty. It skips filtered, aborted and compacted
+    /// records.
     #[prost(int64, tag = "8")]
     pub next_offset: i64,
+    /// Reserved for divergence detection. Currently never set.
     #[prost(int64, optional, tag = "9")]
     pub diverging_offset: ::core::option::Option<i64>,
 }
@@ -4330,7 +4408,7 @@ pub mod consume_request {
         pub filter: ::core::option::Option<super::Filter>,
         #[prost(message, optional, tag = "4")]
         pub credit: ::core::option::Option<super::Credit>,
-        /// Set by group members, so that the leader can stop a fenced one.
+        /// Set by group members, so that the leader can stop delivering to a fenced member.
         #[prost(string, tag = "5")]
         pub group_id: ::prost::alloc::string::String,
         #[prost(string, tag = "6")]
@@ -4338,7 +4416,7 @@ pub mod consume_request {
         #[prost(int64, tag = "7")]
         pub member_epoch: i64,
     }
-    /// also adds, pauses (max_bytes 0) and removes partitions
+    /// Changes the position in partitions. Also adds, pauses (max_bytes 0) and removes partitions.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Seek {
         #[prost(message, repeated, tag = "1")]
@@ -4358,10 +4436,11 @@ pub mod consume_request {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Credit {
-    /// added to what is left
+    /// Bytes to add to the remaining credit.
     #[prost(int64, tag = "1")]
     pub bytes: i64,
-    /// 0 = no limit by count
+    /// Records to add to the remaining credit. For Log.Consume, 0 means no record limit. Queue.Receive
+    /// delivers no records without record credit.
     #[prost(int64, tag = "2")]
     pub records: i64,
 }
@@ -4372,7 +4451,7 @@ pub struct ConsumeResponse {
 }
 /// Nested message and enum types in `ConsumeResponse`.
 pub mod consume_response {
-    /// when idle, and once on reaching the end
+    /// Sent while the stream is idle, and once when it reaches the end of the log.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Keepalive {
         #[prost(message, repeated, tag = "1")]
@@ -4412,7 +4491,8 @@ pub mod list_offsets_request {
             Earliest(bool),
             #[prost(bool, tag = "4")]
             Latest(bool),
-            /// first offset at or after
+            /// Find the first offset that was appended at or after this time, in milliseconds since the
+            /// Unix epoch.
             #[prost(int64, tag = "5")]
             TimestampMs(i64),
         }
@@ -4433,7 +4513,7 @@ pub mod list_offsets_response {
         pub partition: i32,
         #[prost(message, optional, tag = "3")]
         pub error: ::core::option::Option<super::Error>,
-        /// -1: nothing was appended at that time or later
+        /// The offset, or -1 if no record was appended at or after the requested time.
         #[prost(int64, tag = "4")]
         pub offset: i64,
         #[prost(int64, tag = "5")]
@@ -4533,8 +4613,10 @@ pub mod log_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Pipelined: send without waiting. Answers carry the correlation_id; per partition and
-        /// producer they come in send order, else in completion order. Half-close flushes.
+        /// Appends record batches. Requests can be pipelined, and each response carries the correlation_id
+        /// of its request. Responses for the same partition and producer arrive in request order, and all
+        /// others in completion order. After a half-close, the server responds to all pending requests and
+        /// ends the stream.
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ProduceRequest>,
@@ -4556,7 +4638,8 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Log", "Produce"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Long poll: answers when min_bytes are there or max_wait has passed. Stateless.
+        /// Reads record batches. This is a stateless long poll that returns when min_bytes are available
+        /// or max_wait_ms has elapsed.
         pub async fn fetch(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
@@ -4575,7 +4658,8 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Log", "Fetch"));
             self.inner.unary(req, path, codec).await
         }
-        /// Push with credits. The server never has more bytes under way than the client granted. Not served yet: UNIMPLEMENTED.
+        /// Streams record batches with credit-based flow control: the bytes in flight never exceed the
+        /// client's credit. Not implemented: returns UNIMPLEMENTED. Use Fetch instead.
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ConsumeRequest>,
@@ -4597,6 +4681,7 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Log", "Consume"));
             self.inner.streaming(req, path, codec).await
         }
+        /// Returns the start offset, the end offset or the offset at a timestamp for each partition.
         pub async fn list_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::ListOffsetsRequest>,
@@ -4642,13 +4727,16 @@ pub mod log_server {
             >
             + std::marker::Send
             + 'static;
-        /// Pipelined: send without waiting. Answers carry the correlation_id; per partition and
-        /// producer they come in send order, else in completion order. Half-close flushes.
+        /// Appends record batches. Requests can be pipelined, and each response carries the correlation_id
+        /// of its request. Responses for the same partition and producer arrive in request order, and all
+        /// others in completion order. After a half-close, the server responds to all pending requests and
+        /// ends the stream.
         async fn produce(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ProduceStream>, tonic::Status>;
-        /// Long poll: answers when min_bytes are there or max_wait has passed. Stateless.
+        /// Reads record batches. This is a stateless long poll that returns when min_bytes are available
+        /// or max_wait_ms has elapsed.
         async fn fetch(
             &self,
             request: tonic::Request<super::FetchRequest>,
@@ -4659,11 +4747,13 @@ pub mod log_server {
             >
             + std::marker::Send
             + 'static;
-        /// Push with credits. The server never has more bytes under way than the client granted. Not served yet: UNIMPLEMENTED.
+        /// Streams record batches with credit-based flow control: the bytes in flight never exceed the
+        /// client's credit. Not implemented: returns UNIMPLEMENTED. Use Fetch instead.
         async fn consume(
             &self,
             request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ConsumeStream>, tonic::Status>;
+        /// Returns the start offset, the end offset or the offset at a timestamp for each partition.
         async fn list_offsets(
             &self,
             request: tonic::Request<super::ListOffsetsRequest>,
@@ -4966,28 +5056,34 @@ pub mod log_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-/// Record states: AVAILABLE -> ACQUIRED -> ACKNOWLEDGED | DELAYED | ARCHIVING -> ARCHIVED,
-/// ACQUIRED -> TX_PENDING -> ACKNOWLEDGED (commit) | ACQUIRED or AVAILABLE (abort).
-/// Hand-outs are leader memory, settlements are raft entries.
+/// The lease, retry, ordering and dead-letter settings of a queue group.
+///
+/// A record moves through the states
+/// `AVAILABLE -> ACQUIRED -> ACKNOWLEDGED | DELAYED | ARCHIVING -> ARCHIVED`. Deliveries are tracked
+/// in the leader's memory, and settlements are replicated through Raft.
+///
+/// The transitions `ACQUIRED -> TX_PENDING -> ACKNOWLEDGED (commit) | ACQUIRED or AVAILABLE (abort)`
+/// are reserved for settlements in transactions, which are not implemented.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueuePolicy {
-    /// 30 s
+    /// The lease duration, unless the worker requests another. Defaults to 30 seconds.
     #[prost(message, optional, tag = "1")]
     pub lease_duration: ::core::option::Option<::prost_types::Duration>,
-    /// 5; failed attempts only
+    /// The number of failed attempts after which a record is dead-lettered. Defaults to 5.
     #[prost(int32, tag = "2")]
     pub max_deliveries: i32,
-    /// per partition
+    /// The maximum number of leased records per partition.
     #[prost(int32, tag = "3")]
     pub max_in_flight: i32,
     #[prost(enumeration = "queue_policy::Order", tag = "4")]
     pub order: i32,
     #[prost(message, optional, tag = "5")]
     pub backoff: ::core::option::Option<queue_policy::Backoff>,
-    /// default TOPIC.GROUP.dlq
+    /// Defaults to `TOPIC.GROUP.dlq`.
     #[prost(string, tag = "6")]
     pub dead_letter_topic: ::prost::alloc::string::String,
-    /// absent = true; false: headers with a pointer only
+    /// Whether a dead letter contains a copy of the value. If false, it only has headers that refer to
+    /// the original record. Defaults to true.
     #[prost(bool, optional, tag = "7")]
     pub dead_letter_copy_value: ::core::option::Option<bool>,
 }
@@ -5001,7 +5097,7 @@ pub mod queue_policy {
         pub max: ::core::option::Option<::prost_types::Duration>,
         #[prost(double, tag = "3")]
         pub multiplier: f64,
-        /// 0..1
+        /// The randomized fraction of each backoff, from 0 to 1.
         #[prost(double, tag = "4")]
         pub jitter: f64,
     }
@@ -5018,10 +5114,10 @@ pub mod queue_policy {
     )]
     #[repr(i32)]
     pub enum Order {
-        /// none
+        /// Same as ORDER_NONE.
         Unspecified = 0,
         None = 1,
-        /// strict per key, also across retries
+        /// Records with the same key are delivered strictly in order, including across retries.
         Key = 2,
     }
     impl Order {
@@ -5058,36 +5154,41 @@ pub mod receive_request {
     pub struct Open {
         #[prost(string, tag = "1")]
         pub group_id: ::prost::alloc::string::String,
-        /// a UUID the worker makes once
+        /// A UUID that the worker generates once.
         #[prost(string, tag = "2")]
         pub member_id: ::prost::alloc::string::String,
-        /// 0: workers have no epochs
+        /// Set to 0. Workers do not have epochs.
         #[prost(int64, tag = "3")]
         pub member_epoch: i64,
         #[prost(message, repeated, tag = "4")]
         pub partitions: ::prost::alloc::vec::Vec<super::TopicPartition>,
-        /// absent = nothing is sent before a Credit message
+        /// The initial credit. If unset, no records are delivered until a Credit message arrives.
         #[prost(message, optional, tag = "5")]
         pub credit: ::core::option::Option<super::Credit>,
+        /// Not implemented: a non-empty filter fails with UNIMPLEMENTED.
         #[prost(message, optional, tag = "6")]
         pub filter: ::core::option::Option<super::Filter>,
-        /// delivery_ids still in work, when re-opening: their leases stay. Other records of the member in these
-        /// partitions go to other workers at once, and no attempt is counted.
+        /// When reopening a stream, the delivery IDs that are still in flight. The worker keeps these
+        /// leases. Its other records in these partitions are redelivered to other workers immediately,
+        /// without counting as failed attempts.
         #[prost(bytes = "bytes", repeated, tag = "7")]
         pub held: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-        /// The worker honours Delivery.confirm_start. Without it, a group with max_deliveries 1 delivers one record at a time.
+        /// Whether the worker supports Delivery.confirm_start. If false, a group with max_deliveries 1
+        /// delivers one record at a time.
         #[prost(bool, tag = "8")]
         pub confirms_start: bool,
-        /// send GroupState first, and whenever the policy changes
+        /// If true, the server sends GroupState first, and again whenever the policy changes.
         #[prost(bool, tag = "9")]
         pub report_group: bool,
-        /// Fail with NOT_FOUND instead of creating the group with the default policy if no topic has it.
+        /// If true and the group does not exist in any topic, fail with NOT_FOUND instead of creating it
+        /// with the default policy.
         #[prost(bool, tag = "10")]
         pub require_group: bool,
         #[prost(enumeration = "Probe", tag = "11")]
         pub probe: i32,
     }
-    /// For a worker that tests whether an outage is over: one record at a time, and not the oldest, which may be bad.
+    /// Delivery mode for a worker that is testing whether an outage is over. Records are delivered one
+    /// at a time, avoiding the oldest, which may be a poison record.
     #[derive(
         Clone,
         Copy,
@@ -5101,11 +5202,11 @@ pub mod receive_request {
     )]
     #[repr(i32)]
     pub enum Probe {
-        /// normal delivery
+        /// Normal delivery.
         Unspecified = 0,
-        /// only records without a failed attempt
+        /// Deliver only records that have no failed attempts.
         FreshOnly = 1,
-        /// others too, if there is no such record
+        /// Prefer records that have no failed attempts, but deliver others if there are none.
         FreshFirst = 2,
     }
     impl Probe {
@@ -5149,10 +5250,10 @@ pub struct ReceiveResponse {
 pub mod receive_response {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct GroupState {
-        /// this stream created the group, with the default policy
+        /// True if this stream created the group with the default policy.
         #[prost(bool, tag = "1")]
         pub created: bool,
-        /// absent if the group has the default policy
+        /// Unset if the group has the default policy.
         #[prost(message, optional, tag = "2")]
         pub custom_policy: ::core::option::Option<super::QueuePolicy>,
     }
@@ -5162,10 +5263,10 @@ pub mod receive_response {
         Deliveries(super::Deliveries),
         #[prost(message, tag = "2")]
         Settled(super::SettleResponse),
-        /// told, not guessed
+        /// Notifies the worker that it has lost leases.
         #[prost(message, tag = "3")]
         LeaseLost(super::LeaseLost),
-        /// only with Open.report_group
+        /// Sent only if Open.report_group is set.
         #[prost(message, tag = "4")]
         Group(GroupState),
     }
@@ -5183,13 +5284,13 @@ pub struct Delivery {
     pub partition: i32,
     #[prost(int64, tag = "3")]
     pub offset: i64,
-    /// only the latest one can settle the record
+    /// Identifies this delivery. Only the ID of the latest delivery can settle the record.
     #[prost(bytes = "bytes", tag = "4")]
     pub delivery_id: ::prost::bytes::Bytes,
-    /// failed attempts, this one included
+    /// The attempt number: the number of failed attempts plus one.
     #[prost(int32, tag = "5")]
     pub delivery_count: i32,
-    /// times handed out
+    /// The number of times that the record has been delivered.
     #[prost(int32, tag = "6")]
     pub acquire_count: i32,
     #[prost(message, optional, tag = "7")]
@@ -5200,8 +5301,9 @@ pub struct Delivery {
     pub record: ::core::option::Option<Record>,
     #[prost(int32, optional, tag = "10")]
     pub schema_id: ::core::option::Option<i32>,
-    /// Extend the lease and wait for the response before processing the record. If the lease expires without an
-    /// extension, no attempt is counted. Only set on streams with Open.confirms_start.
+    /// If true, extend the lease and wait for the response before processing the record. If the lease
+    /// expires without an extension, it does not count as a failed attempt. Set only on streams with
+    /// Open.confirms_start.
     #[prost(bool, tag = "11")]
     pub confirm_start: bool,
 }
@@ -5243,14 +5345,15 @@ pub mod settle_request {
         pub delivery_id: ::prost::bytes::Bytes,
         #[prost(enumeration = "Outcome", tag = "2")]
         pub outcome: i32,
-        /// RELEASE, RETRY: overrides backoff. EXTEND: new lease
+        /// For RELEASE and RETRY, overrides the backoff. For EXTEND, the new lease duration.
         #[prost(message, optional, tag = "3")]
         pub delay: ::core::option::Option<::prost_types::Duration>,
-        /// kept for the dead letter
+        /// The failure reason, which is stored with the dead letter.
         #[prost(string, tag = "4")]
         pub reason: ::prost::alloc::string::String,
-        /// RELEASE: the record was only prefetched or displayed. Other releases of a record are delayed by the backoff
-        /// after the 3rd, and count as failed attempts after the 20th.
+        /// For RELEASE, indicates that the record was only prefetched or displayed. Without this flag,
+        /// releases of a record are delayed by the backoff after the 3rd and count as failed attempts
+        /// after the 20th.
         #[prost(bool, tag = "5")]
         pub unprocessed: bool,
     }
@@ -5268,14 +5371,16 @@ pub mod settle_request {
     #[repr(i32)]
     pub enum Outcome {
         Unspecified = 0,
+        /// The record was processed successfully.
         Ack = 1,
-        /// not my fault: does not count as an attempt
+        /// Return the record to the queue. This does not count as a failed attempt.
         Release = 2,
-        /// failed: counts, backs off
+        /// Processing failed. This counts as a failed attempt, and the record is redelivered after the
+        /// backoff.
         Retry = 3,
-        /// poison: to the dead letters now
+        /// The record can never be processed. It is dead-lettered immediately.
         Reject = 4,
-        /// still working
+        /// Processing is still in progress. Extend the lease.
         Extend = 5,
     }
     impl Outcome {
@@ -5311,20 +5416,21 @@ pub mod settle_request {
 pub struct SettleResult {
     #[prost(bytes = "bytes", tag = "1")]
     pub delivery_id: ::prost::bytes::Bytes,
-    /// LEASE_EXPIRED or INVALID_RECORD_STATE. Metadata `applied` is "true" if an earlier request with this delivery_id and
-    /// outcome took effect, "false" if none did, and absent if the leader does not know.
+    /// Set if the settlement failed, typically with LEASE_EXPIRED or INVALID_RECORD_STATE. The
+    /// metadata entry `applied` is "true" if an earlier request with the same delivery_id and outcome
+    /// took effect, "false" if none did, and absent if the leader cannot determine this.
     #[prost(message, optional, tag = "2")]
     pub error: ::core::option::Option<Error>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettleResponse {
-    /// one per settlement, in order
+    /// One result per settlement, in request order.
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<SettleResult>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeadLetter {
-    /// source
+    /// The topic, partition and offset identify the original record.
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
     #[prost(int32, tag = "2")]
@@ -5410,7 +5516,7 @@ pub struct ListDeadLettersRequest {
     pub page_size: i32,
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
-    /// cause=REJECTED reason~timeout age\<1h
+    /// Optional filter, such as `cause=REJECTED reason~timeout age<1h`.
     #[prost(string, tag = "5")]
     pub filter: ::prost::alloc::string::String,
 }
@@ -5431,7 +5537,7 @@ pub struct ReplayDeadLettersRequest {
     pub topic: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub filter: ::prost::alloc::string::String,
-    /// or chosen ones
+    /// Selects dead letters by DeadLetter.stored_offset instead of by filter.
     #[prost(int64, repeated, tag = "4")]
     pub stored_offsets: ::prost::alloc::vec::Vec<i64>,
     #[prost(enumeration = "replay_dead_letters_request::Mode", tag = "5")]
@@ -5456,10 +5562,11 @@ pub mod replay_dead_letters_request {
     )]
     #[repr(i32)]
     pub enum Mode {
-        /// redeliver to the group that failed, only
+        /// Same as MODE_REDELIVER.
         Unspecified = 0,
+        /// Redeliver the record only to the group that dead-lettered it.
         Redeliver = 1,
-        /// append to the source topic: every group sees it
+        /// Append the record to the source topic, where every group receives it.
         Republish = 2,
     }
     impl Mode {
@@ -5508,7 +5615,7 @@ pub struct DeadLetterProgress {
     pub failed: i64,
     #[prost(bool, tag = "4")]
     pub finished: bool,
-    /// `failed` by cause
+    /// A breakdown of `failed` by cause.
     #[prost(message, repeated, tag = "5")]
     pub failures: ::prost::alloc::vec::Vec<dead_letter_progress::Failure>,
 }
@@ -5516,7 +5623,7 @@ pub struct DeadLetterProgress {
 pub mod dead_letter_progress {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Failure {
-        /// human-readable
+        /// A human-readable description.
         #[prost(string, tag = "1")]
         pub cause: ::prost::alloc::string::String,
         #[prost(int64, tag = "2")]
@@ -5527,13 +5634,14 @@ pub mod dead_letter_progress {
 pub struct StatsRequest {
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
-    /// empty = every topic that the group has state in
+    /// If empty, all topics in which the group has state are included.
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatsResponse {
-    /// every partition of the topics, also without state
+    /// One entry for each partition of the topics, including partitions in which the group has no
+    /// state.
     #[prost(message, repeated, tag = "1")]
     pub partitions: ::prost::alloc::vec::Vec<stats_response::PartitionStats>,
 }
@@ -5545,31 +5653,32 @@ pub mod stats_response {
         pub topic: ::prost::alloc::string::String,
         #[prost(int32, tag = "2")]
         pub partition: i32,
-        /// its leader could not be asked: no number below is known
+        /// Set if the partition leader could not be queried. The remaining fields are then not valid.
         #[prost(message, optional, tag = "3")]
         pub error: ::core::option::Option<super::Error>,
-        /// ready, and those that were never handed out
+        /// Records that are ready for delivery, including those that have never been delivered.
         #[prost(int64, tag = "4")]
         pub available: i64,
-        /// leased to a worker
+        /// Records that are leased to a worker.
         #[prost(int64, tag = "5")]
         pub acquired: i64,
-        /// wait for their backoff or deliver_at
+        /// Records that are waiting for their backoff or their deliver_at_ms time.
         #[prost(int64, tag = "6")]
         pub delayed: i64,
-        /// ORDER_KEY: wait for an earlier record of their key
+        /// With ORDER_KEY, records that are waiting for an earlier record with the same key.
         #[prost(int64, tag = "7")]
         pub blocked: i64,
-        /// on their way to the dead letters
+        /// Records that are being moved to the dead-letter topic.
         #[prost(int64, tag = "8")]
         pub archiving: i64,
-        /// since the append of the first unsettled record; absent = none
+        /// The time since the first unsettled record was appended. Unset if all records are settled.
         #[prost(message, optional, tag = "9")]
         pub oldest_age: ::core::option::Option<::prost_types::Duration>,
-        /// records that the group keeps past the topic's retention time
+        /// Records that the group keeps beyond the topic's retention time.
         #[prost(int64, tag = "10")]
         pub past_retention: i64,
-        /// deleted unsettled, by retention_bytes or a trim, since the group's creation
+        /// Records that retention_bytes or a trim deleted before they were settled, since the group was
+        /// created.
         #[prost(int64, tag = "11")]
         pub dropped: i64,
     }
@@ -5665,7 +5774,8 @@ pub mod queue_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Push with credits and inline settlement. Call the partition's leader. Leases outlive the stream.
+        /// Streams records with credit-based flow control and accepts settlements on the same stream. Send
+        /// this call to the partition leader. Leases remain valid after the stream ends.
         pub async fn receive(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ReceiveRequest>,
@@ -5689,7 +5799,8 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Receive"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Long poll for simple clients. Any node; it gathers from the leaders.
+        /// Leases records with a long poll, for simple clients. Any node accepts this call and collects
+        /// records from the partition leaders.
         pub async fn pull(
             &mut self,
             request: impl tonic::IntoRequest<super::PullRequest>,
@@ -5708,6 +5819,7 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Pull"));
             self.inner.unary(req, path, codec).await
         }
+        /// Acknowledges, releases, retries or rejects leased records, or extends their leases.
         pub async fn settle(
             &mut self,
             request: impl tonic::IntoRequest<super::SettleRequest>,
@@ -5726,6 +5838,7 @@ pub mod queue_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Queue", "Settle"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the dead letters of a group and topic.
         pub async fn list_dead_letters(
             &mut self,
             request: impl tonic::IntoRequest<super::ListDeadLettersRequest>,
@@ -5750,6 +5863,7 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("flotilla.v1.Queue", "ListDeadLetters"));
             self.inner.unary(req, path, codec).await
         }
+        /// Redelivers or republishes dead letters, and streams the progress.
         pub async fn replay_dead_letters(
             &mut self,
             request: impl tonic::IntoRequest<super::ReplayDeadLettersRequest>,
@@ -5774,6 +5888,7 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("flotilla.v1.Queue", "ReplayDeadLetters"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Permanently deletes dead letters, and streams the progress.
         pub async fn purge_dead_letters(
             &mut self,
             request: impl tonic::IntoRequest<super::PurgeDeadLettersRequest>,
@@ -5798,7 +5913,8 @@ pub mod queue_client {
                 .insert(GrpcMethod::new("flotilla.v1.Queue", "PurgeDeadLetters"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Depth by state and the age of the oldest record. Any node; it asks the leaders.
+        /// Returns the queue depth by record state and the age of the oldest record. Any node accepts this
+        /// call and queries the partition leaders.
         pub async fn stats(
             &mut self,
             request: impl tonic::IntoRequest<super::StatsRequest>,
@@ -5838,20 +5954,24 @@ pub mod queue_server {
             >
             + std::marker::Send
             + 'static;
-        /// Push with credits and inline settlement. Call the partition's leader. Leases outlive the stream.
+        /// Streams records with credit-based flow control and accepts settlements on the same stream. Send
+        /// this call to the partition leader. Leases remain valid after the stream ends.
         async fn receive(
             &self,
             request: tonic::Request<tonic::Streaming<super::ReceiveRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ReceiveStream>, tonic::Status>;
-        /// Long poll for simple clients. Any node; it gathers from the leaders.
+        /// Leases records with a long poll, for simple clients. Any node accepts this call and collects
+        /// records from the partition leaders.
         async fn pull(
             &self,
             request: tonic::Request<super::PullRequest>,
         ) -> std::result::Result<tonic::Response<super::PullResponse>, tonic::Status>;
+        /// Acknowledges, releases, retries or rejects leased records, or extends their leases.
         async fn settle(
             &self,
             request: tonic::Request<super::SettleRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
+        /// Lists the dead letters of a group and topic.
         async fn list_dead_letters(
             &self,
             request: tonic::Request<super::ListDeadLettersRequest>,
@@ -5865,6 +5985,7 @@ pub mod queue_server {
             >
             + std::marker::Send
             + 'static;
+        /// Redelivers or republishes dead letters, and streams the progress.
         async fn replay_dead_letters(
             &self,
             request: tonic::Request<super::ReplayDeadLettersRequest>,
@@ -5878,6 +5999,7 @@ pub mod queue_server {
             >
             + std::marker::Send
             + 'static;
+        /// Permanently deletes dead letters, and streams the progress.
         async fn purge_dead_letters(
             &self,
             request: tonic::Request<super::PurgeDeadLettersRequest>,
@@ -5885,7 +6007,8 @@ pub mod queue_server {
             tonic::Response<Self::PurgeDeadLettersStream>,
             tonic::Status,
         >;
-        /// Depth by state and the age of the oldest record. Any node; it asks the leaders.
+        /// Returns the queue depth by record state and the age of the oldest record. Any node accepts this
+        /// call and queries the partition leaders.
         async fn stats(
             &self,
             request: tonic::Request<super::StatsRequest>,
@@ -6325,34 +6448,39 @@ pub mod queue_server {
 pub struct HeartbeatRequest {
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
+    /// GROUP_TYPE_QUEUE fails with UNIMPLEMENTED. Queue workers call Queue.Receive or Queue.Pull
+    /// instead.
     #[prost(enumeration = "GroupType", tag = "2")]
     pub group_type: i32,
-    /// a UUID the client makes once
+    /// A UUID that the client generates once.
     #[prost(string, tag = "3")]
     pub member_id: ::prost::alloc::string::String,
-    /// 0 joins
+    /// The current member epoch, or 0 to join the group.
     #[prost(int64, tag = "4")]
     pub member_epoch: i64,
-    /// static membership
+    /// Enables static membership.
     #[prost(string, optional, tag = "5")]
     pub instance_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// Sent when joining and whenever changed.
+    /// Set when joining and whenever the subscription changes.
     #[prost(message, optional, tag = "6")]
     pub subscription: ::core::option::Option<heartbeat_request::Subscription>,
-    /// Sent when joining, when changed, and to acknowledge a revocation.
+    /// The partitions that the member owns. Set when joining, when they change, and to acknowledge a
+    /// revocation.
     #[prost(message, optional, tag = "7")]
     pub owned: ::core::option::Option<TopicPartitions>,
     #[prost(enumeration = "heartbeat_request::Leave", optional, tag = "8")]
     pub leave: ::core::option::Option<i32>,
     #[prost(int32, tag = "9")]
     pub max_wait_ms: i32,
-    /// Rises with each call of a member. One that arrives after a later one gets no news: its client does not wait for the
-    /// answer any more. 0 = not numbered.
+    /// Sequence number that increases with each heartbeat of a member. A heartbeat that arrives after
+    /// a later one receives no updates, because the client is no longer waiting for its response. 0
+    /// disables this check.
     #[prost(int64, tag = "10")]
     pub heartbeat_number: i64,
-    /// Set in every heartbeat of a member that skips existing records. The coordinator then stores start offsets and sends
-    /// them as committed_offset: the end of a topic that the group starts to read, and the first record of a partition or
-    /// topic that was created after the group. Older nodes ignore it.
+    /// Set in every heartbeat of a member that skips existing records. The coordinator then stores
+    /// start offsets and returns them as committed_offset: the end offset for a topic that the group
+    /// starts to consume, and the first offset for a partition or topic that was created after the
+    /// group. Older nodes ignore this field.
     #[prost(bool, tag = "11")]
     pub start_at_end: bool,
 }
@@ -6364,12 +6492,12 @@ pub mod heartbeat_request {
         pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
         #[prost(string, tag = "2")]
         pub topic_regex: ::prost::alloc::string::String,
-        /// "uniform" (sticky) or "range"
+        /// The assignment strategy: "uniform" (sticky) or "range".
         #[prost(string, tag = "3")]
         pub assignor: ::prost::alloc::string::String,
         #[prost(string, tag = "4")]
         pub rack_id: ::prost::alloc::string::String,
-        /// asked for; absent = 30 s
+        /// The requested rebalance timeout. Defaults to 30 seconds.
         #[prost(message, optional, tag = "5")]
         pub rebalance_timeout: ::core::option::Option<::prost_types::Duration>,
         #[prost(string, tag = "6")]
@@ -6390,7 +6518,7 @@ pub mod heartbeat_request {
     pub enum Leave {
         Unspecified = 0,
         Forever = 1,
-        /// static member that will be back
+        /// For a static member that will rejoin. It keeps its partitions until its session expires.
         Temporarily = 2,
     }
     impl Leave {
@@ -6422,14 +6550,14 @@ pub struct HeartbeatResponse {
     pub member_epoch: i64,
     #[prost(message, optional, tag = "2")]
     pub heartbeat_interval: ::core::option::Option<::prost_types::Duration>,
-    /// absent: unchanged
+    /// Unset if the assignment has not changed.
     #[prost(message, optional, tag = "3")]
     pub assignment: ::core::option::Option<Assignment>,
-    /// Silent for this long, a member is taken for dead; it counts from each heartbeat's arrival.
+    /// The coordinator removes a member if no heartbeat arrives for this long.
     #[prost(message, optional, tag = "4")]
     pub session_timeout: ::core::option::Option<::prost_types::Duration>,
-    /// How long this member may take to give partitions up: what it asked for, as far as the cluster allows it. Absent:
-    /// an older node, which allows 30 s.
+    /// How long the member may take to release revoked partitions: the requested timeout, capped at
+    /// the cluster's maximum. Older nodes leave it unset and allow 30 seconds.
     #[prost(message, optional, tag = "5")]
     pub rebalance_timeout: ::core::option::Option<::prost_types::Duration>,
 }
@@ -6448,16 +6576,17 @@ pub mod assignment {
         pub topic: ::prost::alloc::string::String,
         #[prost(int32, tag = "2")]
         pub partition: i32,
-        /// a commit is valid if assignment_epoch \<= sent \<= member_epoch
+        /// An offset commit is valid if its epoch is between assignment_epoch and the current member
+        /// epoch, inclusive.
         #[prost(int64, tag = "3")]
         pub assignment_epoch: i64,
-        /// saves a metadata round trip
+        /// The partition leader. Saves a metadata request.
         #[prost(message, optional, tag = "4")]
         pub leader: ::core::option::Option<super::Leader>,
-        /// saves a FetchOffsets round trip
+        /// The committed offset, if any. Saves a FetchOffsets request.
         #[prost(int64, optional, tag = "5")]
         pub committed_offset: ::core::option::Option<i64>,
-        /// goes with the commits
+        /// Send this ID with offset commits for the partition.
         #[prost(string, tag = "6")]
         pub topic_id: ::prost::alloc::string::String,
     }
@@ -6472,8 +6601,8 @@ pub struct CommitOffsetsRequest {
     pub member_epoch: i64,
     #[prost(message, repeated, tag = "4")]
     pub offsets: ::prost::alloc::vec::Vec<OffsetCommit>,
-    /// Rises with each call of a member. What a later call of the same member has stored for a partition is not
-    /// overwritten by an earlier one that was held up on its way. 0 = not numbered.
+    /// Sequence number that increases with each commit of a member. A delayed commit does not
+    /// overwrite an offset that a later commit of the same member has stored. 0 disables this check.
     #[prost(int64, tag = "5")]
     pub commit_number: i64,
 }
@@ -6483,20 +6612,20 @@ pub struct OffsetCommit {
     pub topic: ::prost::alloc::string::String,
     #[prost(int32, tag = "2")]
     pub partition: i32,
-    /// next record to read
+    /// The offset of the next record to consume.
     #[prost(int64, tag = "3")]
     pub committed_offset: i64,
     #[prost(int64, optional, tag = "4")]
     pub committed_leader_epoch: ::core::option::Option<i64>,
     #[prost(string, tag = "5")]
     pub metadata: ::prost::alloc::string::String,
-    /// offsets belong to this life of the topic
+    /// Binds the offset to this topic ID, so that it does not apply to a recreated topic.
     #[prost(string, optional, tag = "6")]
     pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommitOffsetsResponse {
-    /// empty = all stored
+    /// The partitions that failed. Empty if all offsets were committed.
     #[prost(message, repeated, tag = "1")]
     pub errors: ::prost::alloc::vec::Vec<PartitionError>,
 }
@@ -6504,10 +6633,10 @@ pub struct CommitOffsetsResponse {
 pub struct FetchOffsetsRequest {
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
-    /// empty = all
+    /// The partitions to return. If empty, all partitions are returned.
     #[prost(message, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
-    /// wait out offsets pending in a transaction
+    /// If true, wait for offsets that are pending in an open transaction.
     #[prost(bool, tag = "3")]
     pub require_stable: bool,
     #[prost(int64, optional, tag = "4")]
@@ -6540,24 +6669,25 @@ pub struct Group {
     pub members: ::prost::alloc::vec::Vec<group::Member>,
     #[prost(message, repeated, tag = "9")]
     pub positions: ::prost::alloc::vec::Vec<group::Position>,
-    /// queue groups
+    /// Set only for queue groups.
     #[prost(message, optional, tag = "10")]
     pub queue_policy: ::core::option::Option<QueuePolicy>,
     #[prost(message, optional, tag = "11")]
     pub paused_until: ::core::option::Option<::prost_types::Timestamp>,
-    /// also in a list
+    /// The number of members. Also set by ListGroups.
     #[prost(int32, tag = "12")]
     pub member_count: i32,
-    /// Sum over positions; in a list only where the filter asks for lag. Absent if it is unknown for one of them.
+    /// The total lag of all positions. ListGroups sets it only if the filter refers to lag. Unset if
+    /// the lag of any position is unknown.
     #[prost(int64, optional, tag = "13")]
     pub lag: ::core::option::Option<i64>,
-    /// what members subscribe by pattern, resolved by the coordinator
+    /// The topic patterns that members subscribe to. The coordinator resolves them.
     #[prost(string, tag = "14")]
     pub topic_regex: ::prost::alloc::string::String,
-    /// subscribed by any member
+    /// The topics that at least one member subscribes to.
     #[prost(string, repeated, tag = "15")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// queue groups, not in a list: settings that contradict each other
+    /// Conflicting settings of a queue group. Not set by ListGroups.
     #[prost(message, repeated, tag = "16")]
     pub warnings: ::prost::alloc::vec::Vec<group::Warning>,
 }
@@ -6565,10 +6695,10 @@ pub struct Group {
 pub mod group {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Warning {
-        /// the topic whose settings are involved
+        /// The topic whose settings are involved.
         #[prost(string, tag = "1")]
         pub topic: ::prost::alloc::string::String,
-        /// human-readable
+        /// A human-readable description.
         #[prost(string, tag = "2")]
         pub message: ::prost::alloc::string::String,
     }
@@ -6594,7 +6724,7 @@ pub mod group {
         pub last_heartbeat: ::core::option::Option<::prost_types::Timestamp>,
         #[prost(string, tag = "10")]
         pub rack_id: ::prost::alloc::string::String,
-        /// as subscribed, patterns resolved
+        /// The subscribed topics, with patterns resolved.
         #[prost(string, repeated, tag = "11")]
         pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
         #[prost(string, tag = "12")]
@@ -6651,23 +6781,22 @@ pub mod group {
         pub topic: ::prost::alloc::string::String,
         #[prost(int32, tag = "2")]
         pub partition: i32,
-        /// -1 = nothing was committed
+        /// The committed offset, or -1 if there is none.
         #[prost(int64, tag = "3")]
         pub committed_offset: i64,
-        /// high_watermark, or last_stable_offset if read committed; -1 = the partition's leader cannot be asked
+        /// The high watermark, or the last stable offset for read committed. -1 if the partition leader
+        /// is unavailable.
         #[prost(int64, tag = "4")]
         pub end_offset: i64,
-        /// records; -1 = unknown: the partition's leader cannot be asked
+        /// The lag in records, or -1 if the partition leader is unavailable.
         #[prost(int64, tag = "5")]
         pub lag: i64,
-        /// now - append time of the first record not consumed
+        /// The time since the first unconsumed record was appended.
         #[prost(message, optional, tag = "6")]
         pub time_lag: ::core::option::Option<::prost_types::Duration>,
         #[prost(string, tag = "7")]
         pub member_id: ::prost::alloc::string::String,
-        /// queue groups
-        ///
-        /// everything below is settled
+        /// All records below this offset are settled.
         #[prost(int64, tag = "8")]
         pub start_offset: i64,
         #[prost(int64, tag = "9")]
@@ -6734,16 +6863,18 @@ pub struct ListGroupsRequest {
     pub page_size: i32,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
-    /// e.g. state=STABLE lag>1000 topic=orders; lag also with >= \< \<= =
+    /// Optional filter, such as `state=STABLE lag>1000 topic=orders`. Lag also supports `>=`, `<`,
+    /// `<=` and `=`.
     #[prost(string, tag = "3")]
     pub filter: ::prost::alloc::string::String,
-    /// which; empty = consumer groups only, as older clients expect
+    /// The group types to list. If empty, only consumer groups are listed, for compatibility with
+    /// older clients.
     #[prost(enumeration = "GroupType", repeated, tag = "4")]
     pub group_types: ::prost::alloc::vec::Vec<i32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListGroupsResponse {
-    /// without members and positions
+    /// The groups, without members and positions.
     #[prost(message, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<Group>,
     #[prost(string, tag = "2")]
@@ -6758,7 +6889,7 @@ pub struct GetGroupRequest {
 pub struct UpdateGroupRequest {
     #[prost(message, optional, tag = "1")]
     pub group: ::core::option::Option<Group>,
-    /// queue_policy, paused_until
+    /// The fields to update: queue_policy or paused_until.
     #[prost(message, optional, tag = "2")]
     pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
 }
@@ -6766,7 +6897,7 @@ pub struct UpdateGroupRequest {
 pub struct DeleteGroupRequest {
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
-    /// also with members
+    /// If true, delete the group even if it has members.
     #[prost(bool, tag = "2")]
     pub force: bool,
 }
@@ -6778,13 +6909,13 @@ pub struct DeleteOffsetsRequest {
     pub group_id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub topic: ::prost::alloc::string::String,
-    /// empty = all
+    /// The partitions whose offsets to delete. If empty, all partitions of the topic are included.
     #[prost(int32, repeated, tag = "3")]
     pub partitions: ::prost::alloc::vec::Vec<i32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteOffsetsResponse {
-    /// offsets that there were
+    /// The number of offsets that were deleted.
     #[prost(int32, tag = "1")]
     pub deleted: i32,
 }
@@ -6792,10 +6923,10 @@ pub struct DeleteOffsetsResponse {
 pub struct SeekGroupRequest {
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
-    /// empty = all
+    /// The partitions to reset. If empty, all partitions of the group are reset.
     #[prost(message, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
-    /// dry run: returns the plan
+    /// If true, return the planned changes without applying them.
     #[prost(bool, tag = "9")]
     pub validate_only: bool,
     #[prost(oneof = "seek_group_request::To", tags = "3, 4, 5, 6, 7, 8")]
@@ -6828,7 +6959,7 @@ pub mod seek_group_request {
 pub struct SeekGroupResponse {
     #[prost(message, repeated, tag = "1")]
     pub moves: ::prost::alloc::vec::Vec<seek_group_response::Move>,
-    /// partitions that were not moved
+    /// The partitions that were not reset.
     #[prost(message, repeated, tag = "2")]
     pub errors: ::prost::alloc::vec::Vec<PartitionError>,
 }
@@ -6840,12 +6971,13 @@ pub mod seek_group_response {
         pub topic: ::prost::alloc::string::String,
         #[prost(int32, tag = "2")]
         pub partition: i32,
-        /// -1 = nothing was committed
+        /// The previous committed offset, or -1 if there was none.
         #[prost(int64, tag = "3")]
         pub from_offset: i64,
         #[prost(int64, tag = "4")]
         pub to_offset: i64,
-        /// Where it was to go, if that is not in the log: to_offset is the nearest that is.
+        /// The requested offset, if it was out of range. In that case to_offset is the nearest valid
+        /// offset.
         #[prost(int64, optional, tag = "5")]
         pub clamped_from: ::core::option::Option<i64>,
     }
@@ -6868,11 +7000,12 @@ pub mod explain_group_response {
         pub topic: ::prost::alloc::string::String,
         #[prost(int32, tag = "2")]
         pub partition: i32,
-        /// NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT, KEY_BLOCKED, OPEN_TRANSACTION,
-        /// THROTTLED, PAUSED, NO_LEADER, NOT_POLLING
+        /// One of NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT,
+        /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER or NOT_POLLING.
         #[prost(string, tag = "3")]
         pub cause: ::prost::alloc::string::String,
-        /// names the member, key hash, transactional_id, offset
+        /// A human-readable description that identifies the member, key hash, transactional ID or
+        /// offset.
         #[prost(string, tag = "4")]
         pub detail: ::prost::alloc::string::String,
         #[prost(message, optional, tag = "5")]
@@ -6883,9 +7016,9 @@ pub mod explain_group_response {
 #[repr(i32)]
 pub enum GroupType {
     Unspecified = 0,
-    /// a partition has one owner; offsets
+    /// Each partition is assigned to one member, and progress is tracked by committed offsets.
     Consumer = 1,
-    /// a partition is shared; per-record leases
+    /// Workers share partitions and lease individual records.
     Queue = 2,
 }
 impl GroupType {
@@ -7001,8 +7134,9 @@ pub mod groups_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Join (member_epoch 0), renew, acknowledge an assignment, leave: one call. The server
-        /// holds it up to max_wait and answers at once when the assignment changes.
+        /// Joins a group (member_epoch 0), renews the session, acknowledges an assignment or leaves the
+        /// group. The server holds the call for up to max_wait_ms and responds immediately when the
+        /// assignment changes.
         pub async fn heartbeat(
             &mut self,
             request: impl tonic::IntoRequest<super::HeartbeatRequest>,
@@ -7027,6 +7161,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "Heartbeat"));
             self.inner.unary(req, path, codec).await
         }
+        /// Commits offsets for a group.
         pub async fn commit_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
@@ -7051,6 +7186,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "CommitOffsets"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a group's committed offsets.
         pub async fn fetch_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchOffsetsRequest>,
@@ -7075,6 +7211,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "FetchOffsets"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists groups.
         pub async fn list_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupsRequest>,
@@ -7099,6 +7236,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "ListGroups"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns a group with its members and positions.
         pub async fn get_group(
             &mut self,
             request: impl tonic::IntoRequest<super::GetGroupRequest>,
@@ -7120,6 +7258,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "GetGroup"));
             self.inner.unary(req, path, codec).await
         }
+        /// Pauses or resumes a group, or sets the policy of a queue group.
         pub async fn update_group(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateGroupRequest>,
@@ -7141,6 +7280,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "UpdateGroup"));
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes a group and its offsets.
         pub async fn delete_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
@@ -7165,7 +7305,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "DeleteGroup"));
             self.inner.unary(req, path, codec).await
         }
-        /// Forgets what a group has committed in a topic that none of its members subscribes to.
+        /// Deletes a group's committed offsets for a topic. No member may be subscribed to the topic.
         pub async fn delete_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteOffsetsRequest>,
@@ -7190,7 +7330,8 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "DeleteOffsets"));
             self.inner.unary(req, path, codec).await
         }
-        /// Works on live groups: bumps the group epoch, members re-read their positions.
+        /// Resets a group's committed offsets. The group may be active: the group epoch is incremented and
+        /// the members reload their positions.
         pub async fn seek_group(
             &mut self,
             request: impl tonic::IntoRequest<super::SeekGroupRequest>,
@@ -7215,7 +7356,7 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "SeekGroup"));
             self.inner.unary(req, path, codec).await
         }
-        /// Why does this group not advance?
+        /// Returns the reasons why a group is not making progress.
         pub async fn explain_group(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainGroupRequest>,
@@ -7255,8 +7396,9 @@ pub mod groups_server {
     /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
     #[async_trait]
     pub trait Groups: std::marker::Send + std::marker::Sync + 'static {
-        /// Join (member_epoch 0), renew, acknowledge an assignment, leave: one call. The server
-        /// holds it up to max_wait and answers at once when the assignment changes.
+        /// Joins a group (member_epoch 0), renews the session, acknowledges an assignment or leaves the
+        /// group. The server holds the call for up to max_wait_ms and responds immediately when the
+        /// assignment changes.
         async fn heartbeat(
             &self,
             request: tonic::Request<super::HeartbeatRequest>,
@@ -7264,6 +7406,7 @@ pub mod groups_server {
             tonic::Response<super::HeartbeatResponse>,
             tonic::Status,
         >;
+        /// Commits offsets for a group.
         async fn commit_offsets(
             &self,
             request: tonic::Request<super::CommitOffsetsRequest>,
@@ -7271,6 +7414,7 @@ pub mod groups_server {
             tonic::Response<super::CommitOffsetsResponse>,
             tonic::Status,
         >;
+        /// Returns a group's committed offsets.
         async fn fetch_offsets(
             &self,
             request: tonic::Request<super::FetchOffsetsRequest>,
@@ -7278,6 +7422,7 @@ pub mod groups_server {
             tonic::Response<super::FetchOffsetsResponse>,
             tonic::Status,
         >;
+        /// Lists groups.
         async fn list_groups(
             &self,
             request: tonic::Request<super::ListGroupsRequest>,
@@ -7285,14 +7430,17 @@ pub mod groups_server {
             tonic::Response<super::ListGroupsResponse>,
             tonic::Status,
         >;
+        /// Returns a group with its members and positions.
         async fn get_group(
             &self,
             request: tonic::Request<super::GetGroupRequest>,
         ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status>;
+        /// Pauses or resumes a group, or sets the policy of a queue group.
         async fn update_group(
             &self,
             request: tonic::Request<super::UpdateGroupRequest>,
         ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status>;
+        /// Deletes a group and its offsets.
         async fn delete_group(
             &self,
             request: tonic::Request<super::DeleteGroupRequest>,
@@ -7300,7 +7448,7 @@ pub mod groups_server {
             tonic::Response<super::DeleteGroupResponse>,
             tonic::Status,
         >;
-        /// Forgets what a group has committed in a topic that none of its members subscribes to.
+        /// Deletes a group's committed offsets for a topic. No member may be subscribed to the topic.
         async fn delete_offsets(
             &self,
             request: tonic::Request<super::DeleteOffsetsRequest>,
@@ -7308,7 +7456,8 @@ pub mod groups_server {
             tonic::Response<super::DeleteOffsetsResponse>,
             tonic::Status,
         >;
-        /// Works on live groups: bumps the group epoch, members re-read their positions.
+        /// Resets a group's committed offsets. The group may be active: the group epoch is incremented and
+        /// the members reload their positions.
         async fn seek_group(
             &self,
             request: tonic::Request<super::SeekGroupRequest>,
@@ -7316,7 +7465,7 @@ pub mod groups_server {
             tonic::Response<super::SeekGroupResponse>,
             tonic::Status,
         >;
-        /// Why does this group not advance?
+        /// Returns the reasons why a group is not making progress.
         async fn explain_group(
             &self,
             request: tonic::Request<super::ExplainGroupRequest>,
@@ -7895,7 +8044,7 @@ pub struct Schema {
     pub format: i32,
     #[prost(string, tag = "5")]
     pub definition: ::prost::alloc::string::String,
-    /// owner, contract tests, event catalogue
+    /// Free-form metadata, such as the owner or references to contract tests and an event catalog.
     #[prost(map = "string, string", tag = "6")]
     pub labels: ::std::collections::HashMap<
         ::prost::alloc::string::String,
@@ -7928,7 +8077,7 @@ pub mod subject {
     )]
     #[repr(i32)]
     pub enum Compatibility {
-        /// backward
+        /// Same as COMPATIBILITY_BACKWARD.
         Unspecified = 0,
         None = 1,
         Backward = 2,
@@ -7971,7 +8120,7 @@ pub struct RegisterSchemaRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSchemaRequest {
-    /// with subject; absent = latest
+    /// The version of the subject. Defaults to the latest version.
     #[prost(int32, optional, tag = "3")]
     pub version: ::core::option::Option<i32>,
     #[prost(oneof = "get_schema_request::By", tags = "1, 2")]
@@ -8152,6 +8301,7 @@ pub mod schemas_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Registers a schema. Idempotent: the same definition always has the same ID.
         pub async fn register_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterSchemaRequest>,
@@ -8302,6 +8452,7 @@ pub mod schemas_server {
     /// Generated trait containing gRPC methods that should be implemented for use with SchemasServer.
     #[async_trait]
     pub trait Schemas: std::marker::Send + std::marker::Sync + 'static {
+        /// Registers a schema. Idempotent: the same definition always has the same ID.
         async fn register_schema(
             &self,
             request: tonic::Request<super::RegisterSchemaRequest>,
@@ -8722,18 +8873,19 @@ pub mod schemas_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InitProducerRequest {
-    /// absent: idempotent only
+    /// If unset, the producer is idempotent but not transactional.
     #[prost(string, optional, tag = "1")]
     pub transactional_id: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "2")]
     pub transaction_timeout: ::core::option::Option<::prost_types::Duration>,
-    /// A producer that recovers says who it was; the coordinator checks it.
+    /// A recovering producer sends its previous ID and epoch, which the coordinator validates.
     #[prost(int64, optional, tag = "3")]
     pub producer_id: ::core::option::Option<i64>,
     #[prost(int64, optional, tag = "4")]
     pub producer_epoch: ::core::option::Option<i64>,
-    /// The same for every try of one call, and different for every call: a repeat after a lost answer is then
-    /// answered as the first try was, and does not fence it. At most 128 bytes; empty = each try counts for itself.
+    /// Idempotency key of at most 128 bytes. Use the same value for all retries of a call and a new
+    /// value for each call. A retry after a lost response then returns the original result instead of
+    /// fencing the first attempt. If empty, each attempt is treated as a new call.
     #[prost(string, tag = "5")]
     pub request_id: ::prost::alloc::string::String,
 }
@@ -8766,7 +8918,8 @@ pub mod add_to_transaction_request {
     pub enum Item {
         #[prost(message, tag = "2")]
         Offsets(super::CommitOffsetsRequest),
-        /// queue records enter TX_PENDING
+        /// Queue settlements that take effect on commit. Not implemented: the request fails with
+        /// UNIMPLEMENTED.
         #[prost(message, tag = "3")]
         Settlements(super::SettleRequest),
     }
@@ -8810,7 +8963,7 @@ pub struct Transaction {
     pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
     #[prost(string, repeated, tag = "8")]
     pub group_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// the node that leads the shard which decides it
+    /// The leader of the coordinator shard for this transactional ID.
     #[prost(int32, tag = "9")]
     pub coordinator_node_id: i32,
 }
@@ -8877,7 +9030,7 @@ pub struct ListTransactionsRequest {
     pub page_size: i32,
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
-    /// e.g. state=ONGOING age>5m topic=orders
+    /// Optional filter, such as `state=ONGOING age>5m topic=orders`.
     #[prost(string, tag = "3")]
     pub filter: ::prost::alloc::string::String,
 }
@@ -8989,8 +9142,8 @@ pub mod transactions_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Gives a producer identity. With a transactional_id it also fences older holders and
-        /// aborts what they left open.
+        /// Assigns a producer ID and epoch. With a transactional_id, it also fences previous producers
+        /// with that ID and aborts their open transaction.
         pub async fn init_producer(
             &mut self,
             request: impl tonic::IntoRequest<super::InitProducerRequest>,
@@ -9015,7 +9168,8 @@ pub mod transactions_client {
                 .insert(GrpcMethod::new("flotilla.v1.Transactions", "InitProducer"));
             self.inner.unary(req, path, codec).await
         }
-        /// Offsets and queue acknowledgements that take effect with the commit.
+        /// Adds consumer group offsets to a transaction. They take effect when the transaction commits.
+        /// Adding queue settlements is not implemented and returns UNIMPLEMENTED.
         pub async fn add_to_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::AddToTransactionRequest>,
@@ -9040,7 +9194,8 @@ pub mod transactions_client {
                 .insert(GrpcMethod::new("flotilla.v1.Transactions", "AddToTransaction"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the bumped epoch the next transaction must use.
+        /// Commits or aborts a transaction. Returns the incremented epoch that the next transaction must
+        /// use.
         pub async fn end_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::EndTransactionRequest>,
@@ -9065,6 +9220,7 @@ pub mod transactions_client {
                 .insert(GrpcMethod::new("flotilla.v1.Transactions", "EndTransaction"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists transactional IDs with their current or most recent transaction.
         pub async fn list_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTransactionsRequest>,
@@ -9089,6 +9245,7 @@ pub mod transactions_client {
                 .insert(GrpcMethod::new("flotilla.v1.Transactions", "ListTransactions"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the current or most recent transaction of a transactional ID.
         pub async fn get_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::GetTransactionRequest>,
@@ -9110,6 +9267,7 @@ pub mod transactions_client {
                 .insert(GrpcMethod::new("flotilla.v1.Transactions", "GetTransaction"));
             self.inner.unary(req, path, codec).await
         }
+        /// Aborts an open transaction on behalf of an operator and fences the producer's current epoch.
         pub async fn abort_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::AbortTransactionRequest>,
@@ -9146,8 +9304,8 @@ pub mod transactions_server {
     /// Generated trait containing gRPC methods that should be implemented for use with TransactionsServer.
     #[async_trait]
     pub trait Transactions: std::marker::Send + std::marker::Sync + 'static {
-        /// Gives a producer identity. With a transactional_id it also fences older holders and
-        /// aborts what they left open.
+        /// Assigns a producer ID and epoch. With a transactional_id, it also fences previous producers
+        /// with that ID and aborts their open transaction.
         async fn init_producer(
             &self,
             request: tonic::Request<super::InitProducerRequest>,
@@ -9155,7 +9313,8 @@ pub mod transactions_server {
             tonic::Response<super::InitProducerResponse>,
             tonic::Status,
         >;
-        /// Offsets and queue acknowledgements that take effect with the commit.
+        /// Adds consumer group offsets to a transaction. They take effect when the transaction commits.
+        /// Adding queue settlements is not implemented and returns UNIMPLEMENTED.
         async fn add_to_transaction(
             &self,
             request: tonic::Request<super::AddToTransactionRequest>,
@@ -9163,7 +9322,8 @@ pub mod transactions_server {
             tonic::Response<super::AddToTransactionResponse>,
             tonic::Status,
         >;
-        /// Returns the bumped epoch the next transaction must use.
+        /// Commits or aborts a transaction. Returns the incremented epoch that the next transaction must
+        /// use.
         async fn end_transaction(
             &self,
             request: tonic::Request<super::EndTransactionRequest>,
@@ -9171,6 +9331,7 @@ pub mod transactions_server {
             tonic::Response<super::EndTransactionResponse>,
             tonic::Status,
         >;
+        /// Lists transactional IDs with their current or most recent transaction.
         async fn list_transactions(
             &self,
             request: tonic::Request<super::ListTransactionsRequest>,
@@ -9178,10 +9339,12 @@ pub mod transactions_server {
             tonic::Response<super::ListTransactionsResponse>,
             tonic::Status,
         >;
+        /// Returns the current or most recent transaction of a transactional ID.
         async fn get_transaction(
             &self,
             request: tonic::Request<super::GetTransactionRequest>,
         ) -> std::result::Result<tonic::Response<super::Transaction>, tonic::Status>;
+        /// Aborts an open transaction on behalf of an operator and fences the producer's current epoch.
         async fn abort_transaction(
             &self,
             request: tonic::Request<super::AbortTransactionRequest>,
