@@ -103,7 +103,7 @@ impl Collector {
                     tracing::warn!(endpoint, why, "cannot export metrics to the collector");
                 }
                 Ok(()) if failing => {
-                    tracing::info!(endpoint, "metrics export to the collector has recovered")
+                    tracing::info!(endpoint, "metrics export to the collector has recovered");
                 }
                 _ => {}
             }

@@ -62,7 +62,7 @@ impl QueueManager {
             match proposal.await {
                 Ok(_) => core.report_dropped(&shard, &trim, DropCause::Size),
                 Err(error) => {
-                    tracing::debug!(shard = %shard.id(), %error, "trim postponed to the next round")
+                    tracing::debug!(shard = %shard.id(), %error, "trim postponed to the next round");
                 }
             }
         });
