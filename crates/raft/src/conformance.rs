@@ -233,7 +233,7 @@ async fn nothing_is_replicated_or_applied_from_a_later_start_than_asked_for() {
     let left = log.limited_get_log_entries(2, 5).await.expect("it is there");
     assert_eq!(left.first().map(|entry| entry.log_id), Some(id(2)));
     let refused = log.limited_get_log_entries(1, 5).await.expect_err("it begins later");
-    assert!(refused.to_string().contains("begins at 2"), "{refused}");
+    assert!(refused.to_string().contains("starts at 2"), "{refused}");
     let applied: Result<Vec<Entry>, io::Error> = log.entries_stream(1..5).await.try_collect().await;
     assert!(applied.is_err(), "{applied:?}");
 }

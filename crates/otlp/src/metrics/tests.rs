@@ -106,7 +106,7 @@ async fn rounds_come_until_the_end_and_then_once_more() {
 async fn points_that_are_refused_are_a_round_that_failed() {
     let endpoint = serve(Keeps { refuses: 2, ..Keeps::default() }).await;
     let refused = collector(&endpoint).export(&Registry::default()).await.unwrap_err();
-    assert!(refused.contains("2 points") && refused.contains("not these"), "{refused}");
+    assert!(refused.contains("2 data points") && refused.contains("not these"), "{refused}");
 }
 
 /// The library writes a help text as it is; one of two lines is no page.

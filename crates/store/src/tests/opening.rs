@@ -243,7 +243,10 @@ fn a_full_disk_is_named_with_the_file_that_makes_room() {
         crate::opening::name_full_disk(error, Path::new("/data")).to_string()
     };
     let (full, denied) = (told(28), told(13));
-    assert!(full.contains("/data/self-test.new") && full.contains("delete /data/ballast"), "{full}");
+    assert!(
+        full.contains("/data/self-test.new") && full.contains("delete the ballast file /data/ballast"),
+        "{full}"
+    );
     assert!(!denied.contains("ballast"), "{denied}");
 }
 

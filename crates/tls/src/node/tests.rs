@@ -193,7 +193,7 @@ async fn a_new_certificate_has_to_be_for_the_hosts_that_others_use() {
     replace("node-2.cluster.example");
     assert_eq!(server.renew(&addresses).await, Ok(false), "the right one may be there in a moment");
     let refused = server.renew(&addresses).await.unwrap_err().to_string();
-    assert!(refused.contains("is not for node-1.cluster.example:7401"), "{refused}");
+    assert!(refused.contains("is not valid for node-1.cluster.example:7401"), "{refused}");
     replace("*.cluster.example");
     assert_eq!(server.renew(&addresses).await, Ok(true));
 }
