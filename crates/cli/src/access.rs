@@ -100,7 +100,7 @@ fn resource(text: &str) -> Result<ResourcePattern, String> {
     text.parse()
 }
 
-const RULE: Shape = Shape {
+pub(crate) const RULE: Shape = Shape {
     what: "an ACL",
     columns: &[
         Column::new("principal", "principal name, or * for all authenticated principals"),

@@ -81,7 +81,7 @@ impl Command {
     }
 }
 
-const SHAPE: Shape = Shape {
+pub(crate) const SHAPE: Shape = Shape {
     what: "a certificate",
     columns: &[
         Column::new("certificate", "path of the certificate file"),

@@ -88,7 +88,7 @@ impl Command {
     }
 }
 
-const HEALTH: Shape = Shape {
+pub(crate) const HEALTH: Shape = Shape {
     what: "a health check (JSON contains the cluster status and its checks)",
     columns: &[
         Column::new("name", "name of the check"),
@@ -98,7 +98,7 @@ const HEALTH: Shape = Shape {
     ],
 };
 
-const NODE: Shape = Shape {
+pub(crate) const NODE: Shape = Shape {
     what: "a node",
     columns: &[
         Column::new("node_id", "node id"),

@@ -44,6 +44,8 @@ pub mod profile;
 pub mod progress;
 pub mod queue;
 pub mod quota;
+#[cfg(test)]
+mod reference;
 pub mod reset_time;
 mod retries;
 pub mod session;

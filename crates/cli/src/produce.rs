@@ -154,7 +154,7 @@ impl From<CompressionName> for Compression {
     }
 }
 
-const SUMMARY: Shape = Shape {
+pub(crate) const SUMMARY: Shape = Shape {
     what: "a summary of the produced records (not printed with the default -o table)",
     columns: &[
         Column::new("topic", "topic name"),

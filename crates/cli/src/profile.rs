@@ -182,7 +182,7 @@ impl Profiles {
     }
 }
 
-const SHAPE: Shape = Shape {
+pub(crate) const SHAPE: Shape = Shape {
     what: "a profile",
     columns: &[
         Column::new("name", "profile name"),

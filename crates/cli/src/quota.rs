@@ -86,7 +86,7 @@ impl Command {
     }
 }
 
-const QUOTA: Shape = Shape {
+pub(crate) const QUOTA: Shape = Shape {
     what: "a principal's quota, which applies per node",
     columns: &[
         Column::new("principal", "principal name, or * for every principal without its own quota"),

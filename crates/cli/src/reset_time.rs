@@ -23,7 +23,7 @@ pub struct Arguments {
     pub(crate) output: OutputArgument,
 }
 
-const LOG: Shape = Shape {
+pub(crate) const LOG: Shape = Shape {
     what: "a log whose time was ahead",
     columns: &[
         Column::new("log", "partition or coordinator that owns the log"),

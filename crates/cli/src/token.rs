@@ -93,8 +93,10 @@ const REVOKED: Column =
     Column::new("revoke_time", "revocation time, which is in the future during a rotation's overlap");
 const SECRET: Column = Column::new("secret", "the complete token; -o table prints only this field");
 
-const TOKEN: Shape = Shape { what: "a token", columns: &[ID, PRINCIPAL, CREATED, EXPIRES, REVOKED] };
-const NEW: Shape = Shape { what: "a new token", columns: &[ID, PRINCIPAL, CREATED, EXPIRES, SECRET] };
+pub(crate) const TOKEN: Shape =
+    Shape { what: "a token", columns: &[ID, PRINCIPAL, CREATED, EXPIRES, REVOKED] };
+pub(crate) const NEW: Shape =
+    Shape { what: "a new token", columns: &[ID, PRINCIPAL, CREATED, EXPIRES, SECRET] };
 
 fn row(token: &TokenInfo) -> Value {
     json!({

@@ -171,7 +171,7 @@ impl Command {
     }
 }
 
-const TOPIC: Shape = Shape {
+pub(crate) const TOPIC: Shape = Shape {
     what: "a topic",
     columns: &[
         Column::new("topic", "topic name"),
@@ -205,7 +205,7 @@ pub(crate) const PARTITION: Shape = Shape {
     ],
 };
 
-const OFFSETS: Shape = Shape {
+pub(crate) const OFFSETS: Shape = Shape {
     what: "a partition's offsets",
     columns: &[
         Column::new("topic", "topic name"),
@@ -220,7 +220,7 @@ const OFFSETS: Shape = Shape {
     ],
 };
 
-const TRIMMED: Shape = Shape {
+pub(crate) const TRIMMED: Shape = Shape {
     what: "the result for one partition",
     columns: &[
         Column::new("topic", "topic name"),

@@ -71,7 +71,7 @@ impl Command {
     }
 }
 
-const TRANSACTION: Shape = Shape {
+pub(crate) const TRANSACTION: Shape = Shape {
     what: "a transactional id with its current or last transaction",
     columns: &[
         Column::new("transactional_id", "transactional id"),

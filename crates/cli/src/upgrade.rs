@@ -41,7 +41,7 @@ enum Command {
     },
 }
 
-const NODE: Shape = Shape {
+pub(crate) const NODE: Shape = Shape {
     what: "a node (in JSON: the cluster's level, target_level, state, finalize_in_ms and detail, with its nodes)",
     columns: &[
         Column::new("node_id", "the node's id"),

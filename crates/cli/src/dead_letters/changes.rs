@@ -57,7 +57,7 @@ pub struct PurgeArguments {
     pub(super) output: OutputArgument,
 }
 
-const PROGRESS: Shape = Shape {
+pub(crate) const PROGRESS: Shape = Shape {
     what: "the result of the operation",
     columns: &[
         Column::new("matched", "number of dead letters selected"),

@@ -1,7 +1,7 @@
 //! `flotilla dead-letter`: records that a queue group has given up. One is named by its place among the dead letters of its
 //! group and topic, which `list` shows as `stored_offset`.
 
-mod changes;
+pub(crate) mod changes;
 
 use crate::args::OutputArgument;
 use crate::exit::Failed;
@@ -138,7 +138,7 @@ impl Filter {
     }
 }
 
-const DEAD_LETTER: Shape = Shape {
+pub(crate) const DEAD_LETTER: Shape = Shape {
     what: "a dead letter",
     columns: &[
         Column::new("stored_offset", "offset that identifies the dead letter within its group and topic"),

@@ -90,7 +90,7 @@ impl Time {
     }
 }
 
-const PARTITION: Shape = Shape {
+pub(crate) const PARTITION: Shape = Shape {
     what: "a group's position in a partition",
     columns: &[
         Column::new("group_id", "group id"),
@@ -110,7 +110,7 @@ const PARTITION: Shape = Shape {
     ],
 };
 
-const TOPIC: Shape = Shape {
+pub(crate) const TOPIC: Shape = Shape {
     what: "a group's lag in a topic",
     columns: &[
         Column::new("group_id", "group id"),
@@ -121,7 +121,7 @@ const TOPIC: Shape = Shape {
     ],
 };
 
-const MEMBER: Shape = Shape {
+pub(crate) const MEMBER: Shape = Shape {
     what: "a member's lag",
     columns: &[
         Column::new("group_id", "group id"),
@@ -132,7 +132,7 @@ const MEMBER: Shape = Shape {
     ],
 };
 
-const GROUP: Shape = Shape {
+pub(crate) const GROUP: Shape = Shape {
     what: "a group's lag",
     columns: &[
         Column::new("group_id", "group id"),

@@ -3,7 +3,7 @@
 pub(crate) mod idle;
 pub(crate) mod lag;
 mod offsets_file;
-mod seek;
+pub(crate) mod seek;
 
 use crate::args::{OutputArgument, duration};
 use crate::confirm::confirm;
@@ -144,7 +144,7 @@ impl Command {
     }
 }
 
-const GROUP: Shape = Shape {
+pub(crate) const GROUP: Shape = Shape {
     what: "a group",
     columns: &[
         Column::new("group_id", "group id"),
@@ -163,7 +163,7 @@ const GROUP: Shape = Shape {
     ],
 };
 
-const MEMBER: Shape = Shape {
+pub(crate) const MEMBER: Shape = Shape {
     what: "a member",
     columns: &[
         Column::new("member_id", "member id"),
@@ -180,7 +180,7 @@ const MEMBER: Shape = Shape {
     ],
 };
 
-const FINDING: Shape = Shape {
+pub(crate) const FINDING: Shape = Shape {
     what: "a reason why the group is not making progress",
     columns: &[
         Column::new("topic", "topic name; empty if the cause affects the whole group"),

@@ -48,7 +48,7 @@ pub struct Arguments {
     pub(super) output: OutputArgument,
 }
 
-const MOVE: Shape = Shape {
+pub(crate) const MOVE: Shape = Shape {
     what: "the result for one partition",
     columns: &[
         Column::new("topic", "topic name"),

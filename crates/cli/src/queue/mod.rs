@@ -1,10 +1,10 @@
 //! `flotilla queue`: work queues from the command line.
 
 mod exec;
-mod policy;
+pub(crate) mod policy;
 mod preview;
 mod receive;
-mod stats;
+pub(crate) mod stats;
 
 use crate::exit::Failed;
 use crate::output::Output;

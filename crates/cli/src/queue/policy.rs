@@ -121,7 +121,7 @@ enum Setting {
     DeadLetterCopyValue,
 }
 
-const POLICY: Shape = Shape {
+pub(crate) const POLICY: Shape = Shape {
     what: "a queue group with its policy",
     columns: &[
         Column::new("group_id", "queue group id"),

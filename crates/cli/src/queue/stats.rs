@@ -33,7 +33,7 @@ enum By {
     Partition,
 }
 
-const STATS: Shape = Shape {
+pub(crate) const STATS: Shape = Shape {
     what: "the queue statistics of a topic or partition",
     columns: &[
         Column::new("group_id", "queue group id"),

@@ -59,7 +59,7 @@ pub struct Arguments {
     pub output: OutputArgument,
 }
 
-const SPAN: Shape = Shape {
+pub(crate) const SPAN: Shape = Shape {
     what: "a span (JSON contains the trace, its spans and each node's response)",
     columns: &[
         Column::new("name", "span name"),
