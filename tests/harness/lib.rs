@@ -54,6 +54,11 @@ pub mod wire;
 pub mod worker;
 pub mod workload;
 
+/// Compiles the examples of the Rust client guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/using/rust.md")]
+struct RustGuide;
+
 /// The root of the repository. Asked when it runs: a build may be kept and used from another clone.
 pub fn root() -> std::path::PathBuf {
     let tests = std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo says where the package is");
