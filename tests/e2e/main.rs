@@ -16,6 +16,7 @@ mod demo;
 mod failover;
 mod fetch;
 mod formats;
+mod getting_started;
 mod groups_commands;
 mod groups_coordinator;
 mod groups_cost;

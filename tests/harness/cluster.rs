@@ -200,7 +200,7 @@ impl Drop for Cluster {
 }
 
 /// The first three parts of addresses that no other test on this machine uses: loopback has 16 million.
-pub(crate) fn own_network() -> String {
+pub fn own_network() -> String {
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let count = COUNT.fetch_add(1, Ordering::Relaxed);
     let process = std::process::id();
