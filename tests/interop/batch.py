@@ -1,4 +1,4 @@
-"""A batch as docs/wire-protocol.md has it: records, and the checksum over them."""
+"""A batch as docs/reference/wire-protocol.md has it: records, and the checksum over them."""
 
 import struct
 from collections.abc import Mapping

@@ -1,11 +1,11 @@
-//! `docs/architecture.md` names only what exists, and leaves out no crate.
+//! `docs/internals/architecture.md` names only what exists, and leaves out no crate.
 //!
 //! A path on the page begins at the root (`crates/store`) or in the sources of a crate: `store/log_writer` is
 //! `crates/store/src/log_writer`, a file or a directory.
 
 use crate::repository::Repository;
 
-const PAGE: &str = "docs/architecture.md";
+const PAGE: &str = "docs/internals/architecture.md";
 
 /// Paths from the root are recognised by their first part, like those in a crate by its name.
 const ROOTS: &[&str] = &["crates", "proto", "tests", "benches", "deploy", "scripts", "docs"];

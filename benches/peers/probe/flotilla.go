@@ -14,7 +14,7 @@ import (
 )
 
 // One topic; the driver's partitions are the topic's. Written from the contract in proto/ and
-// docs/wire-protocol.md alone.
+// docs/reference/wire-protocol.md alone.
 type flotillaDrv struct{ us []string }
 
 func newFlotilla(us []string) (Driver, error) { return &flotillaDrv{us}, nil }
