@@ -32,6 +32,16 @@ pub enum Readiness {
     Not(String),
 }
 
+impl std::fmt::Display for Readiness {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Ready => formatter.write_str("ready"),
+            Self::ReadyBut(why) => write!(formatter, "ready, but degraded: {why}"),
+            Self::Not(why) => write!(formatter, "not ready: {why}"),
+        }
+    }
+}
+
 impl Default for Pages {
     fn default() -> Self {
         let starting = Readiness::Not("starting".to_owned());

@@ -31,7 +31,7 @@ pub(super) async fn readiness(broker: Arc<Broker>, pages: Pages, health: HealthR
         };
         if pages.set(readiness.clone()) {
             report_health(&health, ready).await;
-            tracing::info!("readiness: {readiness:?}");
+            tracing::info!("readiness: {readiness}");
         }
         if ready {
             phases.reach(Phase::Serving);
