@@ -36,7 +36,7 @@ impl std::fmt::Display for Readiness {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Ready => formatter.write_str("ready"),
-            Self::ReadyBut(why) => write!(formatter, "ready, but degraded: {why}"),
+            Self::ReadyBut(why) => write!(formatter, "ready, but {why}"),
             Self::Not(why) => write!(formatter, "not ready: {why}"),
         }
     }
@@ -83,11 +83,12 @@ pub async fn serve(listener: TcpListener, door: Option<Door>, limit: u32, pages:
 }
 
 async fn readyz(State(pages): State<Pages>) -> impl IntoResponse {
-    match pages.readiness() {
-        Readiness::Ready => (StatusCode::OK, "ready\n".to_owned()),
-        Readiness::ReadyBut(what) => (StatusCode::OK, format!("ready, but {what}\n")),
-        Readiness::Not(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
-    }
+    let readiness = pages.readiness();
+    let status = match readiness {
+        Readiness::Ready | Readiness::ReadyBut(_) => StatusCode::OK,
+        Readiness::Not(_) => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    (status, format!("{readiness}\n"))
 }
 
 async fn metrics(State(pages): State<Pages>) -> impl IntoResponse {
