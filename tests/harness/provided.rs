@@ -119,7 +119,10 @@ fn program(what: &str, variable: &str, kept: &str) -> Option<PathBuf> {
 /// Says that something cannot be done here; panics where nothing may be left out.
 pub fn absent(what: &str, why: &str) {
     let is_required = settings::text(REQUIRED).is_some_and(|value| value == "1");
-    assert!(!is_required, "{what} is missing, and {REQUIRED}=1: {why}. docs/internals/testing.md says how to get one");
+    assert!(
+        !is_required,
+        "{what} is missing, and {REQUIRED}=1: {why}. docs/internals/testing.md says how to get one"
+    );
     not_run(&format!("{what} is missing: {why}"));
 }
 
