@@ -1,8 +1,9 @@
 //! A trace as an operator sees it: `flotilla trace`, by id and by a record, of all nodes and with one that is dead.
 
 use flotilla_proto::v1::TopicConfig;
+use flotilla_tests::binaries;
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::command::{Ended, run};
+use flotilla_tests::command::{self, Ended, run};
 use flotilla_tests::wire::Wire;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -180,5 +181,20 @@ async fn a_trace_ratio_records_traces_on_the_nodes_without_a_collector() {
     assert!(untraced.code == Some(0) && !untraced.errors.contains("trace "), "{untraced:?}");
     let unknown = run(&cluster, &["trace", "orders/0@1"], "");
     assert_eq!(unknown.code, Some(3), "{unknown:?}");
+
+    // With a ratio in the environment.
+    let cases: [(&[&str], bool); 4] = [
+        (&[], true),
+        (&["--otlp", ""], false),
+        (&["-X", "otlp="], false),
+        (&["--otlp", "", "--trace-ratio", "1"], true),
+    ];
+    for (options, is_traced) in cases {
+        let mut list = binaries::command(&binaries::plain().cli);
+        list.env("FLOTILLA_TRACE_RATIO", "1").env("FLOTILLA_ENDPOINTS", cluster.endpoints().join(","));
+        let listed =
+            command::ended(list.args(["topic", "list", "-v"]).args(options), options, "").succeeded();
+        assert_eq!(listed.errors.contains("trace "), is_traced, "{listed:?}");
+    }
     cluster.assert_healthy();
 }

@@ -98,7 +98,7 @@ fn names(ask: impl AsyncFnOnce(Admin) -> flotilla_client::Result<Vec<String>>) -
             no_progress: true,
             // A look for names is not traced, whatever the profile says.
             otlp: Some(String::new()),
-            trace_ratio: Some("0".to_owned()),
+            trace_ratio: None,
             verbose: false,
         };
         let session = Session::new(global, Environment::of_process()).terse(true);

@@ -207,11 +207,18 @@ impl Session {
         let (collector, ratio) = self.traces()?;
         let exporter =
             collector.map(|collector| self.exporter(&collector).map(Exporter::sink)).transpose()?;
-        if exporter.is_some() || ratio.is_some_and(|ratio| ratio > 0.0) {
+        if exporter.is_some() || (ratio.is_some_and(|ratio| ratio > 0.0) && !self.disables_tracing()?) {
             let sink = Arc::new(Sink { exporter, prints_ids });
             options.traces = Traces::to(sink).ratio(ratio.unwrap_or(1.0)).client_id("flotilla");
         }
         Ok(Client::connect(endpoints, options).await?)
+    }
+
+    /// Whether the command line has `--otlp ''` and no ratio, which overrides the ratio of a profile or the environment.
+    fn disables_tracing(&self) -> Result<bool, Failed> {
+        let otlp = self.set("otlp")?.or_else(|| self.global.otlp.clone());
+        let has_ratio = self.set("trace_ratio")?.is_some() || self.global.trace_ratio.is_some();
+        Ok(otlp.is_some_and(|otlp| otlp.is_empty()) && !has_ratio)
     }
 
     /// The exporter that all clients of this command share.
