@@ -4,11 +4,12 @@ use super::Core;
 use crate::metrics::{CauseLabel, DROP_CAUSES};
 use bytes::Bytes;
 use flotilla_machine::Command;
-use flotilla_machine::queue::Queue;
+use flotilla_machine::queue::{Queue, Record};
 use flotilla_raft::{Proposal, Shard};
 use flotilla_types::{FeatureLevel, GroupId, Offset, ShardId, TimestampMs};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::sync::{OnceLock, Weak};
 
 /// Why unsettled records are deleted.
@@ -34,28 +35,41 @@ impl DropCause {
 
 /// Stores the dead letters that a trim would otherwise lose. Implemented by the queues, which the core cannot import.
 pub(crate) trait SaveDeadLetters: Send + Sync {
-    /// Saves those of the records below `end`. Returns false after a failure, which is logged and does not prevent the
-    /// trim.
-    fn save<'a>(&'a self, shard: &'a Shard, end: Offset, cause: DropCause) -> BoxFuture<'a, bool>;
+    /// Saves those of the records below `end`. A failure is logged and does not prevent the trim.
+    fn save<'a>(&'a self, shard: &'a Shard, end: Offset, cause: DropCause) -> BoxFuture<'a, ()>;
+}
+
+/// Replayed records whose new dead letter is not stored, with their state. A trim would delete their only copy.
+type Replayed = BTreeMap<(Offset, GroupId), Record>;
+
+fn replayed_below(shard: &Shard, end: Offset) -> Replayed {
+    let by_group = of_queues(shard, |queue| {
+        let dead = queue.dead().take_while(|(offset, _)| *offset < end);
+        let replayed = queue.replayed(end).chain(dead.filter(|(_, record)| record.is_replayed));
+        Some(replayed.map(|(offset, record)| (offset, record.clone())).collect::<Vec<_>>())
+    });
+    let mut replayed = Replayed::new();
+    for (group, records) in by_group {
+        replayed.extend(records.into_iter().map(|(offset, record)| ((offset, group.clone()), record)));
+    }
+    replayed
 }
 
 /// The end of a trim that does not wait for unsettled records. The default trims nothing.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ForcedTrim {
     end: Offset,
-    /// Whether all replayed records below `end` became dead letters again.
-    is_saved: bool,
+    /// The records whose save failed. They are dropped, so that an unavailable dead-letter topic cannot fill the disk.
+    unsaved: Replayed,
 }
 
 impl ForcedTrim {
-    /// The end, lowered to the first record that was replayed after the save: that record has no dead letter. Call it
-    /// from the `choose` of [`Core::propose_log_start`], which excludes a concurrent replay.
-    pub(crate) fn safe_end(self, shard: &Shard) -> Offset {
-        if !self.is_saved {
-            return self.end;
-        }
-        let replayed = of_queues(shard, |queue| queue.replayed(self.end).next().map(|(offset, _)| offset));
-        replayed.into_iter().map(|(_, offset)| offset).min().unwrap_or(self.end)
+    /// The end, lowered to the first replayed record that the save did not attempt. Call it from the `choose` of
+    /// [`Core::propose_log_start`], which excludes a concurrent replay.
+    pub(crate) fn safe_end(&self, shard: &Shard) -> Offset {
+        let mut replayed = replayed_below(shard, self.end).into_iter();
+        let is_new = |(key, record): &(_, Record)| self.unsaved.get(key) != Some(record);
+        replayed.find(is_new).map_or(self.end, |((offset, _), _)| offset)
     }
 }
 
@@ -100,11 +114,15 @@ impl Core {
 
     /// Runs before a trim that does not wait for unsettled records.
     pub(crate) async fn save_dead_letters(&self, shard: &Shard, end: Offset, cause: DropCause) -> ForcedTrim {
-        let is_saved = match self.trims.dead_letters.get().and_then(Weak::upgrade) {
-            Some(queues) => queues.save(shard, end, cause).await,
-            None => false,
-        };
-        ForcedTrim { end, is_saved }
+        let before = replayed_below(shard, end);
+        if let Some(queues) = self.trims.dead_letters.get().and_then(Weak::upgrade) {
+            queues.save(shard, end, cause).await;
+        }
+        let mut unsaved = replayed_below(shard, end);
+        // Any other record was replayed or returned during the save, so the next save covers it.
+        unsaved
+            .retain(|key, record| before.get(key).is_some_and(|old| old == record || record.dead.is_some()));
+        ForcedTrim { end, unsaved }
     }
 
     /// Proposes the log start that `choose` returns. `None` if it returns none, or while trims are suspended.

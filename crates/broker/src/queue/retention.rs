@@ -24,13 +24,11 @@ const SEARCH_STEP_BYTES: usize = 1 << 20;
 const SEARCH_STEPS: usize = 64;
 
 impl SaveDeadLetters for QueueManager {
-    fn save<'a>(&'a self, shard: &'a Shard, end: Offset, cause: DropCause) -> BoxFuture<'a, bool> {
+    fn save<'a>(&'a self, shard: &'a Shard, end: Offset, cause: DropCause) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let stored = self.store_letters_below(shard, end, cause).await;
-            if let Err(error) = &stored {
+            if let Err(error) = self.store_letters_below(shard, end, cause).await {
                 tracing::warn!(shard = %shard.id(), %error, "cannot save dead letters before a trim");
             }
-            stored.is_ok()
         })
     }
 }

@@ -7,6 +7,8 @@ use crate::core::{DropCause, ForcedTrim};
 use crate::health::Status;
 use crate::metrics::{CauseLabel, GroupPartitionLabels};
 use crate::produce;
+use flotilla_machine::queue::DEAD_MAX;
+use flotilla_store::DiskUsage;
 use flotilla_types::Clock;
 use flotilla_types::topic::Retention;
 use tokio::time::sleep;
@@ -76,6 +78,32 @@ async fn replay(node: &Node, to: ReplayTo) -> (u64, Vec<(String, u64)>) {
 async fn produce_kilobytes(node: &Node, count: usize) {
     for _ in 0..count {
         node.produce(batch(&topic(), &[&"x".repeat(1_000)], None)).await.unwrap();
+    }
+}
+
+/// A node whose free space only [`set_disk_full`] changes.
+async fn node_with_manual_disk(values: &[&str]) -> Node {
+    let mut config = config();
+    config.disk.interval = HOUR;
+    let node = Node::start(config).await;
+    node.topic("orders", 1, TopicConfig::default()).await;
+    node.produce(batch(&topic(), values, None)).await.unwrap();
+    node
+}
+
+/// A full disk accepts settlements and trims, but no dead letters.
+fn set_disk_full(node: &Node, is_full: bool) {
+    let free = if is_full { 9 << 30 } else { 90 << 30 };
+    node.broker.disk.observe(DiskUsage { total: 100 << 30, free, used: 0 });
+}
+
+async fn replay_letter(node: &Node, offset: u64) {
+    let offsets = vec![Offset(offset)];
+    let selection = LetterSelection { group: group(), topic: topic(), filter: String::new(), offsets };
+    let mut run =
+        node.broker.replay_dead_letters(&context(), selection, ReplayTo::Group, 0, false).await.unwrap();
+    while let Some(progress) = run.next().await {
+        assert_eq!(progress.unwrap().failed, 0);
     }
 }
 
@@ -231,16 +259,49 @@ async fn an_operators_trim_waits_while_records_are_reopened() {
 
 #[tokio::test(start_paused = true)]
 async fn a_size_limit_stops_at_a_record_that_was_replayed_after_its_save() {
-    let node = node_with(&["a", "b", "c"]).await;
-    take_and(&node, Outcome::Acknowledge).await;
+    // Whether the save of record 0 fails, and whether record 1 is rejected again after its replay.
+    for (save_fails, rejected) in [(false, false), (false, true), (true, false), (true, true)] {
+        let node = node_with_manual_disk(&["a", "b", "c"]).await;
+        take_and(&node, Outcome::Reject).await;
+        take_and(&node, Outcome::Reject).await;
+        until_letters(&node.broker, 2).await;
+        replay_letter(&node, 0).await;
+        set_disk_full(&node, save_fails);
+        let shard = node.broker.shard(node.broker.routes().topics[&topic()].partitions[0].shard).unwrap();
+        let by_size = node.broker.save_dead_letters(&shard, Offset(3), DropCause::Size).await;
+
+        set_disk_full(&node, true);
+        replay_letter(&node, 1).await;
+        if rejected {
+            assert_eq!(take_and(&node, Outcome::Reject).await.offset, Offset(1));
+        }
+        assert!(node.broker.queues.propose_trim(&shard, Offset(0), by_size, node.clock.wall()));
+        sleep(LONGER).await;
+        let found = (log_start(&node, &topic(), 0), summary(&node).await.dropped);
+        assert_eq!(found, (1, u64::from(save_fails)), "save fails: {save_fails}, rejected: {rejected}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_trim_passes_a_replayed_record_when_its_group_has_no_room_for_dead_letters() {
+    let node = node_with_manual_disk(&["replayed"]).await;
     take_and(&node, Outcome::Reject).await;
     until_letters(&node.broker, 1).await;
-    let shard = node.broker.shard(node.broker.routes().topics[&topic()].partitions[0].shard).unwrap();
-    let by_size = node.broker.save_dead_letters(&shard, Offset(3), DropCause::Size).await;
     assert_eq!(replay(&node, ReplayTo::Group).await.0, 1);
-    assert!(node.broker.queues.propose_trim(&shard, Offset(0), by_size, node.clock.wall()));
-    sleep(LONGER).await;
-    assert_eq!((log_start(&node, &topic(), 0), summary(&node).await.dropped), (1, 0));
+    assert_eq!(offsets(&take(&node.broker, 1).await), [0]);
+    append(&node, &vec![Vec::new(); DEAD_MAX]).await;
+    set_disk_full(&node, true);
+    let mut rejected = 0;
+    while rejected < DEAD_MAX {
+        let deliveries = take(&node.broker, 500).await;
+        rejected += deliveries.len();
+        let rejections = deliveries.iter().map(|delivery| says(delivery, Outcome::Reject)).collect();
+        let failures = node.broker.settle(&context(), &group(), rejections).await.unwrap();
+        assert!(failures.iter().all(Option::is_none));
+    }
+    let trim = Trim { topic: topic(), partition: PartitionId(0), before: Some(Offset(1)) };
+    assert!(node.broker.trim(&context(), vec![trim]).await.unwrap().is_empty());
+    assert_eq!((log_start(&node, &topic(), 0), dropped_metric(&node, "trim")), (1, 1));
 }
 
 #[tokio::test(start_paused = true)]
