@@ -4,14 +4,13 @@ use flotilla_proto::v1::TopicConfig;
 use flotilla_tests::binaries;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::{self, Ended, run};
+use flotilla_tests::wait;
 use flotilla_tests::wire::Wire;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 const TOPIC: &str = "orders";
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
-const LIMIT: Duration = Duration::from_secs(20);
 
 fn spans<'a>(trace: &'a Value, name: &str) -> Vec<&'a Value> {
     let all = trace["spans"].as_array().expect("a list");
@@ -24,15 +23,11 @@ fn services(spans: &[&Value]) -> BTreeSet<String> {
 
 /// Spans come a moment after the answer: those of a follower that is later than the quorum, and the delivery's.
 async fn until(cluster: &Cluster, arguments: &[&str], holds: impl Fn(&Ended) -> bool) -> Ended {
-    const LOOK: Duration = Duration::from_millis(100);
-    for _ in 0..LIMIT.as_millis() / LOOK.as_millis() {
+    wait::until("the expected trace", async || {
         let ended = run(cluster, arguments, "");
-        if holds(&ended) {
-            return ended;
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-    panic!("not within {LIMIT:?}: {:?}", run(cluster, arguments, ""));
+        if holds(&ended) { Ok(ended) } else { Err(format!("{ended:?}")) }
+    })
+    .await
 }
 
 /// Every hop of a produce on a cluster of three.
