@@ -243,3 +243,6 @@ async fn once_compared(clock: Arc<ClusterClock>, task: impl Future<Output = ()>)
     clock.compared().await;
     task.await;
 }
+
+#[cfg(test)]
+mod tests;

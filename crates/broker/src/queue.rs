@@ -49,6 +49,8 @@ pub use request::{Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, 
 pub use stats::{Depth, PartitionStats, QueueSummary};
 pub use warnings::Warning;
 
+#[cfg(test)]
+pub(crate) use call::Call;
 pub(crate) use call::{Answer, PeerCall};
 pub(crate) use letters::LETTERS_GROUP;
 

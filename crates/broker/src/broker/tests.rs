@@ -1,0 +1,3 @@
+//! Tests that cover every request between nodes.
+
+mod wire;
