@@ -273,7 +273,10 @@ async fn a_size_limit_stops_at_a_record_that_was_replayed_after_its_save() {
         set_disk_full(&node, true);
         replay_letter(&node, 1).await;
         if rejected {
-            assert_eq!(take_and(&node, Outcome::Reject).await.offset, Offset(1));
+            let replayed =
+                async || take(&node.broker, 2).await.into_iter().find(|taken| taken.offset.get() == 1);
+            let delivery = until("the replayed record", replayed).await;
+            assert_eq!(settle(&node.broker, says(&delivery, Outcome::Reject)).await, None);
         }
         assert!(node.broker.queues.propose_trim(&shard, Offset(0), by_size, node.clock.wall()));
         sleep(LONGER).await;
