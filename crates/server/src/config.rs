@@ -5,6 +5,7 @@
 
 mod check;
 mod file;
+mod layers;
 mod sources;
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,7 @@
 //! Where settings come from, and in which order they win.
 
 use super::file::{Given, read};
+use super::layers::{Layer, merge};
 use super::{Config, InitialNode, InvalidConfig};
 use flotilla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,53 +73,65 @@ pub fn load(
 ) -> Result<Config, LoadError> {
     let environment: Vec<(String, String)> = environment.into_iter().collect();
     let home = environment.iter().find(|(name, _)| name == "HOME").map(|(_, home)| home.clone());
+    let file = file.map(read).transpose().map_err(LoadError::Read)?.unwrap_or_default();
+    let layers = vec![
+        Layer::defaults(default_values()),
+        layer(file)?,
+        layer(variables(environment).0)?,
+        layer(options(overrides))?,
+    ];
+    let mut explicit = merge(layers).map_err(LoadError::Read)?.explicit;
+    // Values are checked only after merging, so an invalid value that is overridden is not an error.
+    for key in WORDS {
+        if let Some(word) = explicit.get_mut(key) {
+            word.value = lowercase(&word.value);
+        }
+    }
+    for key in PATHS {
+        if let Some(path) = explicit.get_mut(key) {
+            path.value =
+                whole_path(&path.value, home.as_deref()).map_err(|why| LoadError::Read(path.refused(why)))?;
+        }
+    }
+    let mut config = deserialize(explicit.values().cloned()).map_err(|error| {
+        // The error does not identify the setting, so each one is deserialized alone.
+        let alone = |given: &Given| deserialize([given.clone()]).err().map(|why| given.refused(why));
+        LoadError::Read(explicit.values().find_map(alone).unwrap_or(error))
+    })?;
+    if let Some(directory) = overrides.data_dir.as_deref().filter(|directory| directory.to_str().is_none()) {
+        directory.clone_into(&mut config.data_dir);
+    }
+    config.places = explicit.into_iter().map(|(key, given)| (key, given.place)).collect();
+    Ok(config)
+}
+
+/// Rejects unknown keys and converts each value to the type of its setting.
+fn layer(mut settings: Vec<Given>) -> Result<Layer, LoadError> {
     let defaults = table(&Config::default());
-    let mut given = file.map(read).transpose().map_err(LoadError::Read)?.unwrap_or_default();
-    given.extend(variables(environment).0);
+    for setting in &mut settings {
+        let default = at(&defaults, &setting.key).filter(|default| !default.is_table());
+        let Some(default) = default else { return Err(LoadError::Read(unknown(setting, &defaults))) };
+        setting.value = fitted(setting.value.clone(), default);
+    }
+    Ok(Layer::new(settings))
+}
+
+/// The settings of the command line. `--data-dir` overrides `--set`.
+fn options(overrides: &Overrides) -> Vec<Given> {
     let option = |key: &str, value: &str, place: &str| Given {
         key: key.to_owned(),
         value: Value::String(value.to_owned()),
         place: place.to_owned(),
     };
-    given.extend(overrides.set.iter().map(|(key, value)| option(key, value, "--set")));
-    let directory = overrides.data_dir.as_deref();
-    given.extend(directory.and_then(Path::to_str).map(|text| option("data_dir", text, "--data-dir")));
+    let set = overrides.set.iter().map(|(key, value)| option(key, value, "--set"));
+    let directory = overrides.data_dir.as_deref().and_then(Path::to_str);
+    set.chain(directory.map(|text| option("data_dir", text, "--data-dir"))).collect()
+}
 
-    let mut last: BTreeMap<String, Given> = BTreeMap::new();
-    for mut setting in given {
-        let default = at(&defaults, &setting.key).filter(|default| !default.is_table());
-        let Some(default) = default else { return Err(LoadError::Read(unknown(&setting, &defaults))) };
-        setting.value = fitted(setting.value, default);
-        last.insert(setting.key.clone(), setting);
-    }
-    for key in WORDS {
-        if let Some(word) = last.get_mut(key) {
-            word.value = lowercase(&word.value);
-        }
-    }
-    for key in PATHS {
-        if let Some(path) = last.get_mut(key) {
-            path.value =
-                whole_path(&path.value, home.as_deref()).map_err(|why| LoadError::Read(path.refused(why)))?;
-        }
-    }
-    let with = |settings: &mut Table, given: &Given| put(settings, &given.key, given.value.clone());
-    let mut settings = defaults.clone();
-    last.values().for_each(|given| with(&mut settings, given));
-    let mut config: Config = settings.try_into().map_err(|error| {
-        // The library does not name the setting: each is tried alone, to find the one that it refuses.
-        let reason = last.values().find_map(|given| {
-            let mut settings = defaults.clone();
-            with(&mut settings, given);
-            settings.try_into::<Config>().err().map(|error| given.refused(error.message()))
-        });
-        LoadError::Read(reason.unwrap_or_else(|| error.message().to_owned()))
-    })?;
-    if let Some(directory) = directory.filter(|directory| directory.to_str().is_none()) {
-        directory.clone_into(&mut config.data_dir);
-    }
-    config.places = last.into_iter().map(|(key, given)| (key, given.place)).collect();
-    Ok(config)
+/// Applies `settings` to the defaults.
+fn deserialize(settings: impl IntoIterator<Item = Given>) -> Result<Config, String> {
+    let merged = merge(vec![Layer::defaults(default_values()), Layer::new(settings)])?;
+    merged.table.try_into::<Config>().map_err(|error| error.message().to_owned())
 }
 
 /// The value as the setting's kind, where there is no doubt what is meant: `"1_000"` for a number, 500 for a size, blanks
@@ -250,8 +263,13 @@ fn is_of_a_service(rest: &str) -> bool {
 
 /// Every key there is, dotted: `limits.connections`.
 pub fn keys() -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    collect("", &table(&Config::default()), &mut found);
+    default_values().into_keys().collect()
+}
+
+/// The default of every setting, by dotted key.
+fn default_values() -> BTreeMap<String, Value> {
+    let mut found = BTreeMap::new();
+    collect("", table(&Config::default()), &mut found);
     found
 }
 
@@ -274,25 +292,11 @@ fn at<'v>(settings: &'v Table, key: &str) -> Option<&'v Value> {
     }
 }
 
-/// Sets a key that is there.
-fn put(settings: &mut Table, key: &str, value: Value) {
-    match key.split_once('.') {
-        Some((table, rest)) => {
-            if let Some(Value::Table(table)) = settings.get_mut(table) {
-                put(table, rest, value);
-            }
-        }
-        None => drop(settings.insert(key.to_owned(), value)),
-    }
-}
-
-fn collect(prefix: &str, table: &Table, found: &mut BTreeSet<String>) {
+fn collect(prefix: &str, table: Table, found: &mut BTreeMap<String, Value>) {
     for (key, value) in table {
         match value {
             Value::Table(inner) => collect(&format!("{prefix}{key}."), inner, found),
-            _ => {
-                found.insert(format!("{prefix}{key}"));
-            }
+            value => drop(found.insert(format!("{prefix}{key}"), value)),
         }
     }
 }

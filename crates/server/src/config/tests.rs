@@ -222,6 +222,106 @@ fn errors_name_the_line_the_value_and_what_to_do() {
     );
 }
 
+/// Pairs of a key or variable and its value.
+type Pairs<'a> = &'a [(&'a str, &'a str)];
+
+/// Loads all three sources. In an error, the path of the file is replaced with `FILE`.
+fn layered(text: &str, environment: Pairs<'_>, set: Pairs<'_>) -> Result<Config, String> {
+    let file = written(text);
+    let overrides = Overrides { set: env(set), ..Overrides::default() };
+    load(Some(file.path()), env(environment), &overrides)
+        .map_err(|error| error.to_string().replace(&file.path().display().to_string(), "FILE"))
+}
+
+#[test]
+fn merging_replaces_one_setting_and_preserves_its_value() {
+    // The file, the environment, `--set`, and an equivalent file.
+    let cases: &[(&str, Pairs<'_>, Pairs<'_>, &str)] = &[
+        // Tables are merged by key, and an empty one changes nothing.
+        (
+            "[limits]\nconnections = 5",
+            &[("FLOTILLA_LIMITS__DEADLINE", "7s")],
+            &[("limits.streams_per_connection", "9")],
+            "[limits]\nconnections = 5\ndeadline = '7s'\nstreams_per_connection = 9",
+        ),
+        ("[limits]\n[telemetry.traces]", &[], &[], ""),
+        ("initial_nodes = []", &[], &[], ""),
+        ("'limits.connections' = 5", &[], &[], "[limits]\nconnections = 5"),
+        ("rack = 2020-01-02", &[], &[], "rack = '2020-01-02'"),
+        ("", &[], &[("rack", "a"), ("rack", "b"), ("rack", "c")], "rack = 'c'"),
+        // An invalid value is not an error if it is overridden.
+        ("node_id = 'one'", &[("FLOTILLA_NODE_ID", "1")], &[], "node_id = 1"),
+        ("rack = { a = 1 }", &[], &[("rack", "b")], "rack = 'b'"),
+        ("data_dir = '$HOME'", &[], &[("data_dir", "/data")], "data_dir = '/data'"),
+    ];
+    for &(text, environment, set, equivalent) in cases {
+        let expected = toml::from_str::<Config>(equivalent).unwrap().to_toml();
+        assert_eq!(layered(text, environment, set).unwrap().to_toml(), expected, "{text} {set:?}");
+    }
+    for rack in ["Zone.A[0]", "007", "true", "1.10", "a\"b'c\\d", "a\r\nb\0c", "'''\"\"\"", "Zürich", ""] {
+        assert_eq!(layered("", &[], &[("rack", rack)]).unwrap().rack, rack);
+    }
+    let largest = layered("[limits]\nconnections = 4294967295", &[], &[]).unwrap();
+    assert_eq!(largest.limits.connections, u32::MAX);
+}
+
+#[test]
+fn merging_accepts_no_additional_keys_or_values() {
+    let cases: &[(&str, Pairs<'_>, &str)] = &[
+        // Keys are case-sensitive, and are not path expressions.
+        ("", &[("RACK", "a")], "--set: RACK is not a setting; did you mean rack?"),
+        ("", &[("initial_nodes[0].peer", "a:1")], "--set: initial_nodes[0].peer is not a setting"),
+        ("", &[("rack.a", "b")], "--set: rack.a is not a setting"),
+        ("", &[("", "b")], "--set:  is not a setting"),
+        ("'rack[-9]' = 1", &[], "FILE:1: rack[-9] is not a setting"),
+        ("[colour]", &[], "FILE:1: colour is not a setting"),
+        ("", &[("limits", "5")], "--set: limits is a table, not a setting"),
+        // Values are not rounded, truncated or converted.
+        ("limits.connections = 10.5", &[], "FILE:1: limits.connections is 10.5: invalid type: floating"),
+        ("limits.connections = true", &[], "FILE:1: limits.connections is true: invalid type: boolean"),
+        ("limits.connections = -1", &[], "FILE:1: limits.connections is -1: invalid value: integer"),
+        ("limits.connections = 4294967296", &[], "FILE:1: limits.connections is 4294967296: invalid value"),
+        ("limits.connections = 2020-01-02", &[], "FILE:1: limits.connections is 2020-01-02: invalid type"),
+        ("listen.insecure = 1", &[], "FILE:1: listen.insecure is 1: invalid type: integer"),
+        ("", &[("listen.insecure", "on")], "--set: listen.insecure is \"on\": invalid type: string"),
+        ("log.format = 'xml'", &[], "FILE:1: log.format is \"xml\": unknown variant `xml`, expected"),
+        // Tables and arrays keep their origin and order.
+        ("\nrack = {}", &[], "FILE:2: rack is {}: invalid type: map"),
+        ("rack = { a = 1, b = 2, c = 3 }", &[], "FILE:1: rack is { a = 1, b = 2, c = 3 }: invalid type: map"),
+        ("rack = ['b', 'a']", &[], "FILE:1: rack is [\"b\", \"a\"]: invalid type: sequence"),
+        (
+            "initial_nodes = [{ Peer = 1 }]",
+            &[],
+            "FILE:1: initial_nodes is [{ Peer = 1 }]: unknown field `Peer`",
+        ),
+        // The first unknown key is reported, or else the first invalid value in key order.
+        ("node_id = 'x'", &[("zone", "1"), ("area", "1")], "--set: zone is not a setting"),
+        ("rack = []\nnode_id = []\ncluster_id = []", &[], "FILE:3: cluster_id is []: "),
+    ];
+    for &(text, set, expected) in cases {
+        let error = layered(text, &[], set).unwrap_err();
+        assert!(error.starts_with(&format!("configuration: {expected}")), "{expected}\n{error}");
+    }
+}
+
+#[test]
+fn each_setting_has_the_origin_of_its_effective_value() {
+    let file = written("node_id = 1\nrack = 'a'\ninitial_nodes = []\n[limits]\nconnections = 5");
+    let set = env(&[("rack", "c"), ("data_dir", "/a")]);
+    let overrides = Overrides { set, data_dir: Some(PathBuf::from("/b")) };
+    let variables = env(&[("FLOTILLA_NODE_ID", "2"), ("FLOTILLA_RACK", "b")]);
+    let config = load(Some(file.path()), variables, &overrides).unwrap();
+    let line = |number: u32| format!("{}:{number}", file.path().display());
+    let expected = env(&[
+        ("data_dir", "--data-dir"),
+        ("initial_nodes", line(3).as_str()),
+        ("limits.connections", line(5).as_str()),
+        ("node_id", "FLOTILLA_NODE_ID"),
+        ("rack", "--set"),
+    ]);
+    assert_eq!(config.places.into_iter().collect::<Vec<_>>(), expected);
+}
+
 #[test]
 fn a_file_that_is_none_is_named() {
     let directory = tempfile::tempdir().unwrap();
