@@ -2,7 +2,6 @@
 
 use crate::files::{Pem, Unusable};
 use crate::settings::provider;
-use crate::subject;
 use crate::trouble::of_certificate;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -15,7 +14,9 @@ use rustls::{
     SignatureScheme,
 };
 use std::sync::Arc;
-use std::time::Duration;
+use x509_parser::certificate::{X509Certificate, X509CertificateParser};
+use x509_parser::nom::Parser as _;
+use x509_parser::oid_registry::OID_X509_EXT_EXTENDED_KEY_USAGE;
 
 /// A certificate and its key, which have to belong together.
 pub(crate) fn pair(certificate: &Pem<'_>, key: &Pem<'_>) -> Result<CertifiedKey, Unusable> {
@@ -42,15 +43,26 @@ pub(crate) fn expires(own: &CertifiedKey) -> u64 {
     own.cert.first().map_or(u64::MAX, end_of)
 }
 
-/// When a certificate expires, in seconds since 1970: the library says it of one that is looked at too late.
+/// When a certificate expires, in seconds since 1970. `u64::MAX` if its validity period is malformed, which the
+/// handshake reports as a separate error.
 pub(crate) fn end_of(certificate: &CertificateDer<'_>) -> u64 {
-    let too_late = UnixTime::since_unix_epoch(Duration::from_secs(u64::MAX));
-    match for_servers(certificate, &[], &RootCertStore::empty(), too_late) {
-        Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-            not_after.as_secs()
-        }
-        _ => u64::MAX,
-    }
+    parse(certificate)
+        .filter(|parsed| parsed.validity().not_before <= parsed.validity().not_after)
+        .and_then(|parsed| u64::try_from(parsed.validity().not_after.timestamp()).ok())
+        .unwrap_or(u64::MAX)
+}
+
+/// Whether a certificate has the extended key usage extension.
+pub(crate) fn has_extended_key_usage(certificate: &[u8]) -> bool {
+    parse(certificate).is_some_and(|parsed| {
+        parsed.extensions().iter().any(|extension| extension.oid == OID_X509_EXT_EXTENDED_KEY_USAGE)
+    })
+}
+
+/// Parses a certificate without decoding the values of its extensions, most of which rustls ignores too.
+pub(crate) fn parse(certificate: &[u8]) -> Option<X509Certificate<'_>> {
+    let mut parser = X509CertificateParser::new().with_deep_parse_extensions(false);
+    parser.parse(certificate).ok().map(|(_, parsed)| parsed)
 }
 
 /// Whether a server may use a certificate, whatever its name.
@@ -98,7 +110,7 @@ impl ClientCertVerifier for OfNodes {
     ) -> Result<ClientCertVerified, rustls::Error> {
         for_servers(end_entity, intermediates, &self.roots, now)?;
         // One that names no use may be used for all, and many clients have such a one.
-        if !subject::names_uses(end_entity) {
+        if !has_extended_key_usage(end_entity) {
             let required = ExtendedKeyPurpose::ServerAuth;
             return Err(CertificateError::InvalidPurposeContext { required, presented: Vec::new() }.into());
         }
