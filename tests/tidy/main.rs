@@ -6,6 +6,7 @@
 mod architecture;
 mod circles;
 mod configuration;
+mod dependencies;
 mod deploy;
 mod elapsed;
 mod headers;
@@ -46,6 +47,16 @@ fn no_test_asserts_an_upper_bound_on_real_time() {
 #[test]
 fn heavy_dependencies_have_one_owner() {
     holds(owners::check);
+}
+
+#[test]
+fn shipped_code_uses_the_fixed_stack() {
+    holds(dependencies::check_stack);
+}
+
+#[test]
+fn no_dependency_is_unused() {
+    holds(dependencies::check_unused);
 }
 
 #[test]

@@ -12,6 +12,8 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("rustls", &["tls"]),
     ("tokio-rustls", &["tls"]),
     ("rcgen", &["tls"]),
+    ("x509-parser", &["tls"]),
+    ("config", &["server"]),
     ("clap", &["server", "cli"]),
     ("axum", &["server"]),
     ("tokio", &["otlp", "tls", "web", "store", "raft", "broker", "server", "client", "cli"]),
