@@ -151,6 +151,10 @@ fn fitted(value: Value, default: &Value) -> Value {
             Ok(number) => Value::Float(number),
             Err(_) => Value::String(text),
         },
+        (Value::Boolean(_), Value::String(text)) => match text.trim().to_lowercase().parse() {
+            Ok(flag) => Value::Boolean(flag),
+            Err(_) => Value::String(text),
+        },
         (Value::String(_), Value::String(text)) => Value::String(text.trim().to_owned()),
         (Value::String(_), Value::Integer(number)) => Value::String(number.to_string()),
         (Value::String(_), Value::Boolean(word)) => Value::String(word.to_string()),

@@ -305,6 +305,16 @@ fn merging_accepts_no_additional_keys_or_values() {
 }
 
 #[test]
+fn a_boolean_can_be_set_in_the_environment_and_on_the_command_line() {
+    for (text, expected) in [("true", true), (" True ", true), ("false", false)] {
+        let file = format!("listen.insecure = {}", !expected);
+        let variable = layered(&file, &[("FLOTILLA_LISTEN__INSECURE", text)], &[]).unwrap();
+        let option = layered(&file, &[], &[("listen.insecure", text)]).unwrap();
+        assert_eq!((variable.listen.insecure, option.listen.insecure), (expected, expected), "{text}");
+    }
+}
+
+#[test]
 fn each_setting_has_the_origin_of_its_effective_value() {
     let file = written("node_id = 1\nrack = 'a'\ninitial_nodes = []\n[limits]\nconnections = 5");
     let set = env(&[("rack", "c"), ("data_dir", "/a")]);
