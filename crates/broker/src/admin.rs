@@ -1,10 +1,9 @@
 //! Topics: make, describe, change, delete, trim; tokens, access rules and quotas. Any node answers; the controller's
 //! leader decides.
 
-mod access;
-mod ask;
-mod clocks;
-mod controller;
+pub(crate) mod access;
+pub(crate) mod clocks;
+pub(crate) mod controller;
 mod error;
 pub(crate) mod log_time;
 mod mask;
@@ -12,6 +11,7 @@ pub mod partitions;
 pub(crate) mod placement;
 pub(crate) mod reports;
 mod request;
+mod routing;
 mod upgrade;
 mod validate;
 mod wire;
@@ -22,12 +22,15 @@ pub use log_time::LogTimeReset;
 pub use request::{CreateTopic, ListTopics, Topic, TopicPage, Trim, TrimFailed, UpdateTopic};
 pub use upgrade::{FeatureUpdate, Features, UpgradeState};
 
-pub(crate) use wire::{Answer, Call};
-
 use crate::context::Context;
 use crate::core::Core;
+use crate::forward::{Component, Handler, RequestError};
 use crate::metrics;
 use crate::routes::{Routes, TopicRoute};
+use controller::{
+    AllocateProducerIds, CreateTopicRequest, DeleteTopic, GetVersion, TopicResponse, TrimPartition,
+    UpdateTopicRequest,
+};
 use flotilla_types::error::Describe;
 use flotilla_types::{LogIndex, Offset, Operation, ProducerEpoch, ProducerId, Resource, TopicId, TopicName};
 use std::ops::Deref;
@@ -45,6 +48,25 @@ const PAGE_MAX: u32 = 1000;
 const FRESH_WAIT: Duration = Duration::from_secs(2);
 /// Pause before a node that has just started asks the controller again.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+
+/// The requests between nodes that this component handles.
+pub(crate) const HANDLERS: &[Handler<Admin>] = &[
+    Handler::of::<CreateTopicRequest>(),
+    Handler::of::<UpdateTopicRequest>(),
+    Handler::of::<DeleteTopic>(),
+    Handler::of::<TrimPartition>(),
+    Handler::of::<AllocateProducerIds>(),
+    Handler::of::<GetVersion>(),
+    Handler::of::<controller::RegisterNode>(),
+    Handler::of::<controller::TransferLeadership>(),
+    Handler::of::<controller::PreferLeader>(),
+    Handler::of::<reports::GetReport>(),
+    Handler::of::<access::Change>(),
+    Handler::of::<access::AwaitVersion>(),
+    Handler::of::<FeatureUpdate>(),
+    Handler::of::<clocks::ReadClock>(),
+    Handler::of::<log_time::ResetLogTime>(),
+];
 
 /// Topics, partitions and their leaders, as administrators ask about them and change them.
 pub(crate) struct Admin {
@@ -75,7 +97,7 @@ impl Admin {
         validate::create(&create)?;
         // The same for every try of this call, so that a lost answer cannot turn into ALREADY_EXISTS.
         let request = (u128::from(self.random.bits()) << 64) | u128::from(self.random.bits()) | 1;
-        let (topic, _) = self.ask_topic(Call::create(&create, request)).await?;
+        let topic = self.call(CreateTopicRequest::new(&create, request)).await?.topic;
         if !create.validate_only {
             tracing::info!(topic = %topic.name, id = %topic.id.to_wire(), partitions = topic.partition_count,
                 replicas = topic.replication_factor, client = %context.client, "topic created");
@@ -126,7 +148,7 @@ impl Admin {
 
     async fn try_update(&self, context: &Context, update: UpdateTopic) -> Result<Topic, Error> {
         mask::check(&update.fields)?;
-        let (topic, version) = self.ask_topic(Call::update(&update)).await?;
+        let TopicResponse { topic, version } = self.call(UpdateTopicRequest::new(&update)).await?;
         if !update.validate_only {
             tracing::info!(topic = %topic.name, client = %context.client, "topic updated");
             self.await_version(version, self.config.create_wait).await;
@@ -155,11 +177,9 @@ impl Admin {
             None if self.freshen().await.is_ok() => Some(find(&self.routes(), name)?.id),
             id => id,
         };
-        let call = Call::DeleteTopic { name: name.clone(), id };
-        if let Answer::Done { version } = self.ask_controller(call).await? {
-            tracing::info!(topic = %name, client = %context.client, "topic deleted");
-            self.await_version(version, self.config.create_wait).await;
-        }
+        let version = self.call(DeleteTopic { name: name.clone(), id }).await?.version;
+        tracing::info!(topic = %name, client = %context.client, "topic deleted");
+        self.await_version(version, self.config.create_wait).await;
         Ok(())
     }
 
@@ -177,40 +197,16 @@ impl Admin {
     }
 
     async fn trim_one(&self, trim: &Trim) -> Result<Offset, Error> {
-        self.serving().map_err(Error::Quarantined)?;
-        let begun = self.clock.monotonic();
-        let mut may_be_applied = false;
-        loop {
-            let routes = self.routes();
-            let (_, placed) = routes
-                .find(&trim.topic, trim.partition, None)
-                .map_err(|error| Error::NotFound { what: "partition", name: error.to_string() })?;
-            let answer = match placed.leader {
-                Some((node, _)) => {
-                    self.ask(node, Call::Trim { shard: placed.shard, before: trim.before }).await
-                }
-                None => Err(Error::NoLeader("a leader election is in progress".to_owned())),
-            };
-            may_be_applied |= matches!(answer, Err(Error::OutcomeUnknown(_)));
-            match answer {
-                Ok(Answer::Trimmed { log_start }) => return Ok(log_start),
-                Ok(other) => {
-                    return Err(Error::OutcomeUnknown(format!(
-                        "unexpected response from the leader: {other:?}"
-                    )));
-                }
-                // A trim repeated is a trim: trying again is always safe.
-                Err(
-                    Error::NoLeader(_)
-                    | Error::NotController(_)
-                    | Error::ControllerAway(_)
-                    | Error::OutcomeUnknown(_),
-                ) if self.clock.monotonic().since(begun) < self.config.forward_timeout => {
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
-                Err(error) if may_be_applied => return Err(error.with_outcome_unknown()),
-                Err(error) => return Err(error),
-            }
+        self.serving().map_err(Error::quarantined)?;
+        let find_shard = || match self.routes().find(&trim.topic, trim.partition, None) {
+            Ok((_, placed)) => Ok(placed.shard),
+            Err(error) => Err(Error::NotFound { what: "partition", name: error.to_string() }),
+        };
+        match self.call(TrimPartition { shard: find_shard()?, before: trim.before }).await {
+            Ok(trimmed) => Ok(trimmed.log_start),
+            // The topic was deleted between two attempts. The lookup by name has the better message.
+            Err(error @ Error::NotFound { .. }) => Err(find_shard().err().unwrap_or(error)),
+            Err(error) => Err(error),
         }
     }
 
@@ -231,44 +227,23 @@ impl Admin {
     pub(crate) async fn next_producer_id(&self) -> Result<ProducerId, Error> {
         let mut block = self.producer_ids.lock().await;
         if block.1 == 0 {
-            match self
-                .counted(self.ask_controller(Call::AllocateProducerIds { count: PRODUCER_ID_BLOCK }).await)?
-            {
-                Answer::ProducerIds { first, count } if count > 0 => *block = (first, count),
-                other => {
-                    return Err(Error::OutcomeUnknown(format!(
-                        "unexpected response from the controller: {other:?}"
-                    )));
-                }
+            let ids = self.counted(self.call(AllocateProducerIds { count: PRODUCER_ID_BLOCK }).await)?;
+            if ids.count == 0 {
+                return Err(Error::outcome_unknown("the controller allocated no producer ids"));
             }
+            *block = (ids.first, ids.count);
         }
         let (id, left) = *block;
         *block = (id.next(), left - 1);
         Ok(id)
     }
 
-    async fn ask_topic(&self, call: Call) -> Result<(Topic, LogIndex), Error> {
-        match self.ask_controller(call).await? {
-            Answer::Topic { topic, version } => Ok((topic, version)),
-            other => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the controller: {other:?}")))
-            }
-        }
-    }
-
     /// Waits until this node knows what the controller knew when it was asked. What it knew before may be
     /// long out of date, after a restart or behind a network partition, without any sign of it.
     pub(crate) async fn freshen(&self) -> Result<(), Error> {
-        self.serving().map_err(Error::Quarantined)?;
-        let asked = tokio::time::timeout(FRESH_WAIT, self.ask_controller(Call::Version)).await;
-        let version = match asked {
-            Ok(Ok(Answer::Version { version })) => version,
-            Ok(Ok(other)) => {
-                return Err(Error::OutcomeUnknown(format!(
-                    "unexpected response from the controller: {other:?}"
-                )));
-            }
-            Ok(Err(error)) => return Err(error),
+        self.serving().map_err(Error::quarantined)?;
+        let version = match tokio::time::timeout(FRESH_WAIT, self.call(GetVersion)).await {
+            Ok(response) => response?.version,
             Err(_) => return Err(Error::ControllerAway(format!("no response within {FRESH_WAIT:?}"))),
         };
         if self.await_version(version, FRESH_WAIT).await {

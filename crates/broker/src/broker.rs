@@ -164,9 +164,10 @@ impl Broker {
         } else {
             Pool::threads(config.pool_threads as usize, config.pool_queue as usize, metrics.clone())
         };
-        let peers = Peers::new(forward, config.forward_timeout, metrics.clone());
         let cluster_clock =
             Arc::new(ClusterClock::new(clock, config.max_clock_skew, info.initial.len() == 1));
+        let peers =
+            Peers::new(info.id, forward, cluster_clock.clone(), config.forward_timeout, metrics.clone());
         let core = Arc::new(Core {
             admission: Admission::new(&config, metrics.clone()),
             disk: Disk::new(config.disk.clone(), metrics.clone()),

@@ -222,8 +222,9 @@ impl Core {
             let replicas = handle.replicas();
             let best = replicas.iter().filter(|r| r.voter && r.node != own).max_by_key(|r| r.matched);
             if let Some(best) = best {
-                let moved = handle.transfer_leadership(best.node).await;
-                tracing::warn!(%shard, to = %best.node, ?moved, "transferring leadership away from an unreadable replica");
+                let error = handle.transfer_leadership(best.node).await.err().map(tracing::field::display);
+                let moved = error.is_none();
+                tracing::warn!(%shard, to = %best.node, moved, error, "transferring leadership away from an unreadable replica");
             }
         });
     }

@@ -1,24 +1,33 @@
-//! Control calls between nodes, as bytes: a version, then JSON. Small and rare, so that what is readable wins.
+//! Requests between nodes. Any node accepts a client's control request and forwards it, one hop, to the node that can
+//! handle it.
 //!
-//! Any node takes an administrator's call; what it cannot do itself it passes on, one hop. What a call says belongs to
-//! the part that answers it; the broker gives each call that arrives to its part.
+//! A request is a type, declared next to its handler (`request`). `retry` has the retry loop for requests to a shard's
+//! leader, `wire` the encoding, and `handler` the lookup on the receiving node.
 
+mod error;
 pub(crate) mod failure;
+mod handler;
+mod request;
+mod retry;
+pub(crate) mod wire;
+
+pub use error::Error;
+
+pub(crate) use error::{PeerError, RequestError};
+pub(crate) use handler::{Decoded, Handler};
+pub(crate) use request::{Component, LeaderRequest, Request, ResultOf, declare_request};
+pub(crate) use retry::{Attempt, Leader, Retry};
+pub(crate) use wire::{Message, Wire};
 
 use crate::context::current;
 use crate::metrics::Metrics;
 use bytes::Bytes;
-use failure::FailureDto;
 use flotilla_types::trace::TraceContext;
-use flotilla_types::{Failure, NodeId, Reason};
+use flotilla_types::{Clock, NodeId};
 use futures::future::BoxFuture;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-
-const VERSION: u8 = 1;
 
 /// How a control call reaches another node. The server implements it; the other side gives what arrives
 /// to [`Broker::answer_forward`](crate::Broker::answer_forward).
@@ -61,29 +70,27 @@ pub enum ForwardError {
     },
 }
 
-/// Why another node did not do what it was asked.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Error {
-    /// The call was not sent. Nothing was done.
-    Unreachable(String),
-    /// The call was sent, and no answer came that can be read.
-    OutcomeUnknown(String),
-    /// What the other node answered.
-    Refused(Box<Failure>),
-}
-
-/// The way to other nodes.
+/// Sends requests to other nodes.
 #[derive(Debug)]
 pub(crate) struct Peers {
+    /// This node.
+    node: NodeId,
     forward: Arc<dyn Forward>,
-    /// Longest time of a call that is not held on purpose.
+    clock: Arc<dyn Clock>,
+    /// Timeout of a request that is not a long poll.
     timeout: Duration,
     metrics: Metrics,
 }
 
 impl Peers {
-    pub fn new(forward: Arc<dyn Forward>, timeout: Duration, metrics: Metrics) -> Self {
-        Self { forward, timeout, metrics }
+    pub fn new(
+        node: NodeId,
+        forward: Arc<dyn Forward>,
+        clock: Arc<dyn Clock>,
+        timeout: Duration,
+        metrics: Metrics,
+    ) -> Self {
+        Self { node, forward, clock, timeout, metrics }
     }
 
     /// The reasons of those nodes that run but stay out of consensus.
@@ -93,72 +100,35 @@ impl Peers {
         nodes.into_iter().zip(reasons).filter_map(|(node, why)| Some((node, why?))).collect()
     }
 
-    /// Asks another node.
-    pub async fn ask<C: Serialize, A: DeserializeOwned>(&self, node: NodeId, call: &C) -> Result<A, Error> {
-        self.ask_within(node, call, self.timeout).await
-    }
-
-    /// The same for calls that may be held on purpose.
-    pub async fn ask_within<C: Serialize, A: DeserializeOwned>(
+    /// Sends a request to another node, once.
+    pub async fn send<R: Request>(
         &self,
         node: NodeId,
-        call: &C,
-        limit: Duration,
-    ) -> Result<A, Error> {
+        request: &R,
+        timeout: Duration,
+    ) -> Result<R::Response, PeerError> {
         self.metrics.forwarded.inc();
-        self.exchange(node, call, limit).await
+        self.exchange(node, request, timeout, timeout).await
     }
 
-    /// The same for a node's own periodic requests, which do not count as forwarded.
-    pub async fn exchange<C: Serialize, A: DeserializeOwned>(
+    /// Like `send`, but not counted as forwarded. `time_left` is the time that the handler may take.
+    pub async fn exchange<R: Request>(
         &self,
         node: NodeId,
-        call: &C,
-        limit: Duration,
-    ) -> Result<A, Error> {
+        request: &R,
+        timeout: Duration,
+        time_left: Duration,
+    ) -> Result<R::Response, PeerError> {
         let trace = current().map(|call| call.context());
-        let sent = self.forward.call(node, encode(call), trace);
-        match tokio::time::timeout(limit, sent).await {
-            Ok(Ok(answer)) => decode_answer(&answer),
-            Ok(Err(error @ ForwardError::Unreachable { .. })) => Err(Error::Unreachable(error.to_string())),
-            Ok(Err(error)) => Err(Error::OutcomeUnknown(error.to_string())),
-            Err(_) => Err(Error::OutcomeUnknown(format!("node {node} did not respond in time"))),
-        }
+        let sent = self.forward.call(node, wire::encode_request(request, time_left), trace);
+        let why = match tokio::time::timeout(timeout, sent).await {
+            Ok(Ok(response)) => return wire::decode_response::<R>(&response),
+            Ok(Err(error @ ForwardError::Unreachable { .. })) => {
+                return Err(PeerError::Unreachable(error.to_string()));
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("node {node} did not respond in time"),
+        };
+        Err(PeerError::Failed(Error::OutcomeUnknown(why)))
     }
-}
-
-/// A call's name: the first word of its JSON. It says which part answers the call.
-pub(crate) fn name(request: &[u8]) -> &str {
-    let word = request.split(|byte| *byte == b'"').nth(1);
-    word.and_then(|word| std::str::from_utf8(word).ok()).unwrap_or_default()
-}
-
-pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
-    let mut out = vec![VERSION];
-    serde_json::to_writer(&mut out, value).expect("these types have string keys only");
-    out.into()
-}
-
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    match bytes.split_first() {
-        Some((&VERSION, json)) => serde_json::from_slice(json).map_err(|error| error.to_string()),
-        Some((version, _)) => Err(format!("version {version} is unknown")),
-        None => Err("it is empty".to_owned()),
-    }
-}
-
-pub(crate) fn encode_answer<A: Serialize>(answer: Result<A, Failure>) -> Bytes {
-    encode(&answer.map_err(|failure| FailureDto::from(&failure)))
-}
-
-pub(crate) fn decode_answer<A: DeserializeOwned>(bytes: &[u8]) -> Result<A, Error> {
-    let answer: Result<A, FailureDto> = decode(bytes)
-        .map_err(|why| Error::OutcomeUnknown(format!("the response cannot be decoded: {why}")))?;
-    answer.map_err(|failure| {
-        let failure = Failure::from(&failure);
-        match failure.reason {
-            Reason::RequestTimedOut if failure.outcome_unknown => Error::OutcomeUnknown(failure.message),
-            _ => Error::Refused(Box::new(failure)),
-        }
-    })
 }

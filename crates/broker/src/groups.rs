@@ -1,32 +1,31 @@
 //! Consumer groups: any node takes a call and forwards it to the leader of the group's coordinator, which
 //! decides by replicated rules and keeps the time.
 //!
-//! Start with `request` (what is asked), then `coordinate` (from a group's name to its coordinator's leader),
+//! Start with `request` (what is asked), then `routing` (from a group's name to its coordinator's leader),
 //! `lead` (what that node does), `heartbeat` (members) and `memory` (what a leader remembers of them).
 //! `watch` is the one task behind all groups of a node: it ends sessions, tells of rebalances and shows
 //! topics to coordinators. A group in which nothing happens costs an entry in a set of deadlines.
 
-mod blockers;
-mod call;
-mod commit;
-mod coordinate;
-mod delete;
-mod describe;
-mod ends;
+pub(crate) mod blockers;
+pub(crate) mod commit;
+pub(crate) mod delete;
+pub(crate) mod describe;
+pub(crate) mod ends;
 mod error;
-mod explain;
-mod heartbeat;
+pub(crate) mod explain;
+pub(crate) mod heartbeat;
 mod housekeeping;
-mod lag;
+pub(crate) mod lag;
 mod lead;
-mod list;
+pub(crate) mod list;
 mod memory;
-mod names;
+pub(crate) mod names;
 mod offsets;
 mod pattern;
 mod peers;
 mod report;
 mod request;
+mod routing;
 mod seek;
 mod spans;
 mod start;
@@ -43,15 +42,14 @@ pub use request::{
     OffsetCommit, PartitionFailure, Position, Seek, SeekTo, Seeked, Subscription, UpdateGroup,
 };
 
-pub(crate) use call::{Answer, Call};
 pub(crate) use list::Filter;
 pub(crate) use names::NAME_CHECK_MAX;
 pub(crate) use pattern::prefix as prefix_of;
-pub(crate) use peers::{PeerAnswer, PeerCall};
 pub(crate) use timers::Timers;
 
 use crate::core::Core;
 use crate::fetch::Reader;
+use crate::forward::Handler;
 use ends::Watermarks;
 use heartbeat::{Connections, Disconnected};
 use lag::Times;
@@ -68,6 +66,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 use tokio::sync::Notify;
+
+/// The requests between nodes that this component handles.
+pub(crate) const HANDLERS: &[Handler<GroupCoordinator>] = &[
+    Handler::of::<Heartbeat>(),
+    Handler::of::<heartbeat::Disconnected>(),
+    Handler::of::<CommitOffsets>(),
+    Handler::of::<FetchOffsets>(),
+    Handler::of::<DeleteOffsets>(),
+    Handler::of::<Seek>(),
+    Handler::of::<UpdateGroup>(),
+    Handler::of::<commit::EndTransaction>(),
+    Handler::of::<delete::DeleteGroup>(),
+    Handler::of::<describe::GetGroup>(),
+    Handler::of::<explain::ExplainGroup>(),
+    Handler::of::<list::ListShard>(),
+    Handler::of::<ends::GetEnds>(),
+    Handler::of::<lag::GetAppendTimes>(),
+    Handler::of::<blockers::GetBlockers>(),
+    Handler::of::<names::FindQueueGroup>(),
+];
 
 /// Leads the groups whose coordinators this node leads, and passes calls about others on.
 pub(crate) struct GroupCoordinator {

@@ -2,10 +2,12 @@
 
 mod balance;
 
+use crate::admin::Admin;
+use crate::admin::controller::TransferLeadership;
 use crate::admin::placement::{self, Candidate};
 use crate::admin::reports::NodeReport;
-use crate::admin::{Admin, Call};
 use crate::disk::DiskState;
+use crate::forward::Component;
 use crate::routes::PartitionRoute;
 use balance::{Led, NodeView};
 use flotilla_machine::controller::Command;
@@ -131,7 +133,7 @@ async fn balance(admin: &Admin, now: Monotonic, online_since: &BTreeMap<NodeId, 
         })
         .collect();
     for (shard, from, to) in balance::moves(&led, &views, admin.config.balance_moves as usize) {
-        let moved = admin.ask(from, Call::Transfer { shard, to: Some(to) }).await;
+        let moved = admin.send(from, TransferLeadership { shard, to: Some(to) }).await;
         let shard = shard.get();
         match moved {
             Ok(_) => {

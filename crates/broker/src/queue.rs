@@ -6,33 +6,33 @@
 //! out again after a short grace.
 //!
 //! Start with `partition`, one group in one partition, then `hand_out` and `settle`. Workers reach leaders by a stream
-//! (`receive`) or by way of any node (`pull`, `call`). `dead_letter` stores what failed for good; `letters` lists it and
+//! (`receive`) or by way of any node (`pull`, `routing`). `dead_letter` stores what failed for good; `letters` lists it and
 //! `replay` sends it again or purges it. `keep` does what time brings, and `retention` protects unsettled records.
 
-mod append_once;
-mod call;
+pub(crate) mod append_once;
 mod dead_letter;
 mod delivery_id;
 mod error;
-mod groups;
+pub(crate) mod groups;
 mod hand_out;
 mod history;
 mod keep;
 mod letter;
-mod letters;
-mod list;
+pub(crate) mod letters;
+pub(crate) mod list;
 mod outbox;
 mod partition;
-mod pull;
+pub(crate) mod pull;
 mod receive;
 mod recent;
 mod release;
 mod repartition;
-mod replay;
+pub(crate) mod replay;
 mod request;
 mod retention;
-mod settle;
-mod stats;
+mod routing;
+pub(crate) mod settle;
+pub(crate) mod stats;
 mod table;
 mod warnings;
 mod watch;
@@ -49,16 +49,14 @@ pub use request::{Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, 
 pub use stats::{Depth, PartitionStats, QueueSummary};
 pub use warnings::Warning;
 
-#[cfg(test)]
-pub(crate) use call::Call;
-pub(crate) use call::{Answer, PeerCall};
 pub(crate) use letters::LETTERS_GROUP;
 
 use crate::admin::Admin;
-use crate::context::Context;
 use crate::core::Core;
 use crate::fetch::Reader;
-use crate::groups::{Call as GroupCall, GroupCoordinator, NAME_CHECK_MAX};
+use crate::forward::{Component, Handler, RequestError};
+use crate::groups::describe::GetGroup;
+use crate::groups::{GroupCoordinator, NAME_CHECK_MAX};
 use flotilla_machine::queue::{Command, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_types::{GroupId, ShardId};
@@ -72,6 +70,23 @@ use tokio::sync::Notify;
 
 /// A group in a partition.
 type Key = (ShardId, GroupId);
+
+/// The requests between nodes that this component handles.
+pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
+    Handler::of::<pull::Take>(),
+    Handler::of::<pull::Wait>(),
+    Handler::of::<settle::Settle>(),
+    Handler::of::<stats::GetStats>(),
+    Handler::of::<list::ListQueues>(),
+    Handler::of::<groups::Configure>(),
+    Handler::of::<groups::GetPolicy>(),
+    Handler::of::<groups::DeleteQueue>(),
+    Handler::of::<append_once::AppendOnce>(),
+    Handler::of::<append_once::ReadRecords>(),
+    Handler::of::<letters::GetLetters>(),
+    Handler::of::<replay::Finish>(),
+    Handler::of::<replay::Reopen>(),
+];
 
 /// Serves queue groups in the partitions that this node leads, and passes calls about other partitions on.
 pub(crate) struct QueueManager {
@@ -197,9 +212,8 @@ impl QueueManager {
 
     /// Refuses the name of a consumer group for a new queue group.
     async fn check_name(&self, group: &GroupId) -> Result<(), Error> {
-        let (context, get) = (Context::internal(), GroupCall::Get { group: group.clone() });
-        let asked = self.groups.ask_coordinator(&context, group, get);
-        match tokio::time::timeout(NAME_CHECK_MAX, asked).await {
+        let get = self.groups.call(GetGroup { group: group.clone() });
+        match tokio::time::timeout(NAME_CHECK_MAX, get).await {
             Ok(Ok(_)) => Err(Error::OtherType(group.clone())),
             Ok(Err(_)) | Err(_) => Ok(()),
         }
@@ -266,10 +280,10 @@ impl QueueManager {
                 outcome => Ok(outcome),
             },
             Ok(Ok(other)) => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the partition: {other:?}")))
+                Err(Error::outcome_unknown(format!("unexpected response from the partition: {other:?}")))
             }
             Ok(Err(error)) => Err(partition::refused(error)),
-            Err(_) => Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
+            Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
         }
     }
 }

@@ -3,12 +3,14 @@
 //! What intent names is started. What it once named and no longer does is removed. What it never heard of
 //! is reported and left alone: a controller that forgot must not take the data with it.
 
+use crate::admin::Admin;
+use crate::admin::controller::RegisterNode;
 use crate::admin::reports::NodeReport;
-use crate::admin::{Admin, Call};
 use crate::core::Core;
+use crate::forward::Component;
 use crate::groups;
 use crate::tail::Tail;
-use flotilla_machine::controller::{Controller, ShardFate};
+use flotilla_machine::controller::{Controller, NodeSpec, ShardFate};
 use flotilla_machine::partitions::Settings;
 use flotilla_machine::{Command, Kind};
 use flotilla_raft::{Host, Leadership, ReplicaStatus, Shard};
@@ -16,6 +18,7 @@ use flotilla_types::{Monotonic, NodeId, ShardId};
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -138,9 +141,9 @@ impl Reconciler {
         let mut known = self.orphans.lock();
         if *known != orphans {
             if !orphans.is_empty() {
-                let first = &orphans[..orphans.len().min(ORPHANS_LOGGED)];
+                let first = comma_separated(orphans.iter().take(ORPHANS_LOGGED));
                 let count = orphans.len();
-                tracing::warn!(count, orphans = ?first, "found shards on disk that belong to no topic; they are not deleted");
+                tracing::warn!(count, orphans = %first, "found shards on disk that belong to no topic; they are not deleted");
             }
             self.metrics.orphan_shards.set(orphans.len() as i64);
             *known = orphans;
@@ -216,21 +219,18 @@ impl Reconciler {
             if differs {
                 drop(shard.propose(Command::Configure(settings.clone()), bytes::Bytes::new()));
             }
-            let step = next_step(&leadership, || shard.replicas(), wanted);
+            let Some(step) = next_step(&leadership, || shard.replicas(), wanted) else { continue };
             let done = match &step {
-                None => continue,
-                Some(Step::Add(node)) => tokio::time::timeout(CHANGE_WAIT, shard.add_learner(*node)).await,
-                Some(Step::Vote(voters)) => {
+                Step::Add(node) => tokio::time::timeout(CHANGE_WAIT, shard.add_learner(*node)).await,
+                Step::Vote(voters) => {
                     tokio::time::timeout(CHANGE_WAIT, shard.change_voters(voters.clone())).await
                 }
-                Some(Step::Remove(node)) => {
-                    tokio::time::timeout(CHANGE_WAIT, shard.remove_learner(*node)).await
-                }
+                Step::Remove(node) => tokio::time::timeout(CHANGE_WAIT, shard.remove_learner(*node)).await,
             };
             match done {
-                Ok(Ok(())) => tracing::info!(shard = %id, ?step, "replicas changed"),
-                Ok(Err(error)) => tracing::warn!(shard = %id, ?step, %error, "cannot change replicas yet"),
-                Err(_) => tracing::warn!(shard = %id, ?step, "replica change timed out"),
+                Ok(Ok(())) => tracing::info!(shard = %id, %step, "replicas changed"),
+                Ok(Err(error)) => tracing::warn!(shard = %id, %step, %error, "cannot change replicas yet"),
+                Err(_) => tracing::warn!(shard = %id, %step, "replica change timed out"),
             }
         }
     }
@@ -251,7 +251,8 @@ impl Reconciler {
         if right {
             return;
         }
-        if let Err(error) = self.admin.ask_controller(Call::register(own, store)).await {
+        let NodeSpec { id, peer, client, rack } = own.clone();
+        if let Err(error) = self.admin.call(RegisterNode { id, peer, client, rack, store }).await {
             tracing::warn!(%error, "this node is not registered with the controller yet");
         }
     }
@@ -277,6 +278,20 @@ enum Step {
     Add(NodeId),
     Vote(BTreeSet<NodeId>),
     Remove(NodeId),
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Add(node) => write!(f, "add learner {node}"),
+            Self::Vote(voters) => write!(f, "set voters to {}", comma_separated(voters.iter())),
+            Self::Remove(node) => write!(f, "remove learner {node}"),
+        }
+    }
+}
+
+fn comma_separated(ids: impl Iterator<Item = impl ToString>) -> String {
+    ids.map(|id| id.to_string()).collect::<Vec<_>>().join(",")
 }
 
 /// Adds missing replicas as learners, makes them voters once all have caught up (also where an earlier leader left that half

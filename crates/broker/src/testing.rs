@@ -2,7 +2,7 @@
 
 mod cluster;
 
-pub(crate) use cluster::Cluster;
+pub(crate) use cluster::{Cluster, Script};
 
 use crate::admin::{CreateTopic, Rule};
 use crate::broker::{Broker, Parts};

@@ -1,24 +1,22 @@
 //! Transactions: any node takes a call and passes it to the leader of the id's coordinator, which decides by
 //! replicated rules, keeps the time, and tells partitions and groups what was decided until all of them know.
 //!
-//! Start with `request` (what is asked), then `coordinate` (from an id to the node that decides), `lead` (what that
+//! Start with `request` (what is asked), then `routing` (from an id to the node that decides), `lead` (what that
 //! node does), `drive` (markers, and transactions that take too long) and `housekeeping` (metrics, and ids that are
 //! forgotten). `join` is the other side: a partition's leader that asks, once per transaction, whether a producer's
 //! batch belongs to one. `offsets` stores the offsets of groups.
 
 mod ask;
-mod call;
-mod coordinate;
 mod drive;
 mod error;
 mod housekeeping;
 mod join;
-mod lead;
-mod list;
-mod mark;
+pub(crate) mod lead;
+pub(crate) mod list;
+pub(crate) mod mark;
 mod offsets;
-mod peers;
 mod request;
+mod routing;
 
 pub use crate::groups::Holder;
 pub use error::Error;
@@ -27,13 +25,11 @@ pub use request::{
     TransactionPage,
 };
 
-pub(crate) use call::{Answer, Call};
 pub(crate) use join::{Joins, LedPartition, open_here};
-pub(crate) use mark::Mark;
-pub(crate) use peers::{PeerAnswer, PeerCall};
 
 use crate::admin::Admin;
 use crate::core::Core;
+use crate::forward::Handler;
 use crate::groups::{GroupCoordinator, Timers};
 use flotilla_machine::transactions::Change;
 use flotilla_types::trace::TraceContext;
@@ -50,6 +46,17 @@ const CHANGES_MAX: usize = 16 * 1024;
 
 /// Ends that are remembered for their traces; the oldest goes.
 const TRACES_MAX: usize = 1024;
+
+/// The requests between nodes that this component handles.
+pub(crate) const HANDLERS: &[Handler<TransactionCoordinator>] = &[
+    Handler::of::<InitProducer>(),
+    Handler::of::<lead::JoinTransaction>(),
+    Handler::of::<lead::EndTransaction>(),
+    Handler::of::<lead::GetTransaction>(),
+    Handler::of::<lead::AbortTransaction>(),
+    Handler::of::<list::ListShard>(),
+    Handler::of::<mark::WriteMarkers>(),
+];
 
 /// Leads the transactional ids whose coordinators this node leads, and passes calls about others on.
 pub(crate) struct TransactionCoordinator {

@@ -1,10 +1,12 @@
 //! Tokens, access rules and quotas: any node takes a change, the controller's leader makes it, and the answer comes
 //! once the other nodes know.
 
-use super::controller::look;
-use super::{Admin, Answer, Call, Error};
+use super::controller::{Version, look};
+use super::routing::ControllerLeader;
+use super::{Admin, Error};
 use crate::access::allowed_by;
 use crate::context::Context;
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Access, Command, Token};
 use flotilla_types::{
     LogIndex, NodeId, Operation, Operations, Quota, ResourcePattern, TimestampMs, TokenHash, TokenId,
@@ -103,6 +105,21 @@ pub(crate) struct Changed {
     /// Of the access rule, if it was about one.
     operations: Operations,
     version: LogIndex,
+}
+
+declare_request! {
+    type Change;
+    wire: Wire::new("Access", "Access"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::InDoubt,
+    handle: |change, admin: &Admin| -> Changed { admin.change_access_here(change).await }
+}
+
+declare_request! {
+    /// Returns once the node has applied the controller's log up to `version`.
+    struct AwaitVersion { version: LogIndex }
+    wire: Wire::new("Reach", "Done"),
+    handle: |request, admin: &Admin| -> Version { admin.reach(request.version).await }
 }
 
 impl TokenInfo {
@@ -236,18 +253,12 @@ impl Admin {
 
     /// Has the controller make a change, and waits until the nodes know of it. Those that cannot be told are answered.
     async fn change_access(&self, change: Change) -> Result<(Changed, Vec<NodeId>), Error> {
-        let changed = match self.counted(self.ask_controller(Call::Access(Box::new(change))).await)? {
-            Answer::Access(changed) => *changed,
-            other => {
-                return Err(Error::OutcomeUnknown(format!(
-                    "unexpected response from the controller: {other:?}"
-                )));
-            }
-        };
+        let changed = self.counted(self.call(change).await)?;
         let unreached = self.spread(changed.version).await;
         if !unreached.is_empty() {
+            let nodes: Vec<String> = unreached.iter().map(NodeId::to_string).collect();
             tracing::warn!(
-                ?unreached,
+                unreached = %nodes.join(","),
                 "access change committed; unreachable nodes apply the old rules until they reconnect"
             );
         }
@@ -259,7 +270,7 @@ impl Admin {
         let nodes: Vec<(NodeId, bool)> =
             self.routes().nodes.iter().map(|(id, node)| (*id, node.online)).collect();
         let told = nodes.into_iter().map(|(node, is_online)| async move {
-            let told = async { self.ask(node, Call::Reach { version }).await.is_ok() };
+            let told = async { self.send(node, AwaitVersion { version }).await.is_ok() };
             let is_told = is_online && tokio::time::timeout(TOLD_WAIT, told).await.unwrap_or(false);
             (!is_told).then_some(node)
         });
@@ -267,17 +278,17 @@ impl Admin {
     }
 
     /// Waits until this node knows the controller's log up to `version`.
-    pub(super) async fn reach(&self, version: LogIndex) -> Result<Answer, Error> {
+    async fn reach(&self, version: LogIndex) -> Result<Version, Error> {
         if self.await_version(version, TOLD_WAIT).await {
-            Ok(Answer::Done { version })
+            Ok(Version { version })
         } else {
             Err(Error::ControllerAway("this node has not caught up with the controller's log".to_owned()))
         }
     }
 
     /// Makes a change. The controller must be led here.
-    pub(super) async fn change_access_here(&self, change: Change) -> Result<Answer, Error> {
-        let controller = self.controller()?;
+    async fn change_access_here(&self, change: Change) -> Result<Changed, Error> {
+        let controller = self.confirmed_controller().await?;
         let now = self.clock.wall();
         let after = |time: Duration| now.saturating_add(i64::try_from(time.as_millis()).unwrap_or(i64::MAX));
         let mut token = None;
@@ -310,21 +321,19 @@ impl Admin {
             Change::SetQuota { principal, quota } => Command::SetQuota { principal, quota },
         };
         self.command(command).await?;
-        let changed = look(&controller, |intent| {
+        look(&controller, |intent| {
             let access = intent.access();
             let token = token.map(|id| token_of(access, id)).transpose()?;
             let rule =
                 rule.and_then(|rule| access.rules().get(&rule.principal)?.get(&rule.resource).copied());
             Ok::<_, Error>(Changed { token, operations: rule.unwrap_or_default(), version: intent.version() })
-        })??;
-        Ok(Answer::Access(Box::new(changed)))
+        })?
     }
 }
 
 impl Changed {
     fn token(self) -> Result<TokenInfo, Error> {
-        self.token
-            .ok_or_else(|| Error::OutcomeUnknown("the controller's response contains no token".to_owned()))
+        self.token.ok_or_else(|| Error::outcome_unknown("the controller's response contains no token"))
     }
 }
 

@@ -1,11 +1,13 @@
 //! Compares this node's clock with those of its peers, and reports the result.
 
-use super::{Admin, Answer, Call};
-use crate::clock::{ClockState, Sample, agreed, best_guess};
+use super::Admin;
+use crate::clock::{ClockState, Reading, Sample, agreed, best_guess};
+use crate::forward::{Wire, declare_request};
 use flotilla_raft::Host;
 use flotilla_types::{FeatureLevel, NodeId};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use serde::{Deserialize, Serialize};
 use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +20,16 @@ const STARTUP_INTERVAL: Duration = Duration::from_millis(20);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// If a majority is connected but does not respond for this long, the node starts with an unverified time.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Reads a node's clocks. Sent at any cluster level, but only to a node that supports level 2.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ReadClock;
+
+declare_request! {
+    type ReadClock;
+    wire: Wire::new("Clock", "Clock"),
+    handle: |_, admin: &Admin| -> Reading { Ok(admin.cluster_clock.reading()) }
+}
 
 impl Admin {
     pub(crate) async fn run_clock_comparisons(self: Arc<Self>, host: Arc<Host>) {
@@ -72,9 +84,9 @@ impl Admin {
 
     async fn sample_clock(&self, node: NodeId) -> Option<Sample> {
         let sent = self.clock.monotonic();
-        match self.peers.exchange(node, &Call::Clock, RESPONSE_TIMEOUT).await {
+        match self.peers.exchange(node, &ReadClock, RESPONSE_TIMEOUT, RESPONSE_TIMEOUT).await {
             // A process that was suspended may see the response before the timeout.
-            Ok(Answer::Clock(reading)) if self.clock.monotonic().since(sent) <= RESPONSE_TIMEOUT => {
+            Ok(reading) if self.clock.monotonic().since(sent) <= RESPONSE_TIMEOUT => {
                 Some(self.cluster_clock.sample(reading, sent))
             }
             _ => None,

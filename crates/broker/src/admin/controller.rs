@@ -1,15 +1,18 @@
-//! What the controller's leader does with a call that reached it, and a partition's leader with its own.
+//! Admin requests to the controller's leader and to partition leaders, and their handlers.
 
 use super::placement::{self, Candidate};
-use super::{Admin, Answer, Call, Error, Topic, UpdateTopic, mask, validate};
+use super::routing::{ControllerLeader, PartitionLeader};
+use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, mask, validate};
 use crate::core::DropCause;
 use crate::disk::DiskState;
+use crate::forward::{LeaderRequest, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Command, Controller, NodeSpec, Outcome, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{Proposal, ProposeError, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicConfig;
-use flotilla_types::{LogIndex, NodeId, Offset, ShardId, TopicId, TopicName};
+use flotilla_types::{LogIndex, NodeId, Offset, ProducerId, Reason, ShardId, StoreId, TopicId, TopicName};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,55 +21,159 @@ use std::time::Duration;
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(2);
 const REPLAY_POLL: Duration = Duration::from_millis(20);
 
-impl Admin {
-    /// Does what another node, or this one, asks.
-    pub(crate) async fn carry_out(&self, call: Call) -> Result<Answer, Error> {
-        // These may be refused, validated or found to change nothing by the controller's state alone.
-        if matches!(
-            call,
-            Call::CreateTopic { .. }
-                | Call::UpdateTopic { .. }
-                | Call::DeleteTopic { .. }
-                | Call::Prefer { .. }
-                | Call::Access(_)
-        ) {
-            self.controller()?.confirm_leadership().await.map_err(|error| self.away(error))?;
-        }
-        match call {
-            Call::CreateTopic { topic, validate_only, request } => {
-                self.create_here(topic, validate_only, request).await
-            }
-            Call::UpdateTopic { topic, id, fields, validate_only } => {
-                let Topic { name, partition_count, config, labels, .. } = topic;
-                let update = UpdateTopic { name, id, fields, config, labels, partition_count, validate_only };
-                self.update_here(&update).await
-            }
-            Call::DeleteTopic { name, id } => self.delete_here(&name, id).await,
-            Call::Trim { shard, before } => self.trim_here(shard, before).await,
-            Call::RegisterNode { id, peer, client, rack, store } => {
-                let node = NodeSpec { id, peer, client, rack };
-                self.command(Command::RegisterNode { node, store }).await.map(|_| self.done())
-            }
-            Call::AllocateProducerIds { count } => {
-                match self.command(Command::AllocateProducerIds { count }).await? {
-                    Outcome::ProducerIds { first, count } => Ok(Answer::ProducerIds { first, count }),
-                    other => Err(unexpected(&other)),
-                }
-            }
-            Call::Version => self.version_here().await,
-            Call::Report { shards } => Ok(Answer::Report(Box::new(self.report(shards.as_ref()).await))),
-            Call::Transfer { shard, to } => self.transfer_here(shard, to).await,
-            Call::Prefer { shard, leader } => self.prefer_here(shard, leader).await,
-            Call::Access(change) => self.change_access_here(*change).await,
-            Call::Reach { version } => self.reach(version).await,
-            Call::UpdateFeatures(update) => self.update_features_here(update).await,
-            Call::Clock => Ok(Answer::Clock(self.cluster_clock.reading())),
-            Call::ResetLogTime { validate_only } => self.reset_log_time_here(validate_only).await,
-        }
+/// The position in the controller's log that a response reflects.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Version {
+    pub version: LogIndex,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct TopicResponse {
+    pub topic: Topic,
+    pub version: LogIndex,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Trimmed {
+    pub log_start: Offset,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ProducerIds {
+    pub first: ProducerId,
+    pub count: u32,
+}
+
+declare_request! {
+    struct CreateTopicRequest { topic: Topic, validate_only: bool, request: u128 }
+    wire: Wire::new("CreateTopic", "Topic"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |request| if request.validate_only { Retry::Safe } else { Retry::InDoubt },
+    handle: |request, admin: &Admin| -> TopicResponse {
+        admin.create_here(request.topic, request.validate_only, request.request).await
+    }
+}
+
+impl CreateTopicRequest {
+    pub fn new(create: &CreateTopic, request: u128) -> Self {
+        let mut topic = requested(&create.name, create.partition_count, &create.config, &create.labels);
+        topic.replication_factor = create.replication_factor;
+        Self { topic, validate_only: create.validate_only, request }
+    }
+}
+
+declare_request! {
+    struct UpdateTopicRequest { topic: Topic, id: Option<TopicId>, fields: Vec<String>, validate_only: bool }
+    wire: Wire::new("UpdateTopic", "Topic"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |request| if request.validate_only { Retry::Safe } else { Retry::InDoubt },
+    handle: |request, admin: &Admin| -> TopicResponse {
+        let UpdateTopicRequest { topic, id, fields, validate_only } = request;
+        let Topic { name, partition_count, config, labels, .. } = topic;
+        let update = UpdateTopic { name, id, fields, config, labels, partition_count, validate_only };
+        admin.update_here(&update).await
+    }
+}
+
+impl UpdateTopicRequest {
+    pub fn new(update: &UpdateTopic) -> Self {
+        let topic = requested(&update.name, update.partition_count, &update.config, &update.labels);
+        Self { topic, id: update.id, fields: update.fields.clone(), validate_only: update.validate_only }
+    }
+}
+
+declare_request! {
+    struct DeleteTopic { name: TopicName, id: Option<TopicId> }
+    wire: Wire::new("DeleteTopic", "Done"),
+    handle: |request, admin: &Admin| -> Version { admin.delete_here(&request.name, request.id).await }
+}
+
+impl LeaderRequest for DeleteTopic {
+    type Leader = ControllerLeader;
+
+    fn leader(&self) -> ControllerLeader {
+        ControllerLeader
     }
 
-    async fn create_here(&self, wanted: Topic, validate_only: bool, request: u128) -> Result<Answer, Error> {
-        let controller = self.controller()?;
+    /// Without the id, a retry could delete a topic that was created since under the same name.
+    fn retry(&self) -> Retry {
+        if self.id.is_some() { Retry::InDoubt } else { Retry::Never }
+    }
+
+    /// If the topic is gone, the attempt whose response was lost deleted it.
+    fn recover(&self, error: &Error) -> Option<Version> {
+        (error.describe().reason == Reason::NotFound).then_some(Version { version: LogIndex(0) })
+    }
+}
+
+declare_request! {
+    struct TrimPartition { shard: ShardId, before: Option<Offset> }
+    wire: Wire::new("Trim", "Trimmed"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::InDoubt,
+    handle: |request, admin: &Admin| -> Trimmed { admin.trim_here(request.shard, request.before).await }
+}
+
+declare_request! {
+    struct RegisterNode { id: NodeId, peer: String, client: String, rack: Option<String>, store: StoreId }
+    wire: Wire::new("RegisterNode", "Done"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::InDoubt,
+    handle: |request, admin: &Admin| -> Version {
+        let RegisterNode { id, peer, client, rack, store } = request;
+        admin.command(Command::RegisterNode { node: NodeSpec { id, peer, client, rack }, store }).await?;
+        Ok(admin.done())
+    }
+}
+
+declare_request! {
+    struct AllocateProducerIds { count: u32 }
+    wire: Wire::new("AllocateProducerIds", "ProducerIds"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::InDoubt,
+    handle: |request, admin: &Admin| -> ProducerIds {
+        match admin.command(Command::AllocateProducerIds { count: request.count }).await? {
+            Outcome::ProducerIds { first, count } => Ok(ProducerIds { first, count }),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+/// Returns what the controller's leader has applied, confirmed by a majority.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct GetVersion;
+
+declare_request! {
+    type GetVersion;
+    wire: Wire::new("Version", "Version"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::Safe,
+    handle: |_, admin: &Admin| -> Version { admin.version_here().await }
+}
+
+declare_request! {
+    struct TransferLeadership { shard: ShardId, to: Option<NodeId> }
+    wire: Wire::new("Transfer", "Done"),
+    handle: |request, admin: &Admin| -> Version { admin.transfer_here(request.shard, request.to).await }
+}
+
+declare_request! {
+    /// Makes a replica its partition's preferred leader.
+    struct PreferLeader { shard: ShardId, leader: NodeId }
+    wire: Wire::new("Prefer", "Done"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::InDoubt,
+    handle: |request, admin: &Admin| -> Version { admin.prefer_here(request.shard, request.leader).await }
+}
+
+impl Admin {
+    async fn create_here(
+        &self,
+        wanted: Topic,
+        validate_only: bool,
+        request: u128,
+    ) -> Result<TopicResponse, Error> {
+        let controller = self.confirmed_controller().await?;
         if self.disk.state() != DiskState::Normal {
             return Err(Error::DiskFull(self.info.id.get()));
         }
@@ -108,11 +215,11 @@ impl Admin {
                 other => return Err(unexpected(&other)),
             }
         }
-        Ok(self.topic_answer(topic))
+        Ok(TopicResponse { topic, version: self.version() })
     }
 
-    async fn update_here(&self, update: &UpdateTopic) -> Result<Answer, Error> {
-        let controller = self.controller()?;
+    async fn update_here(&self, update: &UpdateTopic) -> Result<TopicResponse, Error> {
+        let controller = self.confirmed_controller().await?;
         let (current, candidates) = look(&controller, |intent| {
             (intent.topics().get(&update.name).cloned(), self.candidates(intent))
         })?;
@@ -148,11 +255,11 @@ impl Admin {
             created_at: current.created_at,
             partitions: Vec::new(),
         };
-        Ok(self.topic_answer(topic))
+        Ok(TopicResponse { topic, version: self.version() })
     }
 
-    async fn delete_here(&self, name: &TopicName, id: Option<TopicId>) -> Result<Answer, Error> {
-        let controller = self.controller()?;
+    async fn delete_here(&self, name: &TopicName, id: Option<TopicId>) -> Result<Version, Error> {
+        let controller = self.confirmed_controller().await?;
         let current = look(&controller, |intent| intent.topics().get(name).map(|topic| topic.id))?;
         let current = current.ok_or_else(|| Error::NotFound { what: "topic", name: name.to_string() })?;
         same(name, current, id)?;
@@ -160,7 +267,7 @@ impl Admin {
         Ok(self.done())
     }
 
-    async fn trim_here(&self, id: ShardId, before: Option<Offset>) -> Result<Answer, Error> {
+    async fn trim_here(&self, id: ShardId, before: Option<Offset>) -> Result<Trimmed, Error> {
         let shard = self.confirmed_shard(id).await;
         let shard = shard.ok_or_else(|| Error::NoLeader("leadership moved".to_owned()))?;
         let end = shard.progress().high_watermark;
@@ -183,19 +290,19 @@ impl Admin {
         match self.outcome_of(proposal).await? {
             Applied::Trimmed { log_start } => {
                 self.report_dropped(&shard, &trim, DropCause::Trim);
-                Ok(Answer::Trimmed { log_start })
+                Ok(Trimmed { log_start })
             }
             Applied::TrimRefused { next_offset } => {
                 Err(Error::OffsetOutOfRange { asked: log_start.get(), end: next_offset.get() })
             }
-            other => Err(Error::OutcomeUnknown(format!(
+            other => Err(Error::outcome_unknown(format!(
                 "unexpected response from the partition to a trim: {other:?}"
             ))),
         }
     }
 
     /// Hands over the leadership of a shard that this node leads.
-    async fn transfer_here(&self, id: ShardId, to: Option<NodeId>) -> Result<Answer, Error> {
+    async fn transfer_here(&self, id: ShardId, to: Option<NodeId>) -> Result<Version, Error> {
         let shard = self.confirmed_shard(id).await;
         let shard = shard.ok_or_else(|| Error::NoLeader("leadership moved".to_owned()))?;
         let own = self.info.id;
@@ -222,14 +329,12 @@ impl Admin {
                 Err(Error::Lagging { node: node.get(), entries })
             }
             Ok(Err(error)) => Err(Error::NotTransferable { node: best.get(), why: error.to_string() }),
-            Err(_) => Err(Error::OutcomeUnknown(
-                "the leadership transfer timed out and may still complete".to_owned(),
-            )),
+            Err(_) => Err(Error::outcome_unknown("the leadership transfer timed out and may still complete")),
         }
     }
 
-    async fn prefer_here(&self, shard: ShardId, leader: NodeId) -> Result<Answer, Error> {
-        let controller = self.controller()?;
+    async fn prefer_here(&self, shard: ShardId, leader: NodeId) -> Result<Version, Error> {
+        let controller = self.confirmed_controller().await?;
         let placed: Option<Vec<NodeId>> = look(&controller, |intent| {
             intent.partition_of(shard).map(|(_, _, placed)| placed.nodes().collect())
         })?;
@@ -243,13 +348,13 @@ impl Admin {
         Ok(self.done())
     }
 
-    pub(super) async fn version_here(&self) -> Result<Answer, Error> {
+    pub(super) async fn version_here(&self) -> Result<Version, Error> {
         let controller = self.controller()?;
         let confirmed = tokio::time::timeout(self.config.forward_timeout, controller.read_barrier()).await;
         match confirmed {
             Ok(Ok(_)) => {
                 let version = look(&controller, Controller::version)?;
-                Ok(Answer::Version { version })
+                Ok(Version { version })
             }
             Ok(Err(error)) => Err(self.away(error)),
             Err(_) => {
@@ -265,7 +370,7 @@ impl Admin {
             Applied::Controller(Outcome::Refused(refusal)) => Err(refused(refusal)),
             Applied::Controller(outcome) => Ok(outcome),
             other => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the controller: {other:?}")))
+                Err(Error::outcome_unknown(format!("unexpected response from the controller: {other:?}")))
             }
         }
     }
@@ -279,16 +384,16 @@ impl Admin {
         match tokio::time::timeout(self.config.forward_timeout, proposal).await {
             Ok(Ok(outcome)) => Ok(outcome),
             Ok(Err(error)) => Err(self.away(error)),
-            Err(_) => Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
+            Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
         }
     }
 
     fn away(&self, error: ProposeError) -> Error {
         match error {
             ProposeError::NotLeader { leader } => Error::NotController(self.routes().hint(leader)),
-            error @ ProposeError::OutcomeUnknown { .. } => Error::OutcomeUnknown(error.to_string()),
+            error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
             ProposeError::Broken { why } => Error::Refused(why),
-            ProposeError::LevelTooLow(error) => Error::Remote(Box::new(error.describe())),
+            ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
             error => Error::ControllerAway(error.to_string()),
         }
     }
@@ -301,18 +406,20 @@ impl Admin {
         })
     }
 
-    pub(super) fn done(&self) -> Answer {
-        Answer::Done { version: self.version() }
+    /// For requests that may be refused, validated or found to change nothing by the controller's state alone.
+    pub(super) async fn confirmed_controller(&self) -> Result<Arc<Shard>, Error> {
+        self.controller()?.confirm_leadership().await.map_err(|error| self.away(error))?;
+        self.controller()
+    }
+
+    pub(super) fn done(&self) -> Version {
+        Version { version: self.version() }
     }
 
     fn version(&self) -> LogIndex {
         let controller = self.shard(ShardId::CONTROLLER);
         let version = controller.map(|shard| shard.read(|s| s.controller().map(Controller::version)));
         version.flatten().unwrap_or_default()
-    }
-
-    fn topic_answer(&self, topic: Topic) -> Answer {
-        Answer::Topic { topic, version: self.version() }
     }
 
     /// Where replicas can go: nodes that are part of the cluster and reachable from here.
@@ -333,6 +440,25 @@ impl Admin {
             Candidate { node: *id, rack: node.rack.clone().unwrap_or_default(), replicas, leaders }
         };
         usable.map(candidate).collect()
+    }
+}
+
+/// A topic with only the fields that a request sets.
+fn requested(
+    name: &TopicName,
+    partition_count: u32,
+    config: &TopicConfig,
+    labels: &BTreeMap<String, String>,
+) -> Topic {
+    Topic {
+        name: name.clone(),
+        id: TopicId(0),
+        partition_count,
+        replication_factor: 0,
+        config: config.clone(),
+        labels: labels.clone(),
+        created_at: 0,
+        partitions: Vec::new(),
     }
 }
 
@@ -390,5 +516,5 @@ fn refused(refusal: Refusal) -> Error {
 }
 
 fn unexpected(outcome: &Outcome) -> Error {
-    Error::OutcomeUnknown(format!("unexpected response from the controller: {outcome:?}"))
+    Error::outcome_unknown(format!("unexpected response from the controller: {outcome:?}"))
 }

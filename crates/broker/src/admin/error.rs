@@ -1,7 +1,7 @@
 //! Why an administrator's call failed.
 
 use crate::access::Denied;
-use crate::forward;
+use crate::forward::{self, PeerError, RequestError};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::InvalidConfig;
 use flotilla_types::{Failure, LeaderHint, Reason};
@@ -13,16 +13,9 @@ pub enum Error {
     /// The caller may not do it, or has not said who it is.
     #[error(transparent)]
     Denied(#[from] Denied),
-    /// A value that cannot work.
-    #[error("{field} is {value}, {expected}")]
-    Invalid {
-        /// As the contract names it.
-        field: &'static str,
-        /// As given, escaped.
-        value: String,
-        /// What would be right.
-        expected: String,
-    },
+    /// An error that any request can fail with.
+    #[error(transparent)]
+    Request(#[from] forward::Error),
     /// A setting that cannot work.
     #[error(transparent)]
     Config(#[from] InvalidConfig),
@@ -70,9 +63,6 @@ pub enum Error {
     /// The controller's leader moved on the way. Nothing was done.
     #[error("controller is led by another node")]
     NotController(Option<LeaderHint>),
-    /// Asked, but no answer came.
-    #[error("outcome unknown: {0}")]
-    OutcomeUnknown(String),
     /// The offset is not in the partition.
     #[error("offset {asked} is beyond the end offset {end}")]
     OffsetOutOfRange {
@@ -103,36 +93,30 @@ pub enum Error {
     /// It cannot be done.
     #[error("{0}")]
     Refused(String),
-    /// This node cannot ask.
-    #[error("node is quarantined: {0}")]
-    Quarantined(String),
-    /// Whatever the answering node said.
-    #[error("{}", .0.message)]
-    Remote(Box<Failure>),
 }
 
 impl Error {
-    /// The same error for a retry: an earlier attempt, whose response was lost, may have taken effect.
-    pub(super) fn with_outcome_unknown(&self) -> Self {
-        Self::Remote(Box::new(self.describe().outcome_unknown()))
-    }
-
     /// A value that cannot work, named as the contract names it.
     pub fn invalid(field: &'static str, value: impl std::fmt::Debug, expected: impl Into<String>) -> Self {
-        Self::Invalid { field, value: format!("{value:?}"), expected: expected.into() }
+        forward::Error::Invalid { field, value: format!("{value:?}"), expected: expected.into() }.into()
     }
 }
 
-impl From<forward::Error> for Error {
-    fn from(error: forward::Error) -> Self {
+impl RequestError for Error {
+    const REDIRECTS: [Reason; 2] = [Reason::NotLeader, Reason::LeaderNotAvailable];
+
+    fn from_peer(error: PeerError) -> Self {
         match error {
-            forward::Error::Unreachable(why) => Self::ControllerAway(why),
-            forward::Error::OutcomeUnknown(why) => Self::OutcomeUnknown(why),
-            forward::Error::Refused(failure) if failure.reason == Reason::NotLeader => {
+            PeerError::Unreachable(why) => Self::ControllerAway(why),
+            PeerError::Failed(forward::Error::Remote(failure)) if failure.reason == Reason::NotLeader => {
                 Self::NotController(failure.leader)
             }
-            forward::Error::Refused(failure) => Self::Remote(failure),
+            PeerError::Failed(error) => error.into(),
         }
+    }
+
+    fn is_outcome_unknown(&self) -> bool {
+        matches!(self, Self::Request(forward::Error::OutcomeUnknown(_)))
     }
 }
 
@@ -141,9 +125,9 @@ impl Describe for Error {
         let message = self.to_string();
         match self {
             Self::Denied(denied) => denied.describe(),
-            Self::Invalid { field, .. } => {
-                Failure::new(Reason::InvalidArgument, message).with("field", field)
-            }
+            // Without the retry hint that the coordinators give.
+            Self::Request(forward::Error::Quarantined(_)) => Failure::new(Reason::StorageFailure, message),
+            Self::Request(error) => error.describe(),
             Self::Config(error) => Failure::new(Reason::InvalidArgument, message)
                 .with("field", format!("config.{}", error.field)),
             Self::NotFound { what, .. } => Failure::new(Reason::NotFound, message).with("resource", what),
@@ -162,14 +146,11 @@ impl Describe for Error {
                 .retry_after(Duration::from_secs(1))
                 .with("lag_entries", entries),
             Self::NotController(hint) => Failure::new(Reason::NotLeader, message).leader(hint.clone()),
-            Self::OutcomeUnknown(_) => Failure::new(Reason::RequestTimedOut, message).outcome_unknown(),
             Self::OffsetOutOfRange { end, .. } => {
                 Failure::new(Reason::OffsetOutOfRange, message).with("high_watermark", end)
             }
             Self::NotTransferable { .. } | Self::Refused(_) => Failure::new(Reason::InvalidArgument, message),
-            Self::Quarantined(_) => Failure::new(Reason::StorageFailure, message),
             Self::Rules(refusal) => refusal.describe(),
-            Self::Remote(failure) => (**failure).clone(),
         }
     }
 }

@@ -2,8 +2,9 @@
 //!
 //! A reset is never automatic: if the clocks were behind instead, it would age every record.
 
-use super::{Admin, Answer, Call, Error};
+use super::{Admin, Error};
 use crate::context::Context;
+use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::routes::Routes;
 use flotilla_machine::Command;
 use flotilla_types::{FeatureLevel, NodeId, ShardId, TimestampMs};
@@ -22,6 +23,15 @@ pub struct LogTimeReset {
     pub logs: Vec<(String, Duration)>,
 }
 
+declare_request! {
+    /// Resets the log time of the shards that a node leads. Requires level 2.
+    struct ResetLogTime { validate_only: bool }
+    wire: Wire::new("ResetLogTime", "LogsAhead"),
+    handle: |request, admin: &Admin| -> Vec<(ShardId, i64)> {
+        admin.reset_log_time_here(request.validate_only).await
+    }
+}
+
 impl Admin {
     pub async fn reset_log_time(
         &self,
@@ -33,19 +43,16 @@ impl Admin {
 
     async fn reset_all(&self, validate_only: bool) -> Result<LogTimeReset, Error> {
         self.freshen().await?;
-        self.require_level(FeatureLevel::RETENTION).map_err(|failure| Error::Remote(Box::new(failure)))?;
+        self.require_level(FeatureLevel::RETENTION).map_err(Error::remote)?;
         let routes = self.routes();
         let nodes: Vec<NodeId> = routes.nodes.keys().copied().filter(|node| self.is_online(*node)).collect();
         let mut requests = Vec::with_capacity(nodes.len());
         for node in nodes {
-            requests.push(self.ask(node, Call::ResetLogTime { validate_only }));
+            requests.push(self.send(node, ResetLogTime { validate_only }));
         }
         let mut logs = Vec::new();
         for response in join_all(requests).await {
-            match response? {
-                Answer::LogsAhead(ahead) => logs.extend(ahead),
-                other => return Err(Error::OutcomeUnknown(format!("a node returned {other:?}"))),
-            }
+            logs.extend(response?);
         }
         logs.sort_unstable();
         let named = |(shard, ms): (ShardId, i64)| {
@@ -55,7 +62,7 @@ impl Admin {
     }
 
     /// Resets the shards that this node leads.
-    pub(super) async fn reset_log_time_here(&self, validate_only: bool) -> Result<Answer, Error> {
+    async fn reset_log_time_here(&self, validate_only: bool) -> Result<Vec<(ShardId, i64)>, Error> {
         if self.cluster_clock.verified().is_none() {
             return Err(Error::Refused(format!(
                 "node {} has no verified time, because no majority of the clocks agrees: synchronize them first",
@@ -70,7 +77,7 @@ impl Admin {
             }
             join_all(resets).await.into_iter().collect::<Result<(), Error>>()?;
         }
-        Ok(Answer::LogsAhead(ahead))
+        Ok(ahead)
     }
 
     async fn reset_shard(&self, id: ShardId, ahead_ms: i64) -> Result<(), Error> {

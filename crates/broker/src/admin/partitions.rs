@@ -1,7 +1,9 @@
 //! How a partition stands: leader, replicas, offsets. Asked of leaders, gathered over the cluster.
 
-use super::{Admin, Call, Error};
+use super::controller::{PreferLeader, TransferLeadership};
+use super::{Admin, Error};
 use crate::context::Context;
+use crate::forward::{Component, RequestError};
 use crate::routes::{PartitionRoute, Routes, TopicRoute};
 use flotilla_types::{LogIndex, NodeId, Offset, Operation, PartitionId, Resource, ShardId, Term, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -161,7 +163,7 @@ impl Admin {
         context: &Context,
         list: ListPartitions,
     ) -> Result<PartitionPage, Error> {
-        self.serving().map_err(Error::Quarantined)?;
+        self.serving().map_err(Error::quarantined)?;
         self.permit_list(context)?;
         let after = page_token(&list.page_token)?;
         let size = if list.page_size == 0 { 500 } else { list.page_size.min(1000) } as usize;
@@ -208,7 +210,7 @@ impl Admin {
         partition: PartitionId,
         to: Option<NodeId>,
     ) -> Result<PartitionState, Error> {
-        self.serving().map_err(Error::Quarantined)?;
+        self.serving().map_err(Error::quarantined)?;
         let unknown = |name: String| Error::NotFound { what: "partition", name };
         let routes = self.routes();
         let (_, placed) = routes.find(topic, partition, None).map_err(|e| unknown(e.to_string()))?;
@@ -216,9 +218,8 @@ impl Admin {
             return Err(Error::NoLeader(format!("{topic} partition {partition}")));
         };
         if to != Some(leader) {
-            let call = Call::Transfer { shard: placed.shard, to };
-            self.ask(leader, call).await?;
-            tracing::info!(%topic, %partition, from = %leader, ?to, client = %context.client, "leadership moved");
+            self.send(leader, TransferLeadership { shard: placed.shard, to }).await?;
+            tracing::info!(%topic, %partition, from = %leader, to = to.map(NodeId::get), client = %context.client, "leadership moved");
             let moved = |routes: &Arc<Routes>| {
                 let found = routes.find(topic, partition, None).ok();
                 found.is_none_or(|(_, placed)| placed.leader.is_some_and(|(node, _)| node != leader))
@@ -227,11 +228,10 @@ impl Admin {
             let _ = tokio::time::timeout(self.config.forward_timeout, watch.wait_for(moved)).await;
         }
         // Else balancing would move it back.
-        if let Some(leader) = to.filter(|to| placed.replicas.first() != Some(to)) {
-            let call = Call::Prefer { shard: placed.shard, leader };
-            if let Err(error) = self.ask_controller(call).await {
-                tracing::warn!(%topic, %partition, %leader, %error, "leadership moved and may move back");
-            }
+        if let Some(leader) = to.filter(|to| placed.replicas.first() != Some(to))
+            && let Err(error) = self.call(PreferLeader { shard: placed.shard, leader }).await
+        {
+            tracing::warn!(%topic, %partition, %leader, %error, "leadership moved and may move back");
         }
         let routes = self.routes();
         let (route, placed) = routes.find(topic, partition, None).map_err(|e| unknown(e.to_string()))?;

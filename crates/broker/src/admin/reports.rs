@@ -1,10 +1,11 @@
 //! What a node says of itself when another one asks: the partitions it leads, its disk, what worries it.
 
+use super::Admin;
 use super::partitions::Role;
 use super::wire::{ReplicaDto, StateDto};
-use super::{Admin, Answer, Call};
 use crate::clock::ClockState;
 use crate::disk::DiskState;
+use crate::forward::{Component, Wire, declare_request};
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::{Progress, ReplicaStatus, Shard};
 use flotilla_types::{GroupId, NodeId, ShardId};
@@ -55,6 +56,13 @@ pub(crate) struct NodeReport {
     /// Records that queue groups keep past their retention time, in the partitions that were requested.
     #[serde(default)]
     pub past_retention: Vec<(ShardId, GroupId, u64)>,
+}
+
+declare_request! {
+    /// Returns a node's report, with all partitions that it leads or only with `shards`.
+    struct GetReport { shards: Option<BTreeSet<ShardId>> }
+    wire: Wire::new("Report", "Report"),
+    handle: |request, admin: &Admin| -> NodeReport { Ok(admin.report(request.shards.as_ref()).await) }
 }
 
 impl Admin {
@@ -132,17 +140,10 @@ impl Admin {
         nodes: impl IntoIterator<Item = NodeId>,
         shards: Option<&BTreeSet<ShardId>>,
     ) -> BTreeMap<NodeId, NodeReport> {
-        let call = Call::Report { shards: shards.cloned() };
-        let asked = nodes.into_iter().map(|node| {
-            let call = call.clone();
-            async move {
-                let answer = tokio::time::timeout(GATHER_WAIT, self.ask(node, call)).await;
-                match answer {
-                    Ok(Ok(Answer::Report(report))) => Some((node, *report)),
-                    _ => None,
-                }
-            }
+        let requests = nodes.into_iter().map(|node| {
+            let report = self.send(node, GetReport { shards: shards.cloned() });
+            async move { Some((node, tokio::time::timeout(GATHER_WAIT, report).await.ok()?.ok()?)) }
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(requests).await.into_iter().flatten().collect()
     }
 }

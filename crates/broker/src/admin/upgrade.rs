@@ -8,12 +8,17 @@ mod status;
 
 pub use status::{FeatureUpdate, Features, UpgradeState};
 
-use super::controller::look;
-use super::{Admin, Answer, Call, Error};
+use super::controller::{TransferLeadership, Version, look};
+use super::routing::ControllerLeader;
+use super::{Admin, Error};
 use crate::context::Context;
+use crate::forward::{
+    Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
+};
 use flotilla_machine::controller::{CLUSTER_FEATURE, Command, Controller};
 use flotilla_types::error::Describe;
 use flotilla_types::{FeatureLevel, Monotonic, NodeId, ShardId};
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +39,32 @@ pub(super) struct Upgrade {
     decision: tokio::sync::Mutex<()>,
 }
 
+declare_request! {
+    type FeatureUpdate;
+    wire: Wire::new("UpdateFeatures", "Done"),
+    handle: |update, admin: &Admin| -> Version { admin.update_features_here(update).await }
+}
+
+impl LeaderRequest for FeatureUpdate {
+    type Leader = ControllerLeader;
+
+    fn leader(&self) -> ControllerLeader {
+        ControllerLeader
+    }
+
+    fn retry(&self) -> Retry {
+        Retry::InDoubt
+    }
+
+    /// Sent at any cluster level, but only to a node that supports level 1.
+    fn attempt(self, attempt: Attempt<'_, Self>) -> BoxFuture<'_, ResultOf<Self>> {
+        Box::pin(async move {
+            attempt.component.ensure_upgraded_leader(attempt.node).await?;
+            attempt.send(self, Duration::ZERO).await
+        })
+    }
+}
+
 impl Admin {
     pub async fn get_features(&self, _context: &Context) -> Result<Features, Error> {
         self.counted(self.freshen().await.and_then(|()| self.features()))
@@ -49,10 +80,7 @@ impl Admin {
             // The leader checks again. A request that must fail should not move the leadership.
             self.features()?.finalize_level(without)?;
         }
-        let version = match self.ask_controller(Call::UpdateFeatures(update.clone())).await? {
-            Answer::Done { version } => version,
-            other => return Err(Error::OutcomeUnknown(format!("the controller returned {other:?}"))),
-        };
+        let version = self.call(update.clone()).await?.version;
         tracing::info!(%update, client = %context.client, "feature level request committed");
         // The other nodes raise their disk format when they reconnect.
         if self.spread(version).await.contains(&self.info.id) {
@@ -63,7 +91,7 @@ impl Admin {
 
     /// The levels as this node sees them now.
     pub(crate) fn features(&self) -> Result<Features, Error> {
-        let host = &self.serving().map_err(Error::Quarantined)?.host;
+        let host = &self.serving().map_err(Error::quarantined)?.host;
         let (nodes, hold) = self.read_controller(|controller| {
             let nodes = controller.nodes().iter().filter(|(_, node)| !node.retired);
             (nodes.map(|(id, _)| *id).collect::<Vec<_>>(), controller.settings().get(HOLD).cloned())
@@ -88,21 +116,21 @@ impl Admin {
 
     /// Whether the controller's leader can decode `UpdateFeatures`. If its build is too old, the leadership is moved
     /// to this node with a call that every build knows, and the caller retries.
-    pub(super) async fn ensure_upgraded_leader(&self, leader: NodeId) -> Result<(), Error> {
-        let support = self.serving().map_err(Error::Quarantined)?.host.support(leader);
+    async fn ensure_upgraded_leader(&self, leader: NodeId) -> Result<(), Error> {
+        let support = self.serving().map_err(Error::quarantined)?.host.support(leader);
         if leader == self.info.id || support.supports(FeatureLevel::ENFORCED) {
             return Ok(());
         }
         if support.online {
-            let transfer = Call::Transfer { shard: ShardId::CONTROLLER, to: Some(self.info.id) };
-            let error = self.ask(leader, transfer).await.err().map(tracing::field::display);
+            let transfer = TransferLeadership { shard: ShardId::CONTROLLER, to: Some(self.info.id) };
+            let error = self.send(leader, transfer).await.err().map(tracing::field::display);
             tracing::info!(%leader, error, "requested the controller's leadership from a node with an older build");
         }
         Err(Error::ControllerAway(format!("its leader cannot change feature levels: {support}")))
     }
 
     /// Handles a request on the controller's leader.
-    pub(super) async fn update_features_here(&self, update: FeatureUpdate) -> Result<Answer, Error> {
+    async fn update_features_here(&self, update: FeatureUpdate) -> Result<Version, Error> {
         let _decision = self.upgrade.decision.lock().await;
         self.version_here().await?;
         match update {

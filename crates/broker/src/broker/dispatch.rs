@@ -1,115 +1,74 @@
-//! Calls that other nodes pass on: each goes to the part that answers it.
+//! Handles the requests that other nodes forward.
 
 use super::{Broker, events};
 use crate::context::{Traced, traced};
-use crate::{admin, forward, groups, queue, transactions};
+use crate::forward::wire::{Name, encode_failure};
+use crate::forward::{self, Component, Decoded, Message, Peers};
+use crate::{admin, groups, queue, transactions};
 use bytes::Bytes;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, SpanKind};
-use flotilla_types::{Failure, Monotonic, NodeId};
-use serde::Serialize;
+use flotilla_types::{Failure, Monotonic, NodeId, Reason};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// A call, by the part that answers it.
-enum Call {
-    Admin(admin::Call),
-    Groups(groups::PeerCall),
-    Transactions(transactions::PeerCall),
-    Queues(queue::PeerCall),
-    Events(events::PeerCall),
-}
+impl Component for Broker {
+    type Error = admin::Error;
 
-#[derive(Serialize)]
-#[serde(untagged)]
-enum Answer {
-    Admin(admin::Answer),
-    Groups(groups::PeerAnswer),
-    Transactions(transactions::PeerAnswer),
-    Queues(queue::Answer),
-    Events(events::PeerAnswer),
-}
-
-impl Call {
-    fn decode(request: &[u8]) -> Result<Self, String> {
-        match forward::name(request) {
-            "Group" | "Ends" | "Times" | "Blockers" | "QueueGroup" => {
-                forward::decode(request).map(Self::Groups)
-            }
-            "Transaction" | "Mark" => forward::decode(request).map(Self::Transactions),
-            "Queue" => forward::decode(request).map(Self::Queues),
-            "Events" => forward::decode(request).map(Self::Events),
-            _ => forward::decode(request).map(Self::Admin),
-        }
+    fn peers(&self) -> &Peers {
+        &self.core.peers
     }
 }
 
 impl Broker {
-    /// Answers what another node passed on.
+    /// Handles a request that another node forwarded, and returns the encoded response.
     pub async fn answer_forward(self: Arc<Self>, from: NodeId, request: Bytes, carried: Carried) -> Bytes {
         // On the broker's own threads: the calling thread may be needed for consensus. Ends with its caller.
         let mut task = JoinSet::new();
         let runtime = self.runtime.clone();
-        task.spawn_on(async move { self.carry_out(from, &request, carried).await }, &runtime);
-        match task.join_next().await {
-            Some(Ok(answer)) => answer,
-            _ => refused(&admin::Error::OutcomeUnknown(
-                "the node stopped while handling the request".to_owned(),
-            )),
-        }
+        task.spawn_on(async move { self.handle_forward(from, &request, carried).await }, &runtime);
+        let result = task.join_next().await.and_then(Result::ok).unwrap_or_else(|| {
+            let why = "the node stopped while handling the request".to_owned();
+            Err(forward::Error::OutcomeUnknown(why).describe())
+        });
+        result.unwrap_or_else(|failure| encode_failure(&failure))
     }
 
-    async fn carry_out(&self, from: NodeId, request: &[u8], carried: Carried) -> Bytes {
-        let call = match Call::decode(request) {
-            Ok(call) => call,
+    async fn handle_forward(&self, from: NodeId, request: &[u8], carried: Carried) -> Result<Bytes, Failure> {
+        let (name, Decoded { span_name, response }) = match self.decode_forward(request) {
+            Ok(decoded) => decoded,
             Err(why) => {
                 tracing::warn!(%from, why, "a forwarded call could not be read");
-                return refused(&admin::Error::Refused(format!("forwarded call cannot be read: {why}")));
+                return Err(Failure::new(
+                    Reason::InvalidArgument,
+                    format!("forwarded call cannot be read: {why}"),
+                ));
             }
         };
         let begun = carried.context().and_then(|context| self.tracer.begin(Some(context), 0.0));
-        let span = begun.map(|begun| {
-            (Traced::new(begun), self.span_name(forward::name(request), &call), self.clock.monotonic())
-        });
-        let traced_call = span.as_ref().map(|(call, ..)| Arc::clone(call));
-        let answer = traced(traced_call, Box::pin(self.answer(call))).await;
-        if let Some((call, name, begun)) = span {
-            self.tell_forwarded(&call, from, name, begun, answer.as_ref().err());
+        let span = begun.map(|begun| (Traced::new(begun), self.clock.monotonic()));
+        let traced_call = span.as_ref().map(|(call, _)| Arc::clone(call));
+        let result = traced(traced_call, response).await;
+        if let Some((call, begun)) = span {
+            let name = span_name.unwrap_or_else(|| default_span_name(name));
+            self.record_forward_span(&call, from, name, begun, result.as_ref().err());
         }
-        forward::encode_answer(answer)
+        result
     }
 
-    async fn answer(&self, call: Call) -> Result<Answer, Failure> {
-        match call {
-            Call::Admin(call) => {
-                self.admin.carry_out(call).await.map(Answer::Admin).map_err(|error| error.describe())
-            }
-            Call::Groups(call) => {
-                self.groups.carry_out(call).await.map(Answer::Groups).map_err(|error| error.describe())
-            }
-            Call::Transactions(call) => {
-                let answer = self.transactions.carry_out(call).await;
-                answer.map(Answer::Transactions).map_err(|error| error.describe())
-            }
-            Call::Queues(call) => {
-                self.queues.carry_out(call).await.map(Answer::Queues).map_err(|error| error.describe())
-            }
-            Call::Events(call) => Ok(Answer::Events(self.events_here(call).await)),
-        }
+    fn decode_forward<'a>(&'a self, request: &'a [u8]) -> Result<(Name<'a>, Decoded<'a>), String> {
+        let message = Message::parse(request)?;
+        let decoded = message
+            .route(admin::HANDLERS, &*self.admin)
+            .or_else(|| message.route(groups::HANDLERS, &*self.groups))
+            .or_else(|| message.route(transactions::HANDLERS, &*self.transactions))
+            .or_else(|| message.route(queue::HANDLERS, &*self.queues))
+            .or_else(|| message.route(events::HANDLERS, self))
+            .ok_or_else(|| format!("unknown request {:.80}", message.name.to_string()))?;
+        Ok((message.name, decoded?))
     }
 
-    fn span_name(&self, name: &str, call: &Call) -> String {
-        match (name, call) {
-            (_, Call::Transactions(transactions::PeerCall::Mark { marks })) => {
-                self.marker_name(marks.iter().map(|mark| mark.shard))
-            }
-            ("Group" | "Transaction" | "Queue", _) => format!("{} call", forwarded(name)),
-            _ => forwarded(name),
-        }
-    }
-
-    /// The span of a call that was carried out for another node.
-    fn tell_forwarded(
+    fn record_forward_span(
         &self,
         call: &Traced,
         from: NodeId,
@@ -130,41 +89,53 @@ impl Broker {
     }
 }
 
-fn refused(error: &admin::Error) -> Bytes {
-    forward::encode_answer::<()>(Err(error.describe()))
-}
-
-/// `CreateTopic` becomes `forwarded create topic`.
-fn forwarded(name: &str) -> String {
+/// `CreateTopic` becomes `forwarded create topic`, and `Group.Seek` becomes `forwarded group call`.
+fn default_span_name(name: Name<'_>) -> String {
     let mut words = "forwarded".to_owned();
-    for letter in name.chars() {
+    for letter in name.envelope.unwrap_or(name.tag).chars() {
         if letter.is_ascii_uppercase() {
             words.push(' ');
         }
         words.push(letter.to_ascii_lowercase());
     }
-    words
+    if name.envelope.is_some() { words + " call" } else { words }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{Node, config};
 
-    #[test]
-    fn a_call_is_known_by_its_name() {
-        let version = forward::encode(&admin::Call::Version);
-        assert!(matches!(Call::decode(&version), Ok(Call::Admin(admin::Call::Version))));
-        let ends = forward::encode(&groups::PeerCall::Ends { asked: Vec::new() });
-        assert!(matches!(Call::decode(&ends), Ok(Call::Groups(groups::PeerCall::Ends { .. }))));
-        let marks = forward::encode(&transactions::PeerCall::Mark { marks: Vec::new() });
-        assert!(matches!(Call::decode(&marks), Ok(Call::Transactions(_))));
-        let events = forward::encode(&events::PeerCall::Events { after: None, wait_ms: 7 });
-        assert!(matches!(Call::decode(&events), Ok(Call::Events(_))));
-        let name = b"\x01{\"QueueGroup\":{\"group\":\"g\"}}";
-        assert!(matches!(Call::decode(name), Ok(Call::Groups(groups::PeerCall::QueueGroup { .. }))));
-        let stats = b"\x01{\"Queue\":{\"Stats\":{\"group\":\"g\",\"shards\":[]}}}";
-        assert!(matches!(Call::decode(stats), Ok(Call::Queues(_))));
-        assert!(Call::decode(b"\x01{\"Unheard\":{}}").is_err_and(|why| why.contains("Unheard")));
-        assert_eq!(forwarded("AllocateProducerIds"), "forwarded allocate producer ids");
+    #[tokio::test(start_paused = true)]
+    async fn a_request_is_routed_by_its_name() {
+        let node = Node::start(config()).await;
+        let route = |json: &str| {
+            let request = format!("\x01{json}");
+            let (name, decoded) = node.broker.decode_forward(request.as_bytes())?;
+            Ok::<_, String>(decoded.span_name.unwrap_or_else(|| default_span_name(name)))
+        };
+        for (json, span_name) in [
+            (r#""Version""#, "forwarded version"),
+            (r#"{"AllocateProducerIds":{"count":1}}"#, "forwarded allocate producer ids"),
+            (r#"{"Ends":{"asked":[]}}"#, "forwarded ends"),
+            (r#"{"QueueGroup":{"group":"g"}}"#, "forwarded queue group"),
+            (r#"{"Group":{"Get":{"group":"g"}}}"#, "forwarded group call"),
+            (r#"{"Transaction":[{"Get":{"id":"t"}},7]}"#, "forwarded transaction call"),
+            (r#"{"Mark":{"marks":[]}}"#, "write marker"),
+            (r#"{"Queue":{"Stats":{"group":"g","shards":[]}}}"#, "forwarded queue call"),
+            (r#"{"Events":{"after":null,"wait_ms":7}}"#, "forwarded events"),
+        ] {
+            assert_eq!(route(json).unwrap(), span_name);
+        }
+        for (json, error) in [
+            (r#"{"Unheard":{}}"#, "unknown request Unheard"),
+            (r#"{"Group":"Unheard"}"#, "unknown request Group.Unheard"),
+            (r#"{"Get":{"group":"g"}}"#, "unknown request Get"),
+            (r#"{"Transaction":{"Get":{"id":"t"}}}"#, "expected a request and its remaining time"),
+            (r#"{"Trim":{}}"#, "missing field `shard` at line 1 column 2"),
+            ("{}", "expected a tagged value"),
+        ] {
+            assert_eq!(route(json).unwrap_err(), error);
+        }
     }
 }

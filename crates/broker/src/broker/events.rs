@@ -5,6 +5,7 @@ use crate::access::Denied;
 use crate::context::Context;
 use crate::core::Core;
 use crate::events::{Event, News, Subscriber, kind};
+use crate::forward::{Handler, Wire, declare_request};
 use flotilla_types::NodeId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -18,18 +19,19 @@ const HOLD: Duration = Duration::from_secs(10);
 /// A node that did not answer is asked again after this.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// What other nodes ask.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum PeerCall {
-    /// Events after this number, as soon as there are any, at most after `wait_ms`; without a number, the number of the
-    /// last one.
-    Events { after: Option<u64>, wait_ms: u64 },
+pub(super) const HANDLERS: &[Handler<Broker>] = &[Handler::of::<PollEvents>()];
+
+declare_request! {
+    /// A long poll for the events after a sequence number. Without a number, it returns only the last event's.
+    struct PollEvents { after: Option<u64>, wait_ms: u64 }
+    wire: Wire::new("Events", "Events"),
+    handle: |request, broker: &Broker| -> PolledEvents { Ok(broker.events_here(request).await) }
 }
 
-/// What comes back.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) enum PeerAnswer {
-    Events { events: Vec<Event>, last: u64 },
+pub(crate) struct PolledEvents {
+    events: Vec<Event>,
+    last: u64,
 }
 
 impl Broker {
@@ -47,11 +49,10 @@ impl Broker {
     }
 
     /// This node's events, for another one.
-    pub(super) async fn events_here(&self, call: PeerCall) -> PeerAnswer {
-        let PeerCall::Events { after, wait_ms } = call;
+    async fn events_here(&self, PollEvents { after, wait_ms }: PollEvents) -> PolledEvents {
         let events = &self.notices.events;
         let Some(after) = after else {
-            return PeerAnswer::Events { events: Vec::new(), last: events.last() };
+            return PolledEvents { events: Vec::new(), last: events.last() };
         };
         let mut subscriber = events.subscribe(0);
         let after = after.min(events.last());
@@ -60,7 +61,7 @@ impl Broker {
             let _ = tokio::time::timeout(wait, subscriber.next()).await;
         }
         let (found, last) = events.after(after);
-        PeerAnswer::Events { events: found.iter().map(|event| Event::clone(event)).collect(), last }
+        PolledEvents { events: found.iter().map(|event| Event::clone(event)).collect(), last }
     }
 }
 
@@ -99,14 +100,14 @@ fn dropped(core: &Core, count: u64) -> Event {
 async fn tell_events_of(core: Arc<Core>, node: NodeId, to: mpsc::Sender<Event>) {
     let mut after = None;
     loop {
-        let call = PeerCall::Events { after, wait_ms: HOLD.as_millis() as u64 };
+        let poll = PollEvents { after, wait_ms: HOLD.as_millis() as u64 };
         let limit = core.config.forward_timeout + HOLD;
-        let answer: Result<PeerAnswer, _> = tokio::select! {
-            answer = core.peers.ask_within(node, &call, limit) => answer,
+        let response = tokio::select! {
+            response = core.peers.send(node, &poll, limit) => response,
             () = to.closed() => return,
         };
-        match answer {
-            Ok(PeerAnswer::Events { events, last }) => {
+        match response {
+            Ok(PolledEvents { events, last }) => {
                 // A node that started again counts from the beginning.
                 after = Some(last);
                 for event in events {

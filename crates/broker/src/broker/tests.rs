@@ -1,3 +1,26 @@
 //! Tests that cover every request between nodes.
 
+mod retry;
 mod wire;
+
+use super::events;
+use crate::forward::Wire;
+use crate::{admin, groups, queue, transactions};
+
+const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/peer_calls.txt");
+
+/// Fails unless each registered request is in `covered`, and is registered once.
+fn assert_covers_all_requests(covered: &[Wire]) {
+    let mut registered: Vec<Wire> = admin::HANDLERS.iter().map(|handler| handler.wire).collect();
+    registered.extend(groups::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(transactions::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(queue::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(events::HANDLERS.iter().map(|handler| handler.wire));
+    for wire in &registered {
+        assert!(covered.contains(wire), "{} is missing from this test", wire.name);
+    }
+    for wire in covered {
+        let count = registered.iter().filter(|other| other.name == wire.name).count();
+        assert_eq!(count, 1, "handlers of {}", wire.name);
+    }
+}

@@ -2,52 +2,16 @@
 
 use super::Core;
 use crate::routes::PartitionRoute;
-use flotilla_types::{Monotonic, NodeId, ShardId, Term};
+use flotilla_types::{NodeId, ShardId, Term};
 use std::time::Duration;
 
-/// Finds the leader of the controller or of a coordinator, again for each try, until a call's time is over.
-pub(crate) struct Leaders<'a> {
-    core: &'a Core,
-    shard: ShardId,
-    begun: Monotonic,
-    limit: Duration,
-    pause: Duration,
-    is_retry: bool,
-}
-
-impl Leaders<'_> {
-    /// The node to ask now. Waits between two tries and while there is no leader; `None` = the time is over.
-    pub async fn next(&mut self) -> Option<NodeId> {
-        loop {
-            if std::mem::replace(&mut self.is_retry, true) {
-                if self.left().is_zero() {
-                    return None;
-                }
-                tokio::time::sleep(self.pause).await;
-            }
-            if let Some(leader) = self.core.leader_of(self.shard) {
-                return Some(leader);
-            }
-        }
-    }
-
-    /// What is left of the time.
-    pub fn left(&self) -> Duration {
-        self.limit.saturating_sub(self.core.clock.monotonic().since(self.begun))
-    }
-}
-
 impl Core {
-    /// The leaders to ask within `limit`, with a pause between two tries.
-    pub(crate) fn leaders_of(&self, shard: ShardId, limit: Duration, pause: Duration) -> Leaders<'_> {
-        Leaders { core: self, shard, begun: self.clock.monotonic(), limit, pause, is_retry: false }
+    pub(crate) fn controller_leader(&self) -> Option<NodeId> {
+        self.newest_leader(ShardId::CONTROLLER, self.routes().controller).map(|(node, _)| node)
     }
 
-    fn leader_of(&self, shard: ShardId) -> Option<NodeId> {
+    pub(crate) fn coordinator_leader(&self, shard: ShardId) -> Option<NodeId> {
         let routes = self.routes();
-        if shard == ShardId::CONTROLLER {
-            return self.newest_leader(shard, routes.controller).map(|(node, _)| node);
-        }
         let placed = routes.coordinators.iter().find(|placed| placed.shard == shard)?;
         self.who_leads(placed)
     }

@@ -1,7 +1,8 @@
 //! Transactions that hold partitions back: their leaders know which.
 
 use super::GroupCoordinator;
-use super::peers::{ASKED_AT_ONCE, PeerAnswer, PeerCall};
+use super::peers::ASKED_AT_ONCE;
+use crate::forward::{Wire, declare_request};
 use flotilla_types::{NodeId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TransactionalId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -17,21 +18,23 @@ pub(crate) struct Blocker {
     pub records: u64,
 }
 
+declare_request! {
+    struct GetBlockers { shards: Vec<ShardId> }
+    wire: Wire::new("Blockers", "Blockers"),
+    handle: |request, groups: &GroupCoordinator| -> Vec<(ShardId, Blocker)> {
+        Ok(groups.blockers_here(&request.shards).await)
+    }
+}
+
 impl GroupCoordinator {
     /// What holds these partitions back, as their leaders say. Those whose leaders do not answer are left out.
     pub(super) async fn blockers(&self, wanted: &[(ShardId, Option<NodeId>)]) -> BTreeMap<ShardId, Blocker> {
         let asked = wanted.iter().map(|(shard, leader)| (*leader, *shard)).collect();
-        let mut found = BTreeMap::new();
-        for answer in self.ask_leaders(asked, |shards| PeerCall::Blockers { shards }).await {
-            if let PeerAnswer::Blockers(blockers) = answer {
-                found.extend(blockers);
-            }
-        }
-        found
+        self.query_leaders(asked, |shards| GetBlockers { shards }).await.into_iter().collect()
     }
 
     /// What holds partitions back that this node leads.
-    pub(super) async fn blockers_here(&self, asked: &[ShardId]) -> Vec<(ShardId, Blocker)> {
+    async fn blockers_here(&self, asked: &[ShardId]) -> Vec<(ShardId, Blocker)> {
         let led = self.confirmed_shards(asked.iter().take(ASKED_AT_ONCE).copied().collect()).await;
         let of = |id: &ShardId| {
             let blocker = led.get(id)?.read(|state| {

@@ -4,8 +4,10 @@
 //! here: a commit beyond the end would skip records that are not written yet.
 
 use super::ends::Want;
-use super::{Answer, Call, CommitOffsets, Error, GroupCoordinator, Holder, OffsetCommit, PartitionFailure};
+use super::routing::Coordinator;
+use super::{CommitOffsets, Error, GroupCoordinator, Holder, OffsetCommit, PartitionFailure};
 use crate::context::Context;
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::routes::Routes;
 use flotilla_machine::groups::{self as rules, Answer as Decided, Command};
 use flotilla_types::error::Describe;
@@ -28,31 +30,42 @@ pub(super) struct Target {
     pub leader: Option<NodeId>,
 }
 
+declare_request! {
+    type CommitOffsets;
+    wire: Wire::group("Commit", "Committed"),
+    leader: Coordinator = |request| Coordinator::of(&request.group),
+    retry: |_| Retry::Never,
+    handle: |request, groups: &GroupCoordinator| -> Vec<PartitionFailure> {
+        groups.commit_here(request).await
+    }
+}
+
+declare_request! {
+    /// Commits or discards the offsets that a transaction stored in a group.
+    struct EndTransaction { group: GroupId, producer: ProducerId, epoch: ProducerEpoch, commit: bool }
+    wire: Wire::group("EndTransaction", "TransactionEnded"),
+    leader: Coordinator = |request| Coordinator::of(&request.group),
+    retry: |_| Retry::Safe,
+    handle: |request, groups: &GroupCoordinator| -> () {
+        groups.end_in_group(request.group, (request.producer, request.epoch), request.commit).await
+    }
+}
+
 impl GroupCoordinator {
     pub async fn commit_offsets(
         &self,
         context: &Context,
         commit: CommitOffsets,
     ) -> Result<Vec<PartitionFailure>, Error> {
-        let group = commit.group.clone();
-        let answer = match check_count(commit.offsets.len()) {
-            Ok(()) => self.ask_coordinator(context, &group, Call::Commit(commit)).await,
-            Err(error) => Err(error),
-        };
-        match self.counted_group(answer)? {
-            Answer::Committed(failures) => {
-                for failure in &failures {
-                    crate::metrics::count(&self.metrics.group_errors, failure.failure.reason);
-                }
-                Ok(failures)
-            }
-            other => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
-            }
+        self.counted_group(check_count(commit.offsets.len()))?;
+        let failures = self.counted_group(self.call_for(context, commit).await)?;
+        for failure in &failures {
+            crate::metrics::count(&self.metrics.group_errors, failure.failure.reason);
         }
+        Ok(failures)
     }
 
-    pub(super) async fn commit_here(&self, commit: CommitOffsets) -> Result<Vec<PartitionFailure>, Error> {
+    async fn commit_here(&self, commit: CommitOffsets) -> Result<Vec<PartitionFailure>, Error> {
         let shard = self.coordinator(&commit.group)?;
         check_count(commit.offsets.len())?;
         if commit.member.is_none() {
@@ -95,7 +108,7 @@ impl GroupCoordinator {
                     }
                 }
                 Ok(other) => {
-                    return Err(Error::OutcomeUnknown(format!(
+                    return Err(Error::outcome_unknown(format!(
                         "unexpected response from the coordinator to a commit: {other:?}"
                     )));
                 }
@@ -107,7 +120,7 @@ impl GroupCoordinator {
     }
 
     /// What a transaction stored counts, or does not.
-    pub(super) async fn end_in_group(
+    async fn end_in_group(
         &self,
         group: GroupId,
         (producer, epoch): (ProducerId, ProducerEpoch),
@@ -118,7 +131,7 @@ impl GroupCoordinator {
         let command = Command::EndTransaction { group: group.clone(), producer, epoch, commit, now };
         match self.decide(&group, &shard, command).await?.answer {
             Ok(Decided::TransactionEnded { .. }) => Ok(()),
-            Ok(other) => Err(Error::OutcomeUnknown(format!(
+            Ok(other) => Err(Error::outcome_unknown(format!(
                 "unexpected response from the coordinator when ending a transaction: {other:?}"
             ))),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),

@@ -3,8 +3,10 @@
 use super::ends::{End, Want};
 use super::lead::look;
 use super::memory::MemberKey;
-use super::{Answer, Call, Error, Group, GroupCoordinator, GroupState, Member, MemberState, Position};
+use super::routing::Coordinator;
+use super::{Error, Group, GroupCoordinator, GroupState, Member, MemberState, Position};
 use crate::context::Context;
+use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::routes::Routes;
 use flotilla_machine::groups::{self as rules, Groups as Rules};
 use flotilla_types::{GroupId, MemberId, NodeId, PartitionId, ShardId, TimestampMs, TopicId, TopicName};
@@ -30,15 +32,17 @@ pub(super) enum Timed {
     No,
 }
 
+declare_request! {
+    struct GetGroup { group: GroupId }
+    wire: Wire::group("Get", "Group"),
+    leader: Coordinator = |request| Coordinator::of(&request.group),
+    retry: |_| Retry::Safe,
+    handle: |request, groups: &GroupCoordinator| -> Group { groups.describe_here(&request.group).await }
+}
+
 impl GroupCoordinator {
     pub async fn get_group(&self, context: &Context, group: GroupId) -> Result<Group, Error> {
-        let call = Call::Get { group: group.clone() };
-        match self.counted_group(self.ask_coordinator(context, &group, call).await)? {
-            Answer::Group(group) => Ok(*group),
-            other => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
-            }
-        }
+        self.counted_group(self.call_for(context, GetGroup { group }).await)
     }
 
     pub(super) async fn describe_here(&self, id: &GroupId) -> Result<Group, Error> {

@@ -4,7 +4,8 @@
 //! A high watermark never goes back, so what was heard once is enough for every offset below it.
 
 use super::GroupCoordinator;
-use super::peers::{ASKED_AT_ONCE, PeerAnswer, PeerCall};
+use super::peers::ASKED_AT_ONCE;
+use crate::forward::{Wire, declare_request};
 use flotilla_types::{NodeId, Offset, ShardId, TimestampMs};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -52,23 +53,28 @@ impl Watermarks {
     }
 }
 
+declare_request! {
+    struct GetEnds { #[serde(rename = "asked")] partitions: Vec<(ShardId, Want)> }
+    wire: Wire::new("Ends", "Ends"),
+    handle: |request, groups: &GroupCoordinator| -> Vec<(ShardId, End)> {
+        Ok(groups.ends_here(request.partitions).await)
+    }
+}
+
 impl GroupCoordinator {
     /// Asks the partitions' leaders. A partition without a leader that answers is left out.
     pub(super) async fn ends(&self, wanted: Vec<(ShardId, Option<NodeId>, Want)>) -> BTreeMap<ShardId, End> {
         let asked = wanted.into_iter().map(|(shard, leader, want)| (leader, (shard, want))).collect();
         let mut ends = BTreeMap::new();
-        for answer in self.ask_leaders(asked, |asked| PeerCall::Ends { asked }).await {
-            let PeerAnswer::Ends(told) = answer else { continue };
-            for (shard, end) in told {
-                self.local.watermarks.heard(shard, end.high_watermark);
-                ends.insert(shard, end);
-            }
+        for (shard, end) in self.query_leaders(asked, |partitions| GetEnds { partitions }).await {
+            self.local.watermarks.heard(shard, end.high_watermark);
+            ends.insert(shard, end);
         }
         ends
     }
 
     /// What this node, which leads them, knows of these partitions. Others are left out.
-    pub(super) async fn ends_here(&self, asked: Vec<(ShardId, Want)>) -> Vec<(ShardId, End)> {
+    async fn ends_here(&self, asked: Vec<(ShardId, Want)>) -> Vec<(ShardId, End)> {
         let mut ends = Vec::with_capacity(asked.len());
         let led = self.confirmed_shards(asked.iter().take(ASKED_AT_ONCE).map(|(id, _)| *id).collect()).await;
         for (id, want) in asked.into_iter().take(ASKED_AT_ONCE) {

@@ -1,7 +1,7 @@
 //! Why a call about a group failed.
 
 use crate::access::Denied;
-use crate::forward;
+use crate::forward::{self, PeerError, RequestError};
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, GroupId, LeaderHint, Reason};
 use std::time::Duration;
@@ -12,16 +12,9 @@ pub enum Error {
     /// The caller may not do it, or has not said who it is.
     #[error(transparent)]
     Denied(#[from] Denied),
-    /// A value that cannot work.
-    #[error("{field} is {value}, {expected}")]
-    Invalid {
-        /// As the contract names it.
-        field: &'static str,
-        /// As given, escaped and cut.
-        value: String,
-        /// What would be right.
-        expected: String,
-    },
+    /// An error that any request can fail with.
+    #[error(transparent)]
+    Request(#[from] forward::Error),
     /// No such group.
     #[error("group {0} does not exist")]
     NotFound(GroupId),
@@ -47,18 +40,9 @@ pub enum Error {
     /// The group's rules refused. Nothing was done.
     #[error("{0}")]
     Rules(Box<flotilla_machine::groups::Refusal>),
-    /// It was sent or proposed, but no outcome came.
-    #[error("outcome unknown: {0}")]
-    OutcomeUnknown(String),
     /// A bound is reached.
     #[error("{0}")]
     Overloaded(String),
-    /// This node cannot ask.
-    #[error("node is quarantined: {0}")]
-    Quarantined(String),
-    /// Whatever the answering node said.
-    #[error("{}", .0.message)]
-    Remote(Box<Failure>),
 }
 
 /// How long a caller pauses before it looks for a coordinator again.
@@ -68,39 +52,17 @@ impl Error {
     /// A value that cannot work, named as the contract names it.
     pub fn invalid(field: &'static str, value: &str, expected: impl Into<String>) -> Self {
         let shown: String = value.chars().take(80).collect();
-        Self::Invalid { field, value: format!("{shown:?}"), expected: expected.into() }
-    }
-
-    /// Whether another try, perhaps elsewhere, may do: nothing was done.
-    pub(crate) fn is_elsewhere(&self) -> bool {
-        match self {
-            Self::NotCoordinator { .. } | Self::Loading { .. } => true,
-            Self::Remote(failure) => {
-                matches!(failure.reason, Reason::NotCoordinator | Reason::CoordinatorLoading)
-                    && !failure.outcome_unknown
-            }
-            _ => false,
-        }
-    }
-
-    /// Whether it may have been done.
-    pub(crate) fn is_outcome_unknown(&self) -> bool {
-        match self {
-            Self::OutcomeUnknown(_) => true,
-            Self::Remote(failure) => failure.outcome_unknown,
-            _ => false,
-        }
+        forward::Error::Invalid { field, value: format!("{shown:?}"), expected: expected.into() }.into()
     }
 }
 
-impl From<forward::Error> for Error {
-    fn from(error: forward::Error) -> Self {
+impl RequestError for Error {
+    const REDIRECTS: [Reason; 2] = [Reason::NotCoordinator, Reason::CoordinatorLoading];
+
+    fn from_peer(error: PeerError) -> Self {
         match error {
-            forward::Error::Unreachable(why) => {
-                Self::Remote(Box::new(Failure::new(Reason::CoordinatorLoading, why)))
-            }
-            forward::Error::OutcomeUnknown(why) => Self::OutcomeUnknown(why),
-            forward::Error::Refused(failure) => Self::Remote(failure),
+            PeerError::Unreachable(why) => Self::remote(Failure::new(Reason::CoordinatorLoading, why)),
+            PeerError::Failed(error) => error.into(),
         }
     }
 }
@@ -110,9 +72,7 @@ impl Describe for Error {
         let message = self.to_string();
         match self {
             Self::Denied(denied) => denied.describe(),
-            Self::Invalid { field, .. } => {
-                Failure::new(Reason::InvalidArgument, message).with("field", field)
-            }
+            Self::Request(error) => error.describe(),
             Self::NotFound(_) => Failure::new(Reason::NotFound, message).with("resource", "group"),
             Self::OtherType(group) => {
                 Failure::new(Reason::GroupTypeMismatch, message).with("group_id", group)
@@ -124,14 +84,9 @@ impl Describe for Error {
                 Failure::new(Reason::CoordinatorLoading, message).retry_after(COORDINATOR_PAUSE)
             }
             Self::Rules(refusal) => refusal.describe(),
-            Self::OutcomeUnknown(_) => Failure::new(Reason::RequestTimedOut, message).outcome_unknown(),
             Self::Overloaded(_) => {
                 Failure::new(Reason::Overloaded, message).retry_after(Duration::from_millis(500))
             }
-            Self::Quarantined(_) => {
-                Failure::new(Reason::StorageFailure, message).retry_after(Duration::from_secs(1))
-            }
-            Self::Remote(failure) => (**failure).clone(),
         }
     }
 }

@@ -3,8 +3,10 @@
 use super::blockers::Blocker;
 use super::describe::{Timed, by_id, stands, subscribed};
 use super::lead::look;
-use super::{Answer, Call, Error, Finding, GroupCoordinator};
+use super::routing::Coordinator;
+use super::{Error, Finding, GroupCoordinator};
 use crate::context::Context;
+use crate::forward::{Component, Retry, Wire, declare_request};
 use flotilla_machine::groups::{MemberState, PendingTransaction};
 use flotilla_types::{GroupId, MemberId, PartitionId, TimestampMs, TopicId, TopicName};
 use std::collections::BTreeMap;
@@ -44,18 +46,20 @@ struct Looked {
     owned: BTreeMap<(TopicName, PartitionId), (MemberId, Option<TimestampMs>)>,
 }
 
+declare_request! {
+    struct ExplainGroup { group: GroupId }
+    wire: Wire::group("Explain", "Explained"),
+    leader: Coordinator = |request| Coordinator::of(&request.group),
+    retry: |_| Retry::Safe,
+    handle: |request, groups: &GroupCoordinator| -> Vec<Finding> { groups.explain_here(&request.group).await }
+}
+
 impl GroupCoordinator {
     pub async fn explain_group(&self, context: &Context, group: GroupId) -> Result<Vec<Finding>, Error> {
-        let call = Call::Explain { group: group.clone() };
-        match self.counted_group(self.ask_coordinator(context, &group, call).await)? {
-            Answer::Explained(findings) => Ok(findings),
-            other => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
-            }
-        }
+        self.counted_group(self.call_for(context, ExplainGroup { group }).await)
     }
 
-    pub(super) async fn explain_here(&self, id: &GroupId) -> Result<Vec<Finding>, Error> {
+    async fn explain_here(&self, id: &GroupId) -> Result<Vec<Finding>, Error> {
         let shard = self.coordinator(id)?;
         self.settled(id, &shard).await?;
         let routes = self.routes();

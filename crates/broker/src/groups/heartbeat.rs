@@ -7,16 +7,15 @@
 mod check;
 mod disconnect;
 mod hold;
+mod routing;
 mod step;
 
 use super::lead::look;
 use super::memory::{LastSent, MemberKey, Timer};
 use super::watch::rebalance_timeout;
-use super::{
-    Answer, Assigned, Assignment, Call, Error, GroupCoordinator, Heartbeat, HeartbeatAnswer, Leave,
-    Subscription,
-};
+use super::{Assigned, Assignment, Error, GroupCoordinator, Heartbeat, HeartbeatAnswer, Leave, Subscription};
 use crate::context::Context;
+use crate::forward::{Component, RequestError, Wire, declare_request};
 use flotilla_machine::groups::{self as rules, Answer as Decided, Assignor, Cause, Command, Join, Refusal};
 use flotilla_raft::Shard;
 use flotilla_types::GroupEpoch;
@@ -32,28 +31,28 @@ const SILENT_INTERVALS: u32 = 3;
 /// How long a revocation may take where the member asks for no time.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 
+declare_request! {
+    type Heartbeat;
+    wire: Wire::group("Heartbeat", "Heartbeat"),
+    handle: |request, groups: &GroupCoordinator| -> HeartbeatAnswer { groups.heartbeat_here(request).await }
+}
+
 impl GroupCoordinator {
     pub async fn heartbeat(
         &self,
         context: &Context,
         mut heartbeat: Heartbeat,
     ) -> Result<HeartbeatAnswer, Error> {
-        let group = heartbeat.group.clone();
         let client = self.watch_client(context, &mut heartbeat);
-        let answer = match check::check(&heartbeat) {
-            Ok(()) => self.ask_coordinator(context, &group, Call::Heartbeat(heartbeat)).await,
+        let response = match check::check(&heartbeat) {
+            Ok(()) => self.call_for(context, heartbeat).await,
             Err(error) => Err(error),
         };
         client.answered();
-        match self.counted_group(answer)? {
-            Answer::Heartbeat(answer) => Ok(answer),
-            other => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
-            }
-        }
+        self.counted_group(response)
     }
 
-    pub(super) async fn heartbeat_here(&self, heartbeat: Heartbeat) -> Result<HeartbeatAnswer, Error> {
+    async fn heartbeat_here(&self, heartbeat: Heartbeat) -> Result<HeartbeatAnswer, Error> {
         let shard = self.coordinator(&heartbeat.group)?;
         let (group, member) = (heartbeat.group.clone(), heartbeat.member.clone());
         let key = MemberKey { shard: shard.id(), group, member };
@@ -121,7 +120,7 @@ impl GroupCoordinator {
         let outcome = self.decide(&key.group, shard, Command::Join(Box::new(join))).await?;
         match outcome.answer {
             Ok(Decided::Member(assignment)) => self.tell(shard, key, *assignment),
-            Ok(other) => Err(Error::OutcomeUnknown(format!(
+            Ok(other) => Err(Error::outcome_unknown(format!(
                 "unexpected response from the coordinator to a join: {other:?}"
             ))),
             Err(refusal) => {
@@ -142,7 +141,7 @@ impl GroupCoordinator {
         match refusal {
             Refusal::InstanceHeld { .. } => {
                 let session = self.config.groups.session_timeout.as_millis();
-                Error::Remote(Box::new(refusal.describe().with("timeout_ms", session)))
+                Error::remote(refusal.describe().with("timeout_ms", session))
             }
             refusal => Error::Rules(Box::new(refusal)),
         }
@@ -242,7 +241,7 @@ impl GroupCoordinator {
                 }
                 self.tell(shard, key, *assignment)
             }
-            Ok(other) => Err(Error::OutcomeUnknown(format!(
+            Ok(other) => Err(Error::outcome_unknown(format!(
                 "unexpected response from the coordinator to a heartbeat: {other:?}"
             ))),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),

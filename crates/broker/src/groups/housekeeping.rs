@@ -76,7 +76,12 @@ impl GroupCoordinator {
                     }
                 }
                 other => {
-                    tracing::warn!(shard = %id, ?other, "cannot delete expired offsets yet");
+                    let other = match other {
+                        Ok(Ok(_)) => "unexpected outcome".to_owned(),
+                        Ok(Err(refusal)) => refusal.to_string(),
+                        Err(error) => error.to_string(),
+                    };
+                    tracing::warn!(shard = %id, %other, "cannot delete expired offsets yet");
                     return;
                 }
             }

@@ -5,8 +5,9 @@
 //! does its time. Groups that are caught up, or stopped, cost no call and no look at a disk.
 
 use super::describe::{Stand, waited};
-use super::peers::{ASKED_AT_ONCE, PeerAnswer, PeerCall};
+use super::peers::ASKED_AT_ONCE;
 use super::{GroupCoordinator, Position};
+use crate::forward::{Wire, declare_request};
 use flotilla_types::{NodeId, Offset, ShardId, TimestampMs};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,15 @@ impl Times {
     }
 }
 
+declare_request! {
+    /// Returns when the records at these offsets were appended.
+    struct GetAppendTimes { #[serde(rename = "asked")] records: Vec<(ShardId, u64)> }
+    wire: Wire::new("Times", "Times"),
+    handle: |request, groups: &GroupCoordinator| -> Vec<(ShardId, u64, TimestampMs)> {
+        Ok(groups.times_here(request.records).await)
+    }
+}
+
 impl GroupCoordinator {
     /// Completes positions that came without times, as far as leaders answer.
     pub(super) async fn fill_times(&self, stands: &[Stand], positions: &mut [Position]) {
@@ -53,11 +63,9 @@ impl GroupCoordinator {
             stands.iter().map(|stand| (stand.shard, stand.leader)).collect();
         let asked = wanted.into_iter().filter(|record| !known.contains_key(record));
         let asked = asked.map(|record| (leaders.get(&record.0).copied().flatten(), record)).collect();
-        let mut told = BTreeMap::new();
-        for answer in self.ask_leaders(asked, |asked| PeerCall::Times { asked }).await {
-            let PeerAnswer::Times(times) = answer else { continue };
-            told.extend(times.into_iter().map(|(shard, offset, time)| ((shard, offset), time)));
-        }
+        let times = self.query_leaders(asked, |records| GetAppendTimes { records }).await;
+        let mut told: BTreeMap<_, _> =
+            times.into_iter().map(|(shard, offset, time)| ((shard, offset), time)).collect();
         self.local.times.learn(&told);
         known.append(&mut told);
         let now = self.clock.wall();
@@ -69,7 +77,7 @@ impl GroupCoordinator {
     }
 
     /// What this node, which leads these partitions, knows of when records were appended. Others are left out.
-    pub(super) async fn times_here(&self, asked: Vec<NextRecord>) -> Vec<(ShardId, u64, TimestampMs)> {
+    async fn times_here(&self, asked: Vec<NextRecord>) -> Vec<(ShardId, u64, TimestampMs)> {
         let mut told = Vec::with_capacity(asked.len());
         let mut on_disk: Vec<(ShardId, u64, Offset)> = Vec::new();
         for (id, asked) in asked.into_iter().take(ASKED_AT_ONCE) {

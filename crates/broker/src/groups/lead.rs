@@ -1,6 +1,7 @@
 //! What a node does for the coordinators that it leads: it looks, and it proposes.
 
-use super::{Answer, Call, Error, GroupCoordinator, Local};
+use super::{Error, GroupCoordinator, Local};
+use crate::forward::RequestError;
 use flotilla_machine::groups::{Command, Groups as Rules, Outcome};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
@@ -9,34 +10,6 @@ use flotilla_types::{Failure, GroupId, Reason, ShardId};
 use std::sync::Arc;
 
 impl GroupCoordinator {
-    /// Does what another node, or this one, asks of a coordinator that is led here.
-    pub(crate) async fn coordinate(&self, call: Call) -> Result<Answer, Error> {
-        match call {
-            Call::Heartbeat(heartbeat) => self.heartbeat_here(heartbeat).await.map(Answer::Heartbeat),
-            Call::Commit(commit) => self.commit_here(commit).await.map(Answer::Committed),
-            Call::Fetch(fetch) => self.fetch_here(fetch).await.map(Answer::Fetched),
-            Call::List { coordinator, after, limit, filter } => {
-                self.list_here(ShardId(coordinator), after, limit, &filter).await
-            }
-            Call::Get { group } => {
-                self.describe_here(&group).await.map(|group| Answer::Group(Box::new(group)))
-            }
-            Call::Update(update) => {
-                self.update_group_here(update).await.map(|group| Answer::Group(Box::new(group)))
-            }
-            Call::Delete { group, force } => {
-                self.delete_group_here(group, force).await.map(|()| Answer::Deleted)
-            }
-            Call::DeleteOffsets(delete) => self.delete_offsets_here(delete).await.map(Answer::OffsetsDeleted),
-            Call::Seek(seek) => self.seek_here(seek).await.map(Answer::Sought),
-            Call::EndTransaction { group, producer, epoch, commit } => {
-                self.end_in_group(group, (producer, epoch), commit).await.map(|()| Answer::TransactionEnded)
-            }
-            Call::Explain { group } => self.explain_here(&group).await.map(Answer::Explained),
-            Call::Disconnected(news) => self.disconnected_here(&news).map(|()| Answer::Noted),
-        }
-    }
-
     /// The coordinator of a group, which must be led here.
     pub(crate) fn coordinator(&self, group: &GroupId) -> Result<Arc<Shard>, Error> {
         let placed = self.routes().coordinator_of(group).map(|placed| placed.shard);
@@ -93,10 +66,10 @@ impl GroupCoordinator {
         match tokio::time::timeout(self.config.forward_timeout, proposal).await {
             Ok(Ok(Applied::Group(outcome))) => Ok(*outcome),
             Ok(Ok(other)) => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+                Err(Error::outcome_unknown(format!("unexpected response from the coordinator: {other:?}")))
             }
             Ok(Err(error)) => Err(self.group_away(group, error)),
-            Err(_) => Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
+            Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
         }
     }
 
@@ -106,11 +79,9 @@ impl GroupCoordinator {
                 let leader = leader.filter(|(node, _)| *node != self.info.id);
                 Error::NotCoordinator { group: group.clone(), leader: self.routes().hint(leader) }
             }
-            error @ ProposeError::OutcomeUnknown { .. } => Error::OutcomeUnknown(error.to_string()),
-            ProposeError::LevelTooLow(error) => Error::Remote(Box::new(error.describe())),
-            ProposeError::Broken { why } => {
-                Error::Remote(Box::new(Failure::new(Reason::StorageFailure, why)))
-            }
+            error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
+            ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
+            ProposeError::Broken { why } => Error::remote(Failure::new(Reason::StorageFailure, why)),
             error => Error::Loading { group: group.clone(), why: error.to_string() },
         }
     }
@@ -126,7 +97,7 @@ impl GroupCoordinator {
 /// Looks at the groups of a coordinator.
 pub(super) fn look<T>(shard: &Shard, look: impl FnOnce(&Rules) -> T) -> Result<T, Error> {
     let looked = shard.read(|state| state.coordinator().map(|coordinator| look(coordinator.groups())));
-    looked.ok_or_else(|| Error::OutcomeUnknown(format!("shard {} is not a coordinator", shard.id())))
+    looked.ok_or_else(|| Error::outcome_unknown(format!("shard {} is not a coordinator", shard.id())))
 }
 
 impl Local {

@@ -2,11 +2,14 @@
 
 use super::describe::{Stand, Timed, Total, by_id, stands};
 use super::lead::look;
-use super::{Answer, Call, Error, Group, GroupCoordinator, GroupPage, GroupState, ListGroups};
+use super::routing::Coordinator;
+use super::{Error, Group, GroupCoordinator, GroupPage, GroupState, ListGroups};
 use crate::context::Context;
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_types::comparison::Comparison;
 use flotilla_types::{GroupId, ShardId, TopicName};
 use futures::future::try_join_all;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
@@ -104,37 +107,52 @@ impl ListGroups {
     }
 }
 
+declare_request! {
+    /// Lists the groups of one coordinator that pass the filter, ordered by name.
+    struct ListShard { coordinator: ShardId, after: Option<GroupId>, limit: u32, filter: String }
+    wire: Wire::group("List", "Listed"),
+    leader: Coordinator = |request| Coordinator { group: label(), shard: Some(request.coordinator) },
+    retry: |_| Retry::Safe,
+    handle: |request, groups: &GroupCoordinator| -> Listed {
+        groups.list_here(request.coordinator, request.after, request.limit, &request.filter).await
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Listed {
+    groups: Vec<Group>,
+    more: bool,
+}
+
+/// Replaces the group's name in the errors of a listing.
+fn label() -> GroupId {
+    GroupId::new("all").expect("it is a valid name")
+}
+
 impl GroupCoordinator {
     pub async fn list_groups(&self, context: &Context, list: ListGroups) -> Result<GroupPage, Error> {
         self.counted_group(self.try_list_groups(context, list).await)
     }
 
     async fn try_list_groups(&self, context: &Context, list: ListGroups) -> Result<GroupPage, Error> {
-        self.serving().map_err(Error::Quarantined)?;
+        self.serving().map_err(Error::quarantined)?;
         list.filter.parse::<Filter>()?;
         let (after, size) = (list.after()?, list.size());
         let coordinators: Vec<ShardId> = self.routes().coordinators.iter().map(|c| c.shard).collect();
-        let label = GroupId::new("all").expect("it follows the rule of names");
         if coordinators.is_empty() {
             let why = "coordinators are not assigned to nodes yet".to_owned();
-            return Err(Error::Loading { group: label, why });
+            return Err(Error::Loading { group: label(), why });
         }
         // Each is asked for a whole page: all of it may be of one.
         let asked = coordinators.into_iter().map(|shard| {
             let (after, filter) = (after.clone(), list.filter.clone());
-            let call = Call::List { coordinator: shard.get(), after, limit: size, filter };
-            self.ask_coordinator_shard(context, shard, &label, call)
+            self.call_for(context, ListShard { coordinator: shard, after, limit: size, filter })
         });
         let mut groups = Vec::new();
         let mut more = false;
-        for answer in try_join_all(asked).await? {
-            let Answer::Listed { groups: some, more: has_more } = answer else {
-                return Err(Error::OutcomeUnknown(format!(
-                    "unexpected response from a coordinator: {answer:?}"
-                )));
-            };
-            groups.extend(some);
-            more |= has_more;
+        for listed in try_join_all(asked).await? {
+            groups.extend(listed.groups);
+            more |= listed.more;
         }
         groups.sort_by(|a, b| a.id.cmp(&b.id));
         more |= groups.len() > size as usize;
@@ -143,19 +161,17 @@ impl GroupCoordinator {
         Ok(GroupPage { groups, next_page_token: last.unwrap_or_default() })
     }
 
-    pub(super) async fn list_here(
+    async fn list_here(
         &self,
         id: ShardId,
         after: Option<GroupId>,
         limit: u32,
         filter: &str,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Listed, Error> {
         let filter: Filter = filter.parse()?;
-        let label = GroupId::new("all").expect("it follows the rule of names");
-        let shard = self
-            .led_coordinator(id)
-            .ok_or_else(|| Error::NotCoordinator { group: label.clone(), leader: None })?;
-        self.settled(&label, &shard).await?;
+        let shard =
+            self.led_coordinator(id).ok_or_else(|| Error::NotCoordinator { group: label(), leader: None })?;
+        self.settled(&label(), &shard).await?;
         let limit = limit.clamp(1, PAGE_MAX) as usize;
         let routes = self.routes();
         let ids = by_id(&routes);
@@ -194,7 +210,7 @@ impl GroupCoordinator {
             });
         }
         let more = found.len() > limit;
-        Ok(Answer::Listed { groups: found.into_iter().take(limit).map(|(group, _)| group).collect(), more })
+        Ok(Listed { groups: found.into_iter().take(limit).map(|(group, _)| group).collect(), more })
     }
 }
 

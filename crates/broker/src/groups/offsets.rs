@@ -2,10 +2,10 @@
 
 use super::commit::find;
 use super::lead::look;
-use super::{
-    Answer, Call, Error, FetchOffsets, FetchedOffsets, GroupCoordinator, OffsetCommit, PartitionFailure,
-};
+use super::routing::Coordinator;
+use super::{Error, FetchOffsets, FetchedOffsets, GroupCoordinator, OffsetCommit, PartitionFailure};
 use crate::context::Context;
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::groups::Committed;
 use flotilla_types::{Failure, PartitionId, Reason, TopicId, TopicName, limits};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,29 +14,31 @@ use std::time::Duration;
 /// How long to wait before offsets that a transaction holds are asked for again.
 const UNSTABLE_PAUSE: Duration = Duration::from_millis(50);
 
+declare_request! {
+    type FetchOffsets;
+    wire: Wire::group("Fetch", "Fetched"),
+    leader: Coordinator = |request| Coordinator::of(&request.group),
+    retry: |_| Retry::Safe,
+    handle: |request, groups: &GroupCoordinator| -> FetchedOffsets { groups.fetch_here(request).await }
+}
+
 impl GroupCoordinator {
     pub async fn fetch_offsets(
         &self,
         context: &Context,
         fetch: FetchOffsets,
     ) -> Result<FetchedOffsets, Error> {
-        let group = fetch.group.clone();
         let count = fetch.partitions.len();
-        let answer = if count > limits::OFFSET_COMMITS_MAX {
+        let response = if count > limits::OFFSET_COMMITS_MAX {
             let expected = format!("expected at most {}", limits::OFFSET_COMMITS_MAX);
             Err(Error::invalid("partitions", &count.to_string(), expected))
         } else {
-            self.ask_coordinator(context, &group, Call::Fetch(fetch)).await
+            self.call_for(context, fetch).await
         };
-        match self.counted_group(answer)? {
-            Answer::Fetched(fetched) => Ok(fetched),
-            other => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
-            }
-        }
+        self.counted_group(response)
     }
 
-    pub(super) async fn fetch_here(&self, fetch: FetchOffsets) -> Result<FetchedOffsets, Error> {
+    async fn fetch_here(&self, fetch: FetchOffsets) -> Result<FetchedOffsets, Error> {
         let shard = self.coordinator(&fetch.group)?;
         self.settled(&fetch.group, &shard).await?;
         let routes = self.routes();
@@ -58,7 +60,7 @@ impl GroupCoordinator {
             if let Some(epoch) = fetch.member_epoch.filter(|epoch| *epoch > group.epoch().get()) {
                 let message =
                     format!("member epoch {epoch} is ahead of group {}, at {}", fetch.group, group.epoch());
-                return Err(Error::Remote(Box::new(Failure::new(Reason::StaleMemberEpoch, message))));
+                return Err(Error::remote(Failure::new(Reason::StaleMemberEpoch, message)));
             }
             let all = fetch.partitions.is_empty();
             let offsets: Vec<((TopicId, PartitionId), Committed)> = if all {

@@ -5,11 +5,12 @@ use super::commit::find;
 use super::describe::{Stand, by_id, stands};
 use super::ends::{End, Want};
 use super::lead::look;
+use super::routing::Coordinator;
 use super::{
-    Answer, Call, Error, FetchOffsets, GroupCoordinator, Move, OffsetCommit, PartitionFailure, Seek, SeekTo,
-    Seeked,
+    Error, FetchOffsets, GroupCoordinator, Move, OffsetCommit, PartitionFailure, Seek, SeekTo, Seeked,
 };
 use crate::context::Context;
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::groups::{self as rules, Answer as Decided, Command};
 use flotilla_types::{Failure, Offset, PartitionId, Reason, TopicId, TopicName, limits};
 use std::collections::BTreeMap;
@@ -21,28 +22,27 @@ const LEADER_PAUSE: Duration = Duration::from_millis(100);
 /// Where every partition is to go, by topic and partition.
 type Goals = BTreeMap<(TopicName, PartitionId), OffsetCommit>;
 
+declare_request! {
+    type Seek;
+    wire: Wire::group("Seek", "Sought"),
+    leader: Coordinator = |request| Coordinator::of(&request.group),
+    retry: |request| if request.validate_only { Retry::Safe } else { Retry::Never },
+    handle: |request, groups: &GroupCoordinator| -> Seeked { groups.seek_here(request).await }
+}
+
 impl GroupCoordinator {
     pub async fn seek_group(&self, context: &Context, seek: Seek) -> Result<Seeked, Error> {
         let (group, dry) = (seek.group.clone(), seek.validate_only);
-        let answer = match check(&seek) {
-            Ok(()) => self.ask_coordinator(context, &group, Call::Seek(seek)).await,
-            Err(error) => Err(error),
-        };
-        match self.counted_group(answer)? {
-            Answer::Sought(seeked) => {
-                if !dry {
-                    tracing::info!(%group, partitions = seeked.moves.len(), failed = seeked.errors.len(),
-                        client = %context.client, "group offsets reset");
-                }
-                Ok(seeked)
-            }
-            other => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
-            }
+        self.counted_group(check(&seek))?;
+        let seeked = self.counted_group(self.call_for(context, seek).await)?;
+        if !dry {
+            tracing::info!(%group, partitions = seeked.moves.len(), failed = seeked.errors.len(),
+                client = %context.client, "group offsets reset");
         }
+        Ok(seeked)
     }
 
-    pub(super) async fn seek_here(&self, seek: Seek) -> Result<Seeked, Error> {
+    async fn seek_here(&self, seek: Seek) -> Result<Seeked, Error> {
         let shard = self.coordinator(&seek.group)?;
         self.settled(&seek.group, &shard).await?;
         if may_be_new(&seek.to) {
@@ -107,7 +107,7 @@ impl GroupCoordinator {
                 }
                 Ok(seeked)
             }
-            Ok(other) => Err(Error::OutcomeUnknown(format!(
+            Ok(other) => Err(Error::outcome_unknown(format!(
                 "unexpected response from the coordinator to a seek: {other:?}"
             ))),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
@@ -177,13 +177,7 @@ impl GroupCoordinator {
             member_epoch: None,
             require_stable: false,
         };
-        let context = Context::internal();
-        let asked = self.ask_coordinator(&context, group, Call::Fetch(fetch));
-        // Boxed, because a coordinator may ask itself.
-        match Box::pin(asked).await? {
-            Answer::Fetched(fetched) => Ok(fetched.offsets),
-            other => Err(Error::OutcomeUnknown(format!("unexpected response from a coordinator: {other:?}"))),
-        }
+        Ok(self.call(fetch).await?.offsets)
     }
 }
 

@@ -13,6 +13,7 @@ use super::ends::Want;
 use super::lead::look;
 use super::memory::MemberKey;
 use super::{Assigned, Error, GroupCoordinator, HeartbeatAnswer};
+use crate::forward::RequestError;
 use crate::routes::{PartitionRoute, Routes, TopicRoute};
 use flotilla_machine::groups::{Command, Groups as Rules, OffsetCommit, TopicMetadata};
 use flotilla_raft::Shard;
@@ -61,7 +62,7 @@ impl GroupCoordinator {
                         "group {group} cannot start at the end of {}/{number}: the partition has no reachable leader",
                         topic.name
                     );
-                    return Err(Error::Remote(Box::new(Failure::new(Reason::LeaderNotAvailable, message))));
+                    return Err(Error::remote(Failure::new(Reason::LeaderNotAvailable, message)));
                 };
                 offsets.push(start_offset(topic.id, PartitionId(number), end.last_stable));
             }

@@ -4,34 +4,34 @@
 //! the same epochs, so that they may still store offsets, and go on with no rebalance when it ends.
 
 use super::lead::look;
-use super::{Answer, Call, Error, Group, GroupCoordinator, UpdateGroup};
+use super::routing::Coordinator;
+use super::{Error, Group, GroupCoordinator, UpdateGroup};
 use crate::context::Context;
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::groups::{Answer as Decided, Command};
 use flotilla_types::TimestampMs;
 
 /// The latest time that the contract can say: the end of the year 9999.
 const LATEST: TimestampMs = 253_402_300_799_999;
 
+declare_request! {
+    type UpdateGroup;
+    wire: Wire::group("Update", "Group"),
+    leader: Coordinator = |request| Coordinator::of(&request.group),
+    retry: |_| Retry::Never,
+    handle: |request, groups: &GroupCoordinator| -> Group { groups.update_group_here(request).await }
+}
+
 impl GroupCoordinator {
     pub async fn update_group(&self, context: &Context, update: UpdateGroup) -> Result<Group, Error> {
         let (group, until) = (update.group.clone(), update.paused_until);
-        let answer = match check(&update) {
-            Ok(()) => self.ask_coordinator(context, &group, Call::Update(update)).await,
-            Err(error) => Err(error),
-        };
-        match self.counted_group(answer)? {
-            Answer::Group(described) => {
-                let client = &context.client;
-                tracing::info!(%group, paused_until = until, %client, "group updated");
-                Ok(*described)
-            }
-            other => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
-            }
-        }
+        self.counted_group(check(&update))?;
+        let updated = self.counted_group(self.call_for(context, update).await)?;
+        tracing::info!(%group, paused_until = until, client = %context.client, "group updated");
+        Ok(updated)
     }
 
-    pub(super) async fn update_group_here(&self, update: UpdateGroup) -> Result<Group, Error> {
+    async fn update_group_here(&self, update: UpdateGroup) -> Result<Group, Error> {
         check(&update)?;
         let (group, paused_until) = (update.group, update.paused_until);
         let shard = self.coordinator(&group)?;
@@ -52,7 +52,7 @@ impl GroupCoordinator {
                 self.local.memory.wake(shard.id(), &group);
                 self.describe_here(&group).await
             }
-            Ok(other) => Err(Error::OutcomeUnknown(format!(
+            Ok(other) => Err(Error::outcome_unknown(format!(
                 "unexpected response from the coordinator to an update: {other:?}"
             ))),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),

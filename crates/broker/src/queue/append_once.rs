@@ -8,7 +8,9 @@ use super::error::Error;
 use super::partition::refused;
 use super::recent::Recent;
 use super::request::as_text;
+use super::routing::PartitionLeader;
 use crate::disk::DiskState;
+use crate::forward::{RequestError, Retry, Wire, declare_request};
 use bytes::Bytes;
 use flotilla_machine::partitions::Refusal;
 use flotilla_machine::{Append, Command, Outcome};
@@ -43,6 +45,27 @@ pub(crate) struct LogRecord {
     pub record: Bytes,
 }
 
+declare_request! {
+    struct AppendOnce { shard: ShardId, records: Vec<UniqueRecord> }
+    wire: Wire::queue("Append", "Done"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> () {
+        queues.append_once(request.shard, request.records).await
+    }
+}
+
+declare_request! {
+    /// Reads records from the log, as their producers sent them.
+    struct ReadRecords { shard: ShardId, offsets: Vec<Offset> }
+    wire: Wire::queue("Read", "Read"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> Vec<Option<LogRecord>> {
+        queues.originals_here(request.shard, &request.offsets).await
+    }
+}
+
 impl QueueManager {
     /// Appends records to a partition that this node leads, but for those that are there.
     pub(super) async fn append_once(&self, id: ShardId, mut records: Vec<UniqueRecord>) -> Result<(), Error> {
@@ -64,9 +87,9 @@ impl QueueManager {
                     tracing::warn!(topic = %place.topic, limit, "deduplication limit reached; appending records without deduplication");
                     remembers = false;
                 }
-                Outcome::AppendRefused(refusal) => return Err(Error::Remote(Box::new(refusal.describe()))),
+                Outcome::AppendRefused(refusal) => return Err(Error::remote(refusal.describe())),
                 other => {
-                    return Err(Error::OutcomeUnknown(format!(
+                    return Err(Error::outcome_unknown(format!(
                         "unexpected response from the partition: {other:?}"
                     )));
                 }
@@ -102,7 +125,7 @@ impl QueueManager {
         let proposal = shard.propose(Command::Append(append), body.into());
         match tokio::time::timeout(self.config.forward_timeout, proposal).await {
             Ok(outcome) => outcome.map_err(refused),
-            Err(_) => Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
+            Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
         }
     }
 

@@ -2,16 +2,17 @@
 //! stored, and is settled then. A leader that takes over goes on with what is left, and the dead-letter topic takes each
 //! one once.
 
-use super::append_once::UniqueRecord;
-use super::call::{Answer, Call, unexpected};
+use super::append_once::{AppendOnce, UniqueRecord};
 use super::error::Error;
 use super::letter::{self, Source};
 use super::letters::letters_group;
 use super::partition::QueuePartition;
 use super::recent::Recent;
+use super::replay::Finish;
 use super::{Key, QueueManager};
 use crate::admin::CreateTopic;
 use crate::context::Context;
+use crate::forward::Component;
 use crate::metrics::CauseLabel;
 use flotilla_machine::queue::{Policy, Record, Settlement};
 use flotilla_types::error::Describe;
@@ -84,8 +85,7 @@ impl QueueManager {
         }
         let shard = self.dead_letter_shard(queue, &policy).await?;
         // Creates the group that keeps retention by time from removing the letters.
-        self.ask_leader_of(shard, Call::Finish { group: letters_group()?, shard, offsets: Vec::new() })
-            .await?;
+        self.call(Finish { group: letters_group()?, shard, offsets: Vec::new() }).await?;
         let mut recent = Recent::default();
         let (mut letters, mut bytes) = (Vec::with_capacity(dead.len()), 0);
         for (offset, state) in &dead {
@@ -101,11 +101,7 @@ impl QueueManager {
             let timestamp = original.map_or(died_at, |original| original.timestamp);
             letters.push(UniqueRecord { id: source.id(state.since), timestamp, record });
         }
-        let records = letters.clone();
-        match self.ask_leader_of(shard, Call::Append { shard, records }).await? {
-            Answer::Done => {}
-            other => return Err(unexpected(&other)),
-        }
+        self.call(AppendOnce { shard, records: letters.clone() }).await?;
         let stored = &dead[..letters.len()];
         let finish = |(offset, _): &(Offset, Record)| Settlement::Finish { from: *offset, to: offset.next() };
         queue.settle_all(stored.iter().map(finish).collect()).await?;

@@ -1,29 +1,23 @@
 //! Why a call about a queue group failed.
 
 use crate::access::Denied;
+use crate::forward::{self, PeerError, RequestError};
 use crate::routes::RouteError;
-use crate::{admin, fetch, forward, groups};
+use crate::{admin, fetch, groups};
 use flotilla_machine::queue::Refusal;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, GroupId, Reason};
 use std::time::Duration;
 
-/// Why a call about a queue group failed. Nothing was done, unless [`Error::OutcomeUnknown`] says otherwise.
+/// Why a call about a queue group failed. Nothing was done, unless its outcome is marked as unknown.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
     /// The caller may not do it, or has not said who it is.
     #[error(transparent)]
     Denied(#[from] Denied),
-    /// A value that cannot work.
-    #[error("{field} is {value}, expected {expected}")]
-    Invalid {
-        /// As the contract names it.
-        field: &'static str,
-        /// As given, escaped and cut.
-        value: String,
-        /// What would be right.
-        expected: String,
-    },
+    /// An error that any request can fail with.
+    #[error(transparent)]
+    Request(#[from] forward::Error),
     /// No such partition, or it is led elsewhere.
     #[error(transparent)]
     Route(#[from] RouteError),
@@ -65,26 +59,14 @@ pub enum Error {
         /// How many records workers have.
         records: u64,
     },
-    /// It was sent or proposed, but no outcome came.
-    #[error("outcome unknown: {0}")]
-    OutcomeUnknown(String),
-    /// Whatever the answering node said.
-    #[error("{}", .0.message)]
-    Remote(Box<Failure>),
 }
 
 impl Error {
     /// A value that cannot work, named as the contract names it.
     pub fn invalid(field: &'static str, value: impl std::fmt::Debug, expected: impl Into<String>) -> Self {
         let value: String = format!("{value:?}").chars().take(80).collect();
-        Self::Invalid { field, value, expected: expected.into() }
-    }
-
-    /// Whether another node, or the same one a moment later, may do it.
-    pub(super) fn is_elsewhere(&self) -> bool {
-        let failure = self.describe();
-        let reasons = [Reason::NotLeader, Reason::LeaderNotAvailable];
-        reasons.contains(&failure.reason) && !failure.outcome_unknown
+        let expected: String = expected.into();
+        forward::Error::Invalid { field, value, expected: format!("expected {expected}") }.into()
     }
 }
 
@@ -96,26 +78,23 @@ impl From<Refusal> for Error {
 
 impl From<admin::Error> for Error {
     fn from(error: admin::Error) -> Self {
-        match error {
-            admin::Error::OutcomeUnknown(why) => Self::OutcomeUnknown(why),
-            admin::Error::Remote(failure) => Self::Remote(failure),
-            other => Self::Remote(Box::new(other.describe())),
-        }
+        Self::remote(error.describe())
     }
 }
 
 impl From<groups::Error> for Error {
     fn from(error: groups::Error) -> Self {
-        Self::Remote(Box::new(error.describe()))
+        Self::remote(error.describe())
     }
 }
 
-impl From<forward::Error> for Error {
-    fn from(error: forward::Error) -> Self {
+impl RequestError for Error {
+    const REDIRECTS: [Reason; 2] = [Reason::NotLeader, Reason::LeaderNotAvailable];
+
+    fn from_peer(error: PeerError) -> Self {
         match error {
-            forward::Error::Unreachable(why) => Self::Unavailable(why),
-            forward::Error::OutcomeUnknown(why) => Self::OutcomeUnknown(why),
-            forward::Error::Refused(failure) => Self::Remote(failure),
+            PeerError::Unreachable(why) => Self::Unavailable(why),
+            PeerError::Failed(error) => error.into(),
         }
     }
 }
@@ -125,9 +104,7 @@ impl Describe for Error {
         let message = self.to_string();
         match self {
             Self::Denied(denied) => denied.describe(),
-            Self::Invalid { field, .. } => {
-                Failure::new(Reason::InvalidArgument, message).with("field", field)
-            }
+            Self::Request(error) => error.describe(),
             Self::Route(error) => error.describe(),
             Self::Read(error) => error.describe(),
             Self::Rules(refusal) => refusal.describe(),
@@ -144,8 +121,6 @@ impl Describe for Error {
             Self::InUse { group, .. } => Failure::new(Reason::NonEmptyGroup, message)
                 .with("resource", "queue group")
                 .with("group_id", group),
-            Self::OutcomeUnknown(_) => Failure::new(Reason::RequestTimedOut, message).outcome_unknown(),
-            Self::Remote(failure) => (**failure).clone(),
         }
     }
 }

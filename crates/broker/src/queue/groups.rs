@@ -1,13 +1,14 @@
 //! Queue groups as a whole: their policy, which every partition has, and their end.
 
-use super::call::{Answer, Call, PeerCall, unexpected};
 use super::error::Error;
 use super::letters::check_group;
 use super::partition::QueuePartition;
+use super::routing::PartitionLeader;
 use super::stats::PartitionStats;
 use super::warnings::{Warning, warnings};
 use super::{NAME_CHECK_MAX, QueueManager};
 use crate::context::Context;
+use crate::forward::{Component, LeaderRequest, Retry, Wire, declare_request};
 use crate::routes::RouteError;
 use flotilla_machine::queue::{Backoff, Command, Policy, Refusal};
 use flotilla_types::{GroupId, Operation, Resource, ShardId, TopicName};
@@ -91,6 +92,37 @@ impl From<PolicyDto> for Policy {
     }
 }
 
+declare_request! {
+    struct Configure { group: GroupId, shard: ShardId, policy: PolicyDto }
+    wire: Wire::queue("Configure", "Done"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> () {
+        queues.configure_here(request.shard, request.group, request.policy).await
+    }
+}
+
+declare_request! {
+    /// Returns `None` if the partition has no such group.
+    struct GetPolicy { group: GroupId, shard: ShardId }
+    wire: Wire::queue("Policy", "Policy"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> Option<PolicyDto> {
+        queues.policy_here(request.shard, &request.group).await
+    }
+}
+
+declare_request! {
+    struct DeleteQueue { group: GroupId, shard: ShardId }
+    wire: Wire::queue("Delete", "Done"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> () {
+        queues.delete_queue_here(request.shard, request.group).await
+    }
+}
+
 impl QueueManager {
     pub async fn get_queue_group(
         &self,
@@ -133,7 +165,7 @@ impl QueueManager {
             return Err(Error::invalid("group.topics", "", expected));
         }
         let policy = PolicyDto::from(&update.policy);
-        let call = |shard| Call::Configure { group: update.group.clone(), shard, policy: policy.clone() };
+        let call = |shard| Configure { group: update.group.clone(), shard, policy: policy.clone() };
         self.call_all(&shards, call).await?;
         tracing::info!(group = %update.group, client = %context.client, "queue group policy set");
         let found = self.get_queue_group(context, &update.group).await?;
@@ -159,7 +191,7 @@ impl QueueManager {
             return Err(Refusal::UnknownGroup(group.clone()).into());
         }
         let shards = self.shards_of(stats.into_iter().map(|partition| partition.topic))?;
-        self.call_all(&shards, |shard| Call::Delete { group: group.clone(), shard }).await?;
+        self.call_all(&shards, |shard| DeleteQueue { group: group.clone(), shard }).await?;
         tracing::info!(%group, client = %context.client, "queue group deleted");
         Ok(())
     }
@@ -179,18 +211,11 @@ impl QueueManager {
         let Some((node, shard)) = self.groups.find_queue(group).await else {
             return self.check_name(group).await.map(|()| None);
         };
-        let policy = if node == self.info.id {
-            self.policy_here(shard, group).await?
-        } else {
-            let call = PeerCall::Queue(Box::new(Call::Policy { group: group.clone(), shard }));
-            match self.peers.ask_within::<_, Answer>(node, &call, NAME_CHECK_MAX).await {
-                Ok(Answer::Policy(policy)) => policy,
-                _ => {
-                    return Err(Error::Unavailable(format!("node {node} did not return the group's policy")));
-                }
-            }
-        };
-        Ok(policy.map(Policy::from))
+        match self.send_within(node, GetPolicy { group: group.clone(), shard }, NAME_CHECK_MAX).await {
+            Ok(policy) => Ok(policy.map(Policy::from)),
+            Err(error) if node == self.info.id => Err(error),
+            Err(_) => Err(Error::Unavailable(format!("node {node} did not return the group's policy"))),
+        }
     }
 
     /// The partitions of these topics.
@@ -205,15 +230,13 @@ impl QueueManager {
     }
 
     /// Each of these calls can be repeated: what a failure leaves undone, the next try does.
-    async fn call_all(&self, shards: &[ShardId], call: impl Fn(ShardId) -> Call) -> Result<(), Error> {
+    async fn call_all<R>(&self, shards: &[ShardId], request: impl Fn(ShardId) -> R) -> Result<(), Error>
+    where
+        R: LeaderRequest<Component = Self, Response = ()>,
+    {
         for together in shards.chunks(TOLD_AT_ONCE) {
-            let calls = together.iter().map(|shard| self.ask_leader_of(*shard, call(*shard)));
-            for answer in join_all(calls).await {
-                match answer? {
-                    Answer::Done => {}
-                    other => return Err(unexpected(&other)),
-                }
-            }
+            let calls: Vec<_> = together.iter().map(|shard| self.call(request(*shard))).collect();
+            join_all(calls).await.into_iter().collect::<Result<(), Error>>()?;
         }
         Ok(())
     }

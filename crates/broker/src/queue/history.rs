@@ -4,6 +4,7 @@
 use super::error::Error;
 use super::release::TOO_MANY_RELEASES;
 use super::request::Outcome;
+use crate::forward::RequestError;
 use flotilla_machine::queue::{Cause, End, Refusal};
 use flotilla_types::error::Describe;
 use flotilla_types::{LogIndex, Offset};
@@ -57,7 +58,7 @@ impl History {
             None if self.expired.contains(&name) => (stale(), false),
             None => return error,
         };
-        Error::Remote(Box::new(failure.with("applied", applied)))
+        Error::remote(failure.with("applied", applied))
     }
 }
 

@@ -5,11 +5,13 @@
 
 use super::QueueManager;
 use super::append_once::LogRecord;
-use super::call::{Answer, Call, unexpected};
 use super::dead_letter::{PARTITION, topic_of};
 use super::error::Error;
+use super::groups::GetPolicy;
 use super::letter::{self, DeadLetter};
+use super::routing::PartitionLeader;
 use crate::context::Context;
+use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::routes::RouteError;
 use flotilla_machine::queue::{Cause, Policy};
 use flotilla_types::error::Describe;
@@ -131,6 +133,16 @@ pub(super) fn letters_group() -> Result<GroupId, Error> {
     GroupId::new(LETTERS_GROUP).map_err(|error| Error::invalid("group_id", LETTERS_GROUP, error.to_string()))
 }
 
+declare_request! {
+    struct GetLetters { shard: ShardId, list: ListLetters }
+    wire: Wire::queue("Letters", "Letters"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> LetterPage {
+        queues.letters_here(request.shard, &request.list).await
+    }
+}
+
 impl QueueManager {
     pub async fn list_dead_letters(
         &self,
@@ -142,18 +154,7 @@ impl QueueManager {
         list.filter.parse::<Filter>()?;
         let Some(shard) = self.letters_shard(group, topic).await? else { return Ok(LetterPage::default()) };
         let list = ListLetters { group: Some(group.clone()), topic: Some(topic.clone()), ..list };
-        self.page_of_letters(shard, list).await
-    }
-
-    pub(super) async fn page_of_letters(
-        &self,
-        shard: ShardId,
-        list: ListLetters,
-    ) -> Result<LetterPage, Error> {
-        match self.ask_leader_of(shard, Call::Letters { shard, list }).await? {
-            Answer::Letters(page) => Ok(page),
-            other => Err(unexpected(&other)),
-        }
+        self.call(GetLetters { shard, list }).await
     }
 
     /// The partition that has a group's dead letters of a topic; `None` if there never were any.
@@ -257,10 +258,8 @@ impl QueueManager {
 
     /// A group's policy in a partition; `None` if the group is not there.
     pub(super) async fn policy_of(&self, group: &GroupId, shard: ShardId) -> Result<Option<Policy>, Error> {
-        let call = Call::Policy { group: group.clone(), shard };
-        match self.ask_leader_of(shard, call).await {
-            Ok(Answer::Policy(policy)) => Ok(policy.map(Policy::from)),
-            Ok(other) => Err(unexpected(&other)),
+        match self.call(GetPolicy { group: group.clone(), shard }).await {
+            Ok(policy) => Ok(policy.map(Policy::from)),
             Err(error) if error.describe().reason == Reason::NotFound => Ok(None),
             Err(error) => Err(error),
         }

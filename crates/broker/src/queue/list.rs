@@ -1,10 +1,10 @@
 //! Queue groups by name, page by page. Only partitions know them, so all nodes that lead some are asked.
 
-use super::call::{Answer, Call};
 use super::error::Error;
 use super::letters::LETTERS_GROUP;
 use super::{QueueManager, stats};
 use crate::context::Context;
+use crate::forward::{Component, Wire, declare_request};
 use crate::groups::{Filter, GroupState, ListGroups};
 use crate::routes::RouteError;
 use flotilla_machine::partitions::Partition;
@@ -43,6 +43,24 @@ pub struct QueuePage {
     pub next_page_token: String,
 }
 
+declare_request! {
+    /// Lists up to `limit + 1` groups of the partitions that a node leads, ordered by name.
+    struct ListQueues {
+        after: Option<GroupId>,
+        limit: u32,
+        /// Only this partition, which the node must lead. Older nodes ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        shard: Option<ShardId>,
+    }
+    wire: Wire::queue("List", "Listed"),
+    handle: |request, queues: &QueueManager| -> Vec<ListedQueue> {
+        match request.shard {
+            Some(shard) => queues.list_partition(shard).await,
+            None => Ok(queues.list_here(request.after.as_ref(), request.limit as usize).await),
+        }
+    }
+}
+
 impl QueueManager {
     pub async fn list_queue_groups(&self, context: &Context, list: ListGroups) -> Result<QueuePage, Error> {
         self.serving().map_err(RouteError::Quarantined)?;
@@ -50,14 +68,12 @@ impl QueueManager {
         let (after, limit) = (list.after()?, list.size());
         let routes = self.routes();
         let nodes = routes.nodes.keys().copied().filter(|node| self.is_online(*node));
-        let asked = nodes.map(|node| {
-            let call = Call::List { after: after.clone(), limit, shard: None };
-            self.ask_queue(node, call, self.config.forward_timeout)
-        });
+        let asked =
+            nodes.map(|node| self.send(node, ListQueues { after: after.clone(), limit, shard: None }));
         let mut found: BTreeMap<GroupId, ListedQueue> = BTreeMap::new();
         for answer in join_all(asked).await {
             // A group is missing only if none of its partitions' leaders answers.
-            let Ok(Answer::Listed(groups)) = answer else { continue };
+            let Ok(groups) = answer else { continue };
             for group in groups {
                 match found.get_mut(&group.group) {
                     Some(known) => {

@@ -2,6 +2,7 @@
 
 use super::error::Error;
 use super::partition::QueuePartition;
+use crate::forward::RequestError;
 use flotilla_machine::queue::{Settled, Settlement};
 use futures::future::join_all;
 use std::collections::VecDeque;
@@ -33,7 +34,7 @@ impl QueuePartition {
                 || Err(Error::Full { what: "pending settlements for the partition", limit: WAITING_MAX });
             return (0..count).map(|_| full()).collect();
         };
-        let stopping = |_| Err(Error::OutcomeUnknown("the node is stopping".to_owned()));
+        let stopping = |_| Err(Error::outcome_unknown("the node is stopping"));
         join_all(answers).await.into_iter().map(|answer| answer.unwrap_or_else(stopping)).collect()
     }
 

@@ -1,7 +1,6 @@
 //! One queue group in one partition, as the partition's leader serves it: its memory, and the way to what is replicated.
 
 use super::QueueManager;
-use super::call::unexpected;
 use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::history::History;
@@ -9,6 +8,7 @@ use super::outbox::Outbox;
 use super::recent::Recent;
 use super::table::{Lease, Table, Takeover};
 use super::watch::Waiters;
+use crate::forward::RequestError;
 use crate::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_machine::partitions::Partition;
@@ -225,7 +225,7 @@ impl QueuePartition {
                 Ok(Ok(Applied::Queue(outcome))) => *outcome,
                 Ok(Ok(other)) => return Err(unexpected(&other)),
                 Ok(Err(error)) => return Err(refused(error)),
-                Err(_) => return Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
+                Err(_) => return Err(Error::outcome_unknown("timed out waiting for the result")),
             };
             match outcome {
                 Outcome::Settled(settled) => {
@@ -340,12 +340,16 @@ fn last_of(settlement: &Settlement) -> u64 {
     }
 }
 
+fn unexpected(outcome: &dyn std::fmt::Debug) -> Error {
+    Error::outcome_unknown(format!("unexpected response from the partition's leader: {outcome:?}"))
+}
+
 /// A proposal that was not carried out, or may have been.
 pub(super) fn refused(error: ProposeError) -> Error {
     match error {
         ProposeError::NotLeader { .. } => Error::Moved,
-        ProposeError::LevelTooLow(error) => Error::Remote(Box::new(error.describe())),
-        error @ ProposeError::OutcomeUnknown { .. } => Error::OutcomeUnknown(error.to_string()),
+        ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
+        error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
         error => Error::Unavailable(error.to_string()),
     }
 }

@@ -5,16 +5,16 @@
 //! is something.
 
 use super::QueueManager;
-use super::call::{Answer, Call, unexpected};
 use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::hand_out::AcquireRequest;
 use super::letters::check_group;
 use super::partition::QueuePartition;
 use super::request::{Delivery, Pull, Settlement, StreamOptions};
-use super::settle::checked_lease;
+use super::settle::{Settle, checked_lease};
 use super::watch::Watch;
 use crate::context::Context;
+use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::metrics;
 use crate::quotas::Used;
 use crate::routes::RouteError;
@@ -39,6 +39,25 @@ const PAUSE: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 type Leaders = BTreeMap<NodeId, Vec<ShardId>>;
+
+declare_request! {
+    /// Leases records that are available now.
+    struct Take { group: GroupId, shards: Vec<ShardId>, records: u32, bytes: usize, lease: Option<Duration> }
+    wire: Wire::queue("Take", "Taken"),
+    handle: |request, queues: &QueueManager| -> Vec<Delivery> {
+        let limits = (request.records as usize, request.bytes);
+        queues.take_here(&request.group, &request.shards, limits, request.lease).await
+    }
+}
+
+declare_request! {
+    /// A long poll that returns when a record may be available.
+    struct Wait { group: GroupId, shards: Vec<ShardId>, #[serde(rename = "most")] max_wait: Duration }
+    wire: Wire::queue("Wait", "Done"),
+    handle: |request, queues: &QueueManager| -> () {
+        queues.wait_here(&request.group, &request.shards, request.max_wait).await
+    }
+}
 
 impl QueueManager {
     pub async fn pull(&self, context: &Context, pull: Pull) -> Result<Vec<Delivery>, Error> {
@@ -66,7 +85,7 @@ impl QueueManager {
                 Ok(deliveries) if !deliveries.is_empty() || left.is_zero() || self.is_draining() => {
                     return Ok(deliveries);
                 }
-                Err(error) if left.is_zero() || !error.is_elsewhere() => return Err(error),
+                Err(error) if left.is_zero() || !error.is_redirect() => return Err(error),
                 Ok(_) => self.wait_for_any(leaders, &pull.group, left.min(WAIT_MAX)).await,
                 Err(_) => tokio::time::sleep(PAUSE.min(left)).await,
             }
@@ -102,17 +121,16 @@ impl QueueManager {
             let mut shards = shards.clone();
             let first = self.random.below(shards.len() as u64) as usize;
             shards.rotate_left(first);
-            let take = Call::Take {
+            let take = Take {
                 group: pull.group.clone(),
                 shards,
                 records: records as u32,
                 bytes: ANSWER_BYTES,
                 lease: pull.lease,
             };
-            match self.ask_queue(*node, take, self.config.forward_timeout).await {
-                Ok(Answer::Taken(deliveries)) if deliveries.is_empty() => answer = Ok(deliveries),
-                Ok(Answer::Taken(deliveries)) => return Ok(deliveries),
-                Ok(other) => return Err(unexpected(&other)),
+            match self.send(*node, take).await {
+                Ok(deliveries) if deliveries.is_empty() => answer = Ok(deliveries),
+                Ok(deliveries) => return Ok(deliveries),
                 Err(error) if answer.is_err() => answer = Err(error),
                 Err(_) => {}
             }
@@ -123,10 +141,10 @@ impl QueueManager {
     /// Until one of the leaders says that there may be a record.
     async fn wait_for_any(&self, leaders: Leaders, group: &GroupId, most: Duration) {
         let asked = leaders.into_iter().map(|(node, shards)| {
-            let wait = Call::Wait { group: group.clone(), shards, most };
+            let wait = Wait { group: group.clone(), shards, max_wait: most };
             Box::pin(async move {
                 let limit = most + self.config.forward_timeout;
-                if let Err(error) = self.ask_queue(node, wait, limit).await {
+                if let Err(error) = self.send_within(node, wait, limit).await {
                     tracing::debug!(%node, %error, "cannot wait for records at a partition leader");
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -261,17 +279,15 @@ impl QueueManager {
             }
         }
         let calls = by_shard.into_iter().map(|(shard, (numbers, settlements))| async move {
-            let call = Call::Settle { group: group.clone(), shard, settlements };
-            (numbers, self.ask_leader_of(shard, call).await)
+            (numbers, self.call(Settle { group: group.clone(), shard, settlements }).await)
         });
         for (numbers, answer) in join_all(calls).await {
             match answer {
-                Ok(Answer::Settled(told)) => {
+                Ok(told) => {
                     let told = told.into_iter().map(|told| told.map(|told| told.0));
                     numbers.into_iter().zip(told).for_each(|(number, told)| answers[number] = told);
                 }
-                other => {
-                    let error = other.map_or_else(|error| error, |answer| unexpected(&answer));
+                Err(error) => {
                     numbers.into_iter().for_each(|number| answers[number] = Some(error.describe()));
                 }
             }

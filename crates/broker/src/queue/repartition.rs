@@ -5,6 +5,7 @@ use super::letters::letters_group;
 use super::{Error, QueueManager, stats};
 use crate::admin::{self, Topic, UpdateTopic};
 use crate::context::Context;
+use crate::forward::RequestError;
 use crate::groups::ListGroups;
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, TopicName};
@@ -36,7 +37,7 @@ impl QueueManager {
                 );
                 Err(admin::Error::invalid("partition_count", after, expected))
             }
-            Err(error) => Err(admin::Error::Remote(Box::new(error.describe()))),
+            Err(error) => Err(admin::Error::remote(error.describe())),
         }
     }
 

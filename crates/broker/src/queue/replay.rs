@@ -4,12 +4,13 @@
 //! repeated: records that are appended to their topic are known there by then, those that a group gets again are not.
 
 use super::QueueManager;
-use super::append_once::UniqueRecord;
-use super::call::{Answer, Call, unexpected};
+use super::append_once::{AppendOnce, ReadRecords, UniqueRecord};
 use super::error::Error;
 use super::letter::DeadLetter;
-use super::letters::{ListLetters, PAGE_MAX, letters_group};
+use super::letters::{GetLetters, ListLetters, PAGE_MAX, letters_group};
+use super::routing::PartitionLeader;
 use crate::context::Context;
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use bytes::Bytes;
 use flotilla_machine::queue::{Refusal, Settled, Settlement};
 use flotilla_types::error::Describe;
@@ -94,6 +95,28 @@ pub struct LetterRun {
     begun: Monotonic,
 }
 
+declare_request! {
+    /// Marks records as settled.
+    struct Finish { group: GroupId, shard: ShardId, offsets: Vec<Offset> }
+    wire: Wire::queue("Finish", "Done"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> () {
+        queues.finish_here(request.shard, &request.group, &request.offsets).await
+    }
+}
+
+declare_request! {
+    /// Makes settled records deliverable again. Returns the offsets that are open now.
+    struct Reopen { group: GroupId, shard: ShardId, offsets: Vec<Offset> }
+    wire: Wire::queue("Reopen", "Reopened"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> Vec<Offset> {
+        queues.reopen_here(request.shard, &request.group, &request.offsets).await
+    }
+}
+
 impl QueueManager {
     pub async fn replay_dead_letters(
         self: &Arc<Self>,
@@ -146,7 +169,7 @@ impl QueueManager {
         if let Some(shard) = shard {
             // What dies while the run goes on is not part of it. A filter that cannot be read is refused here.
             let look = ListLetters { page_size: 1, ..list.clone() };
-            let end = self.page_of_letters(shard, look).await?.end;
+            let end = self.call(GetLetters { shard, list: look }).await?.end;
             list.below = Some(below.map_or(end, |below| below.min(end)));
         }
         Ok(LetterRun {
@@ -263,7 +286,7 @@ impl LetterRun {
         };
         let mut letters = std::mem::take(&mut self.waiting);
         if letters.is_empty() {
-            let page = self.manager.page_of_letters(shard, self.list.clone()).await?;
+            let page = self.manager.call(GetLetters { shard, list: self.list.clone() }).await?;
             self.progress.matched += page.letters.len() as u64;
             match page.next {
                 Some(next) => self.list.from = next,
@@ -279,11 +302,8 @@ impl LetterRun {
         };
         if !handled.is_empty() {
             let done = handled.len() as u64;
-            let call = Call::Finish { group: letters_group()?, shard, offsets: handled };
-            match self.manager.ask_leader_of(shard, call).await? {
-                Answer::Done => self.progress.done += done,
-                other => return Err(unexpected(&other)),
-            }
+            self.manager.call(Finish { group: letters_group()?, shard, offsets: handled }).await?;
+            self.progress.done += done;
         } else if !self.waiting.is_empty() {
             tokio::time::sleep(ROOM_PAUSE).await;
         }
@@ -326,9 +346,8 @@ impl LetterRun {
         let (mut handled, mut ended) = (Vec::new(), Ok(()));
         for ((shard, group), letters) in by_source {
             let offsets = letters.iter().map(|letter| letter.offset).collect();
-            let call = Call::Reopen { group: group.clone(), shard, offsets };
-            match self.manager.ask_leader_of(shard, call).await {
-                Ok(Answer::Reopened(open)) => {
+            match self.manager.call(Reopen { group: group.clone(), shard, offsets }).await {
+                Ok(open) => {
                     let is_open = |letter: &DeadLetter| open.contains(&letter.offset);
                     let (opened, left): (Vec<_>, Vec<_>) = letters.into_iter().partition(is_open);
                     handled.extend(opened.iter().map(|letter| letter.stored_offset));
@@ -341,8 +360,7 @@ impl LetterRun {
                 }
                 Err(error) if is_full(&error) => self.waiting.extend(letters),
                 Err(error) if error.describe().reason == Reason::NotFound => ended = Err(error),
-                other => {
-                    let error = other.map_or_else(|error| error, |response| unexpected(&response));
+                Err(error) => {
                     tracing::warn!(%group, %error, "dead letters cannot be redelivered");
                     self.fail(error.to_string(), letters.len());
                 }
@@ -374,23 +392,19 @@ impl LetterRun {
                 continue;
             }
             let appended = match self.record_of(letter).await {
-                Ok(Some(record)) => self.manager.ask_leader_of(shard, append(letter, shard, record)).await,
+                Ok(Some(record)) => self.manager.call(append(letter, shard, record)).await,
                 Ok(None) => {
                     self.fail(NO_COPY.to_owned(), 1);
                     continue;
                 }
                 Err(error) => Err(error),
             };
-            let error = match appended {
-                Ok(Answer::Done) => {
-                    handled.push(letter.stored_offset);
-                    continue;
-                }
-                Ok(other) => unexpected(&other),
-                Err(error) => error,
+            let Err(error) = appended else {
+                handled.push(letter.stored_offset);
+                continue;
             };
             tracing::warn!(topic = %letter.topic, %error, "a dead letter cannot be republished");
-            if error.is_elsewhere() || error.describe().outcome_unknown {
+            if error.is_redirect() || error.describe().outcome_unknown {
                 silent.insert(shard, error.to_string());
             }
             self.fail(error.to_string(), 1);
@@ -404,14 +418,9 @@ impl LetterRun {
             return Ok(Some(letter.record.clone()));
         }
         let Some(shard) = self.source(letter) else { return Ok(None) };
-        let call = Call::Read { shard, offsets: vec![letter.offset] };
-        match self.manager.ask_leader_of(shard, call).await? {
-            Answer::Read(mut found) => {
-                let original = found.pop().flatten();
-                Ok(original.and_then(|original| super::letter::bare(&original.record)).map(Into::into))
-            }
-            other => Err(unexpected(&other)),
-        }
+        let original =
+            self.manager.call(ReadRecords { shard, offsets: vec![letter.offset] }).await?.pop().flatten();
+        Ok(original.and_then(|original| super::letter::bare(&original.record)).map(Into::into))
     }
 }
 
@@ -421,12 +430,12 @@ fn is_full(error: &Error) -> bool {
 }
 
 /// The same for every try to republish a letter.
-fn append(letter: &DeadLetter, shard: ShardId, record: Bytes) -> Call {
+fn append(letter: &DeadLetter, shard: ShardId, record: Bytes) -> AppendOnce {
     let mut hash = Xxh3::new();
     hash.update(letter.stored_in.0.as_str().as_bytes());
     for number in [letter.stored_offset.get(), letter.at as u64, letter.topic_id.get(), letter.offset.get()] {
         hash.update(&number.to_be_bytes());
     }
     let once = UniqueRecord { id: hash.digest128(), timestamp: letter.timestamp, record };
-    Call::Append { shard, records: vec![once] }
+    AppendOnce { shard, records: vec![once] }
 }

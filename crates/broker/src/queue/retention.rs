@@ -3,11 +3,12 @@
 
 use super::QueueManager;
 use super::append_once::LogRecord;
-use super::call::{Answer, Call, unexpected};
 use super::error::Error;
 use super::letter;
 use super::letters::letters_group;
+use super::list::ListQueues;
 use crate::core::{DropCause, ForcedTrim, SaveDeadLetters, of_queues};
+use crate::forward::Component;
 use crate::routes::TopicRoute;
 use flotilla_machine::queue::{Cause, End, GROUPS_MAX, Queue, Settlement};
 use flotilla_raft::Shard;
@@ -79,11 +80,8 @@ impl QueueManager {
         // One attempt, so that a partition without a leader does not delay the round.
         let leader = self.leader_of(first)?.filter(|node| self.is_online(*node));
         let leader = leader.ok_or_else(|| Error::Unavailable("partition 0 has no leader".to_owned()))?;
-        let call = Call::List { after: None, limit: GROUPS_MAX as u32, shard: Some(first) };
-        let listed = match self.ask_queue(leader, call, self.config.forward_timeout).await? {
-            Answer::Listed(listed) => listed,
-            other => return Err(unexpected(&other)),
-        };
+        let list = ListQueues { after: None, limit: GROUPS_MAX as u32, shard: Some(first) };
+        let listed = self.send(leader, list).await?;
         let groups = listed.into_iter().filter(|listed| listed.topics.contains(&topic.name));
         let is_missing = |group: &GroupId| {
             shard.read(|state| {

@@ -5,13 +5,16 @@ use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::partition::QueuePartition;
 use super::request::{Outcome, Settlement};
+use super::routing::PartitionLeader;
 use super::table::Lease;
+use crate::forward::{RequestError, Retry, Wire, declare_request};
 use flotilla_machine::queue::{
     Cause, DELAY_MAX_MS, End, LEASE_MAX_MS, LEASE_MIN_MS, Refusal, Settled, Settlement as Decision,
 };
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{SpanKind, TraceContext};
-use flotilla_types::{GroupId, Monotonic, ShardId};
+use flotilla_types::{Failure, GroupId, Monotonic, ShardId};
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// A settlement, and the hand-out that it is for.
@@ -19,6 +22,23 @@ pub(super) type Named = (DeliveryId, Settlement);
 
 /// Has a record that was claimed without a stream.
 const NO_STREAM: u64 = 0;
+
+declare_request! {
+    struct Settle { group: GroupId, shard: ShardId, settlements: Vec<Settlement> }
+    wire: Wire::queue("Settle", "Settled"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> Vec<Option<RemoteFailure>> {
+        let with_id = |settlement: Settlement| Some((DeliveryId::decode(&settlement.id)?, settlement));
+        let named: Vec<_> = request.settlements.into_iter().filter_map(with_id).collect();
+        let results = queues.settle_here(request.shard, &request.group, &named).await?;
+        Ok(results.into_iter().map(|result| Some(RemoteFailure(result.err()?.describe()))).collect())
+    }
+}
+
+/// The failure of one settlement.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct RemoteFailure(#[serde(with = "crate::forward::failure")] pub Failure);
 
 impl QueueManager {
     /// Settles records of one partition that this node leads. One answer per settlement, in order; an error if it does
@@ -57,7 +77,7 @@ impl QueueManager {
                 Err(error) => confirmed.clone().and(Err(error)),
                 Ok(None) => confirmed.clone(),
                 Ok(Some(_)) => {
-                    let no_answer = || Err(Error::OutcomeUnknown("no response was received".to_owned()));
+                    let no_answer = || Err(Error::outcome_unknown("no response was received"));
                     let settled = decided.next().unwrap_or_else(no_answer);
                     self.record_settlement(&queue, (id, said.outcome), &settled, (begun, trace));
                     settled.map(|_| ())

@@ -1,10 +1,10 @@
 //! How deep queues are, by state of their records.
 
 use super::QueueManager;
-use super::call::{Answer, Call};
 use super::error::Error;
 use crate::admin::partitions::Placed;
 use crate::context::Context;
+use crate::forward::{Component, Wire, declare_request};
 use crate::routes::RouteError;
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
@@ -79,6 +79,14 @@ pub struct QueueSummary {
     pub dropped: u64,
 }
 
+declare_request! {
+    struct GetStats { group: GroupId, shards: Vec<ShardId> }
+    wire: Wire::queue("Stats", "Stats"),
+    handle: |request, queues: &QueueManager| -> Vec<QueueSummary> {
+        Ok(queues.stats_here(&request.group, &request.shards).await)
+    }
+}
+
 impl QueueManager {
     pub async fn queue_stats(
         &self,
@@ -102,16 +110,14 @@ impl QueueManager {
         let mut summaries: BTreeMap<ShardId, Result<QueueSummary, Failure>> = BTreeMap::new();
         let calls = by_node.iter().flat_map(|(node, shards)| {
             shards.chunks(ASKED_AT_ONCE).map(move |shards| async move {
-                let call = Call::Stats { group: group.clone(), shards: shards.to_vec() };
-                (shards, self.ask_queue(*node, call, self.config.forward_timeout).await)
+                (shards, self.send(*node, GetStats { group: group.clone(), shards: shards.to_vec() }).await)
             })
         });
         for (shards, answer) in join_all(calls).await {
             match answer {
-                Ok(Answer::Stats(told)) => {
+                Ok(told) => {
                     summaries.extend(told.into_iter().map(|summary| (summary.shard, Ok(summary))));
                 }
-                Ok(_) => {}
                 Err(error) => {
                     let failure = error.describe();
                     summaries.extend(shards.iter().map(|shard| (*shard, Err(failure.clone()))));

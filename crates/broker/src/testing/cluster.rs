@@ -4,6 +4,7 @@
 use super::{TestClock, config};
 use crate::broker::{Broker, Parts};
 use crate::core::{NodeInfo, Serving};
+use crate::forward::Message;
 use crate::{BrokerObserver, Config, Forward, ForwardError, Metrics};
 use bytes::Bytes;
 use flotilla_machine::controller::NodeSpec;
@@ -27,6 +28,17 @@ struct Net {
     brokers: Mutex<BTreeMap<NodeId, Weak<Broker>>>,
     /// The next call that is passed on is carried out, and its answer is lost.
     lose_answer: AtomicBool,
+    script: Mutex<Option<Script>>,
+}
+
+/// Intercepts the requests of one name from one node.
+#[derive(Debug)]
+pub(crate) struct Script {
+    pub from: NodeId,
+    pub name: String,
+    /// One per attempt, and the last one repeats. `None` never responds.
+    pub replies: Vec<Option<Result<Bytes, ForwardError>>>,
+    pub attempts: usize,
 }
 
 /// Passes calls of one node on to the others.
@@ -49,8 +61,9 @@ impl Forward for Calls {
             let broker = broker.filter(|_| !self.process.has_ended());
             let unreachable = || ForwardError::Unreachable { node: to, why: "not connected".to_owned() };
             let broker = broker.ok_or_else(unreachable)?;
+            let name = Message::parse(&request).unwrap().name.to_string();
             assert!(
-                !["UpdateFeatures", "Clock", "ResetLogTime"].contains(&crate::forward::name(&request))
+                !["UpdateFeatures", "Clock", "ResetLogTime"].contains(&name.as_str())
                     || broker
                         .serving()
                         .is_ok_and(|serving| serving.store.level().supported() != LevelRange::BASE),
@@ -59,7 +72,22 @@ impl Forward for Calls {
             if self.net.raft.is_silent(self.from, to) {
                 return std::future::pending().await;
             }
-            let is_periodic = crate::forward::name(&request) == "Clock";
+            let scripted = self
+                .net
+                .script
+                .lock()
+                .as_mut()
+                .filter(|script| script.from == self.from && script.name == name)
+                .map(|script| {
+                    script.attempts += 1;
+                    script.replies[script.attempts.min(script.replies.len()) - 1].clone()
+                });
+            match scripted {
+                Some(Some(reply)) => return reply,
+                Some(None) => return std::future::pending().await,
+                None => {}
+            }
+            let is_periodic = name == "Clock";
             let lost = !is_periodic && self.net.lose_answer.swap(false, Ordering::SeqCst);
             let answer = broker
                 .answer_forward(self.from, request, trace.map_or(Carried::Absent, Carried::Context))
@@ -245,6 +273,11 @@ impl Cluster {
     /// The next call that is passed on is carried out, and its answer is lost.
     pub fn lose_next_answer(&self) {
         self.net.lose_answer.store(true, Ordering::SeqCst);
+    }
+
+    /// Replaces the script, and returns the previous one.
+    pub fn replace_script(&self, script: Option<Script>) -> Option<Script> {
+        std::mem::replace(&mut *self.net.script.lock(), script)
     }
 
     pub async fn until(&self, what: &str, condition: impl Fn(&Self) -> bool) {

@@ -1,8 +1,9 @@
 //! Calls about transactions, as clients make them, by way of any node.
 
-use super::lead::{check_timeout, unexpected};
-use super::{Answer, Call, Error, Holder, InitProducer, Transaction, TransactionCoordinator};
+use super::lead::{AbortTransaction, EndTransaction, GetTransaction, Producer, check_timeout};
+use super::{Error, Holder, InitProducer, Transaction, TransactionCoordinator};
 use crate::context::Context;
+use crate::forward::Component;
 use flotilla_types::error::Describe;
 use flotilla_types::{ProducerEpoch, ProducerId, TransactionalId};
 
@@ -12,12 +13,9 @@ impl TransactionCoordinator {
         context: &Context,
         init: InitProducer,
     ) -> Result<(ProducerId, ProducerEpoch), Error> {
-        let id = init.id.clone();
-        let answer = match check_timeout(init.timeout) {
-            Ok(_) => self.ask_transaction_coordinator(context, &id, Call::Init(init)).await,
-            Err(error) => Err(error),
-        };
-        self.producer_of(answer)
+        self.counted_transaction(check_timeout(init.timeout))?;
+        let Producer { producer, epoch } = self.counted_transaction(self.call_for(context, init).await)?;
+        Ok((producer, epoch))
     }
 
     pub async fn end_transaction(
@@ -27,13 +25,11 @@ impl TransactionCoordinator {
         commit: bool,
     ) -> Result<(ProducerId, ProducerEpoch), Error> {
         let begun = self.clock.monotonic();
-        let id = holder.id.clone();
-        let answer = self.ask_transaction_coordinator(context, &id, Call::End { holder, commit }).await;
-        let ended = self.producer_of(answer);
+        let ended = self.counted_transaction(self.call_for(context, EndTransaction { holder, commit }).await);
         let took = self.clock.monotonic().since(begun);
         let exemplar = context.trace.as_ref().map(|call| self.exemplar(call.context().trace));
         self.metrics.transaction_end_seconds.note(took, exemplar);
-        ended
+        ended.map(|Producer { producer, epoch }| (producer, epoch))
     }
 
     pub async fn get_transaction(
@@ -41,8 +37,7 @@ impl TransactionCoordinator {
         context: &Context,
         id: TransactionalId,
     ) -> Result<Transaction, Error> {
-        let answer = self.ask_transaction_coordinator(context, &id, Call::Get { id: id.clone() }).await;
-        self.transaction_of(answer)
+        self.counted_transaction(self.call_for(context, GetTransaction { id }).await)
     }
 
     pub async fn abort_transaction(
@@ -50,24 +45,10 @@ impl TransactionCoordinator {
         context: &Context,
         id: TransactionalId,
     ) -> Result<Transaction, Error> {
-        let answer = self.ask_transaction_coordinator(context, &id, Call::Abort { id: id.clone() }).await;
-        let aborted = self.transaction_of(answer)?;
+        let aborted =
+            self.counted_transaction(self.call_for(context, AbortTransaction { id: id.clone() }).await)?;
         tracing::warn!(%id, producer = %aborted.producer, client = %context.client, "transaction aborted by an operator");
         Ok(aborted)
-    }
-
-    fn producer_of(&self, answer: Result<Answer, Error>) -> Result<(ProducerId, ProducerEpoch), Error> {
-        match self.counted_transaction(answer)? {
-            Answer::Producer { producer, epoch } => Ok((producer, epoch)),
-            other => Err(unexpected(&other)),
-        }
-    }
-
-    fn transaction_of(&self, answer: Result<Answer, Error>) -> Result<Transaction, Error> {
-        match self.counted_transaction(answer)? {
-            Answer::Transaction(transaction) => Ok(*transaction),
-            other => Err(unexpected(&other)),
-        }
     }
 
     pub(super) fn counted_transaction<T>(&self, answer: Result<T, Error>) -> Result<T, Error> {

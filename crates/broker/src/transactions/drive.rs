@@ -4,11 +4,12 @@
 //! What there is to do follows from the replicated state, so that a new leader does what an old one left. A
 //! marker that is written twice is written once.
 
+use super::TransactionCoordinator;
 use super::lead::look;
-use super::mark::AT_ONCE;
-use super::{Mark, PeerAnswer, PeerCall, TransactionCoordinator};
+use super::mark::{AT_ONCE, Mark, WriteMarkers};
 use crate::admin;
-use crate::context::{Context, Traced, current, traced};
+use crate::context::{Traced, current, traced};
+use crate::forward::{Component, RequestError};
 use crate::groups;
 use crate::metrics::CauseLabel;
 use flotilla_machine::transactions::{Answer as Decided, Change, Command, Decision, State};
@@ -245,7 +246,7 @@ impl TransactionCoordinator {
         for answer in join_all(calls).await {
             match answer {
                 Ok(shards) => told.extend(shards),
-                other => tracing::debug!(?other, "retrying the completion of a transaction"),
+                Err(other) => tracing::debug!(%other, "retrying the completion of a transaction"),
             }
         }
         told
@@ -276,26 +277,22 @@ impl TransactionCoordinator {
         if node == self.info.id {
             return Ok(self.mark_here(marks).await);
         }
-        match self.peers.ask(node, &PeerCall::Mark { marks }).await? {
-            PeerAnswer::Marked(shards) => Ok(shards),
-            other @ PeerAnswer::Transaction(_) => {
-                Err(admin::Error::OutcomeUnknown(format!("unexpected response from node {node}: {other:?}")))
-            }
-        }
+        let request = WriteMarkers { marks };
+        self.peers.send(node, &request, self.config.forward_timeout).await.map_err(admin::Error::from_peer)
     }
 
     async fn tell_groups(&self, decision: Decision, groups: Vec<GroupId>) -> BTreeSet<GroupId> {
         let tell = |group: GroupId| async move {
-            let call = groups::Call::EndTransaction {
+            let end = groups::commit::EndTransaction {
                 group: group.clone(),
                 producer: decision.producer,
                 epoch: decision.epoch,
                 commit: decision.commit,
             };
-            match self.groups.ask_coordinator(&Context::internal(), &group, call).await {
-                Ok(groups::Answer::TransactionEnded) => Some(group),
-                other => {
-                    tracing::debug!(%group, ?other, "retrying the completion of a transaction");
+            match self.groups.call(end).await {
+                Ok(()) => Some(group),
+                Err(other) => {
+                    tracing::debug!(%group, %other, "retrying the completion of a transaction");
                     None
                 }
             }

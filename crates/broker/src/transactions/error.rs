@@ -1,7 +1,8 @@
 //! Why a call about a transaction failed.
 
 use crate::access::Denied;
-use crate::{admin, forward};
+use crate::admin;
+use crate::forward::{self, PeerError, RequestError};
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, LeaderHint, Reason, TransactionalId};
 use std::time::Duration;
@@ -12,16 +13,9 @@ pub enum Error {
     /// The caller may not do it, or has not said who it is.
     #[error(transparent)]
     Denied(#[from] Denied),
-    /// A value that cannot work.
-    #[error("{field} is {value}, {expected}")]
-    Invalid {
-        /// As the contract names it.
-        field: &'static str,
-        /// As given, escaped and cut.
-        value: String,
-        /// What would be right.
-        expected: String,
-    },
+    /// An error that any request can fail with.
+    #[error(transparent)]
+    Request(#[from] forward::Error),
     /// No producer holds or held this id.
     #[error("transactional id {0} is unknown")]
     NotFound(TransactionalId),
@@ -47,15 +41,6 @@ pub enum Error {
     /// About the group whose offsets these are.
     #[error(transparent)]
     Group(#[from] crate::groups::Error),
-    /// It was sent or proposed, but no outcome came.
-    #[error("outcome unknown: {0}")]
-    OutcomeUnknown(String),
-    /// This node cannot ask.
-    #[error("node is quarantined: {0}")]
-    Quarantined(String),
-    /// Whatever the answering node said.
-    #[error("{}", .0.message)]
-    Remote(Box<Failure>),
 }
 
 /// How long a caller pauses before it looks for a coordinator again.
@@ -65,33 +50,7 @@ impl Error {
     /// A value that cannot work, named as the contract names it.
     pub fn invalid(field: &'static str, value: &str, expected: impl Into<String>) -> Self {
         let shown: String = value.chars().take(80).collect();
-        Self::Invalid { field, value: format!("{shown:?}"), expected: expected.into() }
-    }
-
-    /// Whether another try, perhaps elsewhere, may do: nothing was done.
-    pub(crate) fn is_elsewhere(&self) -> bool {
-        match self {
-            Self::NotCoordinator { .. } | Self::Loading { .. } => true,
-            Self::Remote(failure) => {
-                matches!(failure.reason, Reason::NotCoordinator | Reason::CoordinatorLoading)
-                    && !failure.outcome_unknown
-            }
-            _ => false,
-        }
-    }
-
-    /// Whether it may have been done.
-    pub(crate) fn is_outcome_unknown(&self) -> bool {
-        match self {
-            Self::OutcomeUnknown(_) => true,
-            Self::Remote(failure) => failure.outcome_unknown,
-            _ => false,
-        }
-    }
-
-    /// The same, of a call that an earlier attempt may have carried out.
-    pub(super) fn with_outcome_unknown(&self) -> Self {
-        Self::Remote(Box::new(self.describe().outcome_unknown()))
+        forward::Error::Invalid { field, value: format!("{shown:?}"), expected: expected.into() }.into()
     }
 
     /// Whether the id's last transaction is still being ended: a moment later it is done.
@@ -103,14 +62,13 @@ impl Error {
     }
 }
 
-impl From<forward::Error> for Error {
-    fn from(error: forward::Error) -> Self {
+impl RequestError for Error {
+    const REDIRECTS: [Reason; 2] = [Reason::NotCoordinator, Reason::CoordinatorLoading];
+
+    fn from_peer(error: PeerError) -> Self {
         match error {
-            forward::Error::Unreachable(why) => {
-                Self::Remote(Box::new(Failure::new(Reason::CoordinatorLoading, why)))
-            }
-            forward::Error::OutcomeUnknown(why) => Self::OutcomeUnknown(why),
-            forward::Error::Refused(failure) => Self::Remote(failure),
+            PeerError::Unreachable(why) => Self::remote(Failure::new(Reason::CoordinatorLoading, why)),
+            PeerError::Failed(error) => error.into(),
         }
     }
 }
@@ -118,10 +76,8 @@ impl From<forward::Error> for Error {
 impl From<admin::Error> for Error {
     fn from(error: admin::Error) -> Self {
         match error {
-            admin::Error::OutcomeUnknown(why) => Self::OutcomeUnknown(why),
-            admin::Error::Remote(failure) => Self::Remote(failure),
-            admin::Error::Quarantined(why) => Self::Quarantined(why),
-            other => Self::Remote(Box::new(other.describe())),
+            admin::Error::Request(error) => error.into(),
+            other => Self::remote(other.describe()),
         }
     }
 }
@@ -131,9 +87,7 @@ impl Describe for Error {
         let message = self.to_string();
         match self {
             Self::Denied(denied) => denied.describe(),
-            Self::Invalid { field, .. } => {
-                Failure::new(Reason::InvalidArgument, message).with("field", field)
-            }
+            Self::Request(error) => error.describe(),
             Self::NotFound(_) => Failure::new(Reason::NotFound, message).with("resource", "transaction"),
             Self::NotCoordinator { leader, .. } => {
                 Failure::new(Reason::NotCoordinator, message).leader(leader.clone())
@@ -143,11 +97,6 @@ impl Describe for Error {
             }
             Self::Rules(refusal) => refusal.describe(),
             Self::Group(error) => error.describe(),
-            Self::OutcomeUnknown(_) => Failure::new(Reason::RequestTimedOut, message).outcome_unknown(),
-            Self::Quarantined(_) => {
-                Failure::new(Reason::StorageFailure, message).retry_after(Duration::from_secs(1))
-            }
-            Self::Remote(failure) => (**failure).clone(),
         }
     }
 }

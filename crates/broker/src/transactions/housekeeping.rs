@@ -34,7 +34,9 @@ impl TransactionCoordinator {
                         }
                     }
                     other => {
-                        tracing::warn!(%shard, ?other, "cannot delete expired transactional ids yet");
+                        let other =
+                            other.map_or_else(|error| error.to_string(), |_| "unexpected outcome".to_owned());
+                        tracing::warn!(%shard, %other, "cannot delete expired transactional ids yet");
                         break;
                     }
                 }

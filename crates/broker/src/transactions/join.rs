@@ -4,8 +4,10 @@
 //! not wait. What was confirmed is remembered until the batch is applied: from then on the partition's own state
 //! says so, to this leader and to the next.
 
-use super::{Answer, Call, Error, Holder, TransactionCoordinator};
+use super::lead::JoinTransaction;
+use super::{Error, Holder, TransactionCoordinator};
 use crate::context::Context;
+use crate::forward::Component;
 use flotilla_types::{
     Monotonic, PartitionId, ProducerEpoch, ProducerId, ShardId, Term, TopicId, TransactionalId,
 };
@@ -164,16 +166,10 @@ impl TransactionCoordinator {
         led: &LedPartition,
     ) -> Result<(), Error> {
         let partitions = vec![(led.shard, led.topic, led.partition)];
-        let call = Call::Join { holder: holder.clone(), partitions, groups: Vec::new() };
-        let asked = self.ask_transaction_coordinator(context, &holder.id, call).await;
-        match self.counted_transaction(asked)? {
-            Answer::Joined => {
-                let now = self.clock.monotonic();
-                self.local.joins.confirm(led.shard, holder, led.term, now);
-                Ok(())
-            }
-            other => Err(super::lead::unexpected(&other)),
-        }
+        let join = JoinTransaction { holder: holder.clone(), partitions, groups: Vec::new() };
+        self.counted_transaction(self.call_for(context, join).await)?;
+        self.local.joins.confirm(led.shard, holder, led.term, self.clock.monotonic());
+        Ok(())
     }
 }
 

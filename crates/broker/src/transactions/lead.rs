@@ -1,8 +1,10 @@
 //! What a node does for the transactional ids of the coordinators that it leads.
 
 use super::request::State;
-use super::{Answer, Call, Error, Holder, InitProducer, Transaction, TransactionCoordinator};
+use super::routing::Coordinator;
+use super::{Error, Holder, InitProducer, Transaction, TransactionCoordinator};
 use crate::context::current;
+use crate::forward::{self, RequestError, Retry, Wire, declare_request};
 use crate::routes::Routes;
 use flotilla_machine::transactions::{
     self as rules, Answer as Decided, Command, Init, Participant, Refusal, Transactions as Rules,
@@ -11,66 +13,111 @@ use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, GroupId, NodeId, PartitionId, Reason, ShardId, TopicId, TransactionalId, limits,
+    Failure, GroupId, NodeId, PartitionId, ProducerEpoch, ProducerId, Reason, ShardId, TopicId,
+    TransactionalId, limits,
 };
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
-impl TransactionCoordinator {
-    /// Does what another node, or this one, asks of a coordinator that is led here. Waits at most `patience`
-    /// for the end of a transaction before this one.
-    pub(crate) async fn lead_transaction(&self, call: Call, patience: Duration) -> Result<Answer, Error> {
-        match call {
-            Call::Init(InitProducer { ref id, .. }) => self.patiently(id, &call, patience).await,
-            Call::Join { ref holder, .. } => self.patiently(&holder.id, &call, patience).await,
-            Call::End { holder, commit } => self.end_here(holder, commit).await,
-            Call::Get { id } => {
-                let shard = self.transaction_coordinator(&id)?;
-                self.confirmed(&id, &shard).await?;
-                self.shown(&shard, &id)
-            }
-            Call::Abort { id } => {
-                let shard = self.transaction_coordinator(&id)?;
-                let command = Command::Abort { id: id.clone(), now: self.clock.wall() };
-                self.rule(&id, &shard, command).await?;
-                self.shown(&shard, &id)
-            }
-            Call::List { coordinator, after, limit, filter } => {
-                self.list_transactions_here(ShardId(coordinator), after, limit, &filter).await
-            }
-        }
-    }
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Producer {
+    pub producer: ProducerId,
+    pub epoch: ProducerEpoch,
+}
 
+// With a request id, a retry gets the same response. Without a claim, it takes over from the first attempt.
+declare_request! {
+    type InitProducer;
+    wire: Wire::transaction("Init", "Producer"),
+    leader: Coordinator = |request| Coordinator::of(&request.id),
+    retry: |request| if request.request != 0 || request.claim.is_none() { Retry::Safe } else { Retry::Never },
+    handle: |request, transactions: &TransactionCoordinator, time_left| -> Producer {
+        let init = |shard| transactions.init_once(shard, &request);
+        transactions.after_previous(&request.id, time_left, init).await
+    }
+}
+
+declare_request! {
+    /// Adds partitions and groups to a transaction, before anything is stored in them.
+    struct JoinTransaction {
+        holder: Holder,
+        partitions: Vec<(ShardId, TopicId, PartitionId)>,
+        groups: Vec<GroupId>,
+    }
+    wire: Wire::transaction("Join", "Joined"),
+    leader: Coordinator = |request| Coordinator::of(&request.holder.id),
+    retry: |_| Retry::Safe,
+    handle: |request, transactions: &TransactionCoordinator, time_left| -> () {
+        let join = |shard| transactions.join_once(shard, &request);
+        transactions.after_previous(&request.holder.id, time_left, join).await
+    }
+}
+
+declare_request! {
+    /// Commits or aborts. A retry may be refused although the first attempt succeeded, because another producer
+    /// may have taken the id over since.
+    struct EndTransaction { holder: Holder, commit: bool }
+    wire: Wire::transaction("End", "Producer"),
+    leader: Coordinator = |request| Coordinator::of(&request.holder.id),
+    retry: |_| Retry::InDoubt,
+    handle: |request, transactions: &TransactionCoordinator| -> Producer {
+        transactions.end_here(request.holder, request.commit).await
+    }
+}
+
+declare_request! {
+    struct GetTransaction { id: TransactionalId }
+    wire: Wire::transaction("Get", "Transaction"),
+    leader: Coordinator = |request| Coordinator::of(&request.id),
+    retry: |_| Retry::Safe,
+    handle: |request, transactions: &TransactionCoordinator| -> Transaction {
+        let shard = transactions.transaction_coordinator(&request.id)?;
+        transactions.confirmed(&request.id, &shard).await?;
+        transactions.shown(&shard, &request.id)
+    }
+}
+
+declare_request! {
+    /// An operator's abort. It names no epoch, so a retry could abort the producer's next transaction.
+    struct AbortTransaction { id: TransactionalId }
+    wire: Wire::transaction("Abort", "Transaction"),
+    leader: Coordinator = |request| Coordinator::of(&request.id),
+    retry: |_| Retry::Never,
+    handle: |request, transactions: &TransactionCoordinator| -> Transaction {
+        let shard = transactions.transaction_coordinator(&request.id)?;
+        let command = Command::Abort { id: request.id.clone(), now: transactions.clock.wall() };
+        transactions.rule(&request.id, &shard, command).await?;
+        transactions.shown(&shard, &request.id)
+    }
+}
+
+impl TransactionCoordinator {
     /// Gives the id to the caller. Refuses while its last transaction is being ended.
-    async fn init_once(&self, shard: &Shard, init: &InitProducer) -> Result<Answer, Error> {
+    async fn init_once(&self, shard: Arc<Shard>, init: &InitProducer) -> Result<Producer, Error> {
         let InitProducer { id, timeout, claim, request } = init;
         let timeout_ms = check_timeout(*timeout)?;
-        let known = look(shard, |transactions| transactions.get(id).is_some())?;
+        let known = look(&shard, |transactions| transactions.get(id).is_some())?;
         let fresh = if known { None } else { Some(self.admin.next_producer_id().await?) };
         let now = self.clock.wall();
         let init = Init { id: id.clone(), timeout_ms, claim: *claim, request: *request, fresh, now };
-        match self.rule(id, shard, Command::Init(Box::new(init))).await? {
-            Decided::Producer { producer, epoch } => Ok(Answer::Producer { producer, epoch }),
+        match self.rule(id, &shard, Command::Init(Box::new(init))).await? {
+            Decided::Producer { producer, epoch } => Ok(Producer { producer, epoch }),
             other => Err(odd(&other)),
         }
     }
 
-    async fn join_once(
-        &self,
-        shard: &Shard,
-        Holder { id, producer, epoch }: &Holder,
-        partitions: &[(ShardId, TopicId, PartitionId)],
-        groups: &[GroupId],
-    ) -> Result<Answer, Error> {
+    async fn join_once(&self, shard: Arc<Shard>, join: &JoinTransaction) -> Result<(), Error> {
+        let JoinTransaction { holder: Holder { id, producer, epoch }, partitions, groups } = join;
         let (producer, epoch) = (*producer, *epoch);
         // What is known to have joined was decided by a majority: it will be told the end.
         let known = groups.is_empty()
-            && look(shard, |transactions| {
+            && look(&shard, |transactions| {
                 partitions.iter().all(|(shard, ..)| transactions.joined(id, producer, epoch, *shard))
             })?;
         if known {
             shard.confirm_leadership().await.map_err(|error| self.transaction_away(id, error))?;
-            return Ok(Answer::Joined);
+            return Ok(());
         }
         let one = |(shard, topic, partition): &(ShardId, TopicId, PartitionId)| Participant {
             shard: *shard,
@@ -85,13 +132,13 @@ impl TransactionCoordinator {
             groups: groups.iter().cloned().collect(),
             now: self.clock.wall(),
         };
-        match self.rule(id, shard, command).await? {
-            Decided::Joined => Ok(Answer::Joined),
+        match self.rule(id, &shard, command).await? {
+            Decided::Joined => Ok(()),
             other => Err(odd(&other)),
         }
     }
 
-    async fn end_here(&self, holder: Holder, commit: bool) -> Result<Answer, Error> {
+    async fn end_here(&self, holder: Holder, commit: bool) -> Result<Producer, Error> {
         let Holder { id, producer, epoch } = holder;
         let shard = self.transaction_coordinator(&id)?;
         let command = Command::End { id: id.clone(), producer, epoch, commit, now: self.clock.wall() };
@@ -103,18 +150,21 @@ impl TransactionCoordinator {
         }
         match self.rule(&id, &shard, command).await? {
             // Markers are written next; the id's next transaction waits for them.
-            Decided::Ended { producer, epoch, .. } => Ok(Answer::Producer { producer, epoch }),
+            Decided::Ended { producer, epoch, .. } => Ok(Producer { producer, epoch }),
             other => Err(odd(&other)),
         }
     }
 
-    /// Tries again while the id's last transaction is being ended, as soon as there is news.
-    async fn patiently(
+    /// Runs `step` once the id's previous transaction has ended, or when most of `patience` is used up.
+    async fn after_previous<T, F>(
         &self,
         id: &TransactionalId,
-        call: &Call,
         patience: Duration,
-    ) -> Result<Answer, Error> {
+        step: impl Fn(Arc<Shard>) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
         let begun = self.clock.monotonic();
         let mut news = self.local.news.subscribe();
         // The caller must hear before its own patience is over.
@@ -130,18 +180,9 @@ impl TransactionCoordinator {
                 let _ = tokio::time::timeout(left().min(LOOK_AGAIN), news.changed()).await;
             }
             let shard = self.transaction_coordinator(id)?;
-            let answer = match call {
-                Call::Init(init) => self.init_once(&shard, init).await,
-                Call::Join { holder, partitions, groups } => {
-                    self.join_once(&shard, holder, partitions, groups).await
-                }
-                other => {
-                    Err(Error::OutcomeUnknown(format!("unexpected request on the waiting path: {other:?}")))
-                }
-            };
-            match answer {
+            match step(shard).await {
                 Err(error) if error.is_concurrent() && !left().is_zero() => {}
-                answer => return answer,
+                result => return result,
             }
         }
     }
@@ -186,32 +227,29 @@ impl TransactionCoordinator {
                 outcome.answer.map_err(|refusal: Refusal| Error::Rules(Box::new(refusal)))
             }
             Ok(Ok(other)) => {
-                Err(Error::OutcomeUnknown(format!("unexpected response from the coordinator: {other:?}")))
+                Err(Error::outcome_unknown(format!("unexpected response from the coordinator: {other:?}")))
             }
             Ok(Err(error)) => Err(self.transaction_away(id, error)),
-            Err(_) => Err(Error::OutcomeUnknown("timed out waiting for the result".to_owned())),
+            Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
         }
     }
 
     fn transaction_away(&self, id: &TransactionalId, error: ProposeError) -> Error {
         match error {
             ProposeError::NotLeader { .. } => self.transaction_elsewhere(id),
-            error @ ProposeError::OutcomeUnknown { .. } => Error::OutcomeUnknown(error.to_string()),
-            ProposeError::LevelTooLow(error) => Error::Remote(Box::new(error.describe())),
-            ProposeError::Broken { why } => {
-                Error::Remote(Box::new(Failure::new(Reason::StorageFailure, why)))
-            }
+            error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
+            ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
+            ProposeError::Broken { why } => Error::remote(Failure::new(Reason::StorageFailure, why)),
             error => Error::Loading { id: id.clone(), why: error.to_string() },
         }
     }
 
-    fn shown(&self, shard: &Shard, id: &TransactionalId) -> Result<Answer, Error> {
+    fn shown(&self, shard: &Shard, id: &TransactionalId) -> Result<Transaction, Error> {
         let routes = self.routes();
         let shown = look(shard, |transactions| {
             transactions.get(id).map(|found| show(&routes, self.info.id, id, found))
         })?;
-        let shown = shown.ok_or_else(|| Error::NotFound(id.clone()))?;
-        Ok(Answer::Transaction(Box::new(shown)))
+        shown.ok_or_else(|| Error::NotFound(id.clone()))
     }
 }
 
@@ -221,7 +259,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 /// Looks at the transactions of a coordinator.
 pub(super) fn look<T>(shard: &Shard, look: impl FnOnce(&Rules) -> T) -> Result<T, Error> {
     let looked = shard.read(|state| state.coordinator().map(|coordinator| look(coordinator.transactions())));
-    looked.ok_or_else(|| Error::OutcomeUnknown(format!("shard {} is not a coordinator", shard.id())))
+    looked.ok_or_else(|| Error::outcome_unknown(format!("shard {} is not a coordinator", shard.id())))
 }
 
 /// A transaction as people see it, by the node that decides it.
@@ -267,12 +305,8 @@ pub(super) fn check_timeout(asked: Option<Duration>) -> Result<u32, Error> {
     let Some(asked) = asked else { return Ok(limits::TRANSACTION_TIMEOUT_DEFAULT_MS) };
     u32::try_from(asked.as_millis()).ok().filter(|ms| (least..=most).contains(ms)).ok_or_else(|| {
         let expected = format!("expected {least} ms to {} min", most / 60_000);
-        Error::Invalid { field: "transaction_timeout", value: format!("{asked:?}"), expected }
+        forward::Error::Invalid { field: "transaction_timeout", value: format!("{asked:?}"), expected }.into()
     })
-}
-
-pub(super) fn unexpected(answer: &Answer) -> Error {
-    Error::OutcomeUnknown(format!("unexpected response from the coordinator: {answer:?}"))
 }
 
 /// As its span is named.
@@ -286,5 +320,5 @@ const fn step(command: &Command) -> &'static str {
 }
 
 fn odd(answer: &Decided) -> Error {
-    Error::OutcomeUnknown(format!("unexpected decision from the coordinator: {answer:?}"))
+    Error::outcome_unknown(format!("unexpected decision from the coordinator: {answer:?}"))
 }

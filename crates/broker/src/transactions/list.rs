@@ -2,10 +2,13 @@
 
 use super::lead::{look, show};
 use super::request::State;
-use super::{Answer, Call, Error, ListTransactions, Transaction, TransactionCoordinator, TransactionPage};
+use super::routing::Coordinator;
+use super::{Error, ListTransactions, Transaction, TransactionCoordinator, TransactionPage};
 use crate::context::Context;
+use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_types::{ShardId, TimestampMs, TopicName, TransactionalId};
 use futures::future::try_join_all;
+use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -66,6 +69,29 @@ impl Filter {
     }
 }
 
+declare_request! {
+    /// Lists the transactional ids of one coordinator that pass the filter, ordered by id.
+    struct ListShard { coordinator: ShardId, after: Option<TransactionalId>, limit: u32, filter: String }
+    wire: Wire::transaction("List", "Listed"),
+    leader: Coordinator = |request| Coordinator { id: label(), shard: Some(request.coordinator) },
+    retry: |_| Retry::Safe,
+    handle: |request, transactions: &TransactionCoordinator| -> Listed {
+        let ListShard { coordinator, after, limit, filter } = request;
+        transactions.list_transactions_here(coordinator, after, limit, &filter).await
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Listed {
+    transactions: Vec<Transaction>,
+    more: bool,
+}
+
+/// Replaces the id in the errors of a listing.
+fn label() -> TransactionalId {
+    TransactionalId::new("all").expect("it is a valid name")
+}
+
 impl TransactionCoordinator {
     pub async fn list_transactions(
         &self,
@@ -80,7 +106,7 @@ impl TransactionCoordinator {
         context: &Context,
         list: ListTransactions,
     ) -> Result<TransactionPage, Error> {
-        self.serving().map_err(Error::Quarantined)?;
+        self.serving().map_err(Error::quarantined)?;
         list.filter.parse::<Filter>()?;
         let after = match list.page_token.as_str() {
             "" => None,
@@ -90,25 +116,20 @@ impl TransactionCoordinator {
         };
         let size = if list.page_size == 0 { PAGE_DEFAULT } else { list.page_size.min(PAGE_MAX) };
         let coordinators: Vec<ShardId> = self.routes().coordinators.iter().map(|c| c.shard).collect();
-        let nobody = TransactionalId::new("all").expect("it follows the rule of names");
         if coordinators.is_empty() {
             let why = "coordinators are not assigned to nodes yet".to_owned();
-            return Err(Error::Loading { id: nobody, why });
+            return Err(Error::Loading { id: label(), why });
         }
         // Each is asked for a whole page: all of it may be of one.
         let asked = coordinators.into_iter().map(|shard| {
             let (after, filter) = (after.clone(), list.filter.clone());
-            let call = Call::List { coordinator: shard.get(), after, limit: size, filter };
-            self.ask_transaction_shard(context, shard, &nobody, call)
+            self.call_for(context, ListShard { coordinator: shard, after, limit: size, filter })
         });
         let mut transactions = Vec::new();
         let mut more = false;
-        for answer in try_join_all(asked).await? {
-            let Answer::Listed { transactions: some, more: has_more } = answer else {
-                return Err(super::lead::unexpected(&answer));
-            };
-            transactions.extend(some);
-            more |= has_more;
+        for listed in try_join_all(asked).await? {
+            transactions.extend(listed.transactions);
+            more |= listed.more;
         }
         transactions.sort_by(|a, b| a.id.cmp(&b.id));
         more |= transactions.len() > size as usize;
@@ -117,17 +138,16 @@ impl TransactionCoordinator {
         Ok(TransactionPage { transactions, next_page_token: last.unwrap_or_default() })
     }
 
-    pub(super) async fn list_transactions_here(
+    async fn list_transactions_here(
         &self,
         id: ShardId,
         after: Option<TransactionalId>,
         limit: u32,
         filter: &str,
-    ) -> Result<Answer, Error> {
+    ) -> Result<Listed, Error> {
         let filter: Filter = filter.parse()?;
-        let nobody = TransactionalId::new("all").expect("it follows the rule of names");
-        let shard = self.led(id).ok_or_else(|| Error::NotCoordinator { id: nobody.clone(), leader: None })?;
-        self.confirmed(&nobody, &shard).await?;
+        let shard = self.led(id).ok_or_else(|| Error::NotCoordinator { id: label(), leader: None })?;
+        self.confirmed(&label(), &shard).await?;
         let limit = limit.clamp(1, PAGE_MAX) as usize;
         let (routes, now) = (self.routes(), self.clock.wall());
         let mut found: Vec<Transaction> = look(&shard, |transactions| {
@@ -138,7 +158,7 @@ impl TransactionCoordinator {
         })?;
         let more = found.len() > limit;
         found.truncate(limit);
-        Ok(Answer::Listed { transactions: found, more })
+        Ok(Listed { transactions: found, more })
     }
 }
 

@@ -1,11 +1,13 @@
 //! What a partition's leader does for transactions that others coordinate: it writes their ends.
 
 use super::TransactionCoordinator;
+use crate::forward::{Request, ResultOf, Wire};
 use flotilla_machine::partitions::Marker;
 use flotilla_machine::{Command, Outcome};
 use flotilla_types::{ProducerEpoch, ProducerId, ShardId};
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// Markers in one call to a node.
 pub(super) const AT_ONCE: usize = 4096;
@@ -20,6 +22,26 @@ pub(crate) struct Mark {
     pub commit: bool,
 }
 
+/// Writes markers to partitions that the node leads. Returns the partitions where that succeeded.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct WriteMarkers {
+    pub marks: Vec<Mark>,
+}
+
+impl Request for WriteMarkers {
+    type Component = TransactionCoordinator;
+    type Response = Vec<ShardId>;
+    const WIRE: Wire = Wire::new("Mark", "Marked");
+
+    fn handle(self, transactions: &TransactionCoordinator, _: Duration) -> BoxFuture<'_, ResultOf<Self>> {
+        Box::pin(async move { Ok(transactions.mark_here(self.marks).await) })
+    }
+
+    fn span_name(&self, transactions: &TransactionCoordinator) -> Option<String> {
+        Some(transactions.marker_name(self.marks.iter().map(|mark| mark.shard)))
+    }
+}
+
 impl TransactionCoordinator {
     /// Writes ends of transactions to partitions that are led here; answers where that was done.
     pub(crate) async fn mark_here(&self, marks: Vec<Mark>) -> Vec<ShardId> {
@@ -31,13 +53,14 @@ impl TransactionCoordinator {
             let proposal = self.propose_as("write end", &shard, command);
             let limit = self.config.forward_timeout;
             Some(async move {
-                match tokio::time::timeout(limit, proposal).await {
-                    Ok(Ok(Outcome::TransactionEnded { .. })) => Some(mark.shard),
-                    other => {
-                        tracing::debug!(shard = %mark.shard, %producer, ?other, "cannot write a transaction marker yet");
-                        None
-                    }
-                }
+                let other = match tokio::time::timeout(limit, proposal).await {
+                    Ok(Ok(Outcome::TransactionEnded { .. })) => return Some(mark.shard),
+                    Ok(Ok(_)) => "unexpected outcome".to_owned(),
+                    Ok(Err(error)) => error.to_string(),
+                    Err(_) => "timed out".to_owned(),
+                };
+                tracing::debug!(shard = %mark.shard, %producer, %other, "cannot write a transaction marker yet");
+                None
             })
         });
         let written: Vec<_> = written.collect();

@@ -1,8 +1,10 @@
 //! Offsets of a group that are stored with a transaction's commit: the group joins the transaction, then its own
 //! coordinator keeps them until it hears of the decision.
 
-use super::{Answer, Call, Error, TransactionCoordinator, TransactionOffsets};
+use super::lead::JoinTransaction;
+use super::{Error, TransactionCoordinator, TransactionOffsets};
 use crate::context::Context;
+use crate::forward::{Component, RequestError};
 use crate::groups::{CommitOffsets, PartitionFailure};
 use flotilla_types::Reason;
 use flotilla_types::error::Describe;
@@ -15,12 +17,8 @@ impl TransactionCoordinator {
     ) -> Result<Vec<PartitionFailure>, Error> {
         let TransactionOffsets { holder, offsets } = add;
         let groups = vec![offsets.group.clone()];
-        let call = Call::Join { holder: holder.clone(), partitions: Vec::new(), groups };
-        let joined = self.ask_transaction_coordinator(context, &holder.id, call).await;
-        match self.counted_transaction(joined)? {
-            Answer::Joined => {}
-            other => return Err(super::lead::unexpected(&other)),
-        }
+        let join = JoinTransaction { holder: holder.clone(), partitions: Vec::new(), groups };
+        self.counted_transaction(self.call_for(context, join).await)?;
         let begun = self.clock.monotonic();
         let patience = context.remaining(begun, self.config.forward_timeout);
         let commit = CommitOffsets { transaction: Some(holder), ..offsets };

@@ -8,6 +8,7 @@ use super::request::State;
 use super::*;
 use crate::admin::CreateTopic;
 use crate::fetch::{self, FetchedPartition, Isolation};
+use crate::forward::RequestError;
 use crate::groups::{CommitOffsets, FetchOffsets, OffsetCommit};
 use crate::produce;
 use crate::testing::{Cluster, batch, context, create, fetch_request};
@@ -237,7 +238,7 @@ async fn a_decision_outlives_the_node_that_made_it() {
         loop {
             match end(&cluster, by, &holder, false).await {
                 Ok(holder) => return holder,
-                Err(error) => assert!(error.is_elsewhere() || error.is_outcome_unknown(), "{error}"),
+                Err(error) => assert!(error.is_redirect() || error.is_outcome_unknown(), "{error}"),
             }
         }
     };

@@ -3,11 +3,11 @@
 use crate::grpc::call::Changes;
 use crate::grpc::groups::wire;
 use crate::grpc::{Api, count, status};
-use flotilla_broker::admin;
 use flotilla_broker::transactions::{
     Error, Holder, InitProducer, ListTransactions, Transaction, TransactionOffsets, TransactionPage,
     TransactionState,
 };
+use flotilla_broker::{admin, forward};
 use flotilla_proto::convert::{Invalid, duration_from_wire, duration_to_wire, timestamp_to_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::add_to_transaction_request::Item;
@@ -34,7 +34,7 @@ impl Transactions for Api {
                 // One kind of error for both.
                 Init::Transactional(init) => match self.broker.init_transactional(&context, init).await {
                     Ok(given) => Ok(given),
-                    Err(error) => Err(admin::Error::Remote(Box::new(error.describe()))),
+                    Err(error) => Err(admin::Error::from(forward::Error::Remote(Box::new(error.describe())))),
                 },
             };
             given.map(|(id, epoch)| v1::InitProducerResponse {

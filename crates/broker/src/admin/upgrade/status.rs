@@ -1,6 +1,7 @@
 //! The state of an upgrade, and the rules that derive the next feature level from it.
 
 use crate::admin::Error;
+use crate::forward::RequestError;
 use flotilla_types::{FeatureLevel, LevelTooLow, NodeId, NodeSupport, duration};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -120,7 +121,7 @@ impl Features {
         };
         let message =
             format!("cannot raise the feature level to {}: {}; {remedy}", error.required, error.reasons());
-        Err(Error::Remote(Box::new(error.failure(message))))
+        Err(Error::remote(error.failure(message)))
     }
 
     /// What keeps the level from rising. A running node always counts, because the cluster would cut it off.

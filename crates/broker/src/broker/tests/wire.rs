@@ -3,17 +3,19 @@
 //! A line of `testdata/peer_calls.txt` never changes. To add the lines of a new request, add a sample and run the test
 //! with `GOLDEN=write`.
 
-use super::super::events;
-use crate::forward::{self, decode, decode_answer, encode, encode_answer};
+use super::super::events::PollEvents;
+use super::{GOLDEN, assert_covers_all_requests};
+use crate::admin::controller::{self, GetVersion};
+use crate::forward::wire::{decode_response, encode_failure, encode_request, encode_response};
+use crate::forward::{self, Message, PeerError, Request, RequestError, Wire};
 use crate::{admin, groups, queue, transactions};
 use bytes::Bytes;
+use flotilla_types::error::Describe;
 use flotilla_types::{Action, Failure, LeaderHint, NodeId, Reason, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::time::Duration;
-
-const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/peer_calls.txt");
 
 #[test]
 fn requests_and_responses_keep_their_bytes() {
@@ -24,18 +26,42 @@ fn requests_and_responses_keep_their_bytes() {
     samples.queues();
     samples.events();
     samples.failure();
-    let lines: Vec<String> = samples.0.iter().map(|line| format!("{}\t{}", line.name, line.json)).collect();
+    assert_covers_all_requests(&samples.covered);
+    let lines: Vec<String> =
+        samples.lines.iter().map(|line| format!("{}\t{}", line.name, line.json)).collect();
     if std::env::var("GOLDEN").is_ok_and(|mode| mode == "write") {
-        std::fs::write(PATH, lines.join("\n") + "\n").unwrap();
+        std::fs::write(GOLDEN, lines.join("\n") + "\n").unwrap();
     }
-    let golden = std::fs::read_to_string(PATH).unwrap();
-    assert_eq!(golden.lines().count(), lines.len(), "{PATH} has one line for each sample");
-    for ((golden, line), sample) in golden.lines().zip(&lines).zip(&samples.0) {
+    let golden = std::fs::read_to_string(GOLDEN).unwrap();
+    assert_eq!(golden.lines().count(), lines.len(), "{GOLDEN} has one line for each sample");
+    for ((golden, line), sample) in golden.lines().zip(&lines).zip(&samples.lines) {
         assert_eq!(line, golden);
         let (name, json) = golden.split_once('\t').unwrap();
         let again = (sample.transcode)(format!("\x01{json}").as_bytes());
         assert_eq!(json_of(&again), json, "{name} changes when it is decoded and encoded");
     }
+}
+
+#[test]
+fn a_failure_keeps_its_reason_metadata_and_unknown_outcome() {
+    let received = |bytes: &[u8]| admin::Error::from_peer(decode_response::<GetVersion>(bytes).unwrap_err());
+    for error in [
+        admin::Error::OffsetOutOfRange { asked: 9, end: 4 },
+        admin::Error::Lagging { node: 2, entries: 5000 },
+    ] {
+        let failure = error.describe();
+        assert_eq!(received(&encode_failure(&failure)), admin::Error::remote(failure));
+    }
+    assert!(received(&encode_failure(&admin::Error::outcome_unknown("x").describe())).is_outcome_unknown());
+    for unreadable in ["?", "", "\x01{\"Ok\":{\"Done\":{\"version\":1}}}"] {
+        assert!(received(unreadable.as_bytes()).is_outcome_unknown(), "{unreadable}");
+    }
+}
+
+#[test]
+fn a_request_needs_a_known_version() {
+    assert_eq!(Message::parse(b"\x02{}").unwrap_err(), "version 2 is unknown");
+    assert_eq!(Message::parse(b"").unwrap_err(), "it is empty");
 }
 
 struct Line {
@@ -46,170 +72,177 @@ struct Line {
 }
 
 #[derive(Default)]
-struct Samples(Vec<Line>);
+struct Samples {
+    lines: Vec<Line>,
+    covered: Vec<Wire>,
+}
 
 impl Samples {
     fn push(&mut self, name: String, bytes: &[u8], transcode: fn(&[u8]) -> Bytes) {
-        self.0.push(Line { name, json: json_of(bytes), transcode });
+        self.lines.push(Line { name, json: json_of(bytes), transcode });
     }
 
-    fn add<C, A>(&mut self, name: &str, request: C, response: A)
-    where
-        C: Serialize + DeserializeOwned,
-        A: Serialize + DeserializeOwned,
-    {
-        self.push(format!("{name} request"), &encode(&request), |bytes| encode(&decode::<C>(bytes).unwrap()));
-        self.push(format!("{name} response"), &encode_answer(Ok(response)), |bytes| {
-            encode_answer(Ok(decode_answer::<A>(bytes).unwrap()))
+    /// `response` is anything with the JSON form of the response type.
+    fn add<R: Request>(&mut self, name: &str, request: R, response: impl Serialize) {
+        self.covered.push(R::WIRE);
+        let request = encode_request(&request, Duration::from_millis(1500));
+        self.push(format!("{name} request"), &request, |bytes| {
+            let message = Message::parse(bytes).unwrap();
+            assert_eq!(message.name, R::WIRE.name);
+            encode_request(&message.decode::<R>().unwrap(), message.time_left)
+        });
+        let response: R::Response = of(response);
+        self.push(format!("{name} response"), &encode_response::<R>(&response), |bytes| {
+            encode_response::<R>(&decode_response::<R>(bytes).unwrap())
         });
     }
 
     fn admin(&mut self) {
-        use admin::{Answer, Call};
-        let done = || Answer::Done { version: of(41) };
-        let changed = || Answer::Topic { topic: of(topic()), version: of(41) };
-        let create = Call::CreateTopic { topic: of(topic()), validate_only: true, request: u128::MAX };
-        self.add("CreateTopic", create, changed());
-        let update =
-            Call::UpdateTopic { topic: of(topic()), id: of(7), fields: of(["labels"]), validate_only: true };
-        self.add("UpdateTopic", update, changed());
-        self.add("DeleteTopic", Call::DeleteTopic { name: of("orders"), id: of(7) }, done());
-        self.add("Trim", Call::Trim { shard: of(1024), before: of(9) }, Answer::Trimmed { log_start: of(8) });
-        let register = Call::RegisterNode {
+        let done = json!({"version": 41});
+        let changed = json!({"topic": topic(), "version": 41});
+        let create =
+            controller::CreateTopicRequest { topic: of(topic()), validate_only: true, request: u128::MAX };
+        self.add("CreateTopic", create, &changed);
+        let update = controller::UpdateTopicRequest {
+            topic: of(topic()),
+            id: of(7),
+            fields: of(["labels"]),
+            validate_only: true,
+        };
+        self.add("UpdateTopic", update, &changed);
+        self.add("DeleteTopic", controller::DeleteTopic { name: of("orders"), id: of(7) }, &done);
+        let trim = controller::TrimPartition { shard: of(1024), before: of(9) };
+        self.add("Trim", trim, json!({"log_start": 8}));
+        let register = controller::RegisterNode {
             id: of(2),
             peer: of("127.0.0.1:7502"),
             client: of("127.0.0.1:7402"),
             rack: of("east"),
             store: of("00000000-0000-0000-0000-000000000007"),
         };
-        self.add("RegisterNode", register, done());
-        let ids = Answer::ProducerIds { first: of(3000), count: 999 };
-        self.add("AllocateProducerIds", Call::AllocateProducerIds { count: 1000 }, ids);
-        self.add("Version", Call::Version, Answer::Version { version: of(41) });
-        self.add("Report", Call::Report { shards: of([1024, 1025]) }, Answer::Report(of(report())));
-        self.add("Transfer", Call::Transfer { shard: of(1024), to: of(2) }, done());
+        self.add("RegisterNode", register, &done);
+        let ids = json!({"first": 3000, "count": 999});
+        self.add("AllocateProducerIds", controller::AllocateProducerIds { count: 1000 }, ids);
+        self.add("Version", GetVersion, &done);
+        self.add("Report", admin::reports::GetReport { shards: of([1024, 1025]) }, report());
+        self.add("Transfer", controller::TransferLeadership { shard: of(1024), to: of(2) }, &done);
         for (name, change) in access_changes() {
-            self.add(&format!("Access.{name}"), Call::Access(of(change)), Answer::Access(of(access())));
+            self.add(&format!("Access.{name}"), of::<admin::access::Change>(change), access());
         }
-        self.add("Reach", Call::Reach { version: of(40) }, done());
-        self.add("Prefer", Call::Prefer { shard: of(1024), leader: of(2) }, done());
-        self.add("UpdateFeatures.Hold", Call::UpdateFeatures(of("Hold")), done());
-        let finalize = Call::UpdateFeatures(of(json!({"Finalize": {"without": [3]}})));
-        self.add("UpdateFeatures.Finalize", finalize, done());
-        self.add("Clock", Call::Clock, Answer::Clock(of(json!({"system": 1001, "verified": 1002}))));
-        let reset = Call::ResetLogTime { validate_only: true };
-        self.add("ResetLogTime", reset, Answer::LogsAhead(of([(1024, 60_000)])));
+        self.add("Reach", admin::access::AwaitVersion { version: of(40) }, &done);
+        self.add("Prefer", controller::PreferLeader { shard: of(1024), leader: of(2) }, &done);
+        self.add("UpdateFeatures.Hold", admin::FeatureUpdate::Hold, &done);
+        self.add("UpdateFeatures.Finalize", admin::FeatureUpdate::Finalize { without: of([3]) }, &done);
+        self.add("Clock", admin::clocks::ReadClock, json!({"system": 1001, "verified": 1002}));
+        self.add("ResetLogTime", admin::log_time::ResetLogTime { validate_only: true }, [(1024, 60_000)]);
     }
 
     fn groups(&mut self) {
-        use groups::{Answer, Call, PeerAnswer, PeerCall};
-        let mut add = |name: &str, call: Call, answer: Answer| {
-            let (call, answer) = (PeerCall::Group(Box::new(call)), PeerAnswer::Group(Box::new(answer)));
-            self.add(&format!("Group.{name}"), call, answer);
-        };
-        add("Heartbeat", Call::Heartbeat(of(heartbeat())), Answer::Heartbeat(of(assignment())));
-        add("Commit", Call::Commit(of(commit())), Answer::Committed(of([partition_failure()])));
+        self.add("Group.Heartbeat", of::<groups::Heartbeat>(heartbeat()), assignment());
+        self.add("Group.Commit", of::<groups::CommitOffsets>(commit()), [partition_failure()]);
         let fetch =
             json!({"group": "g", "partitions": [["orders", 1]], "member_epoch": 3, "require_stable": true});
         let fetched = json!({"offsets": [offset()], "errors": [partition_failure()]});
-        add("Fetch", Call::Fetch(of(fetch)), Answer::Fetched(of(fetched)));
-        let list = Call::List { coordinator: 2, after: of("f"), limit: 10, filter: of("state=STABLE") };
-        add("List", list, Answer::Listed { groups: of([group()]), more: true });
-        add("Get", Call::Get { group: of("g") }, Answer::Group(of(group())));
+        self.add("Group.Fetch", of::<groups::FetchOffsets>(fetch), fetched);
+        let list = groups::list::ListShard {
+            coordinator: of(2),
+            after: of("f"),
+            limit: 10,
+            filter: of("state=STABLE"),
+        };
+        self.add("Group.List", list, json!({"groups": [group()], "more": true}));
+        self.add("Group.Get", groups::describe::GetGroup { group: of("g") }, group());
         let update = json!({"group": "g", "fields": ["paused_until"], "paused_until": 1001});
-        add("Update", Call::Update(of(update)), Answer::Group(of(group())));
-        add("Delete", Call::Delete { group: of("g"), force: true }, Answer::Deleted);
+        self.add("Group.Update", of::<groups::UpdateGroup>(update), group());
+        self.add("Group.Delete", groups::delete::DeleteGroup { group: of("g"), force: true }, ());
         let delete = json!({"group": "g", "topic": "orders", "partitions": [1]});
-        add("DeleteOffsets", Call::DeleteOffsets(of(delete)), Answer::OffsetsDeleted(4));
+        self.add("Group.DeleteOffsets", of::<groups::DeleteOffsets>(delete), 4);
         let seek = json!({"group": "g", "partitions": [["orders", 1]], "to": {"ShiftBy": -5}, "validate_only": true});
         let moved = json!({"topic": "orders", "partition": 1, "from": 4, "to": 2, "clamped_from": -1});
         let sought = json!({"moves": [moved], "errors": [partition_failure()]});
-        add("Seek", Call::Seek(of(seek)), Answer::Sought(of(sought)));
+        self.add("Group.Seek", of::<groups::Seek>(seek), sought);
         let finding =
             json!({"partition": ["orders", 1], "cause": "PAUSED", "detail": "paused", "since": 1001});
-        add("Explain", Call::Explain { group: of("g") }, Answer::Explained(of([finding])));
+        self.add("Group.Explain", groups::explain::ExplainGroup { group: of("g") }, [finding]);
         let gone =
             json!({"group": "g", "member": "m", "call": [2, 9], "is_static": true, "is_between": true});
-        add("Disconnected", Call::Disconnected(of(gone)), Answer::Noted);
-        let end = Call::EndTransaction { group: of("g"), producer: of(5), epoch: of(6), commit: true };
-        add("EndTransaction", end, Answer::TransactionEnded);
+        self.add("Group.Disconnected", of::<groups::heartbeat::Disconnected>(gone), ());
+        let end =
+            groups::commit::EndTransaction { group: of("g"), producer: of(5), epoch: of(6), commit: true };
+        self.add("Group.EndTransaction", end, ());
 
-        let asked = json!([[1024, "Ends"], [1025, {"TimeOf": 4}], [1026, {"OffsetAt": 1001}]]);
+        let partitions = of(json!([[1024, "Ends"], [1025, {"TimeOf": 4}], [1026, {"OffsetAt": 1001}]]));
         let end = json!({"log_start": 1, "high_watermark": 9, "last_stable": 8, "time": 1001, "offset": 4});
-        self.add("Ends", PeerCall::Ends { asked: of(asked) }, PeerAnswer::Ends(of([(1024, end)])));
-        let times = PeerAnswer::Times(of([(1024, 4, 1001)]));
-        self.add("Times", PeerCall::Times { asked: of([(1024, 4)]) }, times);
+        self.add("Ends", groups::ends::GetEnds { partitions }, [(1024, end)]);
+        self.add("Times", groups::lag::GetAppendTimes { records: of([(1024, 4)]) }, [(1024, 4, 1001)]);
         let blocker = json!({"id": "t", "producer": 5, "epoch": 6, "since": 1001, "records": 3});
-        let blockers = PeerAnswer::Blockers(of([(1024, blocker)]));
-        self.add("Blockers", PeerCall::Blockers { shards: of([1024]) }, blockers);
-        self.add("QueueGroup", PeerCall::QueueGroup { group: of("g") }, PeerAnswer::QueueGroup(of(1024)));
+        self.add("Blockers", groups::blockers::GetBlockers { shards: of([1024]) }, [(1024, blocker)]);
+        self.add("QueueGroup", groups::names::FindQueueGroup { group: of("g") }, 1024);
     }
 
     fn transactions(&mut self) {
-        use transactions::{Answer, Call, InitProducer, PeerAnswer, PeerCall};
-        let mut add = |name: &str, call: Call, answer: Answer| {
-            let call = PeerCall::Transaction(Box::new(call), 1500);
-            self.add(&format!("Transaction.{name}"), call, PeerAnswer::Transaction(Box::new(answer)));
-        };
-        let producer = || Answer::Producer { producer: of(5), epoch: of(7) };
+        use transactions::{InitProducer, lead, list, mark};
+        let producer = json!({"producer": 5, "epoch": 7});
         let init = InitProducer { id: of("t"), timeout: of(secs(60)), claim: of((5, 6)), request: u128::MAX };
-        add("Init", Call::Init(init), producer());
-        let join = Call::Join { holder: of(holder()), partitions: of([(1024, 7, 1)]), groups: of(["g"]) };
-        add("Join", join, Answer::Joined);
-        add("End", Call::End { holder: of(holder()), commit: true }, producer());
-        add("Get", Call::Get { id: of("t") }, Answer::Transaction(of(transaction())));
-        add("Abort", Call::Abort { id: of("t") }, Answer::Transaction(of(transaction())));
-        let list = Call::List { coordinator: 2, after: of("s"), limit: 10, filter: of("age>5m") };
-        add("List", list, Answer::Listed { transactions: of([transaction()]), more: true });
+        self.add("Transaction.Init", init, &producer);
+        let join =
+            lead::JoinTransaction { holder: of(holder()), partitions: of([(1024, 7, 1)]), groups: of(["g"]) };
+        self.add("Transaction.Join", join, ());
+        self.add("Transaction.End", lead::EndTransaction { holder: of(holder()), commit: true }, &producer);
+        self.add("Transaction.Get", lead::GetTransaction { id: of("t") }, transaction());
+        self.add("Transaction.Abort", lead::AbortTransaction { id: of("t") }, transaction());
+        let list = list::ListShard { coordinator: of(2), after: of("s"), limit: 10, filter: of("age>5m") };
+        self.add("Transaction.List", list, json!({"transactions": [transaction()], "more": true}));
 
-        let mark = json!({"shard": 1024, "producer": 5, "epoch": 6, "commit": true});
-        self.add("Mark", PeerCall::Mark { marks: of([mark]) }, PeerAnswer::Marked(of([1024])));
+        let marker = json!({"shard": 1024, "producer": 5, "epoch": 6, "commit": true});
+        self.add("Mark", mark::WriteMarkers { marks: of([marker]) }, [1024]);
     }
 
     fn queues(&mut self) {
-        use queue::{Answer, Call, PeerCall};
-        let mut add = |name: &str, call: Call, answer: Answer| {
-            self.add(&format!("Queue.{name}"), PeerCall::Queue(Box::new(call)), answer);
-        };
+        use queue::groups::{Configure, DeleteQueue, GetPolicy};
+        use queue::{append_once, letters, list, pull, replay, settle, stats};
+        let (group, shard) = (|| of("g"), of(1024));
         let take =
-            Call::Take { group: of("g"), shards: of([1024]), records: 10, bytes: 4096, lease: of(secs(30)) };
-        add("Take", take, Answer::Taken(of([delivery()])));
-        add("Wait", Call::Wait { group: of("g"), shards: of([1024]), most: secs(5) }, Answer::Done);
+            pull::Take { group: group(), shards: vec![shard], records: 10, bytes: 4096, lease: of(secs(30)) };
+        self.add("Queue.Take", take, [delivery()]);
+        self.add("Queue.Wait", pull::Wait { group: group(), shards: vec![shard], max_wait: secs(5) }, ());
         let settlement = json!({"id": "AQID", "outcome": "Retry", "delay": secs(2), "reason": "busy", "unprocessed": true});
-        let settle = Call::Settle { group: of("g"), shard: of(1024), settlements: of([settlement]) };
-        add("Settle", settle, Answer::Settled(of([None, Some(failure())])));
-        add("Stats", Call::Stats { group: of("g"), shards: of([1024]) }, Answer::Stats(of([summary()])));
-        let listed = || of([json!({"group": "g", "topics": ["orders"], "is_used": true, "lag": 3})]);
-        add("List", Call::List { after: of("f"), limit: 10, shard: None }, Answer::Listed(listed()));
-        add("List.Shard", Call::List { after: None, limit: 10, shard: of(1024) }, Answer::Listed(listed()));
-        add(
-            "Configure",
-            Call::Configure { group: of("g"), shard: of(1024), policy: of(policy()) },
-            Answer::Done,
+        let settle = settle::Settle { group: group(), shard, settlements: of([settlement]) };
+        self.add("Queue.Settle", settle, [None, Some(failure())]);
+        self.add("Queue.Stats", stats::GetStats { group: group(), shards: vec![shard] }, [summary()]);
+        let listed = json!([{"group": "g", "topics": ["orders"], "is_used": true, "lag": 3}]);
+        self.add("Queue.List", list::ListQueues { after: of("f"), limit: 10, shard: None }, &listed);
+        self.add(
+            "Queue.List.Shard",
+            list::ListQueues { after: None, limit: 10, shard: Some(shard) },
+            &listed,
         );
-        add("Policy", Call::Policy { group: of("g"), shard: of(1024) }, Answer::Policy(of(policy())));
-        add("Delete", Call::Delete { group: of("g"), shard: of(1024) }, Answer::Done);
+        self.add("Queue.Configure", Configure { group: group(), shard, policy: of(policy()) }, ());
+        self.add("Queue.Policy", GetPolicy { group: group(), shard }, policy());
+        self.add("Queue.Delete", DeleteQueue { group: group(), shard }, ());
         let record = json!({"id": 77, "timestamp": 1001, "record": "AQID"});
-        add("Append", Call::Append { shard: of(1024), records: of([record]) }, Answer::Done);
-        let read = Answer::Read(of([None, Some(json!({"timestamp": 1001, "record": "AQID"}))]));
-        add("Read", Call::Read { shard: of(1024), offsets: of([3, 4]) }, read);
+        self.add("Queue.Append", append_once::AppendOnce { shard, records: of([record]) }, ());
+        let read = [None, Some(json!({"timestamp": 1001, "record": "AQID"}))];
+        self.add("Queue.Read", append_once::ReadRecords { shard, offsets: of([3, 4]) }, read);
         let list = json!({
             "group": "g", "topic": "orders", "filter": "cause=REJECTED", "offsets": [4], "page_size": 10,
             "from": 2, "below": 9,
         });
         let page = json!({"letters": [dead_letter()], "next": 5, "total": 2, "end": 9});
-        add("Letters", Call::Letters { shard: of(1024), list: of(list) }, Answer::Letters(of(page)));
-        add("Finish", Call::Finish { group: of("g"), shard: of(1024), offsets: of([3, 4]) }, Answer::Done);
-        let reopen = Call::Reopen { group: of("g"), shard: of(1024), offsets: of([3, 4]) };
-        add("Reopen", reopen, Answer::Reopened(of([4])));
+        self.add("Queue.Letters", letters::GetLetters { shard, list: of(list) }, page);
+        self.add("Queue.Finish", replay::Finish { group: group(), shard, offsets: of([3, 4]) }, ());
+        self.add("Queue.Reopen", replay::Reopen { group: group(), shard, offsets: of([3, 4]) }, [4]);
     }
 
     fn events(&mut self) {
         let event = json!({
             "time": 1001, "kind": "LEADER_CHANGE", "node": 2, "message": "elected", "attributes": [["shard", "1"]],
         });
-        let response = events::PeerAnswer::Events { events: of([event]), last: 9 };
-        self.add("Events", events::PeerCall::Events { after: Some(8), wait_ms: 10_000 }, response);
+        self.add(
+            "Events",
+            PollEvents { after: Some(8), wait_ms: 10_000 },
+            json!({"events": [event], "last": 9}),
+        );
     }
 
     fn failure(&mut self) {
@@ -220,11 +253,13 @@ impl Samples {
             .leader(Some(leader))
             .with("partition", 1)
             .outcome_unknown();
-        self.push("Failure".to_owned(), &encode_answer::<()>(Err(failure)), |bytes| {
-            let Err(forward::Error::Refused(failure)) = decode_answer::<()>(bytes) else {
+        self.push("Failure".to_owned(), &encode_failure(&failure), |bytes| {
+            let Err(PeerError::Failed(forward::Error::Remote(failure))) =
+                decode_response::<GetVersion>(bytes)
+            else {
                 panic!("{bytes:?}")
             };
-            encode_answer::<()>(Err(*failure))
+            encode_failure(&failure)
         });
     }
 }

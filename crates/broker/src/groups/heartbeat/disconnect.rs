@@ -12,8 +12,9 @@
 
 use super::super::lead::look;
 use super::super::memory::{CallId, MemberKey};
-use super::super::{Call, Error, GroupCoordinator, Heartbeat, Local, PeerCall};
+use super::super::{Error, GroupCoordinator, Heartbeat, Local};
 use crate::context::Context;
+use crate::forward::{Component, Wire, declare_request};
 use flotilla_machine::groups::Refusal;
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, MemberId, Monotonic, NodeId, Reason, Term};
@@ -43,6 +44,12 @@ pub(crate) struct Disconnected {
     /// The call was answered, and the next one had not come yet.
     #[serde(default)]
     is_between: bool,
+}
+
+declare_request! {
+    type Disconnected;
+    wire: Wire::group("Disconnected", "Noted"),
+    handle: |request, groups: &GroupCoordinator| -> () { groups.disconnected_here(&request) }
 }
 
 /// The coordinator's leader that was told of a disconnected member, and when.
@@ -175,9 +182,8 @@ impl GroupCoordinator {
         }
         // The client, if it lives, may have sent its last heartbeat to the earlier leader.
         news.is_between |= told.is_some();
-        let call = PeerCall::Group(Box::new(Call::Disconnected(news.clone())));
-        match self.ask(leader.0, call).await {
-            Ok(_) => Some((news, Some(Told { leader, at: now }))),
+        match self.send(leader.0, news.clone()).await {
+            Ok(()) => Some((news, Some(Told { leader, at: now }))),
             Err(error) if error.describe().reason == Reason::UnknownMemberId => None,
             Err(error) => {
                 let (member, node) = (&news.member, leader.0);
@@ -188,7 +194,7 @@ impl GroupCoordinator {
     }
 
     /// As the member's coordinator: its session ends after `reconnect_timeout`, unless it is heard of again.
-    pub(in crate::groups) fn disconnected_here(&self, news: &Disconnected) -> Result<(), Error> {
+    fn disconnected_here(&self, news: &Disconnected) -> Result<(), Error> {
         let grace = self.config.groups.reconnect_timeout;
         if grace.is_zero() {
             return Ok(());

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::broker::Broker;
+use crate::forward::RequestError;
 use crate::testing::{Cluster, create};
 use flotilla_types::{Action, NodeId};
 use tokio::task::JoinSet;

@@ -4,7 +4,9 @@ use super::*;
 use crate::admin::{self, CreateTopic, Trim};
 use crate::fetch::offsets::{Position, Query, Request as ListOffsets};
 use crate::fetch::{self, Isolation};
-use crate::groups::{self, FetchOffsets, Heartbeat, ListGroups, Subscription};
+use crate::forward::Component;
+use crate::groups::ends::{GetEnds, Want};
+use crate::groups::{FetchOffsets, Heartbeat, ListGroups, Subscription};
 use crate::testing::{Cluster, create, fetch_request};
 use flotilla_types::NodeId;
 
@@ -135,9 +137,8 @@ async fn send(deposed: &Deposed, request: &str) -> Option<Reason> {
         "dead letters" => refusal(old.queues.letters_here(shard, &ListLetters::default()).await),
         "original records" => refusal(old.queues.originals_here(shard, &[Offset(2)]).await),
         "log end for commits, seeks and lag" => {
-            let call = serde_json::json!({ "Ends": { "asked": [[shard, "Ends"]] } });
-            let response = old.groups.carry_out(serde_json::from_value(call).unwrap()).await.unwrap();
-            omitted(matches!(response, groups::PeerAnswer::Ends(ends) if ends.is_empty()))
+            let request = GetEnds { partitions: vec![(shard, Want::Ends)] };
+            omitted(old.groups.send(old.node(), request).await.unwrap().is_empty())
         }
         "partition state" => {
             let page = old.list_partitions(&context, admin::partitions::ListPartitions::default()).await;

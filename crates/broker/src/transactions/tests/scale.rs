@@ -2,6 +2,7 @@
 //! them. Figures are printed; the bounds are wide, because the machine may be busy.
 
 use super::*;
+use crate::forward::Component;
 use crate::testing::{Node, config};
 use flotilla_types::Clock;
 use flotilla_types::topic::TopicConfig;
@@ -42,10 +43,8 @@ async fn ten_thousand_open_transactions_on_one_coordinator() {
             let init = InitProducer { id: name.clone(), timeout, claim: None, request: 0 };
             let (producer, epoch) = broker.init_transactional(&context(), init).await.unwrap();
             let holder = Holder { id: name.clone(), producer, epoch };
-            let join = Call::Join { holder, partitions: vec![place], groups: Vec::new() };
-            let joined =
-                broker.transactions.ask_transaction_coordinator(&context(), &name, join).await.unwrap();
-            assert!(matches!(joined, Answer::Joined));
+            let join = lead::JoinTransaction { holder, partitions: vec![place], groups: Vec::new() };
+            broker.transactions.call(join).await.unwrap();
         }
     });
     let opened = opened.buffer_unordered(AT_ONCE).count().await;
@@ -64,7 +63,7 @@ async fn ten_thousand_open_transactions_on_one_coordinator() {
         loop {
             match node.broker.get_transaction(&context(), last.clone()).await {
                 Ok(found) => return found,
-                Err(error) => assert!(error.is_elsewhere() || error.is_outcome_unknown(), "{error}"),
+                Err(error) => assert!(error.is_redirect() || error.is_outcome_unknown(), "{error}"),
             }
         }
     };

@@ -4,6 +4,7 @@ use super::wire::{group_id, policy_from_wire, policy_to_wire};
 use crate::grpc::Api;
 use crate::grpc::call::Changes;
 use crate::grpc::groups::wire::{group_to_wire as consumers_to_wire, state_to_wire};
+use flotilla_broker::forward;
 use flotilla_broker::groups::ListGroups;
 use flotilla_broker::queue::{ListedQueue, PartitionStats, QueueGroup, UpdateQueue};
 use flotilla_broker::{Context, groups};
@@ -67,7 +68,7 @@ impl Api {
         let size = list.size() as usize;
         if types.contains(&v1::GroupType::Queue) {
             let page = self.broker.list_queue_groups(context, list).await;
-            let page = page.map_err(|error| groups::Error::Remote(Box::new(error.describe())))?;
+            let page = page.map_err(|error| forward::Error::Remote(Box::new(error.describe())))?;
             let groups = page.groups.into_iter().map(listed_to_wire).collect();
             pages.push(v1::ListGroupsResponse { groups, next_page_token: page.next_page_token });
         }
@@ -100,7 +101,7 @@ impl Api {
         }
         match self.broker.get_queue_group(context, group).await {
             Ok(found) => found.map(group_to_wire).ok_or(error),
-            Err(failed) => Err(groups::Error::Remote(Box::new(failed.describe()))),
+            Err(failed) => Err(forward::Error::Remote(Box::new(failed.describe())).into()),
         }
     }
 
@@ -117,7 +118,7 @@ impl Api {
         let deleted = self.broker.delete_queue_group(context, group, force).await;
         deleted.map_err(|failed| match failed.describe() {
             failure if failure.reason == Reason::NotFound => error,
-            failure => groups::Error::Remote(Box::new(failure)),
+            failure => forward::Error::Remote(Box::new(failure)).into(),
         })
     }
 }

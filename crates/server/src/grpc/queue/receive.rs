@@ -7,6 +7,7 @@
 use super::wire;
 use crate::grpc::{Api, STOPPING};
 use crate::shutdown::Phase;
+use flotilla_broker::forward;
 use flotilla_broker::queue::{Delivery, Error, Event, Policy, Receiver, Room};
 use flotilla_broker::{Context, Used};
 use flotilla_proto::convert::Invalid;
@@ -120,7 +121,7 @@ async fn in_task<T: Send + 'static>(
     task.spawn(work);
     match task.join_next().await {
         Some(Ok(done)) => done,
-        _ => Err(Error::OutcomeUnknown(STOPPING.to_owned())),
+        _ => Err(forward::Error::OutcomeUnknown(STOPPING.to_owned()).into()),
     }
 }
 

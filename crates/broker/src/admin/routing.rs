@@ -1,0 +1,62 @@
+//! Where admin requests go: to the controller's leader, or to the leader of a partition.
+
+use super::{Admin, Error};
+use crate::forward::{self, Component, Leader, Peers, RequestError};
+use flotilla_types::{NodeId, ShardId};
+use std::time::Duration;
+
+impl Component for Admin {
+    type Error = Error;
+
+    fn peers(&self) -> &Peers {
+        &self.core.peers
+    }
+}
+
+pub(crate) struct ControllerLeader;
+
+impl Leader<Admin> for ControllerLeader {
+    const BACKOFF: Duration = Duration::from_millis(50);
+
+    fn find(&self, admin: &Admin) -> Result<Option<NodeId>, Error> {
+        admin.serving().map_err(Error::quarantined)?;
+        Ok(admin.controller_leader())
+    }
+
+    fn no_leader(&self, last: Option<Error>) -> Error {
+        last.unwrap_or_else(|| Error::ControllerAway("it has no leader".to_owned()))
+    }
+
+    fn final_error(&self, last: Error, unknown: Option<Error>) -> Error {
+        match (unknown, last) {
+            (None, Error::Request(forward::Error::Remote(failure))) => Error::ControllerAway(failure.message),
+            (Some(error), _) | (None, error) => error,
+        }
+    }
+}
+
+pub(crate) struct PartitionLeader(pub ShardId);
+
+impl Leader<Admin> for PartitionLeader {
+    const BACKOFF: Duration = Duration::from_millis(50);
+
+    fn find(&self, admin: &Admin) -> Result<Option<NodeId>, Error> {
+        match admin.routes().of_shard(self.0) {
+            Some((_, _, placed)) => Ok(placed.leader.map(|(node, _)| node)),
+            None => Err(Error::NotFound { what: "partition", name: format!("of shard {}", self.0) }),
+        }
+    }
+
+    fn no_leader(&self, _last: Option<Error>) -> Error {
+        Error::NoLeader("a leader election is in progress".to_owned())
+    }
+
+    /// Not by reason: `Error::Replaying` is `LEADER_NOT_AVAILABLE` too, and the leader has already waited for it.
+    fn is_redirect(&self, error: &Error) -> bool {
+        matches!(error, Error::NoLeader(_) | Error::NotController(_) | Error::ControllerAway(_))
+    }
+
+    fn final_error(&self, last: Error, unknown: Option<Error>) -> Error {
+        if unknown.is_some() { last.with_outcome_unknown() } else { last }
+    }
+}

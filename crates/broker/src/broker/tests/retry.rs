@@ -1,0 +1,315 @@
+//! The retry rule of every request. A node that leads no shard sends each request into a scripted network, and the
+//! number of attempts and the result are compared with a table. Requests and responses come from the golden file.
+
+use super::super::events::PollEvents;
+use super::{GOLDEN, assert_covers_all_requests};
+use crate::admin::{self, CreateTopic, controller};
+use crate::forward::wire::encode_failure;
+use crate::forward::{Component, LeaderRequest, Message, Request, Wire};
+use crate::testing::{Cluster, Script, context, create};
+use crate::transactions::{self, InitProducer, lead};
+use crate::{Config, ForwardError, groups, queue};
+use bytes::Bytes;
+use flotilla_types::Reason::{CoordinatorLoading, LeaderNotAvailable, NotCoordinator, NotFound, NotLeader};
+use flotilla_types::error::Describe;
+use flotilla_types::{Failure, NodeId, Reason, Term};
+use std::time::Duration;
+
+const CALLER: NodeId = NodeId(2);
+const TIMEOUT_MS: usize = 1000;
+
+/// What happens to one attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reply {
+    Success,
+    /// The leader returns `NOT_FOUND`.
+    Refusal,
+    Redirect,
+    /// The request is not sent.
+    Unreachable,
+    /// The connection breaks after the request was sent.
+    Lost,
+    /// The leader never responds.
+    Silence,
+    /// The leader never responds, and another node takes over.
+    Deposed,
+}
+
+/// The columns of the table: the replies to successive attempts. The last reply repeats.
+const SCENARIOS: [&[Reply]; 9] = [
+    &[Reply::Lost, Reply::Success],
+    &[Reply::Lost, Reply::Refusal],
+    &[Reply::Lost, Reply::Redirect],
+    &[Reply::Lost],
+    &[Reply::Redirect, Reply::Success],
+    &[Reply::Redirect, Reply::Refusal],
+    &[Reply::Unreachable],
+    &[Reply::Silence],
+    &[Reply::Deposed, Reply::Success],
+];
+
+/// The number of attempts and, for a failure, its reason and whether its outcome is unknown.
+type Expected = (usize, Option<(Reason, bool)>);
+
+/// Stands for as many attempts as the backoff allows until the timeout.
+const MANY: usize = usize::MAX;
+const RETRIED: Expected = (2, None);
+const UNKNOWN: Expected = unknown(1, Reason::RequestTimedOut);
+const TIMED_OUT: Expected = unknown(MANY, Reason::RequestTimedOut);
+const REFUSED: Expected = not_applied(2, NotFound);
+const IN_DOUBT: Expected = unknown(2, NotFound);
+const NO_LEADER: Expected = not_applied(MANY, LeaderNotAvailable);
+const LOADING: Expected = not_applied(MANY, CoordinatorLoading);
+const LOADING_AT_ONCE: Expected = not_applied(1, CoordinatorLoading);
+const MOVED: Expected = not_applied(MANY, NotCoordinator);
+const MOVED_AT_ONCE: Expected = not_applied(1, NotCoordinator);
+
+const fn unknown(attempts: usize, reason: Reason) -> Expected {
+    (attempts, Some((reason, true)))
+}
+
+const fn not_applied(attempts: usize, reason: Reason) -> Expected {
+    (attempts, Some((reason, false)))
+}
+
+/// The backoff in milliseconds, the reason of a redirect, and the result of each scenario.
+struct Rule(usize, Reason, [Expected; 9]);
+
+const CONTROLLER_READ: Rule = Rule(
+    50,
+    NotLeader,
+    [RETRIED, REFUSED, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN],
+);
+const CONTROLLER_WRITE: Rule = Rule(
+    50,
+    NotLeader,
+    [RETRIED, IN_DOUBT, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN],
+);
+const DELETE_BY_ID: Rule = Rule(
+    50,
+    NotLeader,
+    [RETRIED, RETRIED, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN],
+);
+const DELETE_BY_NAME: Rule =
+    Rule(50, NotLeader, [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN]);
+const TRIM: Rule = Rule(
+    50,
+    NotLeader,
+    [RETRIED, IN_DOUBT, unknown(MANY, NotLeader), TIMED_OUT, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN],
+);
+const COORDINATOR_ONCE: Rule = Rule(
+    20,
+    NotCoordinator,
+    [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, RETRIED, REFUSED, LOADING, UNKNOWN, UNKNOWN],
+);
+const GROUP_IDEMPOTENT: Rule = Rule(
+    20,
+    NotCoordinator,
+    [RETRIED, REFUSED, MOVED, LOADING, RETRIED, REFUSED, LOADING, LOADING_AT_ONCE, RETRIED],
+);
+const GROUP_POLL: Rule = {
+    let (loading, moved) = (LOADING_AT_ONCE, MOVED_AT_ONCE);
+    Rule(20, NotCoordinator, [loading, loading, loading, loading, moved, moved, loading, loading, moved])
+};
+const TRANSACTION_IDEMPOTENT: Rule = Rule(
+    20,
+    NotCoordinator,
+    [RETRIED, REFUSED, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, LOADING, UNKNOWN, RETRIED],
+);
+const TRANSACTION_END: Rule = Rule(
+    20,
+    NotCoordinator,
+    [RETRIED, IN_DOUBT, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, LOADING, UNKNOWN, RETRIED],
+);
+const QUEUE: Rule =
+    Rule(20, NotLeader, [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN]);
+
+#[tokio::test(start_paused = true)]
+async fn every_request_follows_its_retry_rule() {
+    let mut table = Table::start().await;
+    let broker = table.cluster.broker(CALLER).clone();
+
+    let admin = &*broker.admin;
+    for (validate_only, rule) in [(true, &CONTROLLER_READ), (false, &CONTROLLER_WRITE)] {
+        table.row(admin, controller::CreateTopicRequest { validate_only, ..sample() }, rule).await;
+        table.row(admin, controller::UpdateTopicRequest { validate_only, ..sample() }, rule).await;
+    }
+    table.row(admin, sample::<controller::DeleteTopic>(), &DELETE_BY_ID).await;
+    table.row(admin, controller::DeleteTopic { id: None, ..sample() }, &DELETE_BY_NAME).await;
+    table.row(admin, sample::<controller::TrimPartition>(), &TRIM).await;
+    table.row(admin, controller::GetVersion, &CONTROLLER_READ).await;
+    table.row(admin, sample::<controller::AllocateProducerIds>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<controller::RegisterNode>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<controller::PreferLeader>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<admin::access::Change>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<admin::FeatureUpdate>(), &CONTROLLER_WRITE).await;
+    table.one_node::<controller::TransferLeadership>(admin).await;
+    table.one_node::<admin::reports::GetReport>(admin).await;
+    table.one_node::<admin::access::AwaitVersion>(admin).await;
+    table.one_node::<admin::clocks::ReadClock>(admin).await;
+    table.one_node::<admin::log_time::ResetLogTime>(admin).await;
+
+    let groups = &*broker.groups;
+    let poll = groups::Heartbeat { leave: None, subscription: None, owned: None, ..sample() };
+    table
+        .row(groups, groups::Heartbeat { max_wait: Duration::ZERO, ..poll.clone() }, &GROUP_IDEMPOTENT)
+        .await;
+    table.row(groups, poll, &GROUP_POLL).await;
+    table.row(groups, sample::<groups::Heartbeat>(), &GROUP_IDEMPOTENT).await;
+    table.row(groups, sample::<groups::FetchOffsets>(), &GROUP_IDEMPOTENT).await;
+    table.row(groups, sample::<groups::list::ListShard>(), &GROUP_IDEMPOTENT).await;
+    table.row(groups, sample::<groups::describe::GetGroup>(), &GROUP_IDEMPOTENT).await;
+    table.row(groups, sample::<groups::explain::ExplainGroup>(), &GROUP_IDEMPOTENT).await;
+    table.row(groups, sample::<groups::commit::EndTransaction>(), &GROUP_IDEMPOTENT).await;
+    table.row(groups, groups::Seek { validate_only: true, ..sample() }, &GROUP_IDEMPOTENT).await;
+    table.row(groups, groups::Seek { validate_only: false, ..sample() }, &COORDINATOR_ONCE).await;
+    table.row(groups, sample::<groups::CommitOffsets>(), &COORDINATOR_ONCE).await;
+    table.row(groups, sample::<groups::UpdateGroup>(), &COORDINATOR_ONCE).await;
+    table.row(groups, sample::<groups::delete::DeleteGroup>(), &COORDINATOR_ONCE).await;
+    table.row(groups, sample::<groups::DeleteOffsets>(), &COORDINATOR_ONCE).await;
+    table.one_node::<groups::heartbeat::Disconnected>(groups).await;
+    table.one_node::<groups::ends::GetEnds>(groups).await;
+    table.one_node::<groups::lag::GetAppendTimes>(groups).await;
+    table.one_node::<groups::blockers::GetBlockers>(groups).await;
+    table.one_node::<groups::names::FindQueueGroup>(groups).await;
+
+    let transactions = &*broker.transactions;
+    table.row(transactions, sample::<InitProducer>(), &TRANSACTION_IDEMPOTENT).await;
+    table
+        .row(transactions, InitProducer { request: 0, claim: None, ..sample() }, &TRANSACTION_IDEMPOTENT)
+        .await;
+    table.row(transactions, InitProducer { request: 0, ..sample() }, &COORDINATOR_ONCE).await;
+    table.row(transactions, sample::<lead::JoinTransaction>(), &TRANSACTION_IDEMPOTENT).await;
+    table.row(transactions, sample::<lead::GetTransaction>(), &TRANSACTION_IDEMPOTENT).await;
+    table.row(transactions, sample::<transactions::list::ListShard>(), &TRANSACTION_IDEMPOTENT).await;
+    table.row(transactions, sample::<lead::EndTransaction>(), &TRANSACTION_END).await;
+    table.row(transactions, sample::<lead::AbortTransaction>(), &COORDINATOR_ONCE).await;
+    table.one_node::<transactions::mark::WriteMarkers>(transactions).await;
+
+    let queues = &*broker.queues;
+    table.row(queues, sample::<queue::settle::Settle>(), &QUEUE).await;
+    table.row(queues, sample::<queue::groups::Configure>(), &QUEUE).await;
+    table.row(queues, sample::<queue::groups::GetPolicy>(), &QUEUE).await;
+    table.row(queues, sample::<queue::groups::DeleteQueue>(), &QUEUE).await;
+    table.row(queues, sample::<queue::append_once::AppendOnce>(), &QUEUE).await;
+    table.row(queues, sample::<queue::append_once::ReadRecords>(), &QUEUE).await;
+    table.row(queues, sample::<queue::letters::GetLetters>(), &QUEUE).await;
+    table.row(queues, sample::<queue::replay::Finish>(), &QUEUE).await;
+    table.row(queues, sample::<queue::replay::Reopen>(), &QUEUE).await;
+    table.one_node::<queue::pull::Take>(queues).await;
+    table.one_node::<queue::pull::Wait>(queues).await;
+    table.one_node::<queue::stats::GetStats>(queues).await;
+    table.one_node::<queue::list::ListQueues>(queues).await;
+
+    table.one_node::<PollEvents>(&*broker).await;
+
+    assert!(table.wrong.is_empty(), "{:#?}", table.wrong);
+    assert_covers_all_requests(&table.covered);
+}
+
+struct Table {
+    cluster: Cluster,
+    /// The leader of all shards.
+    leader: NodeId,
+    covered: Vec<Wire>,
+    wrong: Vec<String>,
+}
+
+impl Table {
+    async fn start() -> Self {
+        let configure = |config: &mut Config| {
+            config.forward_timeout = Duration::from_millis(TIMEOUT_MS as u64);
+            config.balance_delay = Duration::from_secs(24 * 3600);
+            config.groups.coordinators = 2;
+        };
+        let cluster = Cluster::start(3, configure).await;
+        let topic = CreateTopic { replication_factor: 3, ..create("orders") };
+        cluster.broker(CALLER).create_topic(&context(), topic).await.unwrap();
+        move_leaders(&cluster, NodeId(1)).await;
+        Self { cluster, leader: NodeId(1), covered: Vec::new(), wrong: Vec::new() }
+    }
+
+    /// Runs every scenario for a request to a leader.
+    async fn row<R: LeaderRequest>(&mut self, component: &R::Component, request: R, rule: &Rule) {
+        let &Rule(backoff_ms, redirect, results) = rule;
+        for (replies, expected) in SCENARIOS.into_iter().zip(results) {
+            self.script::<R>(replies, redirect);
+            if replies[0] == Reply::Deposed {
+                self.leader = if self.leader == NodeId(1) { NodeId(3) } else { NodeId(1) };
+            }
+            let (result, ()) = tokio::join!(component.call(request.clone()), async {
+                // Yields to the first attempt.
+                tokio::time::sleep(Duration::from_millis(1)).await;
+                move_leaders(&self.cluster, self.leader).await;
+            });
+            let (attempts, failure) = self.observed(result);
+            let is_many = (TIMEOUT_MS / (backoff_ms + 1)..=TIMEOUT_MS / backoff_ms + 1).contains(&attempts);
+            let observed = (if is_many { MANY } else { attempts }, failure);
+            if observed != expected {
+                self.wrong.push(format!("{} {replies:?}: {observed:?}, expected {expected:?}", R::WIRE.name));
+            }
+        }
+    }
+
+    /// A request to a given node is never retried.
+    async fn one_node<R: Request>(&mut self, component: &R::Component) {
+        self.script::<R>(&[Reply::Lost, Reply::Success], NotLeader);
+        let result = component.send(self.leader, sample::<R>()).await;
+        assert_eq!(self.observed(result), UNKNOWN, "{}", R::WIRE.name);
+    }
+
+    fn script<R: Request>(&mut self, replies: &[Reply], redirect: Reason) {
+        let node = self.leader;
+        let reply = |reply: &Reply| match reply {
+            Reply::Success => Some(Ok(golden(R::WIRE, "response"))),
+            Reply::Refusal => Some(Ok(encode_failure(&Failure::new(NotFound, "refused")))),
+            Reply::Redirect => Some(Ok(encode_failure(&Failure::new(redirect, "redirected")))),
+            Reply::Unreachable => Some(Err(ForwardError::Unreachable { node, why: "scripted".to_owned() })),
+            Reply::Lost => Some(Err(ForwardError::NoAnswer { node, why: "scripted".to_owned() })),
+            Reply::Silence | Reply::Deposed => None,
+        };
+        let (name, replies) = (R::WIRE.name.to_string(), replies.iter().map(reply).collect());
+        self.cluster.replace_script(Some(Script { from: CALLER, name, replies, attempts: 0 }));
+        self.covered.push(R::WIRE);
+    }
+
+    /// Ends the script.
+    fn observed<T>(&self, result: Result<T, impl Describe>) -> Expected {
+        let failure = result.err().map(|error| error.describe());
+        let attempts = self.cluster.replace_script(None).unwrap().attempts;
+        (attempts, failure.map(|failure| (failure.reason, failure.outcome_unknown)))
+    }
+}
+
+/// Transfers all shards to one node, and waits until the caller's routing table shows it.
+async fn move_leaders(cluster: &Cluster, to: NodeId) {
+    let has_moved = |leader: Option<(NodeId, Term)>| leader.is_some_and(|(node, _)| node == to);
+    for _ in 0..1000 {
+        let routes = cluster.broker(CALLER).routes();
+        if has_moved(routes.controller) && routes.placed().all(|placed| has_moved(placed.leader)) {
+            return;
+        }
+        for shard in cluster.brokers().flat_map(|broker| broker.serving().unwrap().host.shards()) {
+            if shard.leadership().is_leader {
+                let _ = shard.transfer_leadership(to).await;
+            }
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    panic!("node {to} does not lead all shards");
+}
+
+/// The first request or response with this name in the golden file.
+fn golden(wire: Wire, kind: &str) -> Bytes {
+    let (text, name) = (std::fs::read_to_string(GOLDEN).unwrap(), wire.name.to_string());
+    let is_wanted = |label: &str| {
+        label.strip_prefix(&name).is_some_and(|rest| rest.starts_with([' ', '.']) && rest.ends_with(kind))
+    };
+    let line = text.lines().filter_map(|line| line.split_once('\t')).find(|(label, _)| is_wanted(label));
+    let Some((_, json)) = line else { panic!("{GOLDEN} has no {kind} for {name}") };
+    format!("\x01{json}").into()
+}
+
+fn sample<R: Request>() -> R {
+    Message::parse(&golden(R::WIRE, "request")).unwrap().decode().unwrap()
+}

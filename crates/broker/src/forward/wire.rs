@@ -1,0 +1,185 @@
+//! The bytes of requests and responses: a version byte, then compact JSON.
+//!
+//! Each value is tagged like a variant of a serde enum: `{"Name":value}`, or `"Name"` for a unit type. A response is
+//! wrapped in `Ok` or `Err`. Some requests have a second, outer tag, the envelope:
+//!
+//! | Envelope | Request | Response |
+//! | --- | --- | --- |
+//! | none | `{"Trim":…}` | `{"Ok":{"Trimmed":…}}` |
+//! | `Group` | `{"Group":{"Seek":…}}` | `{"Ok":{"Group":{"Sought":…}}}` |
+//! | `Transaction` | `{"Transaction":[{"End":…},milliseconds left]}` | `{"Ok":{"Transaction":{"Producer":…}}}` |
+//! | `Queue` | `{"Queue":{"Take":…}}` | `{"Ok":{"Taken":…}}` |
+
+use super::failure::FailureDto;
+use super::{Error, PeerError, Request};
+use bytes::Bytes;
+use flotilla_types::{Failure, Reason};
+use serde::de::DeserializeOwned;
+use serde::{Serialize, Serializer};
+use std::fmt;
+use std::time::Duration;
+
+const VERSION: u8 = 1;
+const GROUP: &str = "Group";
+const TRANSACTION: &str = "Transaction";
+const QUEUE: &str = "Queue";
+
+/// The tags of a request and of its response. They never change once they are released.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Wire {
+    pub name: Name<'static>,
+    response: &'static str,
+}
+
+/// The tags that identify a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Name<'a> {
+    pub envelope: Option<&'a str>,
+    pub tag: &'a str,
+}
+
+impl Wire {
+    pub const fn new(tag: &'static str, response: &'static str) -> Self {
+        Self { name: Name { envelope: None, tag }, response }
+    }
+
+    pub const fn group(tag: &'static str, response: &'static str) -> Self {
+        Self { name: Name { envelope: Some(GROUP), tag }, response }
+    }
+
+    pub const fn transaction(tag: &'static str, response: &'static str) -> Self {
+        Self { name: Name { envelope: Some(TRANSACTION), tag }, response }
+    }
+
+    pub const fn queue(tag: &'static str, response: &'static str) -> Self {
+        Self { name: Name { envelope: Some(QUEUE), tag }, response }
+    }
+
+    fn response_envelope(self) -> Option<&'static str> {
+        self.name.envelope.filter(|envelope| *envelope != QUEUE)
+    }
+}
+
+/// `Trim`, or `Group.Seek`.
+impl fmt::Display for Name<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.envelope {
+            Some(envelope) => write!(f, "{envelope}.{}", self.tag),
+            None => f.write_str(self.tag),
+        }
+    }
+}
+
+/// A received request whose body is not decoded yet.
+#[derive(Debug)]
+pub(crate) struct Message<'a> {
+    pub name: Name<'a>,
+    /// The sender's remaining time; zero outside the `Transaction` envelope.
+    pub time_left: Duration,
+    body: &'a str,
+}
+
+impl<'a> Message<'a> {
+    pub fn parse(bytes: &'a [u8]) -> Result<Self, String> {
+        let (outer, body) = split_tag(json_of(bytes)?)?;
+        let (envelope, (tag, body), millis) = match outer {
+            GROUP | QUEUE => (Some(outer), split_tag(body)?, 0),
+            TRANSACTION => {
+                let pair = body.strip_prefix('[').and_then(|pair| pair.strip_suffix(']')?.rsplit_once(','));
+                let (inner, millis) = pair.ok_or("expected a request and its remaining time")?;
+                (Some(outer), split_tag(inner)?, decode::<u64>(millis)?)
+            }
+            _ => (None, (outer, body), 0),
+        };
+        Ok(Self { name: Name { envelope, tag }, time_left: Duration::from_millis(millis), body })
+    }
+
+    pub fn decode<R: Request>(&self) -> Result<R, String> {
+        decode(self.body)
+    }
+}
+
+pub(crate) fn encode_request<R: Request>(request: &R, time_left: Duration) -> Bytes {
+    let request = Tagged(R::WIRE.name.tag, request);
+    match R::WIRE.name.envelope {
+        None => encode(&request),
+        Some(TRANSACTION) => encode(&Tagged(TRANSACTION, &(request, time_left.as_millis() as u64))),
+        Some(envelope) => encode(&Tagged(envelope, &request)),
+    }
+}
+
+pub(crate) fn encode_response<R: Request>(response: &R::Response) -> Bytes {
+    let response = Tagged(R::WIRE.response, response);
+    match R::WIRE.response_envelope() {
+        None => encode(&Tagged("Ok", &response)),
+        Some(envelope) => encode(&Tagged("Ok", &Tagged(envelope, &response))),
+    }
+}
+
+pub(crate) fn encode_failure(failure: &Failure) -> Bytes {
+    encode(&Tagged("Err", &FailureDto::from(failure)))
+}
+
+pub(crate) fn decode_response<R: Request>(bytes: &[u8]) -> Result<R::Response, PeerError> {
+    let error = match decode_result::<R::Response>(R::WIRE, bytes) {
+        Ok(Ok(response)) => return Ok(response),
+        Ok(Err(failure)) if failure.reason == Reason::RequestTimedOut && failure.outcome_unknown => {
+            Error::OutcomeUnknown(failure.message)
+        }
+        Ok(Err(failure)) => Error::Remote(failure),
+        Err(why) => Error::OutcomeUnknown(format!("the response cannot be decoded: {why}")),
+    };
+    Err(PeerError::Failed(error))
+}
+
+fn decode_result<T: DeserializeOwned>(wire: Wire, bytes: &[u8]) -> Result<Result<T, Box<Failure>>, String> {
+    let mut json = json_of(bytes)?;
+    if let ("Err", failure) = split_tag(json)? {
+        return Ok(Err(Box::new(Failure::from(&decode::<FailureDto>(failure)?))));
+    }
+    for expected in [Some("Ok"), wire.response_envelope(), Some(wire.response)].into_iter().flatten() {
+        let (tag, value) = split_tag(json)?;
+        if tag != expected {
+            return Err(format!("expected {expected}, found {tag:.80}"));
+        }
+        json = value;
+    }
+    decode(json).map(Ok)
+}
+
+/// A value with its tag.
+struct Tagged<'a, T>(&'static str, &'a T);
+
+impl<T: Serialize> Serialize for Tagged<'_, T> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        // Decided by type, not by value: `None` is also `null` in JSON, and keeps its place.
+        if size_of::<T>() == 0 { to.serialize_str(self.0) } else { to.collect_map([(self.0, self.1)]) }
+    }
+}
+
+/// Splits the JSON of a [`Tagged`] into the tag and the JSON of the value.
+fn split_tag(json: &str) -> Result<(&str, &str), String> {
+    let split = match json.strip_prefix("{\"") {
+        Some(object) => object.strip_suffix('}').and_then(|entry| entry.split_once("\":")),
+        None => json.strip_prefix('"').and_then(|unit| Some((unit.strip_suffix('"')?, "null"))),
+    };
+    split.ok_or_else(|| "expected a tagged value".to_owned())
+}
+
+fn encode<T: Serialize>(value: &T) -> Bytes {
+    let mut out = vec![VERSION];
+    serde_json::to_writer(&mut out, value).expect("these types have string keys only");
+    out.into()
+}
+
+fn decode<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+    serde_json::from_str(json).map_err(|error| error.to_string())
+}
+
+fn json_of(bytes: &[u8]) -> Result<&str, String> {
+    match bytes.split_first() {
+        Some((&VERSION, json)) => std::str::from_utf8(json).map_err(|error| error.to_string()),
+        Some((version, _)) => Err(format!("version {version} is unknown")),
+        None => Err("it is empty".to_owned()),
+    }
+}
