@@ -3,7 +3,7 @@
 use super::LOOK;
 use crate::config::Openid;
 use flotilla_types::endpoint;
-use flotilla_web::{ClientFiles, StatusCode, Url, WebServer};
+use flotilla_http_client::{ClientFiles, StatusCode, Url, WebServer};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::timeout;
