@@ -2,7 +2,7 @@
 
 use super::*;
 use flotilla_tls::issue::{Authority, days};
-use flotilla_tls::{Arrival, Config, NodeTls, Port, Require};
+use flotilla_tls::{Accepted, Config, NodeTls, Port, Require};
 use flotilla_types::Clock as _;
 use flotilla_types::time::SystemClock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -34,14 +34,14 @@ async fn a_server_with_tls_is_asked_if_its_certificate_is_trusted() {
     let [certificate, key] = issued.save(home.path(), "server", false).unwrap();
     let node =
         NodeTls::open(&Config { certificate, key, ca: ca.clone(), require: Require::Tls }).unwrap().unwrap();
-    let door = node.door(Port::Http);
+    let acceptor = node.acceptor(Port::Http);
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = Url::parse(&format!("https://{}/keys?of=all", listener.local_addr().unwrap())).unwrap();
     let serve = async |body: &str| {
         let (stream, _) = listener.accept().await.unwrap();
-        match door.greet(stream).await {
-            Ok(Arrival::Welcome(stream)) => answer(stream, body).await,
+        match acceptor.accept(stream).await {
+            Ok(Accepted::Admitted(stream)) => answer(stream, body).await,
             other => format!("{other:?}"),
         }
     };

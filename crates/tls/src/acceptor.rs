@@ -1,9 +1,9 @@
-//! Greets those who connect to a port of a node.
+//! The server side of the TLS handshake.
 
 use crate::config::Require;
+use crate::error::{TlsError, of_caller};
 use crate::node::NodeTls;
 use crate::stream::{Ended, Stream};
-use crate::trouble::{Trouble, of_caller};
 use std::io;
 use std::sync::Arc;
 use tokio::net::TcpStream;
@@ -19,67 +19,67 @@ pub enum Port {
     Http,
 }
 
-/// Greets those who connect to a port.
+/// Performs the TLS handshake for the incoming connections of one port.
 #[derive(Clone, Debug)]
-pub struct Door {
+pub struct Acceptor {
     tls: Arc<NodeTls>,
     port: Port,
 }
 
-/// Somebody who has connected.
+/// The outcome of a handshake that did not fail.
 #[derive(Debug)]
-pub enum Arrival {
-    /// May come in.
+pub enum Accepted {
+    /// The connection meets the port's TLS requirements.
     Welcome(Stream),
-    /// May not. The connection is there to say why, and for nothing else.
-    Refused(Stream, Trouble),
-    /// Has gone without a word, as probes do that look whether a port is open.
+    /// The connection does not meet the requirements. Use it only to send the error to the client.
+    Refused(Stream, TlsError),
+    /// The client closed the connection without sending anything, as a TCP health check does.
     Gone,
 }
 
-/// The first byte of a TLS connection: the kind of its first record. No other protocol here begins with it.
+/// The first byte of a TLS connection: the content type of its first record. No supported protocol starts with it.
 const HANDSHAKE: u8 = 0x16;
 
-impl Door {
+impl Acceptor {
     pub(crate) fn new(tls: Arc<NodeTls>, port: Port) -> Self {
         Self { tls, port }
     }
 
-    /// Which port it is.
+    /// The port that this acceptor serves.
     pub fn port(&self) -> Port {
         self.port
     }
 
-    /// Tells TLS from plain text by the first byte, and greets. An error says what is wrong with the caller.
-    pub async fn greet(&self, stream: TcpStream) -> Result<Arrival, String> {
+    /// Detects TLS or plaintext from the first byte and performs the handshake. The error describes why it failed.
+    pub async fn accept(&self, stream: TcpStream) -> Result<Accepted, String> {
         let require = self.tls.require();
         let mut first = [0];
         if !matches!(stream.peek(&mut first).await, Ok(1)) {
-            return Ok(Arrival::Gone);
+            return Ok(Accepted::Closed);
         }
         if first != [HANDSHAKE] {
             let stream = Stream::Plain(stream);
             return Ok(match require {
-                Require::None => Arrival::Welcome(stream),
-                Require::Tls | Require::Certificate => Arrival::Refused(stream, Trouble::tls_wanted()),
+                Require::None => Accepted::Admitted(stream),
+                Require::Tls | Require::Certificate => Accepted::Refused(stream, TlsError::tls_wanted()),
             });
         }
         let stream = self
             .tls
-            .acceptor(self.port)
+            .tls_acceptor(self.port)
             .accept(stream)
             .await
             .map_err(|error: io::Error| of_caller(&error))?;
-        let is_known = stream.get_ref().1.peer_certificates().is_some();
+        let has_certificate = stream.get_ref().1.peer_certificates().is_some();
         let stream = Stream::Tls(Box::new(stream.into()), Ended::default());
-        let must_be_known = match self.port {
+        let requires_certificate = match self.port {
             Port::Peer => true,
             Port::Client => require == Require::Certificate,
             Port::Http => false,
         };
-        if must_be_known && !is_known {
-            return Ok(Arrival::Refused(stream, Trouble::certificate_wanted()));
+        if requires_certificate && !has_certificate {
+            return Ok(Accepted::Refused(stream, TlsError::certificate_wanted()));
         }
-        Ok(Arrival::Welcome(stream))
+        Ok(Accepted::Admitted(stream))
     }
 }

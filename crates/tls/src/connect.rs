@@ -1,7 +1,7 @@
 //! Outgoing connections with TLS, as the gRPC library takes them.
 
+use crate::error::{Cause, TlsError};
 use crate::stream::{Ended, Stream};
-use crate::trouble::{Cause, Trouble};
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -24,16 +24,16 @@ pub enum ConnectError {
     Tcp(#[source] io::Error),
     /// Somebody does.
     #[error(transparent)]
-    Tls(Trouble),
+    Tls(TlsError),
 }
 
 impl ConnectError {
     /// What is wrong with TLS, if that is why something failed.
-    pub fn trouble<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Trouble> {
+    pub fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a TlsError> {
         let mut next = Some(error);
         while let Some(error) = next {
-            if let Some(Self::Tls(trouble)) = error.downcast_ref::<Self>() {
-                return Some(trouble);
+            if let Some(Self::Tls(tls_error)) = error.downcast_ref::<Self>() {
+                return Some(tls_error);
             }
             next = error.source();
         }
@@ -77,15 +77,15 @@ impl Connector {
 
     /// Connects.
     pub async fn connect(&self) -> Result<Stream, ConnectError> {
-        match self.greet().await {
-            Err(ConnectError::Tls(trouble)) if self.takes_plain => {
+        match self.handshake().await {
+            Err(ConnectError::Tls(tls_error)) if self.takes_plain => {
                 let server = self.address.as_str();
-                if trouble.cause == Cause::NoTls {
+                if tls_error.cause == Cause::NoTls {
                     tracing::info!(server, "connected in plaintext, because the peer does not use TLS yet");
                 } else {
                     tracing::warn!(
                         server,
-                        "connected in plaintext, because tls.require is \"none\": {trouble}"
+                        "connected in plaintext, because tls.require is \"none\": {tls_error}"
                     );
                 }
                 Ok(Stream::Plain(self.reach().await?))
@@ -101,17 +101,17 @@ impl Connector {
         Ok(stream)
     }
 
-    async fn greet(&self) -> Result<Stream, ConnectError> {
+    async fn handshake(&self) -> Result<Stream, ConnectError> {
         let stream = self.reach().await?;
         let connector = TlsConnector::from((self.current)());
-        let greeted = match server_name(&self.address) {
+        let connected = match server_name(&self.address) {
             Some(name) => connector.connect(name, stream).await,
             None => Err(io::Error::other(format!("{:?} has no host", self.address))),
         };
         self.ended.forget();
-        match greeted {
+        match connected {
             Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()), self.ended.clone())),
-            Err(error) => Err(ConnectError::Tls(Trouble::of_server(&error))),
+            Err(error) => Err(ConnectError::Tls(TlsError::of_server(&error))),
         }
     }
 }

@@ -1,29 +1,29 @@
-//! Why two sides do not come together, in words that say what to do.
+//! TLS errors, with messages that suggest a remedy.
 
 use rustls::{AlertDescription, CertificateError};
 use std::io;
 
-/// Why two sides do not come together. Programs tell the causes apart by name.
+/// The category of a TLS error. Its name is a stable identifier for programs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// The server speaks plain text only.
+    /// The server supports only plaintext.
     NoTls,
-    /// The server takes no plain text.
+    /// The server requires TLS.
     TlsWanted,
-    /// No authority that is trusted here has signed the server's certificate.
+    /// The server's certificate is not signed by a trusted CA.
     NotTrusted,
     /// The server's certificate is expired, for another name, or damaged.
     BadCertificate,
-    /// The server wants a certificate.
+    /// The server requires a client certificate.
     CertificateWanted,
-    /// The server refuses the certificate that it was shown.
+    /// The server rejected the client certificate.
     CertificateRefused,
-    /// Anything else.
+    /// Any other failure.
     Other,
 }
 
 impl Cause {
-    /// What the metadata of an error has under [`Cause::KEY`].
+    /// The value of [`Cause::KEY`] in an error's metadata.
     pub const fn name(self) -> &'static str {
         match self {
             Self::NoTls => "no_tls",
@@ -36,40 +36,41 @@ impl Cause {
         }
     }
 
-    /// Names the cause in the metadata of an error.
+    /// The key of the cause in an error's metadata.
     pub const KEY: &'static str = "tls";
 }
 
-/// A cause with what is known of it.
+/// Why a TLS connection failed or was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{said}")]
-pub struct Trouble {
-    /// To tell apart.
+#[error("{message}")]
+pub struct TlsError {
+    /// The category, for programs.
     pub cause: Cause,
-    /// To read.
-    pub said: String,
+    /// The description, for users.
+    pub message: String,
 }
 
-impl Trouble {
-    fn new(cause: Cause, said: impl Into<String>) -> Self {
-        Self { cause, said: said.into() }
+impl TlsError {
+    fn new(cause: Cause, message: impl Into<String>) -> Self {
+        Self { cause, message: message.into() }
     }
 
-    /// What a server that takes no plain text says to who speaks it.
+    /// The error for a plaintext client of a server that requires TLS.
     pub fn tls_wanted() -> Self {
-        let said = "the server requires TLS: connect with TLS and trust the CA that signed its certificate";
-        Self::new(Cause::TlsWanted, said)
+        let message =
+            "the server requires TLS: connect with TLS and trust the CA that signed its certificate";
+        Self::new(Cause::TlsWanted, message)
     }
 
-    /// What a server says to who comes without the certificate that it asks for.
+    /// The error for a client without the required certificate.
     pub fn certificate_wanted() -> Self {
-        let said = "the server requires a client certificate signed by a CA in its tls.ca";
-        Self::new(Cause::CertificateWanted, said)
+        let message = "the server requires a client certificate signed by a CA in its tls.ca";
+        Self::new(Cause::CertificateWanted, message)
     }
 
-    /// Why greeting a server failed.
+    /// Classifies a failed handshake with a server.
     pub(crate) fn of_server(error: &io::Error) -> Self {
-        match tls_error(error) {
+        match rustls_error(error) {
             Some(rustls::Error::InvalidMessage(_)) => Self::new(Cause::NoTls, "the server does not use TLS"),
             Some(rustls::Error::InvalidCertificate(why)) => {
                 let unknown = matches!(why, CertificateError::UnknownIssuer | CertificateError::BadSignature);
@@ -78,7 +79,7 @@ impl Trouble {
             }
             Some(rustls::Error::AlertReceived(alert)) => Self::of_alert(*alert),
             Some(other) => Self::new(Cause::Other, format!("TLS handshake with the server failed: {other}")),
-            // It took the greeting for something else that is damaged.
+            // The server treated the ClientHello as a malformed plaintext request.
             None if is_ended(error) => Self::new(
                 Cause::NoTls,
                 "the server does not seem to use TLS: it closed the connection during the handshake",
@@ -87,9 +88,10 @@ impl Trouble {
         }
     }
 
-    /// Why a server has ended a connection that stood: it looks at a certificate last.
+    /// Classifies an error on an established connection. In TLS 1.3, the server verifies the client certificate after
+    /// the client has completed its handshake.
     pub(crate) fn of_end(error: &io::Error) -> Option<Self> {
-        match tls_error(error) {
+        match rustls_error(error) {
             Some(rustls::Error::AlertReceived(alert)) => Some(Self::of_alert(*alert)),
             _ => None,
         }
@@ -114,9 +116,9 @@ impl Trouble {
     }
 }
 
-/// What is wrong with one who came and whose greeting failed.
+/// Describes a failed handshake with a client.
 pub(crate) fn of_caller(error: &io::Error) -> String {
-    match tls_error(error) {
+    match rustls_error(error) {
         Some(rustls::Error::InvalidCertificate(why)) => format!("its certificate {}", of_certificate(why)),
         Some(rustls::Error::AlertReceived(alert)) => {
             format!("it rejected this node's certificate: {alert:?}")
@@ -126,7 +128,7 @@ pub(crate) fn of_caller(error: &io::Error) -> String {
     }
 }
 
-/// The rest of a sentence that begins with a certificate.
+/// Describes a certificate error, as the predicate of a sentence whose subject is the certificate.
 pub(crate) fn of_certificate(error: &CertificateError) -> String {
     match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
@@ -146,7 +148,7 @@ pub(crate) fn of_certificate(error: &CertificateError) -> String {
         CertificateError::InvalidPurposeContext { required, .. } => {
             format!("is not valid for this purpose: its extended key usage lacks {required}")
         }
-        // What `openssl req -x509` makes.
+        // `openssl req -x509` creates such certificates.
         other if format!("{other:?}").contains("CaUsedAsEndEntity") => {
             "is a CA certificate: expected a certificate signed by a CA".to_owned()
         }
@@ -154,7 +156,7 @@ pub(crate) fn of_certificate(error: &CertificateError) -> String {
     }
 }
 
-/// `3 days`.
+/// Formats an approximate duration, such as `3 days`.
 fn rough(seconds: u64) -> String {
     match seconds {
         0..7_200 => format!("{} min", seconds / 60),
@@ -163,7 +165,7 @@ fn rough(seconds: u64) -> String {
     }
 }
 
-fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+fn rustls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 

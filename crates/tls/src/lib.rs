@@ -1,8 +1,8 @@
 //! TLS for nodes and for clients: certificates from files, read again when they change, and failures in words.
 //!
 //! [`NodeTls`] holds what a node shows and trusts on all its ports, [`ClientTls`] the same for the client library. Both
-//! make a [`Connector`] for outgoing connections; a [`Door`] greets incoming ones. `issue` makes certificates for those
-//! who have none.
+//! create a [`Connector`] for outgoing connections; an [`Acceptor`] handles incoming ones. `issue` creates a CA and
+//! certificates.
 //!
 //! This crate does not know what is said over a connection.
 //!
@@ -12,11 +12,12 @@
 //! - A client's certificate does not open the port for nodes (`node::tests`).
 //! - No error has a byte of a key (`files::tests`).
 
+mod acceptor;
 mod certificate;
 mod client;
 mod config;
 mod connect;
-mod door;
+mod error;
 mod files;
 #[cfg(any(test, feature = "issue"))]
 pub mod issue;
@@ -24,13 +25,12 @@ mod node;
 mod settings;
 mod stream;
 mod subject;
-mod trouble;
 
+pub use acceptor::{Accepted, Acceptor, Port};
 pub use client::{ClientFiles, ClientTls};
 pub use config::{Config, Require};
 pub use connect::{ConnectError, Connector};
-pub use door::{Arrival, Door, Port};
+pub use error::{Cause, TlsError};
 pub use files::{Part, Unusable};
 pub use node::NodeTls;
 pub use stream::{Ended, Stream};
-pub use trouble::{Cause, Trouble};

@@ -1,12 +1,12 @@
 //! What a node shows and trusts on all its ports.
 
+use crate::acceptor::{Acceptor, Port};
 use crate::certificate::{OfNodes, expires, is_for, pair};
 use crate::config::{Config, Require};
 use crate::connect::{Connector, server_name};
-use crate::door::{Door, Port};
+use crate::error::of_certificate;
 use crate::files::{Part, Pem, Unusable, fingerprint};
 use crate::settings::{self, provider};
-use crate::trouble::of_certificate;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rustls::server::WebPkiClientVerifier;
@@ -111,16 +111,16 @@ impl NodeTls {
         Connector::new(address, takes_plain, move || Arc::clone(&tls.current.load().outgoing))
     }
 
-    /// Greets those who connect to a port.
-    pub fn door(self: &Arc<Self>, port: Port) -> Door {
-        Door::new(Arc::clone(self), port)
+    /// Creates the acceptor for a port.
+    pub fn acceptor(self: &Arc<Self>, port: Port) -> Acceptor {
+        Acceptor::new(Arc::clone(self), port)
     }
 
     pub(crate) fn require(&self) -> Require {
         self.config.require
     }
 
-    pub(crate) fn acceptor(&self, port: Port) -> TlsAcceptor {
+    pub(crate) fn tls_acceptor(&self, port: Port) -> TlsAcceptor {
         let current = self.current.load();
         let config = match port {
             Port::Client => &current.client,

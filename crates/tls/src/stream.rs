@@ -1,8 +1,8 @@
 //! A connection with TLS or without.
 
 use crate::certificate::end_of;
+use crate::error::TlsError;
 use crate::subject;
-use crate::trouble::Trouble;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use std::io;
@@ -24,11 +24,11 @@ pub enum Stream {
 
 /// Why the other side has ended a connection. What speaks HTTP/2 over it reports such an end as any other.
 #[derive(Clone, Debug, Default)]
-pub struct Ended(Arc<Mutex<Option<Trouble>>>);
+pub struct Ended(Arc<Mutex<Option<TlsError>>>);
 
 impl Ended {
     /// The reason, if it gave one.
-    pub fn why(&self) -> Option<Trouble> {
+    pub fn why(&self) -> Option<TlsError> {
         self.0.lock().clone()
     }
 
@@ -38,8 +38,8 @@ impl Ended {
     }
 
     fn note(&self, error: &io::Error) {
-        if let Some(trouble) = Trouble::of_end(error) {
-            *self.0.lock() = Some(trouble);
+        if let Some(tls_error) = TlsError::of_end(error) {
+            *self.0.lock() = Some(tls_error);
         }
     }
 }

@@ -152,7 +152,8 @@ impl Prober<'_> {
             Some(tls) => endpoint.connect_with_connector(tls.connector(address)).await,
         };
         connected.map_err(|error| {
-            let why = ConnectError::trouble(&error).map_or_else(|| with_causes(&error), ToString::to_string);
+            let why =
+                ConnectError::tls_error(&error).map_or_else(|| with_causes(&error), ToString::to_string);
             Status::unavailable(why)
         })
     }

@@ -232,7 +232,7 @@ impl Link {
 
 /// Whether a call failed before it left.
 fn is_connect_error(status: &tonic::Status) -> bool {
-    is_refused(status) || ConnectError::trouble(status).is_some()
+    is_refused(status) || ConnectError::tls_error(status).is_some()
 }
 
 /// Whether no process listens there.
@@ -386,7 +386,7 @@ impl Keeper {
                 if likeliest {
                     link.tried(&self.shared, address, is_refused(&error));
                 }
-                ConnectError::trouble(&error).map_or_else(|| with_causes(&error), ToString::to_string)
+                ConnectError::tls_error(&error).map_or_else(|| with_causes(&error), ToString::to_string)
             })?;
             if likeliest {
                 link.tried(&self.shared, address, false);

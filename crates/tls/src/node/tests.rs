@@ -1,13 +1,13 @@
 //! Two sides over real sockets: who comes in, what a renewed certificate changes, and which files are refused.
 
 use super::*;
+use crate::acceptor::Accepted;
 use crate::client::{ClientFiles, ClientTls};
 use crate::connect::ConnectError;
-use crate::door::Arrival;
+use crate::error::Cause;
 use crate::issue::testing::{authority, without_uses};
 use crate::issue::{Authority, Issued};
 use crate::stream::Stream;
-use crate::trouble::Cause;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -46,18 +46,18 @@ fn node_of(authority: &Authority) -> Issued {
     authority.node("node", &["127.0.0.1".to_owned()]).unwrap()
 }
 
-type Met = (Result<Arrival, String>, Result<TokioIo<Stream>, ConnectError>);
+type Met = (Result<Accepted, String>, Result<TokioIo<Stream>, ConnectError>);
 
 /// One connection to a port, seen from both sides.
 async fn meet(server: &Arc<NodeTls>, port: Port, client: impl FnOnce(&str) -> Connector) -> Met {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut connector = client(&listener.local_addr().unwrap().to_string());
-    let door = server.door(port);
-    let arrival = async {
+    let acceptor = server.acceptor(port);
+    let accepted = async {
         let (stream, _) = listener.accept().await.unwrap();
-        door.greet(stream).await
+        acceptor.accept(stream).await
     };
-    tokio::join!(arrival, connector.call(Uri::default()))
+    tokio::join!(accepted, connector.call(Uri::default()))
 }
 
 fn client(files: &Files, own: Option<&Issued>) -> Arc<ClientTls> {
@@ -71,29 +71,29 @@ async fn only_nodes_of_the_same_authority_come_in_by_the_port_for_nodes() {
     let ours = authority();
     let (one, two) = (Files::of(&ours), Files::of(&ours));
     let (server, node) = (one.open(), two.open());
-    let (arrival, _) = meet(&server, Port::Peer, |address| node.connector(address)).await;
-    assert!(matches!(arrival, Ok(Arrival::Welcome(Stream::Tls(..)))), "{arrival:?}");
+    let (accepted, _) = meet(&server, Port::Peer, |address| node.connector(address)).await;
+    assert!(matches!(accepted, Ok(Accepted::Admitted(Stream::Tls(..)))), "{accepted:?}");
 
     // It trusts the server, and nobody trusts it.
     let stranger = Files::of(&authority());
     let theirs = std::fs::read_to_string(&stranger.config.ca).unwrap();
     std::fs::write(&stranger.config.ca, theirs + &ours.own().certificate).unwrap();
     let stranger = stranger.open();
-    let (arrival, _) = meet(&server, Port::Peer, |address| stranger.connector(address)).await;
-    let refused = arrival.unwrap_err();
+    let (accepted, _) = meet(&server, Port::Peer, |address| stranger.connector(address)).await;
+    let refused = accepted.unwrap_err();
     assert!(refused.contains("not signed by a trusted CA"), "{refused}");
 
     for of_client in [ours.client("billing").unwrap(), without_uses(&ours)] {
         let with = client(&one, Some(&of_client));
-        let (arrival, _) = meet(&server, Port::Peer, |address| with.connector(address)).await;
-        let refused = arrival.unwrap_err();
+        let (accepted, _) = meet(&server, Port::Peer, |address| with.connector(address)).await;
+        let refused = accepted.unwrap_err();
         assert!(refused.contains("not valid for this purpose"), "{refused}");
     }
 
     let without = client(&one, None);
-    let (arrival, _) = meet(&server, Port::Peer, |address| without.connector(address)).await;
-    let Ok(Arrival::Refused(_, trouble)) = arrival else { panic!("{arrival:?}") };
-    assert_eq!(trouble.cause, Cause::CertificateWanted);
+    let (accepted, _) = meet(&server, Port::Peer, |address| without.connector(address)).await;
+    let Ok(Accepted::Refused(_, error)) = accepted else { panic!("{accepted:?}") };
+    assert_eq!(error.cause, Cause::CertificateWanted);
 }
 
 #[tokio::test]
@@ -102,8 +102,8 @@ async fn who_only_looks_whether_a_port_is_open_is_not_refused() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     drop(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
     let (stream, _) = listener.accept().await.unwrap();
-    let arrival = server.door(Port::Peer).greet(stream).await;
-    assert!(matches!(arrival, Ok(Arrival::Gone)), "{arrival:?}");
+    let accepted = server.acceptor(Port::Peer).accept(stream).await;
+    assert!(matches!(accepted, Ok(Accepted::Closed)), "{accepted:?}");
 }
 
 #[tokio::test]
@@ -111,17 +111,17 @@ async fn a_client_needs_what_is_required_of_it() {
     let ours = authority();
     let mut files = Files::of(&ours);
     let (with, without) = (client(&files, Some(&ours.client("billing").unwrap())), client(&files, None));
-    for (require, is_welcome) in [(Require::None, true), (Require::Tls, true), (Require::Certificate, false)]
+    for (require, is_admitted) in [(Require::None, true), (Require::Tls, true), (Require::Certificate, false)]
     {
         files.config.require = require;
         let server = files.open();
-        let (arrival, _) = meet(&server, Port::Client, |address| with.connector(address)).await;
-        let Ok(Arrival::Welcome(stream)) = arrival else { panic!("{require:?}: {arrival:?}") };
+        let (accepted, _) = meet(&server, Port::Client, |address| with.connector(address)).await;
+        let Ok(Accepted::Admitted(stream)) = accepted else { panic!("{require:?}: {accepted:?}") };
         assert_eq!(stream.principal().as_deref(), Some("CN=billing"), "{require:?}");
         assert_eq!(stream.expires(), Some(server.expires()), "both are of today");
-        let (arrival, _) = meet(&server, Port::Client, |address| without.connector(address)).await;
-        assert_eq!(matches!(arrival, Ok(Arrival::Welcome(_))), is_welcome, "{require:?}: {arrival:?}");
-        assert!(matches!(arrival, Ok(Arrival::Welcome(_) | Arrival::Refused(..))), "{arrival:?}");
+        let (accepted, _) = meet(&server, Port::Client, |address| without.connector(address)).await;
+        assert_eq!(matches!(accepted, Ok(Accepted::Admitted(_))), is_admitted, "{require:?}: {accepted:?}");
+        assert!(matches!(accepted, Ok(Accepted::Admitted(_) | Accepted::Refused(..))), "{accepted:?}");
     }
 }
 
@@ -131,8 +131,8 @@ async fn a_client_is_told_in_words_what_is_wrong_with_a_server() {
     let (files, others) = (Files::of(&ours), Files::of(&authority()));
     let stranger = client(&others, None);
     let (_, met) = meet(&files.open(), Port::Client, |address| stranger.connector(address)).await;
-    let Err(ConnectError::Tls(trouble)) = met else { panic!("it trusts everybody") };
-    assert_eq!(trouble.cause, Cause::NotTrusted, "{trouble}");
+    let Err(ConnectError::Tls(error)) = met else { panic!("it trusts everybody") };
+    assert_eq!(error.cause, Cause::NotTrusted, "{error}");
 
     files.replace(&ours.node("node", &["node-1.example".to_owned()]).unwrap());
     let elsewhere = files.open();
@@ -140,20 +140,20 @@ async fn a_client_is_told_in_words_what_is_wrong_with_a_server() {
     // On loopback all names of a node are its own, save one.
     let listener = TcpListener::bind("127.0.0.2:0").await.unwrap();
     let mut connector = client.connector(&listener.local_addr().unwrap().to_string());
-    let door = elsewhere.door(Port::Client);
-    let arrival = async { door.greet(listener.accept().await.unwrap().0).await };
-    let (_, met) = tokio::join!(arrival, connector.call(Uri::default()));
-    let Err(ConnectError::Tls(trouble)) = met else { panic!("it takes any name") };
-    assert_eq!(trouble.cause, Cause::BadCertificate);
-    assert!(trouble.said.contains("is not valid for 127.0.0.2, only for "), "{trouble}");
+    let acceptor = elsewhere.acceptor(Port::Client);
+    let accepted = async { acceptor.accept(listener.accept().await.unwrap().0).await };
+    let (_, met) = tokio::join!(accepted, connector.call(Uri::default()));
+    let Err(ConnectError::Tls(error)) = met else { panic!("it takes any name") };
+    assert_eq!(error.cause, Cause::BadCertificate);
+    assert!(error.message.contains("is not valid for 127.0.0.2, only for "), "{error}");
 
     // A server without TLS.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut connector = client.connector(&listener.local_addr().unwrap().to_string());
     let plain = async { drop(listener.accept().await.unwrap()) };
     let ((), met) = tokio::join!(plain, connector.call(Uri::default()));
-    let Err(ConnectError::Tls(trouble)) = met else { panic!("nobody greeted it") };
-    assert_eq!(trouble.cause, Cause::NoTls, "{trouble}");
+    let Err(ConnectError::Tls(error)) = met else { panic!("the handshake succeeded") };
+    assert_eq!(error.cause, Cause::NoTls, "{error}");
 }
 
 /// The certificate that a server has shown.
@@ -168,7 +168,7 @@ async fn a_new_certificate_is_shown_to_new_connections_and_old_ones_go_on() {
     let files = Files::of(&ours);
     let (server, client) = (files.open(), client(&files, None));
     let (old_there, old_here) = meet(&server, Port::Client, |address| client.connector(address)).await;
-    let Ok(Arrival::Welcome(mut old_there)) = old_there else { panic!("{old_there:?}") };
+    let Ok(Accepted::Admitted(mut old_there)) = old_there else { panic!("{old_there:?}") };
     let mut old_here = old_here.unwrap().into_inner();
     assert_eq!(server.renew(&[]).await, Ok(false), "nothing has changed");
 
@@ -210,8 +210,8 @@ async fn a_broken_file_is_told_of_once_and_the_old_certificate_stays() {
     let broken = server.renew(&[]).await.unwrap_err();
     assert_eq!(broken.part, Part::Key, "{broken}");
     assert_eq!(server.renew(&[]).await, Ok(false), "once");
-    let (arrival, _) = meet(&server, Port::Client, |address| client.connector(address)).await;
-    assert!(matches!(arrival, Ok(Arrival::Welcome(_))), "{arrival:?}");
+    let (accepted, _) = meet(&server, Port::Client, |address| client.connector(address)).await;
+    assert!(matches!(accepted, Ok(Accepted::Admitted(_))), "{accepted:?}");
 
     std::fs::write(&files.config.key, &next.key).unwrap();
     assert_eq!(server.renew(&[]).await, Ok(true));
