@@ -1,17 +1,17 @@
 //! The public contract over gRPC: wire to vocabulary, one call of the broker, vocabulary to wire.
 //!
-//! Start with [`authentication`] (who makes a call), [`call`] (what each call brings along) and [`status`] (the only
-//! place where a failure becomes a status), then one file per service. Services of later versions are answered by
-//! [`later`].
+//! Start with [`http2`] (the transport), [`call`] (the context of each request) and [`status`] (the only place where a
+//! failure becomes a status), then one file per service. [`later`] responds to services of later versions.
 
 mod access;
 pub mod admin;
-pub mod authentication;
+mod authentication;
 pub mod call;
 pub mod cluster;
 mod cluster_id;
 mod features;
 pub mod groups;
+pub mod http2;
 pub mod later;
 pub mod log;
 mod produce;
@@ -20,9 +20,9 @@ mod spans;
 pub mod status;
 pub mod transactions;
 
+use crate::auth::Authenticator;
 use crate::config::Limits;
 use crate::shutdown::Phase;
-use authentication::Authenticator;
 use flotilla_broker::{Broker, Context};
 use flotilla_proto::FILE_DESCRIPTOR_SET;
 use flotilla_proto::convert::Invalid;
@@ -58,7 +58,7 @@ pub struct Api {
     pub spans: Arc<crate::telemetry::traces::Collected>,
     /// What the spans' service is called.
     pub service_name: Arc<str>,
-    /// Asks who makes each call; `None` = nobody is asked.
+    /// `None` if `auth.mode` is `off`.
     pub authenticator: Option<Authenticator>,
 }
 
@@ -80,7 +80,7 @@ impl Api {
 /// Everything the client listener answers: our services, health, reflection, and a word on the rest.
 pub fn routes(api: Api, health: HealthReporter) -> Result<Routes, tonic_reflection::server::Error> {
     let decode = api.limits.decode_bytes();
-    let authenticator = api.authenticator.clone();
+    let (authenticator, broker) = (api.authenticator.clone(), Arc::clone(&api.broker));
     let cluster: Arc<str> = api.broker.cluster().to_string().into();
     let reflection = || {
         tonic_reflection::server::Builder::configure()
@@ -104,8 +104,9 @@ pub fn routes(api: Api, health: HealthReporter) -> Result<Routes, tonic_reflecti
     let router = match authenticator {
         None => routes.into_axum_router(),
         Some(authenticator) => {
-            let ask = axum::middleware::from_fn_with_state(authenticator, authentication::authenticate);
-            routes.into_axum_router().layer(ask)
+            let layer =
+                axum::middleware::from_fn_with_state((authenticator, broker), authentication::authenticate);
+            routes.into_axum_router().layer(layer)
         }
     };
     Ok(router.layer(axum::middleware::from_fn_with_state(cluster, cluster_id::check)).into())

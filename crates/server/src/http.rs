@@ -1,18 +1,26 @@
 //! HTTP for probes and scrapers: `/healthz`, `/readyz`, `/metrics`.
 
-mod connections;
+mod protocol;
 
-use crate::shutdown::{Phase, Phases};
+use crate::listener::{self, OnClosed, Overflow, Settings};
+use crate::metrics::Metrics;
+use crate::shutdown::Phases;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use flotilla_tls::Door;
+use flotilla_tls::Acceptor;
+use flotilla_types::Clock;
 use parking_lot::RwLock;
 use prometheus_client::registry::Registry;
+use protocol::Http1;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tokio::net::TcpListener;
+
+/// Time limit for the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the pages show.
 #[derive(Clone, Debug)]
@@ -77,9 +85,31 @@ impl Pages {
     }
 }
 
-/// Serves at most `limit` connections until the node closes; over TLS, if there is a door.
-pub async fn serve(listener: TcpListener, door: Option<Door>, limit: u32, pages: Pages, phases: Phases) {
-    connections::serve(listener, door, limit as usize, pages.router(), phases.reached(Phase::Closing)).await;
+/// Serves the pages on at most `connections` connections until the node closes.
+pub async fn serve(
+    socket: TcpListener,
+    tls: Option<Acceptor>,
+    connections: u32,
+    pages: Pages,
+    phases: Phases,
+    clock: Arc<dyn Clock>,
+) {
+    let settings = Settings {
+        name: "http",
+        connections,
+        // Idle connections must not lock out a liveness probe.
+        overflow: Overflow::CloseOldest,
+        connections_per_address: 0,
+        handshake_timeout: HANDSHAKE_TIMEOUT,
+        tls,
+        ends_with_certificate: false,
+        // The node aborts this task at the end of its shutdown.
+        drain_timeout: Duration::MAX,
+        on_closed: OnClosed::default(),
+    };
+    // Not registered: the node's connection metrics exclude probes and scrapers.
+    let unregistered = Metrics::default();
+    listener::serve(socket, Http1(pages.router()), settings, phases, unregistered, clock).await;
 }
 
 async fn readyz(State(pages): State<Pages>) -> impl IntoResponse {

@@ -5,13 +5,13 @@
 //! outcomes into answers, and it is the only place where a failure becomes a status.
 //!
 //! Start with [`node`] (all parts, in the order they start and stop), then [`grpc`] (the contract),
-//! [`peer`] (node to node), [`listener`] (bounds of connections) and [`config`].
+//! [`peer`] (node to node), [`listener`] (connection limits and TLS), [`auth`] (authentication) and [`config`].
 //!
 //! This crate does not know RocksDB, nor the rules of the machine.
 //!
 //! # Invariants
 //!
-//! - Every connection is counted before anything is read from it (`listener::tests`).
+//! - Every connection is counted before anything is read from it (`grpc::http2::tests`).
 //! - No frame of a node reaches Raft before its hello was checked (`identity::tests`, `peer::tests`).
 //! - A node that a peer knows to have lost data creates no store and leaves consensus (`node::admission::decision::tests`).
 //! - Answers of one partition and producer come in send order (`grpc::produce::answers::tests`).
@@ -20,6 +20,7 @@
 // A call's future holds, nested, those of the broker, of Raft and of the store.
 #![recursion_limit = "256"]
 
+pub mod auth;
 pub mod certificates;
 pub mod command;
 pub mod config;

@@ -1,21 +1,31 @@
 //! One node: its parts, in the order they start and, reversed, stop.
 
 mod admission;
+mod blocking;
+mod context;
+mod error;
+mod peers;
+mod ports;
 mod records;
+mod services;
 mod start;
+mod storage;
 #[cfg(test)]
 mod tests;
 mod watch;
 
-use crate::config::{Config, InitialNode};
+pub use error::StartError;
+pub use ports::Addresses;
+pub use storage::Startup;
+
+use crate::config::Config;
 use crate::http::Pages;
 use crate::identity::Exclusion;
 use crate::peer::PeerTransport;
 use crate::shutdown::{Phase, Phases};
+use blocking::blocking;
 use flotilla_broker::Broker;
-use flotilla_broker::store::{OpenMode, Store};
-use flotilla_types::NodeId;
-use std::net::SocketAddr;
+use flotilla_broker::store::Store;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,79 +51,6 @@ pub struct Node {
     probes: JoinSet<()>,
     /// Raft and its traffic. `None` only while stopping.
     peer_runtime: Option<tokio::runtime::Runtime>,
-}
-
-/// What a node does with its data directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Startup {
-    /// Opens its store, and refuses an empty directory.
-    Existing,
-    /// In an empty directory, creates a store once all initial nodes have confirmed that this is safe.
-    InitAll,
-    /// The same, but a majority is enough when the other nodes have been unreachable for 30 s.
-    InitMajority,
-    /// Leaves the directory alone, for this reason.
-    Quarantined(String),
-}
-
-impl From<OpenMode> for Startup {
-    fn from(mode: OpenMode) -> Self {
-        match mode {
-            OpenMode::Existing => Self::Existing,
-            OpenMode::Init => Self::InitAll,
-        }
-    }
-}
-
-/// Where a node listens: as bound, so with real ports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Addresses {
-    /// gRPC for clients.
-    pub client: SocketAddr,
-    /// gRPC for nodes.
-    pub peer: SocketAddr,
-    /// Health and metrics.
-    pub http: SocketAddr,
-}
-
-/// Why a node did not start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// An address is taken or not ours.
-    #[error("cannot listen on {address} ({key}): {error}")]
-    Listen {
-        /// The setting.
-        key: &'static str,
-        /// Its value.
-        address: String,
-        /// The system's reason.
-        error: std::io::Error,
-    },
-    /// A new node would do what anybody on another machine wants.
-    #[error(
-        "{why}. Refusing to initialize a node that other hosts can reach: configure [tls] and auth.mode \
-         = \"required\", or set listen.insecure = true to give all of them full access"
-    )]
-    Exposed {
-        /// How, and what changes it.
-        why: &'static str,
-    },
-    /// The node cannot speak TLS with these files.
-    #[error("{}: {error}", .error.part.setting())]
-    Tls {
-        /// Which file, and what is wrong with it.
-        #[from]
-        error: flotilla_tls::Unusable,
-    },
-    /// The data directory cannot be used.
-    #[error("{0}")]
-    Store(#[from] flotilla_broker::store::OpenError),
-    /// Raft did not start.
-    #[error("{0}")]
-    Raft(#[from] flotilla_raft::Error),
-    /// A thread pool could not be made, and the like.
-    #[error("cannot start: {0}")]
-    System(String),
 }
 
 impl Node {
@@ -184,37 +121,5 @@ impl Drop for Node {
         if let Some(runtime) = self.peer_runtime.take() {
             runtime.shutdown_background();
         }
-    }
-}
-
-/// Blocking work of the node itself; the broker has its own pool.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    #[expect(clippy::disallowed_methods, reason = "at most one such call runs per task")]
-    let done = tokio::task::spawn_blocking(work).await;
-    match done {
-        Ok(value) => value,
-        // The panic has ended the process already, or the test that made it.
-        Err(error) => std::panic::resume_unwind(error.into_panic()),
-    }
-}
-
-/// This node's entry of the list; made from where it listens, if it is not in it.
-fn own_entry(config: &Config, addresses: &Addresses) -> InitialNode {
-    let listed = config.initial_nodes.iter().find(|node| node.node_id == config.node_id).cloned();
-    listed.unwrap_or_else(|| InitialNode {
-        node_id: config.node_id,
-        peer: addresses.peer.to_string(),
-        client: addresses.client.to_string(),
-        rack: config.rack.clone(),
-    })
-}
-
-/// A node as the broker names it.
-fn spec(node: &InitialNode) -> flotilla_broker::NodeSpec {
-    flotilla_broker::NodeSpec {
-        id: NodeId(node.node_id.get()),
-        peer: node.peer.clone(),
-        client: node.client.clone(),
-        rack: (!node.rack.is_empty()).then(|| node.rack.clone()),
     }
 }

@@ -1,14 +1,14 @@
-//! Tokens of an OpenID provider: JWTs that one of its keys has signed, for this cluster and for a while.
+//! Validates the JWTs of an OpenID provider: signature, issuer, audience and validity period.
 //!
-//! Its public keys are in a file or at an address, and read again and again. No call waits for them, unless its token may
-//! be signed with one that is newer.
+//! The public keys come from a file or a URL and are refreshed periodically. A request waits for a refresh only if its
+//! token may be signed with a newer key.
 
 mod signatures;
 mod source;
 #[cfg(test)]
 mod tests;
 
-use super::{Caller, Refused};
+use super::caller::{Caller, Refused};
 use crate::config::Openid;
 use crate::shutdown::{Phase, Phases};
 use crate::telemetry::escape;
@@ -20,29 +20,27 @@ use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, JwkSet, KeyAlgo
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use source::Source;
+use source::{POLL_INTERVAL, Source};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-/// How often the file with the keys is read, and how soon a failed refresh is repeated.
-const LOOK: Duration = Duration::from_secs(10);
-/// The least pause between two refreshes, however many calls wait for newer keys.
-const REFRESH_PAUSE: Duration = Duration::from_secs(2);
-/// How long a call waits for newer keys: for the refresh under way, the pause, and the next refresh.
+/// Minimum interval between refreshes, regardless of how many requests wait for newer keys.
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a request waits for newer keys: the refresh in progress, the minimum interval and the next refresh.
 const REFRESH_WAIT: Duration =
-    Duration::from_secs(2 * source::ANSWER_TIMEOUT.as_secs() + REFRESH_PAUSE.as_secs() + 1);
-/// How far the provider's clock may be from this node's.
+    Duration::from_secs(2 * source::RESPONSE_TIMEOUT.as_secs() + MIN_REFRESH_INTERVAL.as_secs() + 1);
+/// Tolerated clock skew between the provider and this node.
 const SKEW_MS: TimestampMs = 60_000;
-/// Most characters that a log line has of what a token says.
-const SHOWN_MAX: usize = 200;
+/// Maximum number of characters from a token in one log line.
+const LOGGED_CHARS_MAX: usize = 200;
 
-/// Why a token is refused whose key may be newer than those that the node knows.
+/// The reason for refusing a token whose key may be newer than the loaded keys.
 const UNKNOWN_KEY: &str = "is signed with an unknown key";
 
-const OF_RSA: &[Algorithm] = &[
+const RSA_ALGORITHMS: &[Algorithm] = &[
     Algorithm::RS256,
     Algorithm::RS384,
     Algorithm::RS512,
@@ -51,15 +49,15 @@ const OF_RSA: &[Algorithm] = &[
     Algorithm::PS512,
 ];
 
-/// The provider whose tokens count.
+/// The configured OpenID provider.
 #[derive(Debug)]
 pub struct Provider {
     settings: Openid,
     source: Source,
     keys: ArcSwap<Keys>,
     refreshes: watch::Sender<Refreshes>,
-    /// A call waits for newer keys.
-    wanted: Notify,
+    /// Notified when a request waits for newer keys.
+    refresh_requested: Notify,
     clock: Arc<dyn Clock>,
 }
 
@@ -68,9 +66,9 @@ pub struct Provider {
 struct Refreshes {
     started: u64,
     finished: u64,
-    /// The last refresh has read keys that can be used.
+    /// Whether the last refresh loaded usable keys.
     has_succeeded: bool,
-    /// The node closes, and refreshes no more.
+    /// Whether refreshing has stopped because the node is closing.
     has_ended: bool,
 }
 
@@ -86,24 +84,24 @@ struct Keys {
 struct Key {
     id: Option<String>,
     key: DecodingKey,
-    /// What a token that it has signed must be and say.
+    /// The validation rules for tokens signed with this key.
     expected: Validation,
 }
 
-/// What a token says.
+/// A token's claims.
 #[derive(Deserialize)]
 struct Claims {
-    /// When it expires, in seconds since 1970.
+    /// Expiry as Unix time in seconds.
     exp: f64,
-    /// From when on it is valid.
+    /// Start of validity as Unix time in seconds.
     nbf: Option<f64>,
     #[serde(flatten)]
     others: Map<String, Value>,
 }
 
 impl Provider {
-    /// Reads the keys if they are in a file; an address is asked by [`Self::keep`]. `None` where no provider is set. An
-    /// error has the setting that cannot be used, and why.
+    /// Loads keys from a file immediately; [`Self::run_refresh`] fetches keys from a URL. Returns `None` if no provider is
+    /// configured. The error contains the invalid setting and the reason.
     pub fn open(
         settings: &Openid,
         clock: Arc<dyn Clock>,
@@ -122,7 +120,7 @@ impl Provider {
         }
         signatures::install();
         let source = Source::new(settings)?;
-        let keys = match source.read_at_once() {
+        let keys = match source.read_if_local() {
             Some(read) => Some(Keys::of(settings, read).map_err(|why| ("auth.openid.keys", why))?),
             None => None,
         };
@@ -133,28 +131,28 @@ impl Provider {
             source,
             keys,
             refreshes: watch::Sender::default(),
-            wanted: Notify::new(),
+            refresh_requested: Notify::new(),
             clock,
         })))
     }
 
-    /// Whom a token names, if it is valid here and now.
+    /// Validates a token against the loaded keys and the current time, and returns its principal.
     pub fn identify(&self, token: &str) -> Result<Caller, Refused> {
         let header = jsonwebtoken::decode_header(token).map_err(|error| match error.kind() {
             ErrorKind::InvalidToken => Refused::from(Denied::Malformed),
-            _ => refused("malformed", "has a malformed header", shown(&error)),
+            _ => refused("malformed", "has a malformed header", sanitize(&error)),
         })?;
         let keys = self.keys.load();
         if keys.known.is_empty() {
             return Err(Denied::NoKeys.into());
         }
         let key = keys.find(header.kid.as_deref(), header.alg).ok_or_else(|| {
-            let id = header.kid.as_deref().map_or_else(|| "no id".to_owned(), shown);
+            let id = header.kid.as_deref().map_or_else(|| "no id".to_owned(), sanitize);
             refused("unknown", UNKNOWN_KEY, format!("{id}, {:?}", header.alg))
         })?;
         let token = jsonwebtoken::decode::<Claims>(token, &key.key, &key.expected);
         let token = token.map_err(|error| match error.kind() {
-            // Without an id, a newer key cannot be told from this one.
+            // Without a key id, a bad signature is indistinguishable from a newer key.
             ErrorKind::InvalidSignature if header.kid.is_none() => refused("unknown", UNKNOWN_KEY, "no id"),
             _ => self.refusal(&error),
         })?;
@@ -182,32 +180,32 @@ impl Provider {
     fn refusal(&self, error: &Error) -> Refused {
         let Openid { issuer, audience, .. } = &self.settings;
         match error.kind() {
-            ErrorKind::InvalidSignature => refused("unknown", "has an invalid signature", shown(error)),
+            ErrorKind::InvalidSignature => refused("unknown", "has an invalid signature", sanitize(error)),
             ErrorKind::InvalidIssuer => {
                 refused("issuer", "has the wrong issuer", format!("iss is not {issuer}"))
             }
             ErrorKind::InvalidAudience => {
                 refused("audience", "has the wrong audience", format!("aud does not contain {audience}"))
             }
-            _ => refused("malformed", "has a missing claim or a claim of the wrong type", shown(error)),
+            _ => refused("malformed", "has a missing claim or a claim of the wrong type", sanitize(error)),
         }
     }
 
-    /// Reads newer keys for a token that was refused, if its key may be among them. `true` = keys were read, and the token
-    /// is to be checked again. An error = the provider cannot be asked, and the token may be valid.
+    /// Waits for a refresh if the refused token may be signed with a newer key. Returns `true` if the token should be
+    /// validated again. Fails if the provider is unavailable, in which case the token may be valid.
     pub async fn refresh_for(&self, refused: &Refused) -> Result<bool, Refused> {
         let may_be_newer =
             matches!(refused.denied, Denied::NoKeys | Denied::Provided { why: UNKNOWN_KEY, .. });
-        if !may_be_newer || !self.source.is_asked() {
+        if !may_be_newer || !self.source.is_remote() {
             return Ok(false);
         }
         let mut refreshes = self.refreshes.subscribe();
         let next = match refused.denied {
             Denied::NoKeys => refreshes.borrow().finished + 1,
-            // A refresh that has started may miss the newest key.
+            // A refresh in progress may miss the newest key.
             _ => refreshes.borrow().started + 1,
         };
-        self.wanted.notify_one();
+        self.refresh_requested.notify_one();
         let refreshed = refreshes.wait_for(|all| all.finished >= next || all.has_ended);
         match timeout(REFRESH_WAIT, refreshed).await {
             Ok(Ok(all)) if all.has_succeeded => Ok(true),
@@ -215,37 +213,37 @@ impl Provider {
         }
     }
 
-    /// Reads the keys again and again until the node closes. What cannot be used changes nothing.
-    pub async fn keep(self: Arc<Self>, phases: Phases) {
+    /// Refreshes the keys until the node closes. A failed refresh keeps the previous keys.
+    pub async fn run_refresh(self: Arc<Self>, phases: Phases) {
         tokio::select! {
             () = phases.reached(Phase::Closing) => {}
-            () = self.refresh_always() => {}
+            () = self.refresh_loop() => {}
         }
-        // Calls that wait would hold up the node's end.
+        // Wake waiting requests, which would otherwise delay the shutdown.
         self.refreshes.send_modify(|all| (all.has_ended, all.has_succeeded) = (true, false));
     }
 
-    async fn refresh_always(&self) {
-        let mut told: Option<String> = None;
-        let mut pause = if self.keys.load().known.is_empty() { Duration::ZERO } else { LOOK };
+    async fn refresh_loop(&self) {
+        let mut last_error: Option<String> = None;
+        let mut interval = if self.keys.load().known.is_empty() { Duration::ZERO } else { POLL_INTERVAL };
         loop {
             tokio::select! {
-                () = self.wanted.notified() => {}
-                () = tokio::time::sleep(pause) => {}
+                () = self.refresh_requested.notified() => {}
+                () = tokio::time::sleep(interval) => {}
             }
             self.refreshes.send_modify(|all| all.started += 1);
             let renewed = self.renew().await;
             self.refreshes
                 .send_modify(|all| (all.finished, all.has_succeeded) = (all.started, renewed.is_ok()));
-            pause = if renewed.is_ok() { self.source.pause() } else { LOOK };
+            interval = if renewed.is_ok() { self.source.refresh_interval() } else { POLL_INTERVAL };
             match renewed {
                 Ok(is_new) => {
-                    told = None;
+                    last_error = None;
                     if is_new {
                         tracing::info!("loaded new keys of the OpenID provider");
                     }
                 }
-                Err(why) if told.as_ref() == Some(&why) => {}
+                Err(why) if last_error.as_ref() == Some(&why) => {}
                 Err(why) => {
                     let meanwhile = if self.keys.load().known.is_empty() {
                         "all of its tokens are rejected"
@@ -256,14 +254,14 @@ impl Provider {
                         setting = "auth.openid.keys",
                         "the provider's keys cannot be read, and {meanwhile}: {why}"
                     );
-                    told = Some(why);
+                    last_error = Some(why);
                 }
             }
-            tokio::time::sleep(REFRESH_PAUSE).await;
+            tokio::time::sleep(MIN_REFRESH_INTERVAL).await;
         }
     }
 
-    /// Reads the keys again: whether others are in use from here on.
+    /// Reloads the keys, and returns whether they changed.
     async fn renew(&self) -> Result<bool, String> {
         let keys = Keys::of(&self.settings, self.source.read().await)?;
         let is_new = keys.text != self.keys.load().text;
@@ -275,7 +273,7 @@ impl Provider {
 }
 
 impl Keys {
-    /// The keys in what was read from the file or the provider.
+    /// Parses the content of the key file or of the response.
     fn of(settings: &Openid, read: Result<Vec<u8>, String>) -> Result<Self, String> {
         let text = read.and_then(|bytes| flotilla_types::text::decode(&bytes));
         let keys = text.and_then(|text| {
@@ -291,22 +289,22 @@ impl Keys {
         keys.map_err(|why| format!("{}: {why}", settings.keys))
     }
 
-    /// The key that a token's header means. Without an id that is the only one of its kind.
+    /// Selects the key for a token's header. Without a key id, exactly one key must support the algorithm.
     fn find(&self, id: Option<&str>, algorithm: Algorithm) -> Option<&Key> {
-        let mut meant = self.known.iter().filter(|key| {
+        let mut candidates = self.known.iter().filter(|key| {
             key.expected.algorithms.contains(&algorithm) && (id.is_none() || key.id.as_deref() == id)
         });
-        let first = meant.next()?;
-        (id.is_some() || meant.next().is_none()).then_some(first)
+        let first = candidates.next()?;
+        (id.is_some() || candidates.next().is_none()).then_some(first)
     }
 }
 
 impl Key {
-    /// `None` for keys that are not for signatures or of an unknown kind, and for shared secrets: whoever can check with
-    /// one can sign with it.
+    /// Returns `None` for keys that are not signing keys or have an unknown type. Shared secrets are excluded too, because
+    /// any party that can verify with one can also sign.
     fn new(jwk: &Jwk, settings: &Openid) -> Option<Self> {
         let possible: &[Algorithm] = match &jwk.algorithm {
-            AlgorithmParameters::RSA(_) => OF_RSA,
+            AlgorithmParameters::RSA(_) => RSA_ALGORITHMS,
             AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
                 &[Algorithm::ES256]
             }
@@ -331,15 +329,15 @@ impl Key {
         expected.set_required_spec_claims(&["iss", "aud"]);
         expected.set_issuer(&[&settings.issuer]);
         expected.set_audience(&[&settings.audience]);
-        // The library would ask the machine's clock, not the node's.
+        // The library would use the system clock instead of the injected one.
         expected.validate_exp = false;
         Some(Self { id: common.key_id.clone(), key: DecodingKey::from_jwk(jwk).ok()?, expected })
     }
 }
 
-/// What came with a token, for the log.
-fn shown(text: impl Display) -> String {
-    escape(&text.to_string(), SHOWN_MAX)
+/// Escapes and truncates text from a token for the log.
+fn sanitize(text: impl Display) -> String {
+    escape(&text.to_string(), LOGGED_CHARS_MAX)
 }
 
 fn refused(cause: &'static str, why: &'static str, detail: impl Display) -> Refused {

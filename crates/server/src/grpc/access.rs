@@ -1,7 +1,7 @@
 //! Tokens, access rules and quotas on the wire. Their calls are in [`super::admin`], like the contract's.
 
-use super::authentication::hash;
 use super::count;
+use crate::auth::hash;
 use flotilla_broker::admin::{AccessPage, ListAccess, NewToken, Rule, TokenInfo};
 use flotilla_proto::convert::{Invalid, timestamp_to_wire};
 use flotilla_proto::v1;

@@ -1,8 +1,9 @@
 //! What every call brings along: the caller, its address, its deadline.
 
-use crate::grpc::authentication::Caller;
+use crate::auth::Caller;
 use crate::grpc::spans;
 use crate::grpc::status;
+use crate::listener::Client;
 use crate::metrics::CallLabel;
 use flotilla_broker::exemplar::Exemplar;
 use flotilla_broker::{Context, Traced, traced, traced_now};
@@ -13,7 +14,6 @@ use flotilla_types::{Clock, Failure, Monotonic, Principal, Reason};
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::metadata::MetadataMap;
-use tonic::transport::server::TcpConnectInfo;
 use tonic::{Request, Response, Status};
 
 /// Turns requests into contexts and outcomes into answers; the same for every service.
@@ -46,9 +46,8 @@ impl Calls {
     pub fn context_with<T>(&self, request: &Request<T>, wait: Duration) -> Context {
         let client = request
             .extensions()
-            .get::<TcpConnectInfo>()
-            .and_then(TcpConnectInfo::remote_addr)
-            .map_or_else(|| Arc::from("unknown"), |address| Arc::from(address.to_string()));
+            .get::<Arc<Client>>()
+            .map_or_else(|| Arc::from("unknown"), |client| Arc::from(client.address.to_string()));
         let left = timeout(request.metadata()).unwrap_or(self.default_deadline + wait);
         let deadline = Some(self.clock.monotonic().plus(left));
         let carried = spans::carried(&self.tracer, request.metadata());

@@ -1,5 +1,4 @@
-//! Connections on which nobody has said yet who calls: at most so many from one address, so that one machine cannot
-//! take the places of all others.
+//! Limits the unauthenticated connections from each IP address, so that one host cannot exhaust the connection limit.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -7,59 +6,59 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// How many there are from each address.
+/// The number of unauthenticated connections per address.
 #[derive(Debug)]
-pub(super) struct Newcomers {
-    most: u32,
-    from: Mutex<HashMap<IpAddr, u32>>,
+pub(super) struct AddressLimit {
+    max: u32,
+    counts: Mutex<HashMap<IpAddr, u32>>,
 }
 
-/// A connection that counts until it ends, or until a caller is known. All requests of the connection have it.
+/// Counts a connection against its address until it authenticates or closes.
 #[derive(Debug)]
-pub struct Newcomer {
+pub(super) struct Unauthenticated {
     address: IpAddr,
-    all: Arc<Newcomers>,
-    is_known: AtomicBool,
+    limit: Arc<AddressLimit>,
+    is_released: AtomicBool,
 }
 
-impl Newcomers {
-    /// At most so many from one address; 0 = any number.
-    pub fn new(most: u32) -> Arc<Self> {
-        Arc::new(Self { most: if most == 0 { u32::MAX } else { most }, from: Mutex::default() })
+impl AddressLimit {
+    /// A `max` of 0 disables the limit.
+    pub fn new(max: u32) -> Arc<Self> {
+        Arc::new(Self { max: if max == 0 { u32::MAX } else { max }, counts: Mutex::default() })
     }
 
-    /// Counts one more, if there is room for it.
-    pub fn enter(self: &Arc<Self>, address: IpAddr) -> Option<Arc<Newcomer>> {
+    /// Returns `None` if the address is at its limit.
+    pub fn acquire(self: &Arc<Self>, address: IpAddr) -> Option<Unauthenticated> {
         let address = address.to_canonical();
-        let mut from = self.from.lock();
-        let count = from.entry(address).or_default();
-        if *count >= self.most {
+        let mut counts = self.counts.lock();
+        let count = counts.entry(address).or_default();
+        if *count >= self.max {
             return None;
         }
         *count += 1;
-        Some(Arc::new(Newcomer { address, all: Arc::clone(self), is_known: AtomicBool::new(false) }))
+        Some(Unauthenticated { address, limit: Arc::clone(self), is_released: AtomicBool::new(false) })
     }
 }
 
-impl Newcomer {
-    /// A call has said who makes it: the connection counts no more.
-    pub fn becomes_known(&self) {
-        if self.is_known.swap(true, Ordering::Relaxed) {
+impl Unauthenticated {
+    /// Stops counting the connection. Idempotent.
+    pub fn release(&self) {
+        if self.is_released.swap(true, Ordering::Relaxed) {
             return;
         }
-        let mut from = self.all.from.lock();
-        if let Some(count) = from.get_mut(&self.address) {
+        let mut counts = self.limit.counts.lock();
+        if let Some(count) = counts.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
-                from.remove(&self.address);
+                counts.remove(&self.address);
             }
         }
     }
 }
 
-impl Drop for Newcomer {
+impl Drop for Unauthenticated {
     fn drop(&mut self) {
-        self.becomes_known();
+        self.release();
     }
 }
 
@@ -68,17 +67,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_has_so_many_until_they_are_known_or_gone() {
-        let all = Newcomers::new(2);
+    fn connections_count_until_they_authenticate_or_close() {
+        let limit = AddressLimit::new(2);
         let [near, far] = ["127.0.0.1", "10.0.0.1"].map(|address| address.parse::<IpAddr>().unwrap());
-        let (one, two) = (all.enter(near).unwrap(), all.enter("::ffff:127.0.0.1".parse().unwrap()).unwrap());
-        assert!(all.enter(near).is_none() && all.enter(far).is_some());
-        one.becomes_known();
-        let three = all.enter(near).unwrap();
-        assert!(all.enter(near).is_none());
+        let (one, two) =
+            (limit.acquire(near).unwrap(), limit.acquire("::ffff:127.0.0.1".parse().unwrap()).unwrap());
+        assert!(limit.acquire(near).is_none() && limit.acquire(far).is_some());
+        one.release();
+        let three = limit.acquire(near).unwrap();
+        assert!(limit.acquire(near).is_none());
         drop((one, two));
-        assert!(all.enter(near).is_some(), "one that was known does not leave twice");
+        assert!(limit.acquire(near).is_some(), "a connection is released only once");
         drop(three);
-        assert!(all.from.lock().is_empty());
+        assert!(limit.counts.lock().is_empty());
     }
 }

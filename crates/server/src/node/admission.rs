@@ -3,7 +3,9 @@
 
 mod decision;
 
-use super::{StartError, blocking};
+use super::blocking::blocking;
+use super::context::Context;
+use super::error::StartError;
 use crate::config::{Config, InitialNode};
 use crate::http::{Pages, Readiness};
 use crate::identity::{Exclusion, Identity, KnownStores, PeerRegistry, origin};
@@ -27,15 +29,20 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of a starting node that admission uses. Its methods return why the node is quarantined, if it is.
 pub(super) struct Admission<'a> {
-    pub config: &'a Config,
-    pub tls: Option<&'a Arc<NodeTls>>,
+    config: &'a Config,
+    tls: Option<&'a Arc<NodeTls>>,
     pub discovery: &'a DiscoveryService,
-    pub pages: &'a Pages,
-    pub clock: &'a dyn Clock,
-    pub clients: &'a TcpListener,
+    pages: &'a Pages,
+    clock: &'a dyn Clock,
+    clients: &'a TcpListener,
 }
 
-impl Admission<'_> {
+impl<'a> Admission<'a> {
+    pub fn new(context: &'a Context, discovery: &'a DiscoveryService, clients: &'a TcpListener) -> Self {
+        let Context { config, tls, pages, clock, .. } = context;
+        Self { config, tls: tls.as_ref(), discovery, pages, clock: &**clock, clients }
+    }
+
     /// Waits until a store may be created in the empty directory.
     pub async fn before_creating(
         &self,

@@ -1,6 +1,6 @@
 //! Saves what a restart must not forget: the peers' synced batches, and this node's damaged shards.
 
-use super::blocking;
+use super::blocking::blocking;
 use crate::identity::files;
 use crate::metrics::Metrics;
 use crate::peer::PeerTransport;

@@ -1,15 +1,17 @@
 //! A whole node in this process, `--dev` like: what a client of the contract sees.
 
 use super::*;
+use crate::config::InitialNode;
 use crate::grpc::status;
 use bytes::Bytes;
+use flotilla_broker::store::OpenMode;
 use flotilla_proto::v1;
 use flotilla_proto::v1::admin_client::AdminClient;
 use flotilla_proto::v1::cluster_client::ClusterClient;
 use flotilla_proto::v1::health::Status::Healthy;
 use flotilla_proto::v1::log_client::LogClient;
 use flotilla_proto::v1::transactions_client::TransactionsClient;
-use flotilla_types::{Batch, BatchHeader, ProducerEpoch, ProducerId, ProducerStamp, Sequence};
+use flotilla_types::{Batch, BatchHeader, NodeId, ProducerEpoch, ProducerId, ProducerStamp, Sequence};
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 use tonic_types::StatusExt;

@@ -1,8 +1,8 @@
 //! Two endpoints in one process, over real sockets: delivery, loss, reconnect, refusal, backpressure.
 
 use super::*;
+use crate::grpc::http2;
 use crate::identity::{Identity, KnownStores};
-use crate::listener;
 use crate::shutdown::{Phase, Phases};
 use flotilla_broker::store::NodeLevel;
 use flotilla_tls::Port;
@@ -111,15 +111,14 @@ impl End {
         service.answer_with(Arc::new(Echo));
         let routes = tonic::service::Routes::new(service.into_server());
         let limits = crate::config::Limits::default();
-        let door = self.transport.shared.tls.as_ref().map(|tls| tls.door(Port::Peer));
-        let settings = listener::Settings { door, ..listener::Settings::peer(&Settings::default(), &limits) };
+        let mut settings = http2::Settings::peer(&Settings::default(), &limits);
+        settings.listener.tls = self.transport.shared.tls.as_ref().map(|tls| tls.acceptor(Port::Peer));
         let phases = Phases::default();
-        let serving = listener::serve(
+        let serving = http2::serve(
             listener,
             routes,
             settings,
             phases.clone(),
-            Phase::Closing,
             self.metrics.clone(),
             Arc::new(SystemClock::new()),
         );

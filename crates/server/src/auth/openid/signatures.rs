@@ -1,4 +1,4 @@
-//! Signatures of JWTs are checked by ring, as those of certificates are. The JWT library has no cryptography of its own.
+//! Verifies JWT signatures with ring, which also verifies certificates. The JWT library is built without cryptography.
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::ErrorKind;
@@ -18,9 +18,9 @@ static RING: CryptoProvider = CryptoProvider {
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-/// Has the JWT library use ring.
+/// Installs ring as the JWT library's crypto provider.
 pub(super) fn install() {
-    // It may be installed already.
+    // This fails harmlessly if it is already installed.
     let _ = RING.install_default();
 }
 
@@ -41,7 +41,7 @@ impl Verifier<Vec<u8>> for PublicKey {
     }
 }
 
-/// Whether a signature is right. Algorithms with a shared secret are never.
+/// Verifies a signature. Algorithms with a shared secret always fail.
 fn check(
     algorithm: Algorithm,
     key: &DecodingKeyKind,
@@ -80,7 +80,7 @@ mod tests {
     use ring::rand::SystemRandom;
     use ring::signature::{ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _};
 
-    // The example of RFC 7515, A.2: ring makes no keys of RSA.
+    // The example from RFC 7515, A.2, because ring cannot generate RSA keys.
     const MODULUS: &str = "\
         ofgWCuLjybRlzo0tZWJjNiuSfb4p4fAkd_wWJcyQoTbji9k0l8W26mPddxHmfHQp-Vaw-4qPCJrcS2mJPMEzP1Pt0Bm4d4Q\
         lL-yRT-SFd2lZS-pCgNMsD1W_YpRPEwOWvG6b32690r2jZ47soMZo9wGzjb_7OMg0LOL-bSf63kpaSHSXndS5z5rexMdbBY\

@@ -1,21 +1,22 @@
-//! Where a provider's public keys are: in a file that another program keeps up to date, or at an address.
+//! The source of a provider's public keys: a file that another program updates, or a URL.
 
-use super::LOOK;
 use crate::config::Openid;
-use flotilla_types::endpoint;
 use flotilla_http_client::{ClientFiles, StatusCode, Url, WebServer};
+use flotilla_types::endpoint;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How long a provider may take to answer.
-pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Most bytes of a provider's keys.
+/// How often a key file is read, and how soon a failed refresh is retried.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// Time limit for fetching the keys.
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum size of the key set.
 const MAX_BYTES: usize = 1 << 20;
-/// How often a provider is asked, if no token has an unknown key.
-const ASK_INTERVAL: Duration = Duration::from_secs(300);
+/// How often keys are fetched from a URL while no token has an unknown key.
+const FETCH_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Where the keys are.
+/// The location of the keys.
 #[derive(Debug)]
 pub(super) enum Source {
     File(PathBuf),
@@ -23,10 +24,10 @@ pub(super) enum Source {
 }
 
 impl Source {
-    /// An error has the setting that cannot be used, and why.
+    /// The error contains the invalid setting and the reason.
     pub fn new(settings: &Openid) -> Result<Self, (&'static str, String)> {
         let Openid { keys, ca, .. } = settings;
-        if !is_address(keys) {
+        if !is_url(keys) {
             if !ca.as_os_str().is_empty() {
                 let why = "set, but auth.openid.keys is a file: a CA applies only to keys fetched from a URL";
                 return Err(("auth.openid.ca", why.to_owned()));
@@ -44,8 +45,8 @@ impl Source {
         server.map(Self::Address).map_err(|error| ("auth.openid.ca", error.to_string()))
     }
 
-    /// What a file has; nothing of an address, which may take long to answer.
-    pub fn read_at_once(&self) -> Option<Result<Vec<u8>, String>> {
+    /// Reads a file synchronously. Returns `None` for a URL, because fetching it could delay the start.
+    pub fn read_if_local(&self) -> Option<Result<Vec<u8>, String>> {
         match self {
             Self::File(path) => Some(std::fs::read(path).map_err(|error| error.to_string())),
             Self::Address(_) => None,
@@ -57,29 +58,29 @@ impl Source {
             Self::File(path) => return tokio::fs::read(path).await.map_err(|error| error.to_string()),
             Self::Address(server) => server,
         };
-        match timeout(ANSWER_TIMEOUT, server.get("", MAX_BYTES)).await {
+        match timeout(RESPONSE_TIMEOUT, server.get("", MAX_BYTES)).await {
             Ok(Ok((StatusCode::OK, body))) => Ok(body.into()),
             Ok(Ok((status, _))) => Err(format!("returned {status}, expected 200 with the keys")),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("did not respond within {ANSWER_TIMEOUT:?}")),
+            Err(_) => Err(format!("did not respond within {RESPONSE_TIMEOUT:?}")),
         }
     }
 
-    /// Whether the provider itself says which keys there are.
-    pub fn is_asked(&self) -> bool {
+    /// Whether the keys are fetched from the provider.
+    pub fn is_remote(&self) -> bool {
         matches!(self, Self::Address(_))
     }
 
-    /// How long keys that could be used are trusted without another look.
-    pub fn pause(&self) -> Duration {
+    /// The interval between successful refreshes.
+    pub fn refresh_interval(&self) -> Duration {
         match self {
-            Self::File(_) => LOOK,
-            Self::Address(_) => ASK_INTERVAL,
+            Self::File(_) => POLL_INTERVAL,
+            Self::Address(_) => FETCH_INTERVAL,
         }
     }
 }
 
-/// Whether the setting is no path.
-fn is_address(keys: &str) -> bool {
+/// Whether the setting is a URL instead of a path.
+fn is_url(keys: &str) -> bool {
     keys.contains("://")
 }

@@ -1,4 +1,4 @@
-//! Which tokens of a provider count, until when, and what is said of the others.
+//! Tests which OpenID tokens are accepted, when they expire, and the errors for the others.
 
 use super::*;
 use crate::testing::{Issuer, base64};
@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use tempfile::NamedTempFile;
 use tokio::task::JoinSet;
 
-/// When tokens are used here, in seconds since 1970.
+/// The current time in these tests, as Unix time in seconds.
 const NOW: i64 = 1_800_000_000;
 
-/// A clock that is set by hand, in seconds.
+/// A clock that the test sets, in seconds.
 #[derive(Debug)]
-struct Hand(AtomicI64);
+struct ManualClock(AtomicI64);
 
-impl Clock for Hand {
+impl Clock for ManualClock {
     fn monotonic(&self) -> Monotonic {
         Monotonic::default()
     }
@@ -35,15 +35,15 @@ fn settings(keys: impl Display) -> Openid {
     }
 }
 
-/// A node's view of a provider with these keys.
-fn provider(keys: &[Value]) -> (Arc<Provider>, Arc<Hand>, NamedTempFile) {
-    let (file, clock) = (NamedTempFile::new().unwrap(), Arc::new(Hand(AtomicI64::new(NOW))));
+/// Opens a provider with these keys.
+fn provider(keys: &[Value]) -> (Arc<Provider>, Arc<ManualClock>, NamedTempFile) {
+    let (file, clock) = (NamedTempFile::new().unwrap(), Arc::new(ManualClock(AtomicI64::new(NOW))));
     std::fs::write(file.path(), json!({ "keys": keys }).to_string()).unwrap();
     let provider = Provider::open(&settings(file.path().display()), clock.clone()).unwrap().unwrap();
     (provider, clock, file)
 }
 
-/// What a good token says, with one claim changed.
+/// Valid claims, with one claim replaced.
 fn claims(claim: &str, value: impl Into<Value>) -> Value {
     let mut claims =
         json!({ "iss": "https://login.example", "aud": "flotilla", "sub": "billing", "exp": NOW + 300 });
@@ -55,7 +55,7 @@ fn good() -> Value {
     claims("sub", "billing")
 }
 
-/// What programs are told of a token.
+/// The machine-readable cause of a refusal.
 fn cause(provider: &Provider, token: &str) -> Option<&'static str> {
     provider.identify(token).err().map(|refused| refused.denied.cause().unwrap())
 }
@@ -131,18 +131,18 @@ async fn keys_are_replaced_with_their_file() {
     assert_eq!((provider.renew().await, known()), (Ok(true), [false, true]));
     assert_eq!(without_id(), None);
 
-    // What a page of errors leaves behind changes nothing.
+    // An error page in place of the keys leaves the previous keys in use.
     for (broken, why) in
         [("<html>", "is not a JSON Web Key Set"), (r#"{"keys":[]}"#, "contains no public signing key")]
     {
         replace(broken);
-        let told = provider.renew().await.unwrap_err();
-        assert!(told.starts_with(&format!("{}: {why}", file.path().display())), "{told}");
+        let message = provider.renew().await.unwrap_err();
+        assert!(message.starts_with(&format!("{}: {why}", file.path().display())), "{message}");
         assert_eq!(known(), [false, true]);
     }
 }
 
-/// A provider that shows the keys it is given, and its address; `None` = it is broken.
+/// Starts a mock provider, and returns the sender of its keys and its URL. With `None`, it responds with an error.
 async fn served(tasks: &mut JoinSet<()>) -> (watch::Sender<Option<Value>>, String) {
     let (keys, shown) = watch::channel(Some(json!({ "keys": [] })));
     let answer = async move || match &*shown.borrow() {
@@ -156,7 +156,7 @@ async fn served(tasks: &mut JoinSet<()>) -> (watch::Sender<Option<Value>>, Strin
     (keys, address)
 }
 
-/// What a client gets that tries again while the provider is too slow, as on a busy machine.
+/// Retries while the refresh times out, as it can on a busy machine.
 async fn refreshed(provider: &Provider, refused: &Refused) -> bool {
     loop {
         if let Ok(refreshed) = provider.refresh_for(refused).await {
@@ -167,7 +167,7 @@ async fn refreshed(provider: &Provider, refused: &Refused) -> bool {
 
 #[tokio::test]
 async fn keys_at_an_address_are_asked_for_when_a_token_needs_them() {
-    let (mut tasks, clock) = (JoinSet::new(), Arc::new(Hand(AtomicI64::new(NOW))));
+    let (mut tasks, clock) = (JoinSet::new(), Arc::new(ManualClock(AtomicI64::new(NOW))));
     let (keys, address) = served(&mut tasks).await;
     let (old, new) = (Issuer::new("old"), Issuer::new("new"));
     keys.send_replace(Some(json!({ "keys": [old.key()] })));
@@ -176,12 +176,12 @@ async fn keys_at_an_address_are_asked_for_when_a_token_needs_them() {
     assert_eq!(refused.why, "node cannot fetch the OpenID provider's keys at the moment");
     assert_eq!(refused.denied.cause(), None, "the token may be right: clients try again");
 
-    // The first call waits for the first answer.
-    tasks.spawn(Arc::clone(&provider).keep(Phases::default()));
+    // The first request waits for the first fetch.
+    tasks.spawn(Arc::clone(&provider).run_refresh(Phases::default()));
     assert!(refreshed(&provider, &refused).await);
     assert_eq!(cause(&provider, &old.token(&good())), None);
 
-    // So does one whose token has the newest key, and nobody who cannot be helped so.
+    // A token with a new key also waits. A token that is invalid for another reason does not.
     let refused = provider.identify(&new.signed(&json!({ "alg": "ES256" }), &good())).unwrap_err();
     keys.send_replace(Some(json!({ "keys": [new.key()] })));
     assert!(refreshed(&provider, &refused).await);
@@ -190,8 +190,8 @@ async fn keys_at_an_address_are_asked_for_when_a_token_needs_them() {
     assert!(!provider.refresh_for(&other).await.unwrap());
 
     keys.send_replace(None);
-    let told = provider.renew().await.unwrap_err();
-    assert_eq!(told, format!("{address}: returned 502 Bad Gateway, expected 200 with the keys"));
+    let message = provider.renew().await.unwrap_err();
+    assert_eq!(message, format!("{address}: returned 502 Bad Gateway, expected 200 with the keys"));
     assert_eq!(cause(&provider, &new.token(&good())), None, "the last keys stay in use");
     let refused = provider.identify(&old.token(&good())).unwrap_err();
     let unsure = provider.refresh_for(&refused).await.unwrap_err();
@@ -201,18 +201,18 @@ async fn keys_at_an_address_are_asked_for_when_a_token_needs_them() {
 #[tokio::test]
 async fn a_node_that_stops_does_not_wait_for_keys() {
     let phases = Phases::default();
-    // Nobody answers there.
+    // This server never responds.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = format!("http://{}", silent.local_addr().unwrap());
-    let clock = Arc::new(Hand(AtomicI64::new(NOW)));
+    let clock = Arc::new(ManualClock(AtomicI64::new(NOW)));
     let provider = Provider::open(&settings(address), clock).unwrap().unwrap();
     let refused = provider.identify(&Issuer::new("any").token(&good())).unwrap_err();
     let stop = async {
         let (_asked, _) = silent.accept().await.unwrap();
         phases.reach(Phase::Closing);
     };
-    let keep = Arc::clone(&provider).keep(phases.clone());
-    let (waited, (), ()) = tokio::join!(provider.refresh_for(&refused), keep, stop);
+    let refresh = Arc::clone(&provider).run_refresh(phases.clone());
+    let (waited, (), ()) = tokio::join!(provider.refresh_for(&refused), refresh, stop);
     assert_eq!(waited.unwrap_err().denied.cause(), None);
 }
 
@@ -220,7 +220,7 @@ async fn a_node_that_stops_does_not_wait_for_keys() {
 fn an_address_is_one_that_nobody_on_the_way_can_change() {
     let opened = |keys: &str, ca: &str| {
         let settings = Openid { ca: ca.into(), ..settings(keys) };
-        Provider::open(&settings, Arc::new(Hand(AtomicI64::new(NOW)))).map(|_| ())
+        Provider::open(&settings, Arc::new(ManualClock(AtomicI64::new(NOW)))).map(|_| ())
     };
     assert_eq!(opened("https://login.example/jwks", ""), Ok(()));
     for (keys, ca, key, why) in [
@@ -229,8 +229,8 @@ fn an_address_is_one_that_nobody_on_the_way_can_change() {
         ("https://login.example", "/no/such.crt", "auth.openid.ca", "/no/such.crt: No such file"),
         ("/etc/keys.json", "/etc/ca.crt", "auth.openid.ca", "auth.openid.keys is a file"),
     ] {
-        let (setting, told) = opened(keys, ca).unwrap_err();
+        let (setting, message) = opened(keys, ca).unwrap_err();
         assert_eq!(setting, key);
-        assert!(told.contains(why), "{told}");
+        assert!(message.contains(why), "{message}");
     }
 }

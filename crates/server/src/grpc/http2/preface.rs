@@ -1,70 +1,51 @@
-//! A connection whose first bytes have been read already.
+//! Reads the HTTP/2 preface during the handshake, and replays it to the HTTP/2 library.
 
-use crate::grpc::authentication::Certified;
 use flotilla_tls::Stream;
-use flotilla_types::TimestampMs;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-/// What every HTTP/2 client says first (RFC 9113, 3.4).
+/// The first bytes that an HTTP/2 client sends (RFC 9113, 3.4).
 pub(super) const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// A connection that has said its preface; its reader gets the bytes again.
+/// A stream whose preface has been verified. Reads return the preface again before the rest.
 #[derive(Debug)]
-pub(super) struct Greeted {
+pub(super) struct Prefaced {
     stream: Stream,
-    given: usize,
+    replayed: usize,
 }
 
-impl Greeted {
-    /// Reads the preface. `Err` if it is another one, or the connection ends before.
+impl Prefaced {
+    /// Fails if the client sends anything else or disconnects first.
     pub(super) async fn read(mut stream: Stream) -> io::Result<Self> {
-        let mut said = [0u8; PREFACE.len()];
-        stream.read_exact(&mut said).await?;
-        if said != *PREFACE {
+        let mut received = [0u8; PREFACE.len()];
+        stream.read_exact(&mut received).await?;
+        if received != *PREFACE {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "not an HTTP/2 preface"));
         }
-        Ok(Self { stream, given: 0 })
-    }
-
-    /// Whether others can read along.
-    pub(super) fn is_plain(&self) -> bool {
-        self.stream.is_plain()
-    }
-
-    /// Whom the client's certificate names, if it has shown one.
-    pub(super) fn certified(&self) -> Option<Certified> {
-        Some(Certified { name: self.stream.principal()?.into(), ends_at: self.expires()? })
-    }
-
-    /// When that certificate expires.
-    pub(super) fn expires(&self) -> Option<TimestampMs> {
-        // Its last second counts.
-        let seconds = self.stream.expires()?.saturating_add(1);
-        Some(TimestampMs::try_from(seconds.saturating_mul(1000)).unwrap_or(TimestampMs::MAX))
+        Ok(Self { stream, replayed: 0 })
     }
 }
 
-impl AsyncRead for Greeted {
+impl AsyncRead for Prefaced {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         out: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let left = &PREFACE[self.given..];
+        let left = &PREFACE[self.replayed..];
         if left.is_empty() {
             return Pin::new(&mut self.stream).poll_read(cx, out);
         }
         let taken = left.len().min(out.remaining());
         out.put_slice(&left[..taken]);
-        self.given += taken;
+        self.replayed += taken;
         Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for Greeted {
+impl AsyncWrite for Prefaced {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }

@@ -1,9 +1,11 @@
-//! Bounds of connections, shown with plain sockets: what a client does that does not behave.
+//! Tests the connection limits and HTTP/2 limits with raw sockets, which can act as misbehaving clients.
 
-use super::io::PREFACE;
+use super::preface::PREFACE;
 use super::*;
+use crate::metrics::ListenerLabel;
 use flotilla_types::time::SystemClock;
 use std::net::SocketAddr;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -30,7 +32,7 @@ async fn serving_at(clock: Arc<dyn Clock>, routes: Routes, change: impl FnOnce(&
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (phases, metrics) = (Phases::default(), Metrics::default());
-    let serving = serve(listener, routes, settings, phases.clone(), Phase::Closing, metrics.clone(), clock);
+    let serving = serve(listener, routes, settings, phases.clone(), metrics.clone(), clock);
     #[expect(clippy::disallowed_methods, reason = "a test's own task")]
     let served = tokio::spawn(serving);
     Running { address, phases, metrics, served }
@@ -39,14 +41,14 @@ async fn serving_at(clock: Arc<dyn Clock>, routes: Routes, change: impl FnOnce(&
 const LABEL: ListenerLabel = ListenerLabel { listener: "client" };
 const SOON: Duration = Duration::from_secs(120);
 
-/// Whether the other side closes within [`SOON`], whatever it says before.
+/// Whether the server closes the connection within [`SOON`]. Discards what it sends.
 async fn is_closed(stream: &mut TcpStream) -> bool {
-    let mut said = Vec::new();
-    tokio::time::timeout(SOON, stream.read_to_end(&mut said)).await.is_ok()
+    let mut received = Vec::new();
+    tokio::time::timeout(SOON, stream.read_to_end(&mut received)).await.is_ok()
 }
 
-/// Connects, says the preface and empty SETTINGS, and reads the beginning of the answer.
-async fn greeted(address: SocketAddr) -> TcpStream {
+/// Connects, sends the preface and empty SETTINGS, and reads the header of the server's SETTINGS.
+async fn connected(address: SocketAddr) -> TcpStream {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(PREFACE).await.unwrap();
     stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
@@ -58,7 +60,7 @@ async fn greeted(address: SocketAddr) -> TcpStream {
 
 #[tokio::test]
 async fn a_connection_that_says_nothing_is_closed() {
-    let running = running(|s| s.handshake_timeout = Duration::from_millis(50)).await;
+    let running = running(|s| s.listener.handshake_timeout = Duration::from_millis(50)).await;
     let mut silent = TcpStream::connect(running.address).await.unwrap();
     let mut slow = TcpStream::connect(running.address).await.unwrap();
     slow.write_all(&PREFACE[..10]).await.unwrap();
@@ -71,20 +73,20 @@ async fn a_connection_that_says_nothing_is_closed() {
 
 #[tokio::test]
 async fn one_connection_too_many_is_closed_and_the_others_go_on() {
-    let running = running(|s| s.connections = 2).await;
-    let first = greeted(running.address).await;
-    let mut second = greeted(running.address).await;
+    let running = running(|s| s.listener.connections = 2).await;
+    let first = connected(running.address).await;
+    let mut second = connected(running.address).await;
     let mut third = TcpStream::connect(running.address).await.unwrap();
     assert!(is_closed(&mut third).await);
     assert_eq!(running.metrics.connections_refused.get_or_create(&LABEL).get(), 1);
-    // A ping on an old one is answered.
+    // An existing connection still responds to pings.
     second.write_all(&[0, 0, 8, 6, 0, 0, 0, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8]).await.unwrap();
-    let mut heard = Vec::new();
-    while !heard.windows(8).any(|w| w == [1, 2, 3, 4, 5, 6, 7, 8]) {
-        let read = tokio::time::timeout(SOON, second.read_buf(&mut heard)).await.unwrap().unwrap();
+    let mut received = Vec::new();
+    while !received.windows(8).any(|w| w == [1, 2, 3, 4, 5, 6, 7, 8]) {
+        let read = tokio::time::timeout(SOON, second.read_buf(&mut received)).await.unwrap().unwrap();
         assert!(read > 0, "still open");
     }
-    // And a place that is given up can be had again.
+    // Closing a connection frees its permit.
     drop(first);
     for _ in 0..500 {
         if running.metrics.connections.get_or_create(&LABEL).get() < 2 {
@@ -92,7 +94,7 @@ async fn one_connection_too_many_is_closed_and_the_others_go_on() {
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    greeted(running.address).await;
+    connected(running.address).await;
 }
 
 /// Kind and payload of the next HTTP/2 frame.
@@ -108,7 +110,7 @@ const SETTINGS: u8 = 4;
 const PING: u8 = 6;
 const GOAWAY: u8 = 7;
 
-/// Connects; also the window that a new stream has.
+/// Connects, and returns the initial stream window too.
 async fn opened(address: SocketAddr) -> (TcpStream, u32) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(PREFACE).await.unwrap();
@@ -121,7 +123,7 @@ async fn opened(address: SocketAddr) -> (TcpStream, u32) {
 
 #[tokio::test]
 async fn later_connections_may_send_less_ahead() {
-    let running = running(|s| (s.connections, s.receive_bytes) = (10, Some(200 << 20))).await;
+    let running = running(|s| (s.listener.connections, s.receive_bytes) = (10, Some(200 << 20))).await;
     let (_first, much) = opened(running.address).await;
     let (_second, less) = opened(running.address).await;
     assert!(much > less && less > 100_000, "{much}, then {less}");
@@ -129,13 +131,13 @@ async fn later_connections_may_send_less_ahead() {
     assert!(open > i64::from(much + less) && open < 200 << 20, "{open}");
 }
 
-/// Reads nothing of its request, and never answers.
+/// Never reads its request and never responds.
 async fn busy(request: http::Request<axum::body::Body>) {
     std::future::pending::<()>().await;
     drop(request);
 }
 
-/// A client sends requests of one small record without waiting, while the node takes none of them.
+/// The client pipelines single-record requests while the node reads none of them.
 #[tokio::test]
 async fn small_requests_fill_a_streams_window_and_the_connection_stands() {
     const REQUEST_BYTES: u8 = 20;
@@ -152,7 +154,7 @@ async fn small_requests_fill_a_streams_window_and_the_connection_stands() {
         sent.extend([0; REQUEST_BYTES as usize]);
     }
     sent.extend([0, 0, 8, PING, 0, 0, 0, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8]);
-    // A connection that is closed meanwhile says so below.
+    // If the server closes the connection, the GOAWAY below reports why.
     stream.write_all(&sent).await.ok();
     loop {
         let (kind, payload) = frame(&mut stream).await;
@@ -166,11 +168,11 @@ async fn small_requests_fill_a_streams_window_and_the_connection_stands() {
 #[tokio::test]
 async fn an_idle_connection_is_closed() {
     let running = running(|s| s.idle_timeout = Duration::from_millis(100)).await;
-    let mut idle = greeted(running.address).await;
-    let mut heard = Vec::new();
+    let mut idle = connected(running.address).await;
+    let mut received = Vec::new();
     let goodbye = async {
-        while !heard.chunks(1).any(|_| heard.windows(4).any(|w| w[3] == 7)) {
-            if idle.read_buf(&mut heard).await.unwrap() == 0 {
+        while !received.chunks(1).any(|_| received.windows(4).any(|w| w[3] == 7)) {
+            if idle.read_buf(&mut received).await.unwrap() == 0 {
                 break;
             }
         }
@@ -181,8 +183,8 @@ async fn an_idle_connection_is_closed() {
 
 #[tokio::test]
 async fn stopping_closes_what_does_not_end_by_itself() {
-    let running = running(|s| s.drain_timeout = Duration::from_millis(100)).await;
-    let mut stubborn = greeted(running.address).await;
+    let running = running(|s| s.listener.drain_timeout = Duration::from_millis(100)).await;
+    let mut stubborn = connected(running.address).await;
     running.phases.reach(Phase::Closing);
     tokio::time::timeout(SOON, running.served).await.unwrap().unwrap();
     assert!(is_closed(&mut stubborn).await);

@@ -1,10 +1,11 @@
 //! Who may make which call: every call of the contract, by every kind of caller.
 
 mod calls;
+mod echo;
 
 use super::*;
+use crate::auth;
 use crate::config::{AuthMode, Openid};
-use crate::grpc::authentication;
 use crate::testing::{Certificates, Issuer};
 use bytes::{Buf, BufMut};
 use flotilla_broker::admin::{CreateTopic, ListAccess, NewToken, Rule};
@@ -114,7 +115,7 @@ fn administrator() -> Context {
 
 async fn token(broker: &Broker, principal: &str, lifetime: Option<Duration>) -> Token {
     let token = Token::random();
-    let new = NewToken { id: token.id(), hash: authentication::hash(&token), lifetime };
+    let new = NewToken { id: token.id(), hash: auth::hash(&token), lifetime };
     broker.create_token(&administrator(), principal.to_owned(), new).await.unwrap();
     token
 }

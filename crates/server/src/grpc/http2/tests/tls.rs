@@ -1,4 +1,4 @@
-//! A port with TLS: what those are told who come without it.
+//! Tests a port with TLS, and the errors for clients that do not meet its requirements.
 
 use super::*;
 use crate::testing::Certificates;
@@ -12,7 +12,7 @@ use tower::Service as _;
 async fn secured(certificates: &Certificates, require: Require) -> Running {
     let tls = NodeTls::open(&certificates.node("127.0.0.1", require)).unwrap().unwrap();
     let (_, service) = tonic_health::server::health_reporter();
-    serving(Routes::new(service), |s| s.door = Some(tls.door(Port::Client))).await
+    serving(Routes::new(service), |s| s.listener.tls = Some(tls.acceptor(Port::Client))).await
 }
 
 fn endpoint(running: &Running) -> Endpoint {
@@ -48,7 +48,7 @@ async fn a_client_without_a_certificate_is_told_to_bring_one() {
     assert!(refused.message().starts_with("the server requires a client certificate"), "{refused:?}");
 }
 
-/// Two days ahead, when the certificates of these tests have expired.
+/// A clock that is two days ahead, when the test certificates have expired.
 #[derive(Debug)]
 struct Ahead(SystemClock);
 
@@ -68,7 +68,7 @@ async fn a_connection_ends_with_its_certificate() {
     let tls = NodeTls::open(&certificates.node("127.0.0.1", Require::Certificate)).unwrap().unwrap();
     let clock = Arc::new(Ahead(SystemClock::new()));
     let running = serving_at(clock, Routes::default(), |s| {
-        (s.door, s.ends_with_certificate) = (Some(tls.door(Port::Client)), true);
+        (s.listener.tls, s.listener.ends_with_certificate) = (Some(tls.acceptor(Port::Client)), true);
     });
     let running = running.await;
     let mut connector = certificates.client_named("billing").connector(&running.address.to_string());

@@ -1,0 +1,62 @@
+//! Middleware that passes the `authorization` header of each request to [`crate::auth`].
+//!
+//! It runs before any service, so it also covers reflection and methods that this version does not implement.
+
+use super::status;
+use crate::auth::{Authenticator, Bearer, Caller, Credentials};
+use crate::listener::Client;
+use axum::extract::{Request, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use flotilla_broker::{Broker, Denied, Used};
+use http::request::Parts;
+use http::{HeaderMap, header};
+use std::sync::Arc;
+
+/// Load balancers call the health service without credentials. It reveals only whether the node is serving.
+const HEALTH: &str = "/grpc.health.v1.Health/";
+
+/// Adds the [`Caller`] to the request's extensions, or responds with the error.
+pub(super) async fn authenticate(
+    State((authenticator, broker)): State<(Authenticator, Arc<Broker>)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if request.uri().path().starts_with(HEALTH) {
+        return next.run(request).await;
+    }
+    let (mut head, body) = request.into_parts();
+    let admitted = admit(&authenticator, &broker, &head).await;
+    match admitted {
+        Ok(caller) => {
+            head.extensions.insert(caller);
+            next.run(Request::from_parts(head, body)).await
+        }
+        Err(denied) => {
+            let response = status::from_error(&denied).into_http::<tonic::body::Body>();
+            response.map(axum::body::Body::new).into_response()
+        }
+    }
+}
+
+/// Authenticates a request, and throttles it while the caller exceeds its request quota.
+async fn admit(authenticator: &Authenticator, broker: &Broker, head: &Parts) -> Result<Caller, Denied> {
+    let client = head.extensions.get::<Arc<Client>>().expect("the transport adds it to every request");
+    let credentials = Credentials { bearer: bearer(&head.headers), client };
+    let mut caller = authenticator.authenticate(credentials, head.uri.path()).await?;
+    if !broker.charge(&caller.principal, Used::Requests, 0).is_zero() {
+        broker.await_quota(&caller.principal, Used::Requests).await;
+        caller = authenticator.revalidate(credentials)?;
+    }
+    broker.charge(&caller.principal, Used::Requests, 1);
+    Ok(caller)
+}
+
+fn bearer(headers: &HeaderMap) -> Bearer<'_> {
+    let mut values = headers.get_all(header::AUTHORIZATION).iter();
+    let Some(value) = values.next() else { return Bearer::Absent };
+    match (value.to_str().ok().and_then(|text| text.split_once(' ')), values.next()) {
+        (Some((scheme, token)), None) if scheme.eq_ignore_ascii_case("bearer") => Bearer::Token(token.trim()),
+        _ => Bearer::Malformed,
+    }
+}

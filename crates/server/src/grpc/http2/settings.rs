@@ -1,0 +1,69 @@
+//! The HTTP/2 limits of the client port and the peer port.
+
+use crate::config::{Limits, Peer};
+use crate::listener;
+use std::time::Duration;
+
+/// Maximum concurrent streams from one node. It exceeds the number of heartbeats that a node may hold for group members
+/// ([`flotilla_broker::Config`]), because each forwarded heartbeat uses a stream.
+const PEER_STREAMS: u32 = 65_536;
+
+/// The settings of a port that serves gRPC.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Connection limits and TLS.
+    pub listener: listener::Settings,
+    /// A connection without an in-flight request for this long is closed.
+    pub idle_timeout: Duration,
+    /// Interval between pings on a connection without traffic.
+    pub keepalive_interval: Duration,
+    /// A connection is closed if a ping is not acknowledged within this time.
+    pub keepalive_timeout: Duration,
+    /// Maximum concurrent streams on one connection.
+    pub streams: u32,
+    /// Maximum size of a request's headers.
+    pub header_list_bytes: u32,
+    /// Maximum receive window of a stream.
+    pub stream_window: u32,
+    /// Maximum receive window of a connection.
+    pub connection_window: u32,
+    /// Maximum sum of the receive windows of all connections. With `None`, each connection gets the maximum windows.
+    pub receive_bytes: Option<u64>,
+}
+
+impl Settings {
+    /// The settings of the client port, without TLS.
+    pub fn client(limits: &Limits) -> Self {
+        Self {
+            listener: listener::Settings::client(limits),
+            idle_timeout: limits.idle_timeout,
+            keepalive_interval: limits.keepalive_interval,
+            keepalive_timeout: limits.keepalive_timeout,
+            streams: limits.streams_per_connection,
+            header_list_bytes: limits.header_list_bytes.0 as u32,
+            stream_window: limits.stream_window_bytes.0 as u32,
+            connection_window: limits.connection_window_bytes.0 as u32,
+            receive_bytes: Some(limits.receive_bytes.0),
+        }
+    }
+
+    /// The settings of the peer port, without TLS. Its streams last as long as their connection, which is never idle.
+    pub fn peer(peer: &Peer, limits: &Limits) -> Self {
+        Self {
+            listener: listener::Settings {
+                name: "peer",
+                connections: peer.connections,
+                connections_per_address: 0,
+                drain_timeout: Duration::from_millis(500),
+                ..listener::Settings::client(limits)
+            },
+            keepalive_interval: peer.keepalive_interval,
+            keepalive_timeout: peer.keepalive_timeout,
+            streams: PEER_STREAMS,
+            stream_window: peer.stream_window_bytes.0 as u32,
+            connection_window: peer.connection_window_bytes.0 as u32,
+            receive_bytes: None,
+            ..Self::client(limits)
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The life of one accepted connection: handshake, gauges and the call of the protocol.
+
+use super::client::Client;
+use super::handshake::{self, Handshake, Security};
+use super::protocol::{Connection, Protocol};
+use super::settings::{OnClosed, Settings};
+use super::unauthenticated::Unauthenticated;
+use crate::metrics::Metrics;
+use crate::shutdown::Phases;
+use flotilla_types::Clock;
+use prometheus_client::metrics::gauge::Gauge;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
+
+/// The state that all connections of a listener share.
+pub(super) struct Handler<P> {
+    pub protocol: P,
+    pub settings: Settings,
+    pub phases: Phases,
+    pub metrics: Metrics,
+    pub clock: Arc<dyn Clock>,
+}
+
+impl<P: Protocol> Handler<P> {
+    /// Handles a connection until it closes.
+    pub async fn handle(
+        self: Arc<Self>,
+        stream: TcpStream,
+        remote: SocketAddr,
+        permit: OwnedSemaphorePermit,
+        unauthenticated: Unauthenticated,
+    ) {
+        let (settings, label) = (&self.settings, self.settings.label());
+        let _notify = NotifyClosed(settings.on_closed.clone(), remote);
+        let _open = GaugeGuard::new(self.metrics.connections.get_or_create_owned(&label));
+        // Nagle's algorithm would delay small responses.
+        stream.set_nodelay(true).ok();
+        let handshake = handshake::run(stream, &self.protocol, settings).await;
+        if !matches!(handshake, Handshake::Admitted(..)) {
+            self.metrics.handshakes_failed.get_or_create(&label).inc();
+        }
+        match handshake {
+            Handshake::Admitted(io, Security { is_plain, certificate, expires_at }) => {
+                let _plaintext = is_plain
+                    .then(|| GaugeGuard::new(self.metrics.connections_plaintext.get_or_create_owned(&label)));
+                let connection = Connection {
+                    client: Arc::new(Client { address: remote, certificate, unauthenticated }),
+                    listener: settings.name,
+                    expires_at: expires_at.filter(|_| settings.ends_with_certificate),
+                    phases: self.phases.clone(),
+                    clock: Arc::clone(&self.clock),
+                };
+                self.protocol.serve(io, connection).await;
+            }
+            Handshake::Refused(io, error) => {
+                handshake::log_refusal(settings, remote, &error.message);
+                tokio::time::timeout(settings.handshake_timeout, self.protocol.reject(io, error)).await.ok();
+            }
+            Handshake::Failed(why) => handshake::log_refusal(settings, remote, &why),
+            Handshake::Incomplete => {}
+        }
+        // Released first, so that the gauge never shows capacity that is not available yet.
+        drop(permit);
+    }
+}
+
+/// Counts a connection in a gauge until it is dropped.
+struct GaugeGuard(Gauge);
+
+impl GaugeGuard {
+    fn new(gauge: Gauge) -> Self {
+        gauge.inc();
+        Self(gauge)
+    }
+}
+
+impl Drop for GaugeGuard {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}
+
+/// Runs the callback when it is dropped, which includes an abort of the connection's task.
+struct NotifyClosed(OnClosed, SocketAddr);
+
+impl Drop for NotifyClosed {
+    fn drop(&mut self) {
+        if let OnClosed(Some(callback)) = &self.0 {
+            callback(self.1);
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! The configuration and services that all steps of the start share.
+
+use super::error::StartError;
+use crate::config::Config;
+use crate::http::Pages;
+use crate::metrics::{Metrics, Process};
+use crate::shutdown::Phases;
+use crate::telemetry::traces::Collected;
+use flotilla_otlp::Outgoing;
+use flotilla_tls::{Acceptor, NodeTls, Port};
+use flotilla_types::random::Seeded;
+use flotilla_types::time::SystemClock;
+use flotilla_types::trace::Tracer;
+use flotilla_types::{Clock, Random};
+use prometheus_client::registry::Registry;
+use std::sync::Arc;
+
+pub(super) struct Context {
+    /// Already fitted to the limits of the process.
+    pub config: Config,
+    /// The connection limit of the HTTP port, which has no setting.
+    pub http_connections: u32,
+    pub clock: Arc<dyn Clock>,
+    pub random: Arc<dyn Random>,
+    pub phases: Phases,
+    pub metrics: Metrics,
+    pub pages: Pages,
+    pub spans: Arc<Collected>,
+    pub tracer: Tracer,
+    pub tls: Option<Arc<NodeTls>>,
+}
+
+impl Context {
+    /// Also returns the queue of spans to export, if a collector is configured.
+    pub fn new(mut config: Config) -> Result<(Self, Option<Outgoing>), StartError> {
+        let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
+        let random: Arc<dyn Random> = Arc::new(Seeded::from_entropy());
+        let (phases, metrics, pages) = (Phases::default(), Metrics::default(), Pages::default());
+        let http_connections = crate::resources::fit(&mut config, &metrics);
+        let (spans, queue) = Collected::new(&config.telemetry.traces, Arc::clone(&clock), metrics.clone());
+        let tracer = spans.tracer(Arc::clone(&clock), Arc::clone(&random));
+        let tls = NodeTls::open(&config.tls)?;
+        Ok((
+            Self { config, http_connections, clock, random, phases, metrics, pages, spans, tracer, tls },
+            queue,
+        ))
+    }
+
+    /// Creates a registry with the metrics of the server and the process.
+    pub fn registry(&self) -> Registry {
+        let mut registry = Registry::default();
+        self.metrics.register(&mut registry);
+        registry.register_collector(Box::new(Process::new(self.clock.wall())));
+        registry
+    }
+
+    pub fn acceptor(&self, port: Port) -> Option<Acceptor> {
+        self.tls.as_ref().map(|tls| tls.acceptor(port))
+    }
+}

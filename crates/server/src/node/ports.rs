@@ -1,0 +1,106 @@
+//! Binds the node's ports, and checks whether other hosts can reach them without authentication.
+
+use super::error::StartError;
+use crate::config::{AuthMode, Config};
+use flotilla_broker::store::Expected;
+use flotilla_tls::Require;
+use std::net::{SocketAddr, TcpListener};
+
+/// The addresses that a node is bound to, with the actual ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Addresses {
+    /// gRPC for clients.
+    pub client: SocketAddr,
+    /// gRPC for nodes.
+    pub peer: SocketAddr,
+    /// Health and metrics.
+    pub http: SocketAddr,
+}
+
+/// The bound sockets, which are not yet registered with a runtime.
+pub(super) struct Ports {
+    pub client: TcpListener,
+    pub peer: TcpListener,
+    pub http: TcpListener,
+}
+
+pub(super) fn bind_all(config: &Config) -> Result<(Ports, Addresses), StartError> {
+    let (client, client_at) = bind("listen.client", &config.listen.client)?;
+    let (peer, peer_at) = bind("listen.peer", &config.listen.peer)?;
+    let (http, http_at) = bind("listen.http", &config.listen.http)?;
+    Ok((Ports { client, peer, http }, Addresses { client: client_at, peer: peer_at, http: http_at }))
+}
+
+fn bind(key: &'static str, address: &str) -> Result<(TcpListener, SocketAddr), StartError> {
+    let failed = |error| StartError::Listen { key, address: address.to_owned(), error };
+    let listener = TcpListener::bind(address).map_err(failed)?;
+    listener.set_nonblocking(true).map_err(failed)?;
+    let at = listener.local_addr().map_err(failed)?;
+    Ok((listener, at))
+}
+
+/// Returns whether the node is exposed, and logs a warning if so. Refuses to initialize an exposed node.
+pub(super) fn check_exposure(
+    config: &Config,
+    at: &Addresses,
+    expected: &Expected,
+) -> Result<bool, StartError> {
+    let Some(why) = why_exposed(config, at) else { return Ok(false) };
+    // Earlier versions did not have this check, so an existing node still starts.
+    if !config.listen.insecure && expected.makes_store() {
+        return Err(StartError::Exposed { why });
+    }
+    tracing::warn!(client = %at.client, peer = %at.peer, "{why}");
+    Ok(true)
+}
+
+/// Whether clients need a token or a certificate.
+pub(super) fn authenticates_clients(config: &Config) -> bool {
+    config.auth.mode == AuthMode::Required || config.tls.require == Require::Certificate
+}
+
+/// Describes how other hosts get full access without authentication, and the remedy. `None` if they do not.
+fn why_exposed(config: &Config, at: &Addresses) -> Option<&'static str> {
+    let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
+    if !authenticates_clients(config) && !is_loopback(at.client) {
+        return Some(
+            "authentication is not required and other hosts can reach the client port; set auth.mode = \
+             \"required\"",
+        );
+    }
+    // ACLs do not apply to the peer port.
+    let authenticates_nodes = config.tls.is_on() && config.tls.require != Require::None;
+    (!authenticates_nodes && !is_loopback(at.peer)).then_some(
+        "other hosts can reach the peer port and act as a node without authentication; enable TLS, with \
+         tls.require other than \"none\"",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_exposed_if_other_hosts_reach_a_port_without_authentication() {
+        let [near, far] = ["127.0.0.1:1", "10.0.0.1:1"].map(|address| address.parse::<SocketAddr>().unwrap());
+        let exposed = |mode, require: Option<Require>, client, peer| {
+            let mut config = Config::default();
+            config.auth.mode = mode;
+            if let Some(require) = require {
+                config.tls = flotilla_tls::Config { certificate: "node.crt".into(), require, ..config.tls };
+            }
+            let at = Addresses { client, peer, http: far };
+            why_exposed(&config, &at).map(|why| why.starts_with("authentication is not required"))
+        };
+        let (clients, nodes) = (Some(true), Some(false));
+        for mode in [AuthMode::Off, AuthMode::Optional] {
+            assert_eq!(exposed(mode, Some(Require::Tls), far, far), clients);
+            assert_eq!(exposed(mode, Some(Require::Certificate), far, far), None);
+            assert_eq!(exposed(mode, None, near, near), None);
+        }
+        assert_eq!(exposed(AuthMode::Required, None, far, far), nodes);
+        assert_eq!(exposed(AuthMode::Required, Some(Require::None), far, far), nodes);
+        assert_eq!(exposed(AuthMode::Required, Some(Require::Tls), far, far), None);
+        assert_eq!(exposed(AuthMode::Required, None, far, near), None);
+    }
+}

@@ -1,0 +1,142 @@
+//! Starts the client port, the HTTP port and the node's background tasks.
+
+use super::context::Context;
+use super::error::StartError;
+use super::{ports, watch};
+use crate::auth::{AdminTokens, Authenticator, Provider};
+use crate::certificates;
+use crate::config::AuthMode;
+use crate::grpc::{self, http2};
+use crate::http;
+use crate::listener::OnClosed;
+use crate::peer::PeerTransport;
+use crate::telemetry::export;
+use flotilla_broker::{Broker, NodeSpec};
+use flotilla_otlp::Outgoing;
+use flotilla_tls::Port;
+use prometheus_client::registry::Registry;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+/// The credentials that the node accepts in addition to the cluster's tokens.
+pub(super) struct AuthSources {
+    admin_tokens: AdminTokens,
+    provider: Option<Arc<Provider>>,
+}
+
+impl AuthSources {
+    /// Reads their files even if authentication is off, so that an invalid file always fails the start.
+    pub fn load(context: &Context) -> Result<Self, StartError> {
+        let auth = &context.config.auth;
+        let admin_tokens = AdminTokens::read(auth)
+            .map_err(|why| StartError::System(format!("auth.admin_token_file: {why}")))?;
+        let provider = Provider::open(&auth.openid, Arc::clone(&context.clock))
+            .map_err(|(key, why)| StartError::System(format!("{key}: {why}")))?;
+        Ok(Self { admin_tokens, provider })
+    }
+
+    /// Creates the authenticator and starts refreshing the OpenID keys. Returns `None` if authentication is off.
+    pub fn start(
+        self,
+        context: &Context,
+        broker: &Arc<Broker>,
+        tasks: &mut JoinSet<()>,
+    ) -> Option<Authenticator> {
+        let (mode, metrics) = (context.config.auth.mode, context.metrics.clone());
+        if mode == AuthMode::Off {
+            return None;
+        }
+        if let Some(provider) = &self.provider {
+            tasks.spawn(Arc::clone(provider).run_refresh(context.phases.clone()));
+        }
+        Some(Authenticator::new(Arc::clone(broker), mode, self.admin_tokens, self.provider, metrics))
+    }
+}
+
+/// Serves probes and metrics until the returned set is shut down.
+pub(super) fn serve_probes(
+    context: &Context,
+    socket: std::net::TcpListener,
+) -> Result<JoinSet<()>, StartError> {
+    let socket = TcpListener::from_std(socket).map_err(StartError::system)?;
+    let (tls, limit) = (context.acceptor(Port::Http), context.http_connections);
+    let (pages, phases, clock) = (context.pages.clone(), context.phases.clone(), Arc::clone(&context.clock));
+    let mut probes = JoinSet::new();
+    probes.spawn(http::serve(socket, tls, limit, pages, phases, clock));
+    Ok(probes)
+}
+
+/// Serves the gRPC API, and keeps the readiness page and the health service up to date.
+pub(super) async fn serve_clients(
+    context: &Context,
+    socket: TcpListener,
+    broker: &Arc<Broker>,
+    transport: &Arc<PeerTransport>,
+    authenticator: Option<Authenticator>,
+    tasks: &mut JoinSet<()>,
+) -> Result<(), StartError> {
+    let Context { config, clock, phases, metrics, tracer, .. } = context;
+    let (health, _) = tonic_health::server::health_reporter();
+    grpc::report_health(&health, false).await;
+    let api = grpc::Api {
+        broker: Arc::clone(broker),
+        transport: Arc::clone(transport),
+        calls: grpc::call::Calls::new(
+            Arc::clone(clock),
+            config.limits.deadline,
+            metrics.clone(),
+            tracer.clone(),
+        ),
+        limits: Arc::new(config.limits.clone()),
+        phases: phases.clone(),
+        metrics: metrics.clone(),
+        spans: Arc::clone(&context.spans),
+        service_name: config.telemetry.traces.service_name(config.node_id.get()).into(),
+        authenticator,
+    };
+    let routes = grpc::routes(api, health.clone()).map_err(StartError::system)?;
+    let mut settings = http2::Settings::client(&config.limits);
+    settings.listener.tls = context.acceptor(Port::Client);
+    settings.listener.ends_with_certificate = ports::authenticates_clients(config);
+    settings.listener.on_closed = OnClosed::call({
+        let broker = Arc::clone(broker);
+        move |remote| broker.client_closed(&remote.to_string())
+    });
+    tasks.spawn(http2::serve(socket, routes, settings, phases.clone(), metrics.clone(), Arc::clone(clock)));
+    tasks.spawn(watch::readiness(Arc::clone(broker), context.pages.clone(), health, phases.clone()));
+    Ok(())
+}
+
+/// Exports spans and metrics to the configured collectors.
+pub(super) fn export_telemetry(
+    context: &Context,
+    spans: Option<Outgoing>,
+    registry: Arc<Registry>,
+    tasks: &mut JoinSet<()>,
+) {
+    let Context { config, clock, phases, metrics, .. } = context;
+    let traces = &config.telemetry.traces;
+    let service = export::service(traces, config.node_id.get(), &config.cluster_id.to_string());
+    if let Some(spans) = spans {
+        tasks.spawn(export::run(traces.endpoint.clone(), service.clone(), spans, phases.clone()));
+    }
+    if !config.telemetry.metrics.endpoint.is_empty() {
+        let (settings, clock) = (config.telemetry.metrics.clone(), Arc::clone(clock));
+        tasks.spawn(export::send_metrics(
+            settings,
+            service,
+            registry,
+            metrics.clone(),
+            clock,
+            phases.clone(),
+        ));
+    }
+}
+
+/// Reloads the TLS files when they change. A new certificate must stay valid for the addresses of `own`.
+pub(super) fn reload_certificates(context: &Context, own: NodeSpec, tasks: &mut JoinSet<()>) {
+    let Context { tls: Some(tls), clock, phases, metrics, .. } = context else { return };
+    let (addresses, clock) = (vec![own.client, own.peer], Arc::clone(clock));
+    tasks.spawn(certificates::keep(Arc::clone(tls), addresses, metrics.clone(), clock, phases.clone()));
+}
