@@ -1,106 +1,96 @@
-//! The broker's modules rest on each other in one direction: what two of them need lies below both.
+//! No large import cycles: code that two modules need belongs in a module below both.
 
+use crate::imports::{Modules, Target};
 use crate::repository::Repository;
 use std::collections::{BTreeMap, BTreeSet};
 
-const SOURCE: &str = "crates/broker/src/";
-/// Two modules may know each other.
-const LARGEST: usize = 2;
+/// The directories that are checked, each a crate's `src` or a module in it.
+const SCOPES: &[(&str, Unit)] = &[("crates/broker/src", Unit::Modules), ("crates/server/src", Unit::Files)];
+/// Two files or modules may import each other.
+const MAX_CYCLE: usize = 2;
 
-/// Each top-level module, and those that it uses.
-type Uses<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
+/// The nodes of a scope's import graph.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unit {
+    /// Every file, including the scope's own module.
+    Files,
+    /// Every child module of the scope, together with its descendants.
+    Modules,
+}
 
-/// Names each larger circle of top-level modules, with the arrows inside it.
+/// Each node, and the nodes that it imports.
+type Graph = BTreeMap<String, BTreeSet<String>>;
+
+/// Reports each strongly connected component that exceeds the limit, with its edges.
 pub fn check(repository: &Repository) -> Vec<String> {
-    let uses = uses(repository);
-    let below: Uses<'_> = uses.keys().map(|module| (*module, reached(module, &uses))).collect();
-    let mut circles = BTreeSet::new();
-    for (module, under) in &below {
-        let circle: Vec<&str> = under.iter().copied().filter(|other| below[other].contains(module)).collect();
-        if circle.len() > LARGEST {
-            circles.insert(circle);
-        }
-    }
-    circles.iter().map(|circle| described(circle, &uses)).collect()
+    SCOPES.iter().flat_map(|(scope, unit)| check_scope(repository, scope, *unit)).collect()
 }
 
-fn described(circle: &[&str], uses: &Uses<'_>) -> String {
-    let mut text = format!("{} modules of {SOURCE} use each other in a circle:", circle.len());
-    for module in circle {
-        let inside: Vec<&str> = uses[module].iter().copied().filter(|used| circle.contains(used)).collect();
-        text += &format!(" {module} -> {};", inside.join(", "));
-    }
-    text
-}
-
-/// Every module that can be reached from one.
-fn reached<'a>(module: &str, uses: &Uses<'a>) -> BTreeSet<&'a str> {
-    let mut found = BTreeSet::new();
-    let mut open = vec![module];
-    while let Some(module) = open.pop() {
-        for used in uses[module].iter().copied() {
-            if found.insert(used) {
-                open.push(used);
-            }
+fn check_scope(repository: &Repository, scope: &str, unit: Unit) -> Vec<String> {
+    let graph = graph(repository, scope, unit);
+    let reach: Graph = graph.keys().map(|node| (node.clone(), reachable(node, &graph))).collect();
+    let mut cycles = BTreeSet::new();
+    for (node, targets) in &reach {
+        let cycle: Vec<&str> =
+            targets.iter().filter(|other| reach[*other].contains(node)).map(String::as_str).collect();
+        if cycle.len() > MAX_CYCLE {
+            cycles.insert(cycle);
         }
+    }
+    let units = if unit == Unit::Files { "files" } else { "modules" };
+    let mut found = Vec::new();
+    for cycle in cycles {
+        let mut text = format!("{} {units} of {scope} form an import cycle:", cycle.len());
+        for node in &cycle {
+            let edges: Vec<&str> =
+                graph[*node].iter().map(String::as_str).filter(|to| cycle.contains(to)).collect();
+            text += &format!(" {node} -> {};", edges.join(", "));
+        }
+        found.push(text);
     }
     found
 }
 
-fn uses(repository: &Repository) -> Uses<'_> {
-    let given_out = given_out(repository.text(&format!("{SOURCE}lib.rs")).unwrap_or_default());
-    let mut uses = Uses::new();
-    for (path, text) in repository.sources() {
-        let Some(path) = path.strip_prefix(SOURCE) else { continue };
-        let module = path.split(['/', '.']).next().unwrap_or(path);
-        let is_test = module == "testing" || path.ends_with("/tests.rs") || path.contains("/tests/");
-        if is_test || module == "lib" {
-            continue;
+fn graph(repository: &Repository, scope: &str, unit: Unit) -> Graph {
+    let (package, below) = scope.split_once("/src").expect("a scope is in a crate's sources");
+    let prefix: Vec<&str> = below.split('/').skip(1).collect();
+    let mut graph = Graph::new();
+    for (user, target) in Modules::parse(repository, &format!("{package}/src")).uses() {
+        let used = match target {
+            Target::Item(module) => module,
+            // Between files, the edge goes to the definition of the item that is accessed through the module.
+            Target::Module(module) if unit == Unit::Modules => module,
+            _ => continue,
+        };
+        if let (Some(from), Some(to)) = (node(&user, &prefix, unit), node(&used, &prefix, unit))
+            && from != to
+        {
+            graph.entry(to.clone()).or_default();
+            graph.entry(from).or_default().insert(to);
         }
-        let code = text.split("#[cfg(test)]\nmod tests").next().unwrap_or(text);
-        let used = from_root(code).map(|name| given_out.get(name).copied().unwrap_or(name));
-        uses.entry(module).or_default().extend(used.filter(|used| *used != module));
     }
-    let modules: BTreeSet<&str> = uses.keys().copied().collect();
-    uses.values_mut().for_each(|used| used.retain(|name| modules.contains(name)));
-    uses
+    graph
 }
 
-/// What `lib.rs` gives out from a module: its name, and the module.
-fn given_out(lib: &str) -> BTreeMap<&str, &str> {
-    let paths = lib.split("\npub use ").skip(1).filter_map(|rest| rest.split(';').next());
-    let names = paths.flat_map(|path| {
-        let mut words = path.trim_start_matches("crate::").split(is_between).filter(|word| !word.is_empty());
-        let module = words.next().unwrap_or_default();
-        words.map(move |name| (name, module))
-    });
-    names.collect()
+/// The name of the node that contains a module, or `None` if it is outside of the scope.
+fn node<'a>(module: &[&'a str], scope: &[&'a str], unit: Unit) -> Option<String> {
+    let path = match unit {
+        Unit::Files => module,
+        Unit::Modules => module.get(..=scope.len())?,
+    };
+    path.starts_with(scope).then(|| if path.is_empty() { "crate".to_owned() } else { path.join("/") })
 }
 
-/// The first word of each path that begins at the crate's root.
-fn from_root(code: &str) -> impl Iterator<Item = &str> {
-    let is_comment = |at: usize| code[..at].rsplit('\n').next().is_some_and(|line| line.contains("//"));
-    let paths = code.match_indices("crate::").filter(move |(at, _)| !is_comment(*at));
-    paths.flat_map(|(at, root)| first_words(&code[at + root.len()..]))
-}
-
-/// `events::Event` gives `events`, and `{admin, forward::{Error, Peers}}` gives `admin` and `forward`.
-fn first_words(path: &str) -> Vec<&str> {
-    let Some(list) = path.strip_prefix('{') else { return vec![first_word(path)] };
-    let mut depth = 0;
-    let paths = list.split("};").next().unwrap_or(list).split(|c: char| {
-        depth += i32::from(c == '{') - i32::from(c == '}');
-        c == ',' && depth == 0
-    });
-    paths.map(first_word).collect()
-}
-
-fn first_word(path: &str) -> &str {
-    path.trim_start().split(is_between).next().unwrap_or_default()
-}
-
-fn is_between(c: char) -> bool {
-    !c.is_alphanumeric() && c != '_'
+fn reachable(start: &str, graph: &Graph) -> BTreeSet<String> {
+    let (mut found, mut pending) = (BTreeSet::new(), vec![start]);
+    while let Some(node) = pending.pop() {
+        for next in &graph[node] {
+            if found.insert(next.clone()) {
+                pending.push(next.as_str());
+            }
+        }
+    }
+    found
 }
 
 #[cfg(test)]
@@ -109,8 +99,8 @@ mod tests {
     use crate::repository::{accepted, rejected};
 
     #[test]
-    fn a_circle_is_found_with_its_arrows() {
-        let told = rejected(
+    fn a_cycle_is_reported_with_its_edges() {
+        let found = rejected(
             check,
             &[
                 ("crates/broker/src/lib.rs", "mod a;\n\npub use c::Known;\n"),
@@ -120,12 +110,12 @@ mod tests {
                 ("crates/broker/src/top.rs", "use crate::a::Other;\n"),
             ],
         );
-        assert!(told.contains("4 modules"), "{told}");
-        assert!(told.contains("a -> b, top; b -> c; c -> a; top -> a;"), "{told}");
+        assert!(found.contains("4 modules"), "{found}");
+        assert!(found.contains("a -> b, top; b -> c; c -> a; top -> a;"), "{found}");
     }
 
     #[test]
-    fn a_pair_and_what_only_tests_and_comments_use_pass() {
+    fn pairs_tests_and_comments_are_allowed() {
         accepted(
             check,
             &[
@@ -138,5 +128,42 @@ mod tests {
                 ("crates/broker/src/c/tests.rs", "use crate::a::Other;\n"),
             ],
         );
+    }
+
+    /// `p/a` imports `p/b`, which imports `p/c`. Each case adds code to `p` and `p/c`.
+    #[test]
+    fn paths_resolve_to_the_defining_file() {
+        const SIBLINGS: Option<&str> = Some("p/a -> p/b; p/b -> p/c; p/c -> p/a;");
+        const PARENT: Option<&str> = Some("p -> p/a; p/a -> p/b; p/b -> p/c; p/c -> p;");
+        for (parent, c, expected) in [
+            ("", "use crate::p::a::A;", SIBLINGS),
+            ("", "use super::a::A;", SIBLINGS),
+            ("", "use self::super::a::A as Renamed;", SIBLINGS),
+            ("", "use crate::{other::Other, p::{a::{self, A}}};", SIBLINGS),
+            ("", "use super::a; fn f() { a::run(); }", SIBLINGS),
+            ("", "fn f() { super::a::A::new(); }", SIBLINGS),
+            ("use a::A;", "use super::{A};", SIBLINGS),
+            ("pub use self::a::A as Renamed;", "use crate::p::Renamed;", SIBLINGS),
+            ("pub use a::*;", "use super::A;", SIBLINGS),
+            ("pub use a::A;", "use super::*; fn f(a: A) {}", SIBLINGS),
+            ("pub struct P; fn f() { a::run(); }", "use super::P;", PARENT),
+            ("pub use a::A; pub struct P(A);", "use super::P;", PARENT),
+            ("pub struct P;", "use super::P;", None),
+            ("pub(crate) use a::A; pub struct P;", "use super::P;", None),
+            ("use std::sync::Arc; use a::A;", "use super::Arc;", None),
+            ("", "#[cfg(test)]\nuse super::a::A;\nconst TEXT: &str = \"super::a::A\";", None),
+        ] {
+            let parent = format!("mod a; mod b; mod c; {parent}");
+            let repository = Repository::of(&[
+                ("crates/x/src/p/mod.rs", parent.as_str()),
+                ("crates/x/src/p/a.rs", "pub struct A(super::b::B); pub fn run() {}"),
+                ("crates/x/src/p/b.rs", "pub struct B(super::c::C);"),
+                ("crates/x/src/p/c.rs", c),
+            ]);
+            for scope in ["crates/x/src", "crates/x/src/p"] {
+                let found = check_scope(&repository, scope, Unit::Files).join("\n");
+                assert_eq!(found.split_once("cycle: ").map(|(_, edges)| edges), expected, "{parent} {c}");
+            }
+        }
     }
 }
