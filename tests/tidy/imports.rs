@@ -111,7 +111,7 @@ impl<'a> Module<'a> {
     fn parse(tokens: &[&'a str]) -> Self {
         let token = |at: usize| tokens.get(at).copied().unwrap_or_default();
         let is_name = |at: usize| token(at).starts_with(|c: char| c.is_alphabetic() || c == '_');
-        let (mut module, mut at) = (Self::default(), 0);
+        let (mut module, mut at) = (Self::default(), 0_usize);
         while at < tokens.len() {
             let (first, previous) = (tokens[at], at.checked_sub(1).map_or("", token));
             if first == "use" && token(at + 1) != "<" {

@@ -19,7 +19,7 @@ pub fn tokens(text: &str) -> Vec<&str> {
         }
         rest = after.trim_start();
     }
-    let (mut kept, mut at) = (Vec::new(), 0);
+    let (mut kept, mut at) = (Vec::new(), 0_usize);
     while at < all.len() {
         if all[at..].starts_with(&CFG_TEST) {
             at += item_length(&all[at..]);

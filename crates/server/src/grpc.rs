@@ -1,6 +1,6 @@
 //! The public contract over gRPC: wire to vocabulary, one call of the broker, vocabulary to wire.
 //!
-//! Start with [`http2`] (the transport), [`call`] (the context of each request) and [`status`] (the only place where a
+//! Start with [`transport`] (HTTP/2), [`call`] (the context of each request) and [`status`] (the only place where a
 //! failure becomes a status), then one file per service. [`later`] responds to services of later versions.
 
 mod access;
@@ -11,7 +11,6 @@ pub mod cluster;
 mod cluster_id;
 mod features;
 pub mod groups;
-pub mod http2;
 pub mod later;
 pub mod log;
 mod produce;
@@ -19,6 +18,7 @@ pub mod queue;
 mod spans;
 pub mod status;
 pub mod transactions;
+pub mod transport;
 
 use crate::auth::Authenticator;
 use crate::config::Limits;

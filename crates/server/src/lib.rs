@@ -11,7 +11,7 @@
 //!
 //! # Invariants
 //!
-//! - Every connection is counted before anything is read from it (`grpc::http2::tests`).
+//! - Every connection is counted before anything is read from it (`grpc::transport::tests`).
 //! - No frame of a node reaches Raft before its hello was checked (`identity::tests`, `peer::tests`).
 //! - A node that a peer knows to have lost data creates no store and leaves consensus (`node::admission::decision::tests`).
 //! - Answers of one partition and producer come in send order (`grpc::produce::answers::tests`).

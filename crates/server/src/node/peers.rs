@@ -2,7 +2,7 @@
 
 use super::context::Context;
 use super::error::StartError;
-use crate::grpc::http2;
+use crate::grpc;
 use crate::identity::PeerRegistry;
 use crate::peer::discovery::DiscoveryService;
 use crate::peer::{PeerService, PeerTransport};
@@ -37,13 +37,13 @@ impl Peers {
         let discovery = DiscoveryService::new(config.cluster_id, config.node_id);
         let routes =
             Routes::new(service.clone().into_server()).add_service(DiscoveryServer::new(discovery.clone()));
-        let mut settings = http2::Settings::peer(&config.peer, &config.limits);
+        let mut settings = grpc::transport::Settings::peer(&config.peer, &config.limits);
         settings.listener.tls = context.acceptor(Port::Peer);
         let (phases, metrics, clock) =
             (context.phases.clone(), context.metrics.clone(), Arc::clone(&context.clock));
         runtime.spawn(async move {
             let socket = TcpListener::from_std(socket).expect("a bound socket can be registered");
-            http2::serve(socket, routes, settings, phases, metrics, clock).await;
+            grpc::transport::serve(socket, routes, settings, phases, metrics, clock).await;
         });
         Ok(Self { service, discovery, handle: runtime.handle().clone(), runtime: Some(runtime) })
     }

@@ -6,7 +6,7 @@ use super::{ports, watch};
 use crate::auth::{AdminTokens, Authenticator, Provider};
 use crate::certificates;
 use crate::config::AuthMode;
-use crate::grpc::{self, http2};
+use crate::grpc;
 use crate::http;
 use crate::listener::OnClosed;
 use crate::peer::PeerTransport;
@@ -96,14 +96,21 @@ pub(super) async fn serve_clients(
         authenticator,
     };
     let routes = grpc::routes(api, health.clone()).map_err(StartError::system)?;
-    let mut settings = http2::Settings::client(&config.limits);
+    let mut settings = grpc::transport::Settings::client(&config.limits);
     settings.listener.tls = context.acceptor(Port::Client);
     settings.listener.ends_with_certificate = ports::authenticates_clients(config);
     settings.listener.on_closed = OnClosed::call({
         let broker = Arc::clone(broker);
         move |remote| broker.client_closed(&remote.to_string())
     });
-    tasks.spawn(http2::serve(socket, routes, settings, phases.clone(), metrics.clone(), Arc::clone(clock)));
+    tasks.spawn(grpc::transport::serve(
+        socket,
+        routes,
+        settings,
+        phases.clone(),
+        metrics.clone(),
+        Arc::clone(clock),
+    ));
     tasks.spawn(watch::readiness(Arc::clone(broker), context.pages.clone(), health, phases.clone()));
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Two endpoints in one process, over real sockets: delivery, loss, reconnect, refusal, backpressure.
 
 use super::*;
-use crate::grpc::http2;
+use crate::grpc;
 use crate::identity::{Identity, KnownStores};
 use crate::shutdown::{Phase, Phases};
 use flotilla_broker::store::NodeLevel;
@@ -111,10 +111,10 @@ impl End {
         service.answer_with(Arc::new(Echo));
         let routes = tonic::service::Routes::new(service.into_server());
         let limits = crate::config::Limits::default();
-        let mut settings = http2::Settings::peer(&Settings::default(), &limits);
+        let mut settings = grpc::transport::Settings::peer(&Settings::default(), &limits);
         settings.listener.tls = self.transport.shared.tls.as_ref().map(|tls| tls.acceptor(Port::Peer));
         let phases = Phases::default();
-        let serving = http2::serve(
+        let serving = grpc::transport::serve(
             listener,
             routes,
             settings,
