@@ -234,8 +234,8 @@ impl Cluster {
             clock,
             random,
             work_in_place: true,
-            wants_principal: false,
-            is_open: false,
+            requires_auth: false,
+            is_exposed: false,
         };
         let broker = Broker::start(config, parts).await.map_err(|error| error.to_string())?;
         Ok((host, broker))

@@ -8,14 +8,14 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("proto", &["types"]),
     ("otlp", &["types"]),
     ("tls", &["types"]),
-    ("web", &["tls", "types"]),
+    ("http-client", &["tls", "types"]),
     ("store", &["types"]),
     ("machine", &["types"]),
     ("raft", &["machine", "store", "types"]),
     ("broker", &["raft", "machine", "store", "types"]),
-    ("server", &["broker", "raft", "otlp", "proto", "tls", "types", "web"]),
+    ("server", &["broker", "raft", "otlp", "proto", "tls", "types", "http-client"]),
     ("client", &["otlp", "proto", "tls", "types"]),
-    ("cli", &["client", "tls", "types", "web"]),
+    ("cli", &["client", "tls", "types", "http-client"]),
 ];
 
 /// Every crate is in the table and has no edge that is not; every crate of the table is there.

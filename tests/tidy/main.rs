@@ -4,12 +4,13 @@
 //! together with a small repository that it must reject.
 
 mod architecture;
-mod circles;
 mod configuration;
+mod cycles;
 mod dependencies;
 mod deploy;
 mod elapsed;
 mod headers;
+mod imports;
 mod layers;
 mod links;
 mod manual;
@@ -17,8 +18,10 @@ mod metrics;
 mod mutants;
 mod names;
 mod owners;
+mod protocols;
 mod repository;
 mod root;
+mod tokens;
 mod words;
 
 use repository::Repository;
@@ -35,8 +38,13 @@ fn crates_use_only_what_the_picture_allows() {
 }
 
 #[test]
-fn modules_of_the_broker_use_each_other_in_one_direction() {
-    holds(circles::check);
+fn there_are_no_large_import_cycles() {
+    holds(cycles::check);
+}
+
+#[test]
+fn the_listener_and_authentication_depend_on_no_protocol() {
+    holds(protocols::check);
 }
 
 #[test]

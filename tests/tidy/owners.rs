@@ -16,7 +16,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("config", &["server"]),
     ("clap", &["server", "cli"]),
     ("axum", &["server"]),
-    ("tokio", &["otlp", "tls", "web", "store", "raft", "broker", "server", "client", "cli"]),
+    ("tokio", &["otlp", "tls", "http-client", "store", "raft", "broker", "server", "client", "cli"]),
     ("tracing", &["otlp", "tls", "store", "raft", "broker", "server", "client", "cli"]),
 ];
 

@@ -55,10 +55,10 @@ pub struct Parts {
     pub random: Arc<dyn Random>,
     /// Blocking work in place, for simulations. A server says `false`.
     pub work_in_place: bool,
-    /// Whether callers must say who they are. If not, those who do not may do everything.
-    pub wants_principal: bool,
-    /// Whether others than programs on this machine reach it without saying who they are. Health tells of it.
-    pub is_open: bool,
+    /// Whether clients must authenticate. If not, ACLs do not restrict anonymous clients.
+    pub requires_auth: bool,
+    /// Whether other hosts can reach this node without authentication. The health check reports it.
+    pub is_exposed: bool,
 }
 
 /// One node's broker.
@@ -155,8 +155,8 @@ impl Broker {
             clock,
             random,
             work_in_place,
-            wants_principal,
-            is_open,
+            requires_auth,
+            is_exposed,
         } = parts;
         let metrics = observer.metrics.clone();
         let pool = if work_in_place {
@@ -191,8 +191,8 @@ impl Broker {
             suspects: Mutex::default(),
             expired: Mutex::default(),
             trims: Trims::default(),
-            wants_principal,
-            is_open,
+            requires_auth,
+            is_exposed,
             quotas: Quotas::default(),
             has_caught_up: AtomicBool::new(false),
             must_catch_up: Notify::new(),

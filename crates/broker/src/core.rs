@@ -95,9 +95,9 @@ pub struct Core {
     pub(crate) expired: Mutex<BTreeMap<ShardId, Offset>>,
     pub(crate) trims: Trims,
     /// Whether callers must say who they are.
-    pub(crate) wants_principal: bool,
+    pub(crate) requires_auth: bool,
     /// Whether others than programs on this machine reach it without saying who they are.
-    pub(crate) is_open: bool,
+    pub(crate) is_exposed: bool,
     pub(crate) quotas: Quotas,
     /// Whether this node has heard from the controller since its start. Before, tokens and access rules may be missing
     /// here.

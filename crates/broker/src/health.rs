@@ -320,7 +320,7 @@ fn check_quarantine(
 /// Says who is let in, and leaves the status as it is: only operators know whether they trust the network.
 fn check_access(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let open: Vec<String> =
-        reports.values().filter(|report| report.is_open).map(|report| report.node.to_string()).collect();
+        reports.values().filter(|report| report.is_exposed).map(|report| report.node.to_string()).collect();
     let detail = match open.is_empty() {
         true => "all clients on other hosts must authenticate".to_owned(),
         false => format!(
@@ -361,7 +361,7 @@ mod tests {
             orphans: (1..=21).map(ShardId).collect(),
             quarantine: None,
             in_flight_bytes: 0,
-            is_open: false,
+            is_exposed: false,
             non_members: Vec::new(),
             clock: None,
             logs_ahead: Vec::new(),

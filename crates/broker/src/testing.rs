@@ -160,8 +160,8 @@ impl Node {
             clock: clock.clone(),
             random,
             work_in_place: true,
-            wants_principal: false,
-            is_open: false,
+            requires_auth: false,
+            is_exposed: false,
         };
         let broker = Broker::start(config, parts).await.unwrap();
         let mut routes = broker.watch_routes();

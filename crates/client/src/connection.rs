@@ -6,7 +6,7 @@ use crate::config::Options;
 use crate::error::{Error, Result};
 use crate::retry::Backoff;
 use crate::token::{Authorization, AuthorizedChannel};
-use flotilla_tls::{ClientTls, ConnectError, Ended, Trouble};
+use flotilla_tls::{ClientTls, ConnectError, Ended, TlsError};
 use flotilla_types::{Clock, Monotonic, Reason};
 use hyper_util::client::legacy::connect::HttpConnector;
 use parking_lot::Mutex;
@@ -50,7 +50,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// What the node had against this client's certificate. It looks at that last, when the connection seems to stand.
-    pub(crate) fn trouble(&self) -> Option<Trouble> {
+    pub(crate) fn trouble(&self) -> Option<TlsError> {
         self.ended.as_ref().and_then(Ended::why)
     }
 
@@ -161,7 +161,7 @@ impl Pool {
             Some(tls) => settings.connect_with_connector(ConnectOnce::new(tls.clone(), &is_closed)).await,
         };
         let what = format!("cannot connect to node at {endpoint}");
-        let channel = connected.map_err(|error| match ConnectError::trouble(&error) {
+        let channel = connected.map_err(|error| match ConnectError::tls_error(&error) {
             Some(trouble) => Error::of_tls(trouble, &what),
             None => Error::retriable(Reason::LeaderNotAvailable, format!("{what}: {}", source_of(&error))),
         })?;

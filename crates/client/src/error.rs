@@ -3,7 +3,7 @@
 use crate::cluster_id::Closed;
 use flotilla_proto::convert::errors::{self as wire, RemoteError};
 use flotilla_proto::v1;
-use flotilla_tls::{Cause, Trouble};
+use flotilla_tls::{Cause, TlsError};
 use flotilla_types::trace::TraceId;
 use flotilla_types::{Action, LeaderHint, Reason};
 use std::collections::BTreeMap;
@@ -207,7 +207,7 @@ impl Error {
 
     /// Nothing was sent, because the client and a node do not agree on TLS. A node may be about to change, so that what
     /// works already goes on trying.
-    pub(crate) fn of_tls(trouble: &Trouble, before: impl fmt::Display) -> Self {
+    pub(crate) fn of_tls(trouble: &TlsError, before: impl fmt::Display) -> Self {
         Self::retriable(Reason::Unauthenticated, format!("{before}: {trouble}"))
             .with(Cause::KEY, trouble.cause.name())
     }

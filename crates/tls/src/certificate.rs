@@ -1,8 +1,8 @@
 //! What a certificate is good for.
 
+use crate::error::of_certificate;
 use crate::files::{Pem, Unusable};
 use crate::settings::provider;
-use crate::trouble::of_certificate;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};

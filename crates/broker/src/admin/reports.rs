@@ -41,9 +41,9 @@ pub(crate) struct NodeReport {
     pub quarantine: Option<String>,
     /// Produce bytes in flight.
     pub in_flight_bytes: u64,
-    /// Whoever reaches it may do everything. Absent from older nodes.
-    #[serde(default)]
-    pub is_open: bool,
+    /// Whether other hosts have full access to it without authentication. Absent from older nodes.
+    #[serde(default, rename = "is_open")]
+    pub is_exposed: bool,
     /// Nodes in its `initial_nodes` that are not members of the cluster. Absent from older nodes.
     #[serde(default)]
     pub non_members: Vec<NodeId>,
@@ -94,7 +94,7 @@ impl Admin {
             orphans: self.orphans.lock().clone(),
             quarantine: self.quarantined().map(str::to_owned),
             in_flight_bytes: self.admission.in_flight(),
-            is_open: self.is_open,
+            is_exposed: self.is_exposed,
             non_members,
             clock: self.serving.is_ok().then(|| self.cluster_clock.state()),
             logs_ahead: if shards.is_none() { self.logs_ahead() } else { Vec::new() },

@@ -45,7 +45,7 @@ impl Core {
         match missing {
             None => Ok(()),
             Some(_) if context.principal == Principal::Anonymous => {
-                Err(if self.wants_principal { Denied::NoToken } else { Denied::NoAdministrator })
+                Err(if self.requires_auth { Denied::NoToken } else { Denied::NoAdministrator })
             }
             Some((operation, resource)) => {
                 let (principal, resource) = (context.principal.to_string(), resource.to_string());
@@ -78,7 +78,7 @@ impl Core {
     pub(crate) fn may(&self, context: &Context, operation: Operation, resource: &Resource<'_>) -> bool {
         match &context.principal {
             Principal::Administrator => true,
-            Principal::Anonymous => !self.wants_principal && operation != Operation::Admin,
+            Principal::Anonymous => !self.requires_auth && operation != Operation::Admin,
             Principal::Named(name) => {
                 let routes = self.routes.load();
                 allowed_by(&routes.access, name, operation, resource).is_some()
@@ -90,7 +90,7 @@ impl Core {
     pub(crate) fn sees_all(&self, context: &Context) -> bool {
         match context.principal {
             Principal::Administrator => true,
-            Principal::Anonymous => !self.wants_principal,
+            Principal::Anonymous => !self.requires_auth,
             Principal::Named(_) => false,
         }
     }

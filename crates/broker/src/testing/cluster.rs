@@ -326,8 +326,8 @@ async fn start_node(
         clock,
         random,
         work_in_place: true,
-        wants_principal: false,
-        is_open: false,
+        requires_auth: false,
+        is_exposed: false,
     };
     let broker = Broker::start(config, parts).await.unwrap();
     Running { broker, host, process, store: memory }

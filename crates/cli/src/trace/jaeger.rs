@@ -5,9 +5,9 @@
 
 use crate::exit::Failed;
 use flotilla_client::admin::{TraceEvent, TraceSpan};
+use flotilla_http_client::{ClientFiles, NoAnswer, StatusCode, Url, WebServer};
 use flotilla_types::SpanKind;
 use flotilla_types::trace::{SpanId, TraceId};
-use flotilla_web::{ClientFiles, NoAnswer, StatusCode, Url, WebServer};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};

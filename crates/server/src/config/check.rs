@@ -1,7 +1,7 @@
 //! Refuses settings that could not work, before anything is opened.
 
 use super::Config;
-use crate::grpc::authentication::{AdminTokens, Provider};
+use crate::auth::{AdminTokens, Provider};
 use flotilla_broker::store::OpenError;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::time::SystemClock;
@@ -239,7 +239,7 @@ impl Config {
                 return Err(invalid(key, value, "64KiB to 1GiB"));
             }
         }
-        let least = crate::listener::LEAST_WINDOW;
+        let least = crate::grpc::transport::MIN_WINDOW;
         let connections = limits.receive_bytes.0 / u64::from(least);
         if u64::from(limits.connections) > connections {
             let expected = format!(
