@@ -9,13 +9,13 @@ mod error;
 mod join;
 mod pending;
 mod request;
-mod story;
+mod trace;
 
 pub use crate::admission::Permit;
 pub use error::Error;
 pub use pending::Pending;
 pub use request::{Answer, RecordError, Request};
-pub use story::{Story, is_remarkable};
+pub use trace::{Story, is_remarkable};
 
 use crate::admission::Overloaded;
 use crate::context::Context;
