@@ -1,9 +1,9 @@
 //! Batches of numbered values, and what is in those that come back.
 
-use bytes::Bytes;
 use flotilla_broker::fetch::FetchedBatch;
 use flotilla_broker::produce::Request;
-use flotilla_types::{Batch, BatchHeader, PartitionId, ProducerStamp, TopicName};
+use flotilla_broker::testing::{batch_of, body};
+use flotilla_types::{Compression, PartitionId, ProducerStamp, TopicName};
 
 /// A serialised record's time, with which it begins.
 const TIMESTAMP: [u8; 2] = [0x10, 5];
@@ -21,7 +21,7 @@ pub fn request(
     stamp: Option<ProducerStamp>,
     keys: u64,
 ) -> Request {
-    let mut body = Vec::new();
+    let mut records = Vec::new();
     for value in values {
         let text = flotilla_tests::workload::encode(*value, 24 + (value % 60) as usize);
         let mut record = TIMESTAMP.to_vec();
@@ -30,12 +30,9 @@ pub fn request(
         }
         record.extend([0x22, text.len() as u8]);
         record.extend(&text[..]);
-        body.extend([0x0a, record.len() as u8]);
-        body.extend(record);
+        records.push(record);
     }
-    let header = BatchHeader { producer: stamp, ..BatchHeader::new(values.len() as u32) };
-    let body = Bytes::from(body);
-    Request::new(topic.clone(), partition, Batch { header: header.with_checksum(&body), body })
+    Request { partition, ..batch_of(topic, &body(&records), values.len() as u32, Compression::None, stamp) }
 }
 
 /// The same as a part of a transaction.

@@ -7,10 +7,11 @@ use crate::life::Life;
 use crate::network::{Net, Running, Wire};
 use crate::params::Params;
 use crate::trace::Trace;
-use flotilla_broker::{Broker, BrokerObserver, Config, Metrics, NodeInfo, NodeSpec, Parts, Serving};
+use flotilla_broker::testing::Setup;
+use flotilla_broker::{Broker, BrokerObserver, Config, Metrics};
 use flotilla_machine::Command;
 use flotilla_machine::partitions::Partition;
-use flotilla_raft::{Host, Transport};
+use flotilla_raft::Host;
 use flotilla_store::Store;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::random::Seeded;
@@ -207,38 +208,18 @@ impl Cluster {
                 let _ = fatal.try_send((of.node, of.number));
             }
         });
-        let observer = BrokerObserver::new(&config, Metrics::default(), on_fatal);
-        let host = Host::start(
-            raft_config(params),
-            id,
-            store.clone(),
-            wire.clone(),
-            observer.clone(),
-            clock.clone(),
-            random.clone(),
-        );
-        let host = host.await.map_err(|error| error.to_string())?;
-        let spec = |id: &NodeId| NodeSpec {
-            id: *id,
-            peer: format!("127.0.0.1:{}", 7500 + id.get()),
-            client: format!("127.0.0.1:{}", 7400 + id.get()),
-            rack: None,
-        };
-        let initial = self.nodes.keys().map(spec).collect();
-        let parts = Parts {
-            info: NodeInfo { id, cluster: cluster_id(), initial, own: spec(&id) },
-            serving: Ok(Serving { host: host.clone(), store }),
-            observer,
-            transport: wire.clone() as Arc<dyn Transport>,
+        let setup = Setup {
+            observer: BrokerObserver::new(&config, Metrics::default(), on_fatal),
+            config,
+            raft: raft_config(params),
+            nodes: self.nodes.keys().copied().collect(),
+            store,
+            transport: wire.clone(),
             forward: wire,
             clock,
             random,
-            work_in_place: true,
-            requires_auth: false,
-            is_exposed: false,
         };
-        let broker = Broker::start(config, parts).await.map_err(|error| error.to_string())?;
-        Ok((host, broker))
+        setup.start().await.map_err(|error| error.to_string())
     }
 
     /// Ends a node's life, if it lives. Whether it did.

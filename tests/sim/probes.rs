@@ -79,7 +79,7 @@ async fn fetch_end(broker: &Broker, topic: TopicName, offset: Offset) -> Option<
         max_wait: Duration::ZERO,
         isolation: Isolation::ReadUncommitted,
     };
-    let fetched = broker.fetch(&context(), request).await.ok()?.pop()?;
+    let fetched = broker.fetch(&context(), request).await.ok()?.partitions.pop()?;
     let has_end = fetched.error.is_none_or(|failure| failure.reason == Reason::OffsetOutOfRange);
     has_end.then_some(fetched.high_watermark)
 }

@@ -125,7 +125,7 @@ pub async fn fetch(
                 isolation: Isolation::ReadCommitted,
             };
             let mut fetched = broker.fetch(&context(), request).await.map_err(|error| error.describe())?;
-            let fetched = fetched.remove(0);
+            let fetched = fetched.partitions.remove(0);
             match fetched.error.clone() {
                 Some(failure) => Err(failure),
                 None => Ok(fetched),

@@ -76,7 +76,8 @@ async fn listen(caller: &Caller, stream: Connected) -> Result<Option<Event>, Una
         if !of.ptr_eq(&Arc::downgrade(&broker)) {
             return Err(Failure::new(Reason::LeaderNotAvailable, "the stream ended with its node's process"));
         }
-        match tokio::time::timeout(LISTEN, receiver.next(ROOM)).await {
+        let context = context();
+        match tokio::time::timeout(LISTEN, broker.receive_next(&context, &receiver, ROOM)).await {
             Ok(event) => event.map(Some).map_err(|error| error.describe()),
             Err(_) => Ok(None),
         }

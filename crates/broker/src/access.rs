@@ -18,8 +18,8 @@ pub enum Denied {
     /// The cluster wants to know who calls.
     #[error("authentication is required, but the request has neither a token nor a client certificate")]
     NoToken,
-    /// The credentials are of no form that this version takes.
-    #[error("authorization header must be Bearer followed by one token")]
+    /// The credentials are not in a supported format. A protocol can replace the message with one that names its format.
+    #[error("credentials do not contain exactly one well-formed token")]
     Malformed,
     /// No token has this id and secret.
     #[error("token is unknown")]

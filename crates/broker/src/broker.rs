@@ -6,6 +6,8 @@ mod dispatch;
 mod events;
 mod needs;
 
+pub use api::{AnyGroup, Fetched, GroupList, GroupType, ListedGroup};
+
 use crate::admin::Admin;
 use crate::admission::Admission;
 use crate::clock::ClusterClock;
@@ -30,7 +32,6 @@ use flotilla_machine::Kind;
 use flotilla_raft::{Observer, Transport};
 use flotilla_types::{Clock, Random, ShardId};
 use parking_lot::Mutex;
-use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use tokio::runtime::Handle;
@@ -59,11 +60,13 @@ pub struct Parts {
     pub requires_auth: bool,
     /// Whether other hosts can reach this node without authentication. The health check reports it.
     pub is_exposed: bool,
+    /// The largest batch that this node accepts for any topic: `limits.message_bytes`.
+    pub max_batch_bytes: usize,
 }
 
-/// One node's broker.
+/// One node's broker. Its methods for protocols and the server are defined in `broker/api`.
 pub struct Broker {
-    core: Arc<Core>,
+    pub(crate) core: Arc<Core>,
     admin: Arc<Admin>,
     pub(crate) reader: Arc<Reader>,
     pub(crate) groups: Arc<GroupCoordinator>,
@@ -73,18 +76,9 @@ pub struct Broker {
     tasks: Mutex<JoinSet<()>>,
 }
 
-/// What all parts share can be asked of the whole.
-impl Deref for Broker {
-    type Target = Core;
-
-    fn deref(&self) -> &Core {
-        &self.core
-    }
-}
-
 impl std::fmt::Debug for Broker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Broker").field("node", &self.info.id).finish_non_exhaustive()
+        f.debug_struct("Broker").field("node", &self.core.info.id).finish_non_exhaustive()
     }
 }
 
@@ -94,39 +88,40 @@ impl Broker {
     pub async fn start(config: Config, parts: Parts) -> Result<Arc<Self>, flotilla_raft::Error> {
         let observer = Arc::clone(&parts.observer);
         let broker = Arc::new(Self::new(config, parts));
-        if let Ok(serving) = broker.serving().cloned() {
-            observer.attach(&serving.host, &broker.clock);
+        let core = &broker.core;
+        if let Ok(serving) = core.serving().cloned() {
+            observer.attach(&serving.host, &core.clock);
             let reconciler = Arc::new(Reconciler {
                 admin: broker.admin.clone(),
                 tail: broker.reader.tail.clone(),
                 groups: broker.groups.local.clone(),
                 stored: Mutex::default(),
             });
-            let voters = broker.info.initial.iter().map(|node| node.id).collect();
+            let voters = core.info.initial.iter().map(|node| node.id).collect();
             serving.host.start_shard(ShardId::CONTROLLER, Kind::Controller, Some(voters)).await?;
-            broker.look_at_disk().await;
-            broker.rebuild_routes();
+            core.look_at_disk().await;
+            core.rebuild_routes();
             reconciler.reconcile_once().await;
-            broker.rebuild_routes();
+            core.rebuild_routes();
             let mut tasks = broker.tasks.lock();
-            let on = &broker.runtime;
-            tasks.spawn_on(broker.core.clone().keep_routes(), on);
+            let on = &core.runtime;
+            tasks.spawn_on(core.clone().keep_routes(), on);
             tasks.spawn_on(reconciler.keep_reconciled(), on);
             tasks.spawn_on(keep_planning(broker.admin.clone()), on);
             tasks.spawn_on(keep_retention(broker.queues.clone()), on);
-            tasks.spawn_on(broker.core.clone().keep_watching_disk(), on);
+            tasks.spawn_on(core.clone().keep_watching_disk(), on);
             tasks.spawn_on(broker.admin.clone().catch_up(), on);
             tasks.spawn_on(broker.admin.clone().run_upgrades(), on);
             tasks.spawn_on(broker.admin.clone().run_clock_comparisons(serving.host.clone()), on);
-            let clock = || broker.cluster_clock.clone();
+            let clock = || core.cluster_clock.clone();
             tasks.spawn_on(once_compared(clock(), broker.groups.clone().keep_groups()), on);
             tasks.spawn_on(once_compared(clock(), broker.groups.clone().keep_coordinators_informed()), on);
             tasks.spawn_on(broker.groups.clone().run_housekeeping(), on);
             tasks.spawn_on(once_compared(clock(), broker.transactions.clone().keep_transactions()), on);
             tasks.spawn_on(broker.queues.clone().keep_queues(), on);
         } else {
-            broker.metrics.quarantined.set(1);
-            broker.publish_initial_routes();
+            core.metrics.quarantined.set(1);
+            core.publish_initial_routes();
         }
         Ok(broker)
     }
@@ -135,14 +130,14 @@ impl Broker {
     /// a while), stops deciding about the cluster, hands leadership over, stops the shards. The store is
     /// the caller's to close.
     pub async fn shutdown(&self) {
-        tracing::info!(node = %self.info.id, "draining");
-        self.draining.send_replace(true);
+        tracing::info!(node = %self.core.info.id, "draining");
+        self.core.draining.send_replace(true);
         self.drain().await;
         self.tasks.lock().abort_all();
-        if let Ok(serving) = self.serving() {
+        if let Ok(serving) = self.core.serving() {
             serving.host.shutdown().await;
         }
-        tracing::info!(node = %self.info.id, "stopped");
+        tracing::info!(node = %self.core.info.id, "stopped");
     }
 
     fn new(config: Config, parts: Parts) -> Self {
@@ -157,6 +152,7 @@ impl Broker {
             work_in_place,
             requires_auth,
             is_exposed,
+            max_batch_bytes,
         } = parts;
         let metrics = observer.metrics.clone();
         let pool = if work_in_place {
@@ -222,16 +218,20 @@ impl Broker {
             local: queue::Local::default(),
         });
         core.trims.dead_letters.get_or_init(|| Arc::<QueueManager>::downgrade(&queues));
-        let writer = Arc::new(Writer { core: core.clone(), transactions: transactions.clone() });
+        let writer =
+            Arc::new(Writer { core: core.clone(), transactions: transactions.clone(), max_batch_bytes });
         Self { core, admin, reader, groups, transactions, queues, writer, tasks: Mutex::default() }
     }
 
     /// Waits until no produce is in flight, within the limit.
     async fn drain(&self) {
-        let begun = self.clock.monotonic();
-        while self.admission.in_flight() > 0 {
-            if self.clock.monotonic().since(begun) > self.config.drain_timeout {
-                tracing::warn!(bytes = self.admission.in_flight(), "requests still in flight after draining");
+        let begun = self.core.clock.monotonic();
+        while self.core.admission.in_flight() > 0 {
+            if self.core.clock.monotonic().since(begun) > self.core.config.drain_timeout {
+                tracing::warn!(
+                    bytes = self.core.admission.in_flight(),
+                    "requests still in flight after draining"
+                );
                 return;
             }
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;

@@ -1,7 +1,7 @@
 //! The caller, its address and its deadline: travel with every call.
 
-use flotilla_types::trace::{Begun, TraceContext, Value};
-use flotilla_types::{Monotonic, Principal, TimestampMs, TokenId};
+use flotilla_types::trace::{Begun, Origin, TraceContext, Tracer, Value};
+use flotilla_types::{Failure, Monotonic, Principal, Reason, TimestampMs, TokenId};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,6 +88,29 @@ pub fn traced_now<T>(call: Option<Arc<Traced>>, work: impl FnOnce() -> T) -> T {
 /// The call that this task works for, if its trace is sampled.
 pub fn current() -> Option<Arc<Traced>> {
     CALL.try_with(Arc::clone).ok()
+}
+
+/// Starts a trace for a completed request that was not sampled, if it failed or was slow. Redirects and backpressure do
+/// not count as failures. `latency` is `None` for a long poll.
+pub fn sample_completed(
+    tracer: &Tracer,
+    latency: Option<Duration>,
+    failure: Option<&Failure>,
+) -> Option<Begun> {
+    let is_failed = failure.is_some_and(|failure| {
+        !matches!(
+            failure.reason,
+            Reason::NotLeader
+                | Reason::NotCoordinator
+                | Reason::LeaderNotAvailable
+                | Reason::CoordinatorLoading
+                | Reason::QuotaExceeded
+                | Reason::Overloaded
+        )
+    });
+    let is_slow = latency.zip(tracer.slow()).is_some_and(|(latency, slow)| latency >= slow);
+    let origin = if is_failed { Origin::Failed } else { Origin::Slow };
+    (is_failed || is_slow).then(|| tracer.begin_as(None, origin)).flatten()
 }
 
 impl Context {

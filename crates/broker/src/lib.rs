@@ -51,21 +51,22 @@ mod reconcile;
 mod retention;
 pub mod routes;
 pub mod tail;
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 pub mod transactions;
 
-pub use crate::core::{Core, NodeInfo, Serving};
+pub use crate::core::{NodeInfo, Serving};
 pub use access::Denied;
 pub use admin::partitions;
-pub use broker::{Broker, Parts};
+pub use broker::{AnyGroup, Broker, Fetched, GroupList, GroupType, ListedGroup, Parts};
 pub use config::Config;
-pub use context::{Context, ShownToken, Traced, current as current_call, traced, traced_now};
+pub use context::{
+    Context, ShownToken, Traced, current as current_call, sample_completed, traced, traced_now,
+};
 pub use fetch::offsets;
 pub use forward::{Forward, ForwardError};
 pub use metrics::Metrics;
 pub use observer::{BrokerObserver, OnFatal};
-pub use quotas::Used;
 
 /// What a command does: for callers that name the nodes of a cluster.
 pub use flotilla_machine::controller::NodeSpec;

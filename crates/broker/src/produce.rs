@@ -15,7 +15,7 @@ pub use crate::admission::Permit;
 pub use error::Error;
 pub use pending::Pending;
 pub use request::{Answer, RecordError, Request};
-pub use trace::{Story, is_remarkable};
+pub use trace::ProduceTrace;
 
 use crate::admission::Overloaded;
 use crate::context::Context;
@@ -27,7 +27,7 @@ use check::Checked;
 use flotilla_machine::Append;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::Carried;
-use flotilla_types::{Compression, Monotonic, Operation, Resource};
+use flotilla_types::{Compression, Monotonic, Operation, Resource, limits};
 use join::Prepared;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -38,6 +38,8 @@ pub(crate) struct Writer {
     pub core: Arc<Core>,
     /// Asked before a transaction's first batch to a partition.
     pub transactions: Arc<TransactionCoordinator>,
+    /// The node's limit, which applies in addition to the topic's.
+    pub max_batch_bytes: usize,
 }
 
 impl Deref for Writer {
@@ -50,6 +52,10 @@ impl Deref for Writer {
 
 impl Writer {
     pub async fn admit(&self, bytes: usize) -> Result<Permit, Error> {
+        let limit = limits::largest_body(self.max_batch_bytes);
+        if bytes > limit {
+            return Err(Error::TooLargeForNode { bytes, limit });
+        }
         let begun = self.clock.monotonic();
         let mut permit = self.admission.admit(bytes).await.map_err(Error::from);
         match &mut permit {
@@ -67,16 +73,17 @@ impl Writer {
     ) -> Pending {
         self.metrics.produce_requests.inc();
         let begun = self.clock.monotonic();
-        let mut story = request.story.take().unwrap_or_else(|| Story::begin(begun, Carried::Absent, None));
-        story.is_about(&request);
-        let pending = match self.propose(context, request, permit, begun, &mut story).await {
+        let mut trace =
+            request.trace.take().unwrap_or_else(|| ProduceTrace::new(begun, Carried::Absent, None));
+        trace.set_request(&request);
+        let pending = match self.propose(context, request, permit, begun, &mut trace).await {
             Ok(pending) => pending,
             Err(error) => {
                 metrics::count(&self.metrics.produce_errors, error.describe().reason);
                 Pending::refused(error)
             }
         };
-        pending.with_story(story)
+        pending.with_trace(trace)
     }
 
     async fn propose(
@@ -85,7 +92,7 @@ impl Writer {
         request: Request,
         permit: Permit,
         begun: Monotonic,
-        story: &mut Story,
+        trace: &mut ProduceTrace,
     ) -> Result<Pending, Error> {
         let write = |resource| (Operation::Write, resource);
         let id = request.transactional_id.as_ref().map(|id| Resource::transactional_id(id.as_str()));
@@ -107,9 +114,9 @@ impl Writer {
         }
         let Checked { header, message_ids, creation, malformed } = checked;
         (0..malformed).for_each(|_| self.tracer.malformed());
-        story.creation = creation;
-        let journey = self.set_out(story, shard.id(), term, topic.resolved.trace_sample_ratio);
-        let exemplar = story.context().map(|context| self.exemplar(context.trace));
+        trace.creation = creation;
+        let journey = self.start_journey(trace, shard.id(), term, topic.resolved.trace_sample_ratio);
+        let exemplar = trace.context().map(|context| self.exemplar(context.trace));
         self.metrics.produce_stage("admit", permit.waited, exemplar);
         self.metrics.produce_stage("check", checked_at.since(begun), exemplar);
         let append = Append {

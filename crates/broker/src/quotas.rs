@@ -1,7 +1,7 @@
-//! How much principals have used of their quotas, on this node.
+//! The quota usage of principals on this node. `broker/api` decides what is charged.
 //!
-//! Nobody is refused for a quota: who is a second ahead of it waits. What a principal has used is kept as the moment at
-//! which its quota will have paid for it.
+//! Quotas throttle and never reject. A principal may burst for one second. Its usage is stored as the time at which the
+//! quota's rate will have covered it.
 
 use flotilla_types::{Monotonic, Quota};
 use parking_lot::Mutex;

@@ -1,18 +1,23 @@
-//! A whole node in one process for this crate's tests: a store in memory, real consensus, no other node.
+//! In-process nodes for tests, with real consensus and an in-memory store, and builders for requests.
+//!
+//! Other crates enable this module with the feature `testing` in their dev-dependencies.
+
+#![allow(missing_docs, clippy::unwrap_used, reason = "only tests use this module")]
 
 mod cluster;
+mod start;
 
-pub(crate) use cluster::{Cluster, Script};
+pub use crate::quotas::Used;
+pub use cluster::{Cluster, Script};
+pub use start::Setup;
 
 use crate::admin::{CreateTopic, Rule};
-use crate::broker::{Broker, Parts};
-use crate::core::{NodeInfo, Serving};
+use crate::broker::Broker;
 use crate::fetch::{FetchPartition, FetchedPartition, Isolation};
 use crate::produce::{self, Answer, Pending};
-use crate::{BrokerObserver, Config, Context, Forward, ForwardError, Metrics, Used, fetch};
+use crate::{BrokerObserver, Config, Context, Forward, ForwardError, Metrics, fetch};
 use bytes::Bytes;
-use flotilla_machine::controller::NodeSpec;
-use flotilla_raft::{Frame, Host, PeerState, Transport, Unreachable};
+use flotilla_raft::{Frame, PeerState, Transport, Unreachable};
 use flotilla_store::{Identity, MemoryStore, Store};
 use flotilla_types::random::Seeded;
 use flotilla_types::topic::TopicConfig;
@@ -30,7 +35,7 @@ use tokio::time::Instant;
 
 /// Tokio's clock, which tests pause, and whose wall side they move ahead.
 #[derive(Debug)]
-pub(crate) struct TestClock {
+pub struct TestClock {
     start: Instant,
     ahead_ms: AtomicI64,
 }
@@ -48,6 +53,12 @@ impl TestClock {
 
     pub fn set_back(&self, by: Duration) {
         self.ahead_ms.fetch_sub(by.as_millis() as i64, Ordering::Relaxed);
+    }
+}
+
+impl Default for TestClock {
+    fn default() -> Self {
+        Self::new()
     }
 }
 
@@ -96,14 +107,14 @@ impl Forward for Alone {
     }
 }
 
-pub(crate) struct Node {
+pub struct Node {
     pub broker: Arc<Broker>,
     pub store: MemoryStore,
     pub clock: Arc<TestClock>,
 }
 
 /// Housekeeping by hand: tests call the rounds they want.
-pub(crate) fn config() -> Config {
+pub fn config() -> Config {
     let never = Duration::from_secs(3600);
     Config { retention_interval: never, admission_wait: Duration::from_millis(20), ..Config::default() }
 }
@@ -116,7 +127,7 @@ impl Node {
 
     /// The empty store of a cluster of one.
     pub fn new_store() -> MemoryStore {
-        MemoryStore::new(Identity::new(ClusterId(uuid::Uuid::from_u128(7)), NodeId(1)))
+        MemoryStore::new(Identity::new(ClusterId::from_number(7), NodeId(1)))
     }
 
     /// The same node again, from what its store has.
@@ -132,38 +143,18 @@ impl Node {
         let tracer = sink.map(|sink| Tracer::new(sink, clock.clone(), Arc::new(Seeded::new(8))));
         let observer =
             BrokerObserver::new(&config, Metrics::default(), fatal).traced(tracer.unwrap_or_default());
-        let shared: Arc<dyn Store> = Arc::new(store.clone());
-        let host = Host::start(
-            flotilla_raft::Config::default(),
-            NodeId(1),
-            shared.clone(),
-            Arc::new(Alone),
-            observer.clone(),
-            clock.clone(),
-            random.clone(),
-        )
-        .await
-        .unwrap();
-        let own = NodeSpec {
-            id: NodeId(1),
-            peer: "127.0.0.1:7501".to_owned(),
-            client: "127.0.0.1:7401".to_owned(),
-            rack: None,
-        };
-        let cluster = store.identity().cluster;
-        let parts = Parts {
-            info: NodeInfo { id: NodeId(1), cluster, initial: vec![own.clone()], own },
-            serving: Ok(Serving { host, store: shared }),
+        let setup = Setup {
+            config,
+            raft: flotilla_raft::Config::default(),
+            nodes: vec![NodeId(1)],
+            store: Arc::new(store.clone()),
             observer,
             transport: Arc::new(Alone),
             forward: Arc::new(Alone),
             clock: clock.clone(),
             random,
-            work_in_place: true,
-            requires_auth: false,
-            is_exposed: false,
         };
-        let broker = Broker::start(config, parts).await.unwrap();
+        let (_, broker) = setup.start().await.unwrap();
         let mut routes = broker.watch_routes();
         let up = routes.wait_for(|routes| routes.cluster.is_some() && routes.controller.is_some());
         tokio::time::timeout(Duration::from_secs(120), up).await.expect("the cluster is set up").unwrap();
@@ -173,7 +164,7 @@ impl Node {
     /// Moves the wall clock ahead as if that much time had passed, so that retention follows at once.
     pub fn skip(&self, time: Duration) {
         self.clock.advance(time);
-        self.broker.cluster_clock.accept_jump();
+        self.broker.core.cluster_clock.accept_jump();
     }
 
     pub async fn topic(&self, name: &str, partition_count: u32, config: TopicConfig) -> TopicName {
@@ -192,22 +183,20 @@ impl Node {
 
     pub async fn fetch(&self, topic: &TopicName, offset: u64, wait: Duration) -> FetchedPartition {
         let request = fetch::Request { max_wait: wait, ..fetch_request(&[(topic, 0, offset)]) };
-        self.broker.fetch(&context(), request).await.unwrap().remove(0)
+        self.broker.fetch(&context(), request).await.unwrap().partitions.remove(0)
     }
 
     /// A caller that may read everything, and is so far ahead of its quota for it.
     pub async fn reader_ahead_by(&self, ahead: Duration) -> Context {
-        let administrator = Context { principal: Principal::Administrator, ..context() };
         let (name, quota) = ("billing".to_owned(), Quota { fetch_bytes: 1, ..Quota::default() });
         for resource in ["topic:*", "group:*"] {
             let (resource, operations) = (resource.parse().unwrap(), "read".parse().unwrap());
             let rule = Rule { principal: name.clone(), resource, operations };
-            self.broker.grant(&administrator, rule).await.unwrap();
+            self.broker.grant(&administrator(), rule).await.unwrap();
         }
-        self.broker.set_quota(&administrator, name, quota).await.unwrap();
-        let principal = Principal::Named("billing".into());
-        self.broker.charge(&principal, Used::Fetched, ahead.as_secs());
-        Context { principal, ..context() }
+        self.broker.set_quota(&administrator(), name, quota).await.unwrap();
+        charge(&self.broker, "billing", Used::Fetched, ahead.as_secs());
+        Context { principal: Principal::Named("billing".into()), ..context() }
     }
 
     /// Everything there is in memory goes, so that reads come from the store.
@@ -218,11 +207,20 @@ impl Node {
     }
 }
 
-pub(crate) fn context() -> Context {
+pub fn context() -> Context {
     Context::internal()
 }
 
-pub(crate) fn create(name: &str) -> CreateTopic {
+pub fn administrator() -> Context {
+    Context { principal: Principal::Administrator, ..context() }
+}
+
+/// Adds to a principal's quota usage without a request.
+pub fn charge(broker: &Broker, principal: &str, used: Used, amount: u64) {
+    broker.core.charge(&Principal::Named(principal.into()), used, amount);
+}
+
+pub fn create(name: &str) -> CreateTopic {
     CreateTopic {
         name: TopicName::new(name).unwrap(),
         partition_count: 1,
@@ -233,7 +231,7 @@ pub(crate) fn create(name: &str) -> CreateTopic {
     }
 }
 
-pub(crate) fn fetch_request(of: &[(&TopicName, u32, u64)]) -> fetch::Request {
+pub fn fetch_request(of: &[(&TopicName, u32, u64)]) -> fetch::Request {
     let partition = |(topic, partition, offset): &(&TopicName, u32, u64)| FetchPartition {
         topic: (*topic).clone(),
         partition: PartitionId(*partition),
@@ -252,13 +250,13 @@ pub(crate) fn fetch_request(of: &[(&TopicName, u32, u64)]) -> fetch::Request {
 }
 
 /// A batch of these values.
-pub(crate) fn batch(topic: &TopicName, values: &[&str], stamp: Option<ProducerStamp>) -> produce::Request {
+pub fn batch(topic: &TopicName, values: &[&str], stamp: Option<ProducerStamp>) -> produce::Request {
     let records: Vec<_> = values.iter().map(|value| record(value.as_bytes(), None)).collect();
     batch_of(topic, &body(&records), values.len() as u32, Compression::None, stamp)
 }
 
 /// A batch with this body.
-pub(crate) fn batch_of(
+pub fn batch_of(
     topic: &TopicName,
     body: &[u8],
     record_count: u32,
@@ -272,7 +270,7 @@ pub(crate) fn batch_of(
 }
 
 /// A record with a value and perhaps a message id.
-pub(crate) fn record(value: &[u8], message_id: Option<&str>) -> Vec<u8> {
+pub fn record(value: &[u8], message_id: Option<&str>) -> Vec<u8> {
     let mut record = vec![0x10, 5];
     field(&mut record, 0x22, value);
     if let Some(id) = message_id {
@@ -282,7 +280,7 @@ pub(crate) fn record(value: &[u8], message_id: Option<&str>) -> Vec<u8> {
 }
 
 /// A serialised `Records`.
-pub(crate) fn body(records: &[Vec<u8>]) -> Vec<u8> {
+pub fn body(records: &[Vec<u8>]) -> Vec<u8> {
     let mut body = Vec::new();
     records.iter().for_each(|record| field(&mut body, 0x0a, record));
     body

@@ -87,8 +87,8 @@ impl Authenticator {
     }
 
     /// Checks credentials again after a delay, in which they may have expired or been revoked. Records nothing.
-    pub fn revalidate(&self, credentials: Credentials<'_>) -> Result<Caller, Denied> {
-        self.identify(credentials).map_err(|refused| refused.denied)
+    pub fn revalidate(&self, credentials: Credentials<'_>) -> Result<(), Denied> {
+        self.identify(credentials).map(drop).map_err(|refused| refused.denied)
     }
 
     fn identify(&self, credentials: Credentials<'_>) -> Result<Caller, Refused> {

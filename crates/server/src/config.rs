@@ -14,7 +14,7 @@ pub use check::InvalidConfig;
 pub use sources::{LoadError, Overrides, ignored_variables, keys, load};
 
 use flotilla_types::bytesize::ByteSize;
-use flotilla_types::{ClusterId, Failure, NodeId, Reason};
+use flotilla_types::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -411,15 +411,6 @@ impl Limits {
     /// Largest message that is decoded. A batch that any topic might take is, so that its answer can say why it is refused.
     pub fn decode_bytes(&self) -> usize {
         self.message_bytes.get().max(flotilla_types::limits::BATCH_MAX_BYTES) + MESSAGE_SLACK_BYTES
-    }
-
-    /// The reason why a batch is not taken, if it is too large here.
-    pub fn refuse_batch(&self, bytes: usize) -> Option<Failure> {
-        let limit = flotilla_types::limits::largest_body(self.message_bytes.get());
-        let message =
-            || format!("batch has {bytes} bytes, limit {limit} on this node (limits.message_bytes)");
-        (bytes > limit)
-            .then(|| Failure::new(Reason::BatchTooLarge, message()).with("bytes", bytes).with("limit", limit))
     }
 }
 

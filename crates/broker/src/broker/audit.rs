@@ -1,4 +1,4 @@
-//! The audit log: one line for each administrative call of somebody who is known, refused ones too.
+//! The audit log: one line for each administrative request of an authenticated principal, including denied ones.
 
 use super::needs::Need;
 use crate::context::Context;
@@ -11,8 +11,8 @@ const TARGET: &str = "flotilla_broker::audit";
 /// Resources that a line names.
 const NAMED_MAX: usize = 20;
 
-/// An administrative call that was made, and what it is about.
-pub(super) struct Asked {
+/// A line of the audit log, before the request's outcome is known.
+pub(super) struct Entry {
     call: &'static str,
     /// `topic:orders`, several with commas between.
     resource: String,
@@ -20,8 +20,8 @@ pub(super) struct Asked {
     about: Option<String>,
 }
 
-impl Asked {
-    /// `None` for callers who have not said who they are: there is no name to log.
+impl Entry {
+    /// Returns `None` for an anonymous caller, whose requests are not logged.
     pub fn new<'a>(
         context: &Context,
         call: &'static str,
@@ -42,7 +42,7 @@ impl Asked {
     }
 
     /// Writes the line. It has the call's trace id, if the call is traced.
-    pub fn tell(&self, context: &Context, error: Option<&impl Describe>) {
+    pub fn log(&self, context: &Context, error: Option<&impl Describe>) {
         let result = error.map_or("ok", |error| error.describe().reason.name());
         let Self { call, resource, about } = self;
         let (principal, client, about) = (&context.principal, &context.client, about.as_deref());

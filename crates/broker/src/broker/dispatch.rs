@@ -25,7 +25,7 @@ impl Broker {
     pub async fn answer_forward(self: Arc<Self>, from: NodeId, request: Bytes, carried: Carried) -> Bytes {
         // On the broker's own threads: the calling thread may be needed for consensus. Ends with its caller.
         let mut task = JoinSet::new();
-        let runtime = self.runtime.clone();
+        let runtime = self.core.runtime.clone();
         task.spawn_on(async move { self.handle_forward(from, &request, carried).await }, &runtime);
         let result = task.join_next().await.and_then(Result::ok).unwrap_or_else(|| {
             let why = "the node stopped while handling the request".to_owned();
@@ -45,8 +45,8 @@ impl Broker {
                 ));
             }
         };
-        let begun = carried.context().and_then(|context| self.tracer.begin(Some(context), 0.0));
-        let span = begun.map(|begun| (Traced::new(begun), self.clock.monotonic()));
+        let begun = carried.context().and_then(|context| self.core.tracer.begin(Some(context), 0.0));
+        let span = begun.map(|begun| (Traced::new(begun), self.core.clock.monotonic()));
         let traced_call = span.as_ref().map(|(call, _)| Arc::clone(call));
         let result = traced(traced_call, response).await;
         if let Some((call, begun)) = span {
@@ -76,13 +76,14 @@ impl Broker {
         begun: Monotonic,
         failure: Option<&Failure>,
     ) {
-        let times = (begun, self.clock.monotonic());
+        let times = (begun, self.core.clock.monotonic());
         let mut span = self
+            .core
             .span(name, SpanKind::Server, call.begun.place, times)
             .with("messaging.flotilla.origin", call.begun.origin.name())
             .with("messaging.flotilla.peer", from.get());
         span.attributes.extend(call.take_notes());
-        self.tracer.record(match failure {
+        self.core.tracer.record(match failure {
             Some(failure) => span.failed(failure.reason.name(), failure.message.clone()),
             None => span,
         });

@@ -1,8 +1,6 @@
 //! The events of all nodes, as one stream.
 
 use super::Broker;
-use crate::access::Denied;
-use crate::context::Context;
 use crate::core::Core;
 use crate::events::{Event, News, Subscriber, kind};
 use crate::forward::{Handler, Wire, declare_request};
@@ -35,22 +33,21 @@ pub(crate) struct PolledEvents {
 }
 
 impl Broker {
-    /// The events of the whole cluster, from the latest `recent` of this node on. Other nodes' come as they happen
-    /// there, a round trip later; those of a node that cannot be reached are missing.
-    pub fn watch_events(&self, context: &Context, recent: usize) -> Result<mpsc::Receiver<Event>, Denied> {
-        self.permit_cluster(context)?;
+    /// Merges the events of all nodes, starting with the last `recent` events of this node. Other nodes' events arrive
+    /// one round trip later, and are missing while a node is unreachable.
+    pub(super) fn subscribe_events(&self, recent: usize) -> mpsc::Receiver<Event> {
         let (sender, receiver) = mpsc::channel(WAITING);
-        let own = self.notices.events.subscribe(recent);
-        self.runtime.spawn(tell_own_events(Arc::clone(&self.core), own, sender.clone()));
-        for node in self.routes().nodes.keys().filter(|node| **node != self.info.id) {
-            self.runtime.spawn(tell_events_of(Arc::clone(&self.core), *node, sender.clone()));
+        let own = self.core.notices.events.subscribe(recent);
+        self.core.runtime.spawn(send_own_events(Arc::clone(&self.core), own, sender.clone()));
+        for node in self.core.routes().nodes.keys().filter(|node| **node != self.core.info.id) {
+            self.core.runtime.spawn(poll_events_of(Arc::clone(&self.core), *node, sender.clone()));
         }
-        Ok(receiver)
+        receiver
     }
 
     /// This node's events, for another one.
     async fn events_here(&self, PollEvents { after, wait_ms }: PollEvents) -> PolledEvents {
-        let events = &self.notices.events;
+        let events = &self.core.notices.events;
         let Some(after) = after else {
             return PolledEvents { events: Vec::new(), last: events.last() };
         };
@@ -66,7 +63,7 @@ impl Broker {
 }
 
 /// Ends with its listener.
-async fn tell_own_events(core: Arc<Core>, mut from: Subscriber, to: mpsc::Sender<Event>) {
+async fn send_own_events(core: Arc<Core>, mut from: Subscriber, to: mpsc::Sender<Event>) {
     loop {
         let news = tokio::select! {
             news = from.next() => news,
@@ -97,7 +94,7 @@ fn dropped(core: &Core, count: u64) -> Event {
     }
 }
 
-async fn tell_events_of(core: Arc<Core>, node: NodeId, to: mpsc::Sender<Event>) {
+async fn poll_events_of(core: Arc<Core>, node: NodeId, to: mpsc::Sender<Event>) {
     let mut after = None;
     loop {
         let poll = PollEvents { after, wait_ms: HOLD.as_millis() as u64 };

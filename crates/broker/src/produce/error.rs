@@ -34,6 +34,14 @@ pub enum Error {
         /// `max_batch_bytes` of the topic.
         limit: usize,
     },
+    /// More bytes than this node allows.
+    #[error("batch has {bytes} bytes, limit {limit} on this node (limits.message_bytes)")]
+    TooLargeForNode {
+        /// The size of the body as sent.
+        bytes: usize,
+        /// The largest body that the node accepts.
+        limit: usize,
+    },
     /// The header says what cannot be.
     #[error("batch header: {0}")]
     Header(&'static str),
@@ -134,7 +142,7 @@ impl Describe for Error {
             Self::Route(error) => error.describe(),
             Self::LeaderMoved(hint) => Failure::new(Reason::NotLeader, message).leader(hint.clone()),
             Self::Unavailable(_) => Failure::new(Reason::LeaderNotAvailable, message).retry_after(retry),
-            Self::TooLarge { bytes, limit } => {
+            Self::TooLarge { bytes, limit } | Self::TooLargeForNode { bytes, limit } => {
                 Failure::new(Reason::BatchTooLarge, message).with("bytes", bytes).with("limit", limit)
             }
             Self::Header(_) => Failure::new(Reason::InvalidArgument, message),

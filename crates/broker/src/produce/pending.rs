@@ -1,6 +1,6 @@
 //! An answer on its way. Dropping it stops the waiting, not the batch.
 
-use super::{Answer, Error, Story, Writer};
+use super::{Answer, Error, ProduceTrace, Writer};
 use crate::admission::{PartitionPermit, Permit};
 use flotilla_machine::Outcome;
 use flotilla_raft::{Proposal, ProposeError};
@@ -18,7 +18,8 @@ use tokio::time::Sleep;
 #[derive(Debug)]
 pub struct Pending {
     state: State,
-    story: Option<Box<Story>>,
+    trace: Option<Box<ProduceTrace>>,
+    throttle_time: Duration,
 }
 
 #[derive(Debug)]
@@ -48,25 +49,38 @@ impl std::fmt::Debug for InFlight {
 }
 
 impl Pending {
+    fn new(state: State) -> Self {
+        Self { state, trace: None, throttle_time: Duration::ZERO }
+    }
+
     pub(super) fn refused(error: Error) -> Self {
-        Self { state: State::Refused(Some(error)), story: None }
+        Self::new(State::Refused(Some(error)))
     }
 
     pub(super) fn queued(proposed: oneshot::Receiver<Result<Box<InFlight>, Error>>) -> Self {
-        Self { state: State::Queued(proposed), story: None }
+        Self::new(State::Queued(proposed))
     }
 
     pub(super) fn waiting(in_flight: InFlight) -> Self {
-        Self { state: State::Waiting(Box::new(in_flight)), story: None }
+        Self::new(State::Waiting(Box::new(in_flight)))
     }
 
-    pub(super) fn with_story(self, story: Box<Story>) -> Self {
-        Self { story: Some(story), ..self }
+    pub(super) fn with_trace(self, trace: Box<ProduceTrace>) -> Self {
+        Self { trace: Some(trace), ..self }
     }
 
-    /// The batch's stages, for its trace. `None` the second time.
-    pub fn take_story(&mut self) -> Option<Box<Story>> {
-        self.story.take()
+    pub(crate) fn with_throttle_time(self, throttle_time: Duration) -> Self {
+        Self { throttle_time, ..self }
+    }
+
+    /// How long the caller's quota will delay its next batch.
+    pub fn throttle_time(&self) -> Duration {
+        self.throttle_time
+    }
+
+    /// Takes the batch's trace. Later calls return `None`.
+    pub fn take_trace(&mut self) -> Option<Box<ProduceTrace>> {
+        self.trace.take()
     }
 }
 

@@ -1,6 +1,6 @@
 //! What a producer asks and what it hears.
 
-use super::Story;
+use super::ProduceTrace;
 use bytes::Bytes;
 use flotilla_types::{
     Batch, BatchHeader, Failure, Offset, PartitionId, TimestampMs, TopicId, TopicName, TransactionalId,
@@ -28,8 +28,8 @@ pub struct Request {
     pub transactional_id: Option<TransactionalId>,
     /// How long to wait for the outcome; zero = the node's default.
     pub timeout: Duration,
-    /// Its way so far, from [`Broker::arrived`](crate::Broker::arrived); absent = it begins with the call.
-    pub story: Option<Box<Story>>,
+    /// From [`Broker::start_produce_trace`](crate::Broker::start_produce_trace). If `None`, the trace starts with the call.
+    pub trace: Option<Box<ProduceTrace>>,
 }
 
 impl Request {
@@ -45,7 +45,7 @@ impl Request {
             expected_offset: None,
             transactional_id: None,
             timeout: Duration::ZERO,
-            story: None,
+            trace: None,
         }
     }
 }

@@ -33,8 +33,8 @@ async fn batches_get_dense_offsets_in_the_order_they_were_given() {
         assert_eq!(answer.base_offset, Offset(next));
         next += records;
     }
-    assert_eq!(node.broker.admission.in_flight(), 0, "every byte is given back");
-    assert_eq!(node.broker.metrics.produce_in_flight_batches.get(), 0);
+    assert_eq!(node.broker.core.admission.in_flight(), 0, "every byte is given back");
+    assert_eq!(node.broker.core.metrics.produce_in_flight_batches.get(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,7 +115,9 @@ async fn too_much_in_flight_is_overload_with_a_pause() {
     let shard = node.broker.routes().topics[&topic].partitions[0].shard;
     let mut permits = Vec::new();
     for _ in 0..4 {
-        permits.push(node.broker.admission.enter(shard, 1, node.broker.clock.monotonic()).await.unwrap());
+        permits.push(
+            node.broker.core.admission.enter(shard, 1, node.broker.core.clock.monotonic()).await.unwrap(),
+        );
     }
     let failure = node.produce(batch(&topic, &["x"], None)).await.unwrap_err().describe();
     assert_eq!(failure.reason, Reason::Overloaded);
@@ -131,14 +133,14 @@ async fn a_full_disk_refuses_records_and_topics_but_not_reads() {
     let node = Node::start(config).await;
     let topic = node.topic("orders", 1, TopicConfig::default()).await;
     node.produce(batch(&topic, &["x"], None)).await.unwrap();
-    node.broker.disk.observe(DiskUsage { total: 100 << 30, free: 9 << 30, used: 0 });
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 9 << 30, used: 0 });
     let failure = node.produce(batch(&topic, &["y"], None)).await.unwrap_err().describe();
     assert_eq!(failure.reason, Reason::DiskFull);
     assert!(failure.retry_after.is_some() && !failure.outcome_unknown);
     let created = node.broker.create_topic(&context(), crate::testing::create("more")).await;
     assert_eq!(created.unwrap_err().describe().reason, Reason::DiskFull);
     assert_eq!(node.fetch(&topic, 0, Duration::ZERO).await.batches.len(), 1);
-    node.broker.disk.observe(DiskUsage { total: 100 << 30, free: 50 << 30, used: 0 });
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 50 << 30, used: 0 });
     assert!(node.produce(batch(&topic, &["y"], None)).await.is_ok());
 }
 
@@ -168,10 +170,10 @@ async fn at_the_deadline_the_outcome_is_unknown_and_the_permit_stays_until_it_is
     let error = node.produce(request).await.unwrap_err();
     assert!(error.is_outcome_unknown() && error.describe().outcome_unknown, "{error}");
     assert_eq!(error.describe().reason, Reason::RequestTimedOut);
-    assert_eq!(node.broker.admission.in_flight(), bytes, "it is still in memory");
+    assert_eq!(node.broker.core.admission.in_flight(), bytes, "it is still in memory");
     stuck.store(false, std::sync::atomic::Ordering::Release);
     let given_back = async {
-        while node.broker.admission.in_flight() > 0 {
+        while node.broker.core.admission.in_flight() > 0 {
             tokio::time::sleep(free).await;
         }
     };
@@ -199,7 +201,7 @@ async fn an_abandoned_batch_is_appended_and_gives_its_memory_back() {
     drop(node.begin(batch(&topic, &["x"], None)).await);
     assert_eq!(node.fetch(&topic, 0, Duration::from_secs(5)).await.batches.len(), 1);
     let given_back = async {
-        while node.broker.admission.in_flight() > 0 {
+        while node.broker.core.admission.in_flight() > 0 {
             tokio::task::yield_now().await;
         }
     };

@@ -1,19 +1,19 @@
-//! One batch's way through this node, told afterwards: as spans, if its trace is sampled, or if it turned out
-//! slow or failed.
+//! The trace of one batch on this node. Spans are recorded after the response, if the batch was sampled, slow or failed.
 
 use super::{Answer, Request, Writer};
+use crate::context::sample_completed;
 use flotilla_types::trace::{
-    Begun, Carried, Journey, Origin, Span, SpanIds, SpanKind, Stage, TraceContext, TraceId, TraceState,
+    Begun, Carried, Journey, Span, SpanIds, SpanKind, Stage, TraceContext, TraceId, TraceState,
 };
-use flotilla_types::{Failure, Monotonic, PartitionId, Reason, ShardId, Term, TopicName};
+use flotilla_types::{Failure, Monotonic, PartitionId, ShardId, Term, TopicName};
 use std::sync::Arc;
 
 const NAME: &str = "flotilla.v1.Log/Produce";
 
-/// What is known of a batch's way. Noting it costs a few readings of the clock; spans are made in
-/// [`Broker::tell_produce`](crate::Broker::tell_produce) alone.
+/// The timestamps and attributes of one batch. Collecting them costs a few clock reads; only
+/// [`Broker::record_produce_span`](crate::Broker::record_produce_span) creates spans.
 #[derive(Clone, Debug)]
-pub struct Story {
+pub struct ProduceTrace {
     received: Monotonic,
     carried: Carried,
     state: Option<TraceState>,
@@ -22,17 +22,17 @@ pub struct Story {
     records: u32,
     bytes: usize,
     producer: Option<(u64, u64)>,
-    /// Where its leader proposed it.
+    /// The shard and term in which the batch was proposed.
     shard: Option<(ShardId, Term)>,
-    /// Sampled contexts of its records, the first few.
+    /// The first few sampled trace contexts of its records.
     pub(super) creation: Vec<TraceContext>,
     begun: Option<Begun>,
     journey: Option<Arc<Journey>>,
 }
 
-impl Story {
-    /// A batch that arrived just now with what stood in place of a context.
-    pub fn begin(received: Monotonic, carried: Carried, state: Option<TraceState>) -> Box<Self> {
+impl ProduceTrace {
+    /// Starts the trace of a batch with the context that its request carried.
+    pub(super) fn new(received: Monotonic, carried: Carried, state: Option<TraceState>) -> Box<Self> {
         Box::new(Self {
             received,
             carried,
@@ -49,17 +49,17 @@ impl Story {
         })
     }
 
-    /// When it passed which stage, once it was proposed.
+    /// The time of each stage. `None` until the batch is proposed.
     pub fn journey(&self) -> Option<&Journey> {
         self.journey.as_deref()
     }
 
-    /// Its trace, if that is sampled.
+    /// The trace context, if the batch is sampled.
     pub fn context(&self) -> Option<TraceContext> {
         self.begun.map(|begun| begun.place.context)
     }
 
-    pub(super) fn is_about(&mut self, request: &Request) {
+    pub(super) fn set_request(&mut self, request: &Request) {
         self.topic = Some(request.topic.clone());
         self.partition = request.partition;
         self.records = request.header.record_count;
@@ -69,60 +69,72 @@ impl Story {
 }
 
 impl Writer {
-    pub fn arrived(&self, carried: Carried, state: Option<TraceState>) -> Box<Story> {
+    pub fn start_trace(&self, carried: Carried, state: Option<TraceState>) -> Box<ProduceTrace> {
         if carried == Carried::Malformed {
             self.tracer.malformed();
         }
-        Story::begin(self.clock.monotonic(), carried, state)
+        ProduceTrace::new(self.clock.monotonic(), carried, state)
     }
 
-    /// Decides whether spans are made of a batch that is about to be proposed, and gives what the shard stamps.
-    pub(super) fn set_out(&self, story: &mut Story, shard: ShardId, term: Term, ratio: f64) -> Arc<Journey> {
-        story.shard = Some((shard, term));
-        let parent = story.carried.context().or_else(|| story.creation.first().copied());
-        story.begun = self.tracer.begin(parent, ratio);
-        let append = story.begun.and_then(|begun| self.tracer.child(begun.place.context));
+    /// Makes the sampling decision before the proposal, and returns the journey in which the shard records its stages.
+    pub(super) fn start_journey(
+        &self,
+        trace: &mut ProduceTrace,
+        shard: ShardId,
+        term: Term,
+        ratio: f64,
+    ) -> Arc<Journey> {
+        trace.shard = Some((shard, term));
+        let parent = trace.carried.context().or_else(|| trace.creation.first().copied());
+        trace.begun = self.tracer.begin(parent, ratio);
+        let append = trace.begun.and_then(|begun| self.tracer.child(begun.place.context));
         let journey = Arc::new(append.map_or_else(Journey::unsampled, Journey::sampled));
-        story.journey = Some(journey.clone());
+        trace.journey = Some(journey.clone());
         journey
     }
 
-    pub fn tell_produce(&self, story: &Story, outcome: Result<&Answer, &Failure>) -> Option<TraceId> {
+    pub fn record_produce_span(
+        &self,
+        trace: &ProduceTrace,
+        outcome: Result<&Answer, &Failure>,
+    ) -> Option<TraceId> {
         let now = self.clock.monotonic();
-        let begun = story.begun.or_else(|| self.begin_afterwards(story, now, outcome.err()));
+        let begun = trace
+            .begun
+            .or_else(|| sample_completed(&self.tracer, Some(now.since(trace.received)), outcome.err()));
         if outcome.is_ok() {
             let exemplar = begun.map(|begun| self.exemplar(begun.place.context.trace));
-            self.metrics.produce_stage("total", now.since(story.received), exemplar);
-            if let Some(applied) = story.journey().and_then(|journey| journey.passed(Stage::Applied)) {
+            self.metrics.produce_stage("total", now.since(trace.received), exemplar);
+            if let Some(applied) = trace.journey().and_then(|journey| journey.passed(Stage::Applied)) {
                 self.metrics.produce_stage("answer", now.since(applied), exemplar);
             }
         }
         let begun = begun?;
-        self.record_stages(story, begun, now);
+        self.record_stages(trace, begun, now);
         let base = outcome.ok().map(|answer| answer.base_offset.get());
-        let mut span = Span::new(NAME, SpanKind::Server, begun.place, self.tracer.times(story.received, now))
+        let mut span = Span::new(NAME, SpanKind::Server, begun.place, self.tracer.times(trace.received, now))
             .with("messaging.system", "flotilla")
             .with("rpc.system", "grpc")
             .with("rpc.service", "flotilla.v1.Log")
             .with("rpc.method", "Produce")
             .with("messaging.flotilla.node", self.info.id.get())
             .with("messaging.flotilla.origin", begun.origin.name())
-            .with_some("messaging.destination.name", story.topic.as_ref().map(ToString::to_string))
-            .with("messaging.destination.partition.id", story.partition.to_string())
-            .with("messaging.batch.message_count", story.records)
-            .with("messaging.flotilla.bytes", story.bytes)
+            .with_some("messaging.destination.name", trace.topic.as_ref().map(ToString::to_string))
+            .with("messaging.destination.partition.id", trace.partition.to_string())
+            .with("messaging.batch.message_count", trace.records)
+            .with("messaging.flotilla.bytes", trace.bytes)
             .with_some("messaging.flotilla.offset", base)
-            .with_some("messaging.flotilla.leader_epoch", story.shard.map(|(_, term)| term.get()))
-            .with_some("messaging.flotilla.producer_id", story.producer.map(|(id, _)| id))
-            .with_some("messaging.flotilla.sequence", story.producer.map(|(_, sequence)| sequence))
-            .linked(story.creation.iter().copied().filter(|other| Some(other.span) != begun.place.parent));
-        if story.begun.is_none() {
-            span = span.linked(story.carried.context());
+            .with_some("messaging.flotilla.leader_epoch", trace.shard.map(|(_, term)| term.get()))
+            .with_some("messaging.flotilla.producer_id", trace.producer.map(|(id, _)| id))
+            .with_some("messaging.flotilla.sequence", trace.producer.map(|(_, sequence)| sequence))
+            .linked(trace.creation.iter().copied().filter(|other| Some(other.span) != begun.place.parent));
+        if trace.begun.is_none() {
+            span = span.linked(trace.carried.context());
         }
         if outcome.is_ok_and(|answer| answer.duplicate) {
             span = span.with("messaging.flotilla.duplicate", true);
         }
-        span.state.clone_from(&story.state);
+        span.state.clone_from(&trace.state);
         self.tracer.record(match outcome {
             Ok(_) => span.with("rpc.grpc.status_code", 0u32),
             Err(failure) => span.failed(failure.reason.name(), failure.message.clone()),
@@ -130,36 +142,27 @@ impl Writer {
         Some(begun.place.context.trace)
     }
 
-    /// A batch that was not sampled, and was slow or failed.
-    fn begin_afterwards(&self, story: &Story, now: Monotonic, failure: Option<&Failure>) -> Option<Begun> {
-        let is_failed = failure.is_some_and(is_remarkable);
-        let is_slow = self.tracer.slow().is_some_and(|slow| now.since(story.received) >= slow);
-        let origin = if is_failed { Origin::Failed } else { Origin::Slow };
-        let begun = (is_failed || is_slow).then(|| self.tracer.begin_as(None, origin)).flatten()?;
-        Some(begun)
-    }
-
-    /// The stages between arrival and answer.
-    fn record_stages(&self, story: &Story, begun: Begun, now: Monotonic) {
-        let Some(journey) = story.journey() else { return };
+    /// Records a span for each stage between the request and the response.
+    fn record_stages(&self, trace: &ProduceTrace, begun: Begun, now: Monotonic) {
+        let Some(journey) = trace.journey() else { return };
         let Some(proposed) = journey.passed(Stage::Proposed) else { return };
         let above = begun.place.context;
         let child = |name: &'static str, from, to| {
             let place = self.tracer.child(above)?;
-            Some(self.stage(story, name, place, (from, to)))
+            Some(self.stage(trace, name, place, (from, to)))
         };
-        let told = |span: Option<Span>| {
+        let record = |span: Option<Span>| {
             if let Some(span) = span {
                 self.tracer.record(span);
             }
         };
-        told(child("admit", story.received, proposed));
+        record(child("admit", trace.received, proposed));
         let at = |stage| journey.passed(stage);
-        // The sync may be later than the quorum, and than this.
+        // The local sync can complete after the quorum, and even after the response.
         let append = journey.place().or_else(|| self.tracer.child(above));
         if let Some(place) = append {
             let end = at(Stage::Synced).unwrap_or(now);
-            told(Some(self.stage(story, "raft append", place, (proposed, end))));
+            record(Some(self.stage(trace, "raft append", place, (proposed, end))));
         }
         if let (None, Some(place)) = (journey.place(), append)
             && let (Some(queued), Some(taken), Some(synced)) =
@@ -167,21 +170,21 @@ impl Writer {
             && let Some(place) = self.tracer.child(place.context)
         {
             let span = self
-                .stage(story, "raft fsync", place, (queued, synced))
+                .stage(trace, "raft fsync", place, (queued, synced))
                 .with("messaging.flotilla.wait_us", taken.since(queued).as_micros() as u64)
                 .with("messaging.flotilla.sync_us", synced.since(taken).as_micros() as u64);
-            told(Some(span));
+            record(Some(span));
         }
         let (Some(appended), Some(quorum)) = (at(Stage::Appended), at(Stage::Quorum)) else { return };
-        told(child("raft commit", appended, quorum));
+        record(child("raft commit", appended, quorum));
         let Some(applied) = at(Stage::Applied) else { return };
-        told(child("apply", quorum, applied));
-        told(child("answer", applied, now));
+        record(child("apply", quorum, applied));
+        record(child("answer", applied, now));
     }
 
     fn stage(
         &self,
-        story: &Story,
+        trace: &ProduceTrace,
         name: &'static str,
         place: SpanIds,
         (from, to): (Monotonic, Monotonic),
@@ -189,19 +192,6 @@ impl Writer {
         Span::new(name, SpanKind::Internal, place, self.tracer.times(from, to))
             .with("messaging.system", "flotilla")
             .with("messaging.flotilla.node", self.info.id.get())
-            .with_some("messaging.flotilla.shard", story.shard.map(|(shard, _)| shard.get()))
+            .with_some("messaging.flotilla.shard", trace.shard.map(|(shard, _)| shard.get()))
     }
-}
-
-/// Whether a failure is traced though the call was not sampled. Redirects and requests to wait are not.
-pub const fn is_remarkable(failure: &Failure) -> bool {
-    !matches!(
-        failure.reason,
-        Reason::NotLeader
-            | Reason::NotCoordinator
-            | Reason::LeaderNotAvailable
-            | Reason::CoordinatorLoading
-            | Reason::QuotaExceeded
-            | Reason::Overloaded
-    )
 }

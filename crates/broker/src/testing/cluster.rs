@@ -1,15 +1,13 @@
 //! Several nodes in one process, over a network that can be cut. Calls that nodes pass on can lose their answers. All
 //! nodes share the test's runtime and its clock. Of a node that was killed nothing reaches the network or the store any more.
 
-use super::{TestClock, config};
-use crate::broker::{Broker, Parts};
-use crate::core::{NodeInfo, Serving};
+use super::{Setup, TestClock, config};
+use crate::broker::Broker;
 use crate::forward::Message;
 use crate::{BrokerObserver, Config, Forward, ForwardError, Metrics};
 use bytes::Bytes;
-use flotilla_machine::controller::NodeSpec;
 use flotilla_raft::memory::{MemoryNetwork, Process};
-use flotilla_raft::{Host, PeerState, Transport};
+use flotilla_raft::{Host, PeerState};
 use flotilla_store::{Identity, MemoryStore, NodeLevel, Store};
 use flotilla_types::random::Seeded;
 use flotilla_types::trace::{Carried, TraceContext};
@@ -33,7 +31,7 @@ struct Net {
 
 /// Intercepts the requests of one name from one node.
 #[derive(Debug)]
-pub(crate) struct Script {
+pub struct Script {
     pub from: NodeId,
     pub name: String,
     /// One per attempt, and the last one repeats. `None` never responds.
@@ -65,6 +63,7 @@ impl Forward for Calls {
             assert!(
                 !["UpdateFeatures", "Clock", "ResetLogTime"].contains(&name.as_str())
                     || broker
+                        .core
                         .serving()
                         .is_ok_and(|serving| serving.store.level().supported() != LevelRange::BASE),
                 "a build from before feature levels cannot decode this call"
@@ -108,7 +107,7 @@ struct Running {
 }
 
 /// A new cluster, set up.
-pub(crate) struct Cluster {
+pub struct Cluster {
     net: Arc<Net>,
     nodes: BTreeMap<NodeId, Running>,
     config: Config,
@@ -157,8 +156,7 @@ impl Cluster {
         let ids: Vec<NodeId> = (1..=builds.len() as u32).map(NodeId).collect();
         let mut config = config();
         change(&mut config);
-        let store =
-            |id: &NodeId| (*id, MemoryStore::new(Identity::new(ClusterId(uuid::Uuid::from_u128(7)), *id)));
+        let store = |id: &NodeId| (*id, MemoryStore::new(Identity::new(ClusterId::from_number(7), *id)));
         let stores = ids.iter().map(store).collect();
         let clocks = ids.iter().map(|id| (*id, Arc::new(TestClock::new()))).collect();
         let mut cluster = Self { net: Arc::default(), nodes: BTreeMap::new(), config, raft, stores, clocks };
@@ -171,7 +169,7 @@ impl Cluster {
             let routes = broker.routes();
             let leads = |c: &crate::routes::PartitionRoute| c.leader.is_some();
             routes.nodes.len() == ids.len()
-                && broker.cluster_clock.is_compared()
+                && broker.core.cluster_clock.is_compared()
                 && !routes.coordinators.is_empty()
                 && routes.coordinators.iter().all(leads)
         };
@@ -299,36 +297,21 @@ async fn start_node(
     raft: flotilla_raft::Config,
     net: Arc<Net>,
 ) -> Running {
-    let Identity { cluster, node: id, .. } = *memory.identity();
-    let store: Arc<dyn Store> = Arc::new(memory.clone());
+    let id = memory.identity().node;
     let process = Process::default();
-    let transport: Arc<dyn Transport> = Arc::new(net.raft.transport(id, ids, process.clone()));
-    let spec = |id: &NodeId| NodeSpec {
-        id: *id,
-        peer: format!("127.0.0.1:{}", 7500 + id.get()),
-        client: format!("127.0.0.1:{}", 7400 + id.get()),
-        rack: None,
-    };
-    let info = NodeInfo { id, cluster, initial: ids.iter().map(spec).collect(), own: spec(&id) };
-    let random = Arc::new(Seeded::new(u64::from(id.get())));
     let ending = process.clone();
     let fatal = Box::new(move |why: &str| assert!(ending.has_ended(), "fatal: {why}"));
-    let observer = BrokerObserver::new(&config, Metrics::default(), fatal);
-    let (to_peers, ear) = (transport.clone(), observer.clone());
-    let host = Host::start(raft, id, store.clone(), to_peers, ear, clock.clone(), random.clone());
-    let host = host.await.unwrap();
-    let parts = Parts {
-        info,
-        serving: Ok(Serving { host: host.clone(), store }),
-        observer,
-        transport,
+    let setup = Setup {
+        observer: BrokerObserver::new(&config, Metrics::default(), fatal),
+        config,
+        raft,
+        nodes: ids.to_vec(),
+        store: Arc::new(memory.clone()),
+        transport: Arc::new(net.raft.transport(id, ids, process.clone())),
         forward: Arc::new(Calls { net, from: id, process: process.clone() }),
         clock,
-        random,
-        work_in_place: true,
-        requires_auth: false,
-        is_exposed: false,
+        random: Arc::new(Seeded::new(u64::from(id.get()))),
     };
-    let broker = Broker::start(config, parts).await.unwrap();
+    let (host, broker) = setup.start().await.unwrap();
     Running { broker, host, process, store: memory }
 }

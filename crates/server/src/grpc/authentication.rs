@@ -8,7 +8,9 @@ use crate::listener::Client;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use flotilla_broker::{Broker, Denied, Used};
+use flotilla_broker::{Broker, Denied};
+use flotilla_types::Failure;
+use flotilla_types::error::Describe;
 use http::request::Parts;
 use http::{HeaderMap, header};
 use std::sync::Arc;
@@ -33,7 +35,7 @@ pub(super) async fn authenticate(
             next.run(Request::from_parts(head, body)).await
         }
         Err(denied) => {
-            let response = status::from_error(&denied).into_http::<tonic::body::Body>();
+            let response = status::from_failure(&failure(&denied)).into_http::<tonic::body::Body>();
             response.map(axum::body::Body::new).into_response()
         }
     }
@@ -43,13 +45,18 @@ pub(super) async fn authenticate(
 async fn admit(authenticator: &Authenticator, broker: &Broker, head: &Parts) -> Result<Caller, Denied> {
     let client = head.extensions.get::<Arc<Client>>().expect("the transport adds it to every request");
     let credentials = Credentials { bearer: bearer(&head.headers), client };
-    let mut caller = authenticator.authenticate(credentials, head.uri.path()).await?;
-    if !broker.charge(&caller.principal, Used::Requests, 0).is_zero() {
-        broker.await_quota(&caller.principal, Used::Requests).await;
-        caller = authenticator.revalidate(credentials)?;
-    }
-    broker.charge(&caller.principal, Used::Requests, 1);
+    let caller = authenticator.authenticate(credentials, head.uri.path()).await?;
+    broker.admit_request(&caller.principal, || authenticator.revalidate(credentials)).await?;
     Ok(caller)
+}
+
+/// Describes a denial. For malformed credentials, the message names the expected header.
+fn failure(denied: &Denied) -> Failure {
+    let mut failure = denied.describe();
+    if *denied == Denied::Malformed {
+        "authorization header must be Bearer followed by one token".clone_into(&mut failure.message);
+    }
+    failure
 }
 
 fn bearer(headers: &HeaderMap) -> Bearer<'_> {
@@ -58,5 +65,18 @@ fn bearer(headers: &HeaderMap) -> Bearer<'_> {
     match (value.to_str().ok().and_then(|text| text.split_once(' ')), values.next()) {
         (Some((scheme, token)), None) if scheme.eq_ignore_ascii_case("bearer") => Bearer::Token(token.trim()),
         _ => Bearer::Malformed,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_malformed_credentials_have_a_message_for_grpc() {
+        let malformed = failure(&Denied::Malformed);
+        assert_eq!(malformed.message, "authorization header must be Bearer followed by one token");
+        assert_eq!(malformed.metadata, [("token", "malformed".to_owned())]);
+        assert_eq!(failure(&Denied::UnknownToken).message, "token is unknown");
     }
 }

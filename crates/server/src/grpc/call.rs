@@ -6,10 +6,10 @@ use crate::grpc::status;
 use crate::listener::Client;
 use crate::metrics::CallLabel;
 use flotilla_broker::exemplar::Exemplar;
-use flotilla_broker::{Context, Traced, traced, traced_now};
+use flotilla_broker::{Context, Traced, sample_completed, traced, traced_now};
 use flotilla_proto::convert::Invalid;
 use flotilla_types::error::Describe;
-use flotilla_types::trace::{Origin, TRACE_ID, Tracer};
+use flotilla_types::trace::{TRACE_ID, Tracer};
 use flotilla_types::{Clock, Failure, Monotonic, Principal, Reason};
 use std::sync::Arc;
 use std::time::Duration;
@@ -139,12 +139,8 @@ impl Calls {
         }
         let now = self.clock.monotonic();
         let afterwards = || {
-            let is_failed = failure.is_some_and(flotilla_broker::produce::is_remarkable);
-            let is_slow =
-                !spans::is_held(call) && self.tracer.slow().is_some_and(|slow| now.since(begun) >= slow);
-            let origin = if is_failed { Origin::Failed } else { Origin::Slow };
-            let begun = (is_failed || is_slow).then(|| self.tracer.begin_as(None, origin)).flatten()?;
-            Some(Traced::new(begun))
+            let latency = (!spans::is_held(call)).then(|| now.since(begun));
+            sample_completed(&self.tracer, latency, failure).map(Traced::new)
         };
         let traced = context.trace.clone().or_else(afterwards)?;
         let link = context.carried.filter(|_| context.trace.is_none());

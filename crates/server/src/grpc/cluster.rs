@@ -12,7 +12,7 @@ use flotilla_proto::convert::cluster::{Route, route_to_wire};
 use flotilla_proto::convert::{self, Invalid};
 use flotilla_proto::v1;
 use flotilla_proto::v1::cluster_server::Cluster;
-use flotilla_types::{Operation, Resource, TopicName};
+use flotilla_types::TopicName;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use std::collections::BTreeSet;
@@ -29,9 +29,8 @@ impl Cluster for Api {
     ) -> Result<Response<v1::Metadata>, Status> {
         const CALL: &str = "GetMetadata";
         let (context, wanted) = self.calls.accept(CALL, request, |wire| Wanted::from_wire(&wire))?;
-        self.calls.checked(CALL, &context, self.broker.permit_list(&context))?;
-        self.calls.checked(CALL, &context, self.broker.permit(&context, wanted.needs()))?;
-        Ok(Response::new(wanted.whole(&self.broker.visible(&context, &self.broker.routes()))))
+        let routes = self.calls.checked(CALL, &context, self.broker.metadata(&context, &wanted.topics))?;
+        Ok(Response::new(wanted.whole(&routes)))
     }
 
     type WatchMetadataStream = BoxStream<'static, Result<v1::Metadata, Status>>;
@@ -43,33 +42,21 @@ impl Cluster for Api {
         const CALL: &str = "WatchMetadata";
         let context = self.calls.stream_context(&request);
         let wanted = self.calls.checked(CALL, &context, Wanted::from_wire(&request.into_inner()))?;
-        self.calls.checked(CALL, &context, self.broker.permit_list(&context))?;
-        self.calls.checked(CALL, &context, self.broker.permit(&context, wanted.needs()))?;
-        // A node that goes away says so by ending the stream: its watchers ask another.
-        let end = self.stream_end(&context, Phase::Draining);
-        let broker = Arc::clone(&self.broker);
-        // Topics come and go for their watcher with the access rules too.
-        let visible = move |routes: &Arc<Routes>| broker.visible(&context, routes);
-        let news = futures::stream::unfold(
-            (self.broker.watch_routes(), None::<Arc<Routes>>, wanted, visible),
-            |(mut watch, known, wanted, visible)| async move {
-                loop {
-                    let Some(before) = &known else {
-                        let latest = watch.borrow_and_update().clone();
-                        let now = visible(&latest);
-                        let whole = wanted.whole(&now);
-                        return Some((Ok(whole), (watch, Some(now), wanted, visible)));
-                    };
-                    watch.changed().await.ok()?;
-                    let latest = watch.borrow_and_update().clone();
-                    let now = visible(&latest);
-                    if let Some(changed) = wanted.changed(before, &now) {
-                        return Some((Ok(changed), (watch, Some(now), wanted, visible)));
-                    }
-                }
-            },
-        );
-        Ok(Response::new(news.take_until(end).boxed()))
+        let tables =
+            self.calls.checked(CALL, &context, self.broker.watch_metadata(&context, &wanted.topics))?;
+        let mut last_sent: Option<Arc<Routes>> = None;
+        let updates = tables.filter_map(move |routes| {
+            let update = match &last_sent {
+                None => Some(wanted.whole(&routes)),
+                Some(before) => wanted.changed(before, &routes),
+            };
+            if update.is_some() {
+                last_sent = Some(routes);
+            }
+            std::future::ready(update.map(Ok))
+        });
+        // A draining node ends the stream, so that clients reconnect to another node.
+        Ok(Response::new(updates.take_until(self.stream_end(&context, Phase::Draining)).boxed()))
     }
 
     async fn get_health(
@@ -189,27 +176,14 @@ impl Cluster for Api {
         request: Request<v1::WatchEventsRequest>,
     ) -> Result<Response<Self::WatchEventsStream>, Status> {
         let context = self.calls.stream_context(&request);
-        let wire = request.into_inner();
-        let wanted = self.calls.checked("WatchEvents", &context, kinds(&wire))?;
-        let recent = wire.recent.clamp(0, RECENT_MAX) as usize;
-        let events = self.broker.watch_events(&context, recent);
-        let events = self.calls.checked("WatchEvents", &context, events)?;
-        let told = futures::stream::unfold(events, |mut events| async move {
-            events.recv().await.map(|event| (event, events))
-        });
-        // A listener that may not see them any more comes again, and hears why.
-        let (broker, caller) = (Arc::clone(&self.broker), context.clone());
-        let told = told.take_while(move |_| std::future::ready(broker.permit_cluster(&caller).is_ok()));
-        let told = told.filter_map(move |event| {
-            let passes = wanted.is_empty() || wanted.contains(&event.kind);
-            std::future::ready(passes.then(|| Ok(event_to_wire(event))))
-        });
-        Ok(Response::new(told.take_until(self.stream_end(&context, Phase::Draining)).boxed()))
+        let (kinds, recent) =
+            self.calls.checked("WatchEvents", &context, watch_from_wire(request.into_inner()))?;
+        let events =
+            self.calls.checked("WatchEvents", &context, self.broker.watch_events(&context, kinds, recent))?;
+        let events = events.map(event_to_wire).map(Ok);
+        Ok(Response::new(events.take_until(self.stream_end(&context, Phase::Draining)).boxed()))
     }
 }
-
-/// Events of the past that a watch may begin with.
-const RECENT_MAX: i32 = 1024;
 
 fn reset_to_wire(reset: admin::LogTimeReset) -> v1::ResetLogTimeResponse {
     let log = |(name, ahead)| v1::reset_log_time_response::Log {
@@ -222,21 +196,15 @@ fn reset_to_wire(reset: admin::LogTimeReset) -> v1::ResetLogTimeResponse {
     }
 }
 
-/// Which events are wanted; empty = all. Losses are always told.
-fn kinds(wire: &v1::WatchEventsRequest) -> Result<BTreeSet<String>, Invalid> {
-    if wire.recent < 0 {
-        return Err(Invalid::new("recent", format!("is {}, expected at least 0", wire.recent)));
-    }
+/// The kinds of events to watch, and the number of past events to start with.
+fn watch_from_wire(wire: v1::WatchEventsRequest) -> Result<(BTreeSet<String>, usize), Invalid> {
+    let recent = count("recent", wire.recent)?;
     let known = flotilla_broker::events::kind::ALL;
     if let Some(unknown) = wire.kinds.iter().find(|kind| !known.contains(&kind.as_str())) {
         let shown: String = unknown.chars().take(80).collect();
         return Err(Invalid::new("kinds", format!("has {shown:?}, expected {}", known.join(", "))));
     }
-    let mut kinds: BTreeSet<String> = wire.kinds.iter().cloned().collect();
-    if !kinds.is_empty() {
-        kinds.insert(flotilla_broker::events::kind::EVENTS_DROPPED.to_owned());
-    }
-    Ok(kinds)
+    Ok((wire.kinds.into_iter().collect(), recent))
 }
 
 fn event_to_wire(event: flotilla_broker::events::Event) -> v1::Event {
@@ -261,12 +229,6 @@ impl Wanted {
     fn from_wire(wire: &v1::GetMetadataRequest) -> Result<Self, Invalid> {
         let topics = wire.topics.iter().map(|name| convert::topic_name(name));
         Ok(Self { topics: topics.collect::<Result<_, Invalid>>()? })
-    }
-
-    /// Topics that are named must be allowed, so that a refusal is told apart from a topic that does not exist. Where
-    /// none is named, all that the caller may see are meant.
-    fn needs(&self) -> impl Iterator<Item = (Operation, Resource<'_>)> {
-        self.topics.iter().map(|topic| (Operation::Describe, Resource::topic(topic.as_str())))
     }
 
     fn wants(&self, topic: &TopicName) -> bool {

@@ -6,6 +6,7 @@ use crate::grpc::Api;
 use crate::grpc::call::Changes;
 use crate::grpc::queue;
 use flotilla_broker::groups::{self, HeartbeatAnswer};
+use flotilla_broker::{AnyGroup, GroupList, ListedGroup};
 use flotilla_proto::v1;
 use flotilla_proto::v1::groups_server::Groups;
 use std::time::Duration;
@@ -75,7 +76,15 @@ impl Groups for Api {
         request: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
         let (context, (list, types)) = self.calls.accept("ListGroups", request, wire::list)?;
-        let work = self.list_groups_of(&context, &types, list);
+        let work = async {
+            let GroupList { groups, next_page_token } =
+                self.broker.list_groups_by_type(&context, &types, list).await?;
+            let groups = groups.into_iter().map(|group| match group {
+                ListedGroup::Consumer(group) => wire::group_to_wire(group),
+                ListedGroup::Queue(group) => queue::groups::listed_to_wire(group),
+            });
+            Ok::<_, groups::Error>(v1::ListGroupsResponse { groups: groups.collect(), next_page_token })
+        };
         self.calls.unary("ListGroups", &context, Changes::Nothing, work).await
     }
 
@@ -83,10 +92,10 @@ impl Groups for Api {
         let (context, group) =
             self.calls.accept("GetGroup", request, |wire| wire::group_id(&wire.group_id))?;
         let work = async {
-            match self.broker.get_group(&context, group.clone()).await {
-                Ok(found) => Ok(wire::group_to_wire(found)),
-                Err(error) => self.queue_group_or(&context, &group, error).await,
-            }
+            self.broker.describe_group(&context, group).await.map(|group| match group {
+                AnyGroup::Consumer(group) => wire::group_to_wire(group),
+                AnyGroup::Queue(group) => queue::groups::group_to_wire(group),
+            })
         };
         self.calls.unary("GetGroup", &context, Changes::Nothing, work).await
     }
@@ -96,11 +105,14 @@ impl Groups for Api {
         request: Request<v1::UpdateGroupRequest>,
     ) -> Result<Response<v1::Group>, Status> {
         if queue::groups::is_for_queue(request.get_ref()) {
-            return self.update_queue_group(request).await;
+            let (context, update) = self.calls.accept("UpdateGroup", request, queue::groups::update)?;
+            let work = async {
+                self.broker.update_queue_group(&context, update).await.map(queue::groups::group_to_wire)
+            };
+            return self.calls.unary("UpdateGroup", &context, Changes::State, work).await;
         }
         let (context, update) = self.calls.accept("UpdateGroup", request, wire::update)?;
-        let (group, updated) = (update.group.clone(), self.broker.update_group(&context, update));
-        let work = async { self.of_consumers(group, updated).await.map(wire::group_to_wire) };
+        let work = async { self.broker.update_group(&context, update).await.map(wire::group_to_wire) };
         self.calls.unary("UpdateGroup", &context, Changes::State, work).await
     }
 
@@ -112,9 +124,7 @@ impl Groups for Api {
             .calls
             .accept("DeleteGroup", request, |wire| Ok((wire::group_id(&wire.group_id)?, wire.force)))?;
         let work = async {
-            if let Err(error) = self.broker.delete_group(&context, group.clone(), force).await {
-                self.delete_queue_group_or(&context, (&group, force), error).await?;
-            }
+            self.broker.delete_group(&context, group, force).await?;
             Ok::<_, groups::Error>(v1::DeleteGroupResponse {})
         };
         self.calls.unary("DeleteGroup", &context, Changes::State, work).await
@@ -126,9 +136,8 @@ impl Groups for Api {
     ) -> Result<Response<v1::DeleteOffsetsResponse>, Status> {
         let (context, delete) =
             self.calls.accept("DeleteOffsets", request, |wire| wire::delete_offsets(&wire))?;
-        let (group, deleted) = (delete.group.clone(), self.broker.delete_offsets(&context, delete));
         let work = async {
-            let deleted = self.of_consumers(group, deleted).await?;
+            let deleted = self.broker.delete_offsets(&context, delete).await?;
             Ok::<_, groups::Error>(v1::DeleteOffsetsResponse { deleted: deleted as i32 })
         };
         self.calls.unary("DeleteOffsets", &context, Changes::State, work).await
@@ -140,8 +149,7 @@ impl Groups for Api {
     ) -> Result<Response<v1::SeekGroupResponse>, Status> {
         let (context, seek) = self.calls.accept("SeekGroup", request, wire::seek)?;
         let changes = if seek.validate_only { Changes::Nothing } else { Changes::State };
-        let (group, seeked) = (seek.group.clone(), self.broker.seek_group(&context, seek));
-        let work = async { self.of_consumers(group, seeked).await.map(wire::seeked_to_wire) };
+        let work = async { self.broker.seek_group(&context, seek).await.map(wire::seeked_to_wire) };
         self.calls.unary("SeekGroup", &context, changes, work).await
     }
 
@@ -151,9 +159,8 @@ impl Groups for Api {
     ) -> Result<Response<v1::ExplainGroupResponse>, Status> {
         let (context, group) =
             self.calls.accept("ExplainGroup", request, |wire| wire::group_id(&wire.group_id))?;
-        let explained = self.broker.explain_group(&context, group.clone());
         let work = async {
-            let findings = self.of_consumers(group, explained).await?;
+            let findings = self.broker.explain_group(&context, group).await?;
             let findings = findings.into_iter().map(wire::finding_to_wire).collect();
             Ok::<_, groups::Error>(v1::ExplainGroupResponse { findings })
         };

@@ -3,7 +3,7 @@
 use crate::grpc::call::Changes;
 use crate::grpc::{Api, count, produce, status};
 use flotilla_broker::fetch::{self, FetchedPartition};
-use flotilla_broker::{Used, offsets};
+use flotilla_broker::{Fetched, offsets};
 use flotilla_proto::convert::{self, Invalid, errors, records};
 use flotilla_proto::v1;
 use flotilla_proto::v1::log_server::Log;
@@ -30,14 +30,11 @@ impl Log for Api {
         let context = self.calls.context_with(&request, wait);
         let asked = self.calls.checked("Fetch", &context, fetch_from_wire(request.into_inner()))?;
         let work = async {
-            let partitions = self.broker.fetch(&context, asked).await?;
-            let batches = partitions.iter().flat_map(|partition| &partition.batches);
-            let bytes = batches.map(|batch| batch.body.len() as u64).sum();
-            let pause = self.broker.charge(&context.principal, Used::Fetched, bytes);
+            let Fetched { partitions, throttle_time } = self.broker.fetch(&context, asked).await?;
             let partitions = partitions.into_iter().map(fetched_to_wire).collect();
             Ok::<_, fetch::Error>(v1::FetchResponse {
                 partitions,
-                throttle_time_ms: pause.as_millis() as i64,
+                throttle_time_ms: throttle_time.as_millis() as i64,
             })
         };
         self.calls.unary("Fetch", &context, Changes::Nothing, work).await

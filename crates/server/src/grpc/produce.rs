@@ -13,8 +13,8 @@ use crate::grpc::{Api, TOKEN_ENDED, count, transactions};
 use crate::shutdown::Phase;
 use answers::{Answers, Key};
 use bytes::Bytes;
-use flotilla_broker::produce::{self, Pending, Story};
-use flotilla_broker::{Context, Used};
+use flotilla_broker::Context;
+use flotilla_broker::produce::{self, Pending, ProduceTrace};
 use flotilla_proto::convert::{self, Invalid, errors, records};
 use flotilla_proto::v1;
 use flotilla_types::error::Describe;
@@ -33,9 +33,7 @@ struct Taken {
     correlation_id: u64,
     partition: PartitionId,
     answer: Answer,
-    story: Option<Box<Story>>,
-    /// How long its caller's quota keeps the next batch waiting.
-    pause: Duration,
+    trace: Option<Box<ProduceTrace>>,
 }
 
 /// The batches of a stream, each when it has its place.
@@ -107,8 +105,8 @@ struct Known {
     correlation_id: u64,
     partition: PartitionId,
     result: Result<produce::Answer, Ended>,
-    story: Option<Box<Story>>,
-    pause: Duration,
+    trace: Option<Box<ProduceTrace>>,
+    throttle_time: Duration,
 }
 
 enum Ended {
@@ -151,7 +149,7 @@ impl Stream {
             correlation_id: known.correlation_id,
             partition: known.partition.get() as i32,
             base_offset: -1,
-            throttle_time_ms: known.pause.as_millis() as i64,
+            throttle_time_ms: known.throttle_time.as_millis() as i64,
             ..v1::ProduceResponse::default()
         };
         let failure = match known.result {
@@ -160,8 +158,8 @@ impl Stream {
                 response.log_append_time = answer.append_time;
                 response.log_start_offset = answer.log_start.get() as i64;
                 response.duplicate = answer.duplicate;
-                if let Some(story) = &known.story {
-                    self.api.broker.tell_produce(story, Ok(&answer));
+                if let Some(trace) = &known.trace {
+                    self.api.broker.record_produce_span(trace, Ok(&answer));
                 }
                 return response;
             }
@@ -176,9 +174,10 @@ impl Stream {
             }
         };
         self.api.calls.count("Produce", &failure);
-        let trace = known.story.and_then(|story| self.api.broker.tell_produce(&story, Err(&failure)));
-        let failure = match trace {
-            Some(trace) => failure.with(TRACE_ID, trace),
+        let trace_id =
+            known.trace.and_then(|trace| self.api.broker.record_produce_span(&trace, Err(&failure)));
+        let failure = match trace_id {
+            Some(id) => failure.with(TRACE_ID, id),
             None => failure,
         };
         response.error = Some(errors::to_wire(&failure));
@@ -194,16 +193,16 @@ async fn next_of(taken: Option<&mut Takes>) -> Option<Result<Taken, Status>> {
 }
 
 fn known(taken: Taken) -> BoxFuture<'static, Known> {
-    let Taken { correlation_id, partition, answer, story, pause, .. } = taken;
+    let Taken { correlation_id, partition, answer, trace, .. } = taken;
     async move {
-        let (result, story) = match answer {
+        let (result, trace, throttle_time) = match answer {
             Answer::Pending(mut pending) => {
-                let story = pending.take_story();
-                (pending.await.map_err(Ended::Broker), story)
+                let (trace, throttle_time) = (pending.take_trace(), pending.throttle_time());
+                (pending.await.map_err(Ended::Broker), trace, throttle_time)
             }
-            Answer::Refused(failure) => (Err(Ended::Here(failure)), story),
+            Answer::Refused(failure) => (Err(Ended::Here(failure)), trace, Duration::ZERO),
         };
-        Known { correlation_id, partition, result, story, pause }
+        Known { correlation_id, partition, result, trace, throttle_time }
     }
     .boxed()
 }
@@ -220,11 +219,8 @@ impl Reader {
     /// between the two would wake that task for each request, and the scheduler wakes another thread for it.
     fn taken(self) -> Takes {
         futures::stream::unfold(Box::new(self), |mut reader| async move {
-            for used in [Used::Produced, Used::Requests] {
-                reader.api.broker.await_quota(&reader.context.principal, used).await;
-            }
-            // While there is always a next batch, nobody looks at `Stream::closing`.
-            if reader.api.broker.has_token_ended(&reader.context) {
+            // `Stream::closing` is not polled while batches keep arriving, so the token is checked here too.
+            if !reader.api.broker.ready_to_produce(&reader.context).await {
                 return Some((Err(Status::unavailable(TOKEN_ENDED)), reader));
             }
             let taken = match reader.requests.message().await {
@@ -249,27 +245,20 @@ async fn take(api: &Api, context: &Context, wire: v1::ProduceRequest) -> Taken {
     let producer = wire.batch.as_ref().and_then(|batch| batch.producer_id);
     let key = Key { topic: wire.topic.as_str().into(), partition: wire.partition, producer };
     let state = TraceState::read(&wire.tracestate);
-    let story = broker.arrived(Carried::read(wire.traceparent.as_bytes()), state);
-    let mut pause = Duration::ZERO;
-    let (answer, story) = match request_from_wire(wire) {
-        Err(invalid) => (Answer::Refused(invalid.describe()), Some(story)),
-        Ok(request) => match api.limits.refuse_batch(request.body.len()) {
-            Some(failure) => (Answer::Refused(failure), Some(story)),
-            None => match broker.admit(request.body.len()).await {
-                Err(error) => (Answer::Refused(error.describe()), Some(story)),
-                Ok(permit) => {
-                    let used = [(Used::Produced, request.body.len() as u64), (Used::Requests, 1)];
-                    let pauses = used.map(|(used, amount)| broker.charge(&context.principal, used, amount));
-                    pause = pauses[0].max(pauses[1]);
-                    // The node keeps recent batches. Without a copy, each would keep the whole buffer that it was read into.
-                    let body = Bytes::copy_from_slice(&request.body);
-                    let request = produce::Request { body, story: Some(story), ..request };
-                    (Answer::Pending(broker.produce(context, request, permit).await), None)
-                }
-            },
+    let trace = broker.start_produce_trace(Carried::read(wire.traceparent.as_bytes()), state);
+    let (answer, trace) = match request_from_wire(wire) {
+        Err(invalid) => (Answer::Refused(invalid.describe()), Some(trace)),
+        Ok(request) => match broker.admit(request.body.len()).await {
+            Err(error) => (Answer::Refused(error.describe()), Some(trace)),
+            Ok(permit) => {
+                // The node keeps recent batches. Without a copy, each would keep the whole buffer that it was read into.
+                let body = Bytes::copy_from_slice(&request.body);
+                let request = produce::Request { body, trace: Some(trace), ..request };
+                (Answer::Pending(broker.produce(context, request, permit).await), None)
+            }
         },
     };
-    Taken { key, correlation_id, partition, answer, story, pause }
+    Taken { key, correlation_id, partition, answer, trace }
 }
 
 fn request_from_wire(wire: v1::ProduceRequest) -> Result<produce::Request, Invalid> {
@@ -290,6 +279,6 @@ fn request_from_wire(wire: v1::ProduceRequest) -> Result<produce::Request, Inval
         expected_offset: expected_offset.transpose()?,
         transactional_id,
         timeout: Duration::from_millis(timeout_ms),
-        story: None,
+        trace: None,
     })
 }

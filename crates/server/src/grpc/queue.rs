@@ -7,8 +7,8 @@ mod wire;
 use crate::grpc::Api;
 use crate::grpc::call::Changes;
 use crate::shutdown::Phase;
-use flotilla_broker::queue::{Delivery, Error, LetterPage, LetterRun, Settlement};
-use flotilla_broker::{Context, Used};
+use flotilla_broker::Context;
+use flotilla_broker::queue::{Error, LetterPage, LetterRun, Settlement};
 use flotilla_proto::convert::{Invalid, errors};
 use flotilla_proto::v1;
 use flotilla_proto::v1::queue_server::Queue;
@@ -41,7 +41,6 @@ impl Queue for Api {
         let pull = self.calls.checked("Pull", &context, wire::pull(request.into_inner()))?;
         let work = async {
             let deliveries = self.broker.pull(&context, pull).await?;
-            self.charge_deliveries(&context, &deliveries);
             let deliveries = deliveries.into_iter().map(wire::delivery_to_wire).collect();
             Ok::<_, Error>(v1::PullResponse { deliveries })
         };
@@ -116,11 +115,6 @@ impl Queue for Api {
 }
 
 impl Api {
-    fn charge_deliveries(&self, context: &Context, deliveries: &[Delivery]) {
-        let bytes = deliveries.iter().map(|delivery| delivery.record.len() as u64).sum();
-        self.broker.charge(&context.principal, Used::Fetched, bytes);
-    }
-
     /// Settles records; a settlement that cannot be read is refused by itself.
     async fn settle_each(
         &self,

@@ -3,7 +3,6 @@
 //! Code by the table below; `ErrorInfo` carries reason, action, outcome and leader, `RetryInfo` the pause.
 
 use flotilla_proto::convert::errors::{DOMAIN, to_metadata};
-use flotilla_types::error::Describe;
 use flotilla_types::{Failure, Reason};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
@@ -61,11 +60,6 @@ pub fn from_failure(failure: &Failure) -> Status {
         details.set_retry_info(Some(pause));
     }
     Status::with_error_details(code(failure.reason), shortened(&failure.message), details)
-}
-
-/// A failed call's status, from the operation's own error.
-pub fn from_error(error: &impl Describe) -> Status {
-    from_failure(&error.describe())
 }
 
 /// A call that this version does not have.

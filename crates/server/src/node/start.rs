@@ -139,6 +139,7 @@ async fn start_broker(
         work_in_place: false,
         requires_auth: context.config.auth.mode == AuthMode::Required,
         is_exposed,
+        max_batch_bytes: context.config.limits.message_bytes.get(),
     };
     let broker = Broker::start(context.config.broker.clone(), parts).await?;
     peers.service.answer_with(Arc::clone(&broker) as Arc<dyn crate::peer::Answer>);

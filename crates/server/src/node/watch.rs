@@ -19,7 +19,7 @@ pub(super) async fn readiness(broker: Arc<Broker>, pages: Pages, health: HealthR
         let ready = broker.is_ready();
         let readiness = match broker.quarantined() {
             Some(why) => Readiness::Not(format!("quarantined: {why}")),
-            None if ready => match (broker.disk_error(), broker.groups_away()) {
+            None if ready => match (broker.disk_error(), broker.coordinator_error()) {
                 (None, None) => Readiness::Ready,
                 (Some(why), _) => Readiness::ReadyBut(format!("disk: {why}")),
                 (None, Some(why)) => Readiness::ReadyBut(format!("coordinators: {why}")),

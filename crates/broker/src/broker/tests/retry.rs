@@ -289,7 +289,7 @@ async fn move_leaders(cluster: &Cluster, to: NodeId) {
         if has_moved(routes.controller) && routes.placed().all(|placed| has_moved(placed.leader)) {
             return;
         }
-        for shard in cluster.brokers().flat_map(|broker| broker.serving().unwrap().host.shards()) {
+        for shard in cluster.brokers().flat_map(|broker| broker.core.serving().unwrap().host.shards()) {
             if shard.leadership().is_leader {
                 let _ = shard.transfer_leadership(to).await;
             }

@@ -18,7 +18,7 @@ fn request(body: Vec<u8>, record_count: u32, compression: Compression) -> Reques
         expected_offset: None,
         transactional_id: None,
         timeout: Duration::ZERO,
-        story: None,
+        trace: None,
     }
 }
 

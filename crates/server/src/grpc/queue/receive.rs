@@ -7,9 +7,8 @@
 use super::wire;
 use crate::grpc::{Api, STOPPING};
 use crate::shutdown::Phase;
-use flotilla_broker::forward;
 use flotilla_broker::queue::{Delivery, Error, Event, Policy, Receiver, Room};
-use flotilla_broker::{Context, Used};
+use flotilla_broker::{Context, forward};
 use flotilla_proto::convert::Invalid;
 use flotilla_proto::v1;
 use flotilla_proto::v1::receive_request::Request;
@@ -84,9 +83,6 @@ impl Stream {
                 event = next_of(&mut worker.event), if !worker.has_half_closed => {
                     worker.event = None;
                     let event = event.map_err(|error| refuse(&self.api, &self.context, &error))?;
-                    if let Event::Records(records) = &event {
-                        self.api.charge_deliveries(&self.context, records);
-                    }
                     return Ok(Some(worker.tell(event)));
                 }
                 message = self.requests.next(), if reads => match message {
@@ -145,11 +141,8 @@ impl Worker {
     fn listen(&mut self, (api, context): (&Api, &Context)) {
         if self.event.is_none() {
             let (receiver, room) = (Arc::clone(&self.receiver), self.credit.room());
-            let (broker, caller) = (Arc::clone(&api.broker), context.principal.clone());
-            let event = async move {
-                broker.await_quota(&caller, Used::Fetched).await;
-                receiver.next(room).await
-            };
+            let (broker, context) = (Arc::clone(&api.broker), context.clone());
+            let event = async move { broker.receive_next(&context, &receiver, room).await };
             self.event = Some(event.boxed());
         }
     }

@@ -8,15 +8,13 @@ use crate::auth;
 use crate::config::{AuthMode, Openid};
 use crate::testing::{Certificates, Issuer};
 use bytes::{Buf, BufMut};
-use flotilla_broker::admin::{CreateTopic, ListAccess, NewToken, Rule};
-use flotilla_broker::{Context, Used};
+use flotilla_broker::admin::{ListAccess, NewToken, Rule};
+use flotilla_broker::testing::{Used, administrator, charge};
 use flotilla_tls::Require;
-use flotilla_types::topic::TopicConfig;
-use flotilla_types::{Principal, Quota, Token, TopicName};
+use flotilla_types::{Quota, Token};
 use http::uri::PathAndQuery;
 use prost::Message;
 use serde_json::json;
-use std::collections::BTreeMap;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic_health::pb::HealthCheckRequest;
@@ -109,10 +107,6 @@ async fn code(channel: &Channel, token: Option<&Token>, call: &str, request: &[u
     }
 }
 
-fn administrator() -> Context {
-    Context { principal: Principal::Administrator, ..Context::internal() }
-}
-
 async fn token(broker: &Broker, principal: &str, lifetime: Option<Duration>) -> Token {
     let token = Token::random();
     let new = NewToken { id: token.id(), hash: auth::hash(&token), lifetime };
@@ -129,15 +123,7 @@ fn rule(principal: &str, (operations, resource): (&str, &str)) -> Rule {
 }
 
 async fn topic(broker: &Broker, name: &str) {
-    let create = CreateTopic {
-        name: TopicName::new(name).unwrap(),
-        partition_count: 1,
-        replication_factor: 1,
-        config: TopicConfig::default(),
-        labels: BTreeMap::new(),
-        validate_only: false,
-    };
-    broker.create_topic(&administrator(), create).await.unwrap();
+    broker.create_topic(&administrator(), flotilla_broker::testing::create(name)).await.unwrap();
 }
 
 /// Has a node that has just started ask the controller what it knows: before that nobody is refused for good.
@@ -297,7 +283,7 @@ async fn a_call_that_waits_for_its_quota_is_refused_when_its_token_ends() {
         broker.set_quota(&administrator(), "shop".to_owned(), quota).await.unwrap();
     };
     limit(1).await;
-    broker.charge(&Principal::Named("shop".into()), Used::Requests, 10_000);
+    charge(broker, "shop", Used::Requests, 10_000);
     let waiting = ask(channel, Some(&shop), "Admin/ListTopics", &[]);
     let meanwhile = async {
         // A call that is later than this is refused at once.
@@ -319,7 +305,7 @@ async fn a_reader_far_ahead_of_its_quota_is_told_how_long_to_wait() {
     let shop = token(broker, "shop", None).await;
     let quota = Quota { fetch_bytes: 1, ..Quota::default() };
     broker.set_quota(&administrator(), "shop".to_owned(), quota).await.unwrap();
-    broker.charge(&Principal::Named("shop".into()), Used::Fetched, 10_000);
+    charge(broker, "shop", Used::Fetched, 10_000);
     let partition = v1::FetchPartition { topic: "orders".to_owned(), ..Default::default() };
     let request = v1::FetchRequest { partitions: vec![partition], ..Default::default() };
     let answer = LogClient::new(channel.clone()).fetch(authorized(&shop, request)).await.unwrap();

@@ -1,6 +1,7 @@
 //! What is asked about groups.
 
 use crate::grpc::count;
+use flotilla_broker::GroupType;
 use flotilla_broker::groups::{
     CommitOffsets, DeleteOffsets, FetchOffsets, Heartbeat, Leave, ListGroups, OffsetCommit, Seek, SeekTo,
     Subscription, UpdateGroup,
@@ -13,22 +14,12 @@ use flotilla_types::name::InvalidName;
 use flotilla_types::{GroupId, InstanceId, MemberId, PartitionId, Reason, TopicName};
 use std::time::Duration;
 
-/// Longest text that is only shown to people, in bytes.
-const TEXT_MAX: usize = flotilla_types::limits::NAME_MAX_LEN;
-
 pub fn group_id(group: &str) -> Result<GroupId, Invalid> {
     named("group_id", GroupId::new(group))
 }
 
 pub fn named<T>(field: &'static str, name: Result<T, InvalidName>) -> Result<T, Invalid> {
     name.map_err(|error| Invalid::new(field, error.to_string()))
-}
-
-fn text(field: &'static str, text: String) -> Result<String, Invalid> {
-    if text.len() > TEXT_MAX {
-        return Err(Invalid::new(field, format!("has {} bytes, limit {TEXT_MAX}", text.len())));
-    }
-    Ok(text)
 }
 
 /// Members are what consumer groups have.
@@ -77,14 +68,14 @@ fn subscription(wire: wire::Subscription) -> Result<Subscription, Invalid> {
     Ok(Subscription {
         topics: topics.collect::<Result<_, _>>()?,
         pattern: wire.topic_regex,
-        assignor: text("subscription.assignor", wire.assignor)?,
-        rack: text("subscription.rack_id", wire.rack_id)?,
+        assignor: wire.assignor,
+        rack: wire.rack_id,
         rebalance_timeout: wire
             .rebalance_timeout
             .map(|time| duration_from_wire("subscription.rebalance_timeout", time))
             .transpose()?
             .filter(|time| !time.is_zero()),
-        client_id: text("subscription.client_id", wire.client_id)?,
+        client_id: wire.client_id,
     })
 }
 
@@ -142,15 +133,15 @@ fn partitions(wire: Vec<v1::TopicPartition>) -> Vec<(String, i32)> {
 }
 
 /// The groups to list, and their types. Clients from before queue groups name no type.
-pub fn list(wire: v1::ListGroupsRequest) -> Result<(ListGroups, Vec<v1::GroupType>), Invalid> {
+pub fn list(wire: v1::ListGroupsRequest) -> Result<(ListGroups, Vec<GroupType>), Invalid> {
     let known = |number: &i32| match v1::GroupType::try_from(*number) {
-        Ok(v1::GroupType::Unspecified | v1::GroupType::Consumer) => Ok(v1::GroupType::Consumer),
-        Ok(v1::GroupType::Queue) => Ok(v1::GroupType::Queue),
+        Ok(v1::GroupType::Unspecified | v1::GroupType::Consumer) => Ok(GroupType::Consumer),
+        Ok(v1::GroupType::Queue) => Ok(GroupType::Queue),
         Err(_) => Err(Invalid::unknown("group_types", *number)),
     };
     let mut types: Vec<_> = wire.group_types.iter().map(known).collect::<Result<_, _>>()?;
     if types.is_empty() {
-        types.push(v1::GroupType::Consumer);
+        types.push(GroupType::Consumer);
     }
     let page_size = count("page_size", wire.page_size)?;
     Ok((ListGroups { filter: wire.filter, page_size, page_token: wire.page_token }, types))

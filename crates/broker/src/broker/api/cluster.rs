@@ -1,0 +1,126 @@
+//! Topics, partitions and the cluster as a whole.
+
+use crate::access::Denied;
+use crate::admin::partitions::{ListPartitions, PartitionPage, PartitionState};
+use crate::admin::{
+    self, CreateTopic, FeatureUpdate, Features, ListTopics, LogTimeReset, Topic, TopicPage, Trim, TrimFailed,
+    UpdateTopic,
+};
+use crate::broker::Broker;
+use crate::broker::needs::{cluster, topic};
+use crate::context::Context;
+use crate::events::{Event, kind};
+use crate::health::{self, Health};
+use crate::routes::Routes;
+use flotilla_types::{NodeId, Operation, PartitionId, TopicId, TopicName};
+use futures::StreamExt;
+use futures::stream::{BoxStream, unfold};
+use std::collections::BTreeSet;
+use std::future::ready;
+use std::sync::Arc;
+
+impl Broker {
+    administered_by! { admin:
+        /// Creates a topic, and waits for a limited time until its partitions have leaders and accept records.
+        create_topic(create: CreateTopic) -> Result<Topic, admin::Error>,
+            needs [topic(Operation::Create, &create.name)];
+        /// Deletes a topic with all its records.
+        delete_topic(name: &TopicName, id: Option<TopicId>) -> Result<(), admin::Error>,
+            needs [topic(Operation::Delete, name)];
+        /// Removes the records before an offset in each partition. Returns the partitions that failed.
+        trim(trims: Vec<Trim>) -> Result<Vec<TrimFailed>, admin::Error>,
+            needs trims.iter().map(|trim| topic(Operation::Delete, &trim.topic));
+        /// Transfers a partition's leadership to `to`, or by default to the most up-to-date replica.
+        transfer_leadership(topic: &TopicName, partition: PartitionId, to: Option<NodeId>)
+            -> Result<PartitionState, admin::Error>, needs [cluster(Operation::Alter)];
+        /// Holds or finalizes an upgrade, and returns the state afterwards.
+        update_features(update: FeatureUpdate) -> Result<Features, admin::Error>,
+            needs [cluster(Operation::Alter)], about &update;
+        /// Moves log time that is ahead back to the cluster time. With `validate_only` it only lists those logs.
+        reset_log_time(validate_only: bool) -> Result<LogTimeReset, admin::Error>,
+            needs [cluster(Operation::Alter)], about if validate_only { "dry run" } else { "reset" };
+    }
+
+    administered_by! { queues:
+        /// Changes settings, labels or the number of partitions.
+        update_topic(update: UpdateTopic) -> Result<Topic, admin::Error>,
+            needs [topic(Operation::Alter, &update.name)];
+    }
+
+    handled_by! { admin:
+        /// Describes a topic and its partitions.
+        get_topic(name: &TopicName) -> Result<Topic, admin::Error>, needs [topic(Operation::Describe, name)];
+        /// Lists topics, ordered by name.
+        list_topics(list: ListTopics) -> Result<TopicPage, admin::Error>, needs [];
+        /// Lists partitions with the state that their leaders report.
+        list_partitions(list: ListPartitions) -> Result<PartitionPage, admin::Error>, needs [];
+        /// The feature level of the cluster and the levels that its nodes support.
+        get_features() -> Result<Features, admin::Error>, needs [cluster(Operation::Describe)];
+    }
+
+    /// The routing table without the topics that the caller may not describe. Fails if one of the `requested` topics is
+    /// denied, so that the caller can distinguish a denial from a topic that does not exist.
+    pub fn metadata(
+        &self,
+        context: &Context,
+        requested: &BTreeSet<TopicName>,
+    ) -> Result<Arc<Routes>, Denied> {
+        self.permit_metadata(context, requested)?;
+        Ok(self.core.visible(context, &self.core.routes()))
+    }
+
+    /// Like [`Broker::metadata`], followed by each later table. Changes of ACLs add and remove topics too.
+    pub fn watch_metadata(
+        &self,
+        context: &Context,
+        requested: &BTreeSet<TopicName>,
+    ) -> Result<BoxStream<'static, Arc<Routes>>, Denied> {
+        self.permit_metadata(context, requested)?;
+        let mut watch = self.core.watch_routes();
+        watch.mark_changed();
+        let tables = unfold(watch, |mut watch| async move {
+            watch.changed().await.ok()?;
+            let latest = Arc::clone(&watch.borrow_and_update());
+            Some((latest, watch))
+        });
+        let (core, context) = (Arc::clone(&self.core), context.clone());
+        Ok(tables.map(move |routes| core.visible(&context, &routes)).boxed())
+    }
+
+    fn permit_metadata(&self, context: &Context, requested: &BTreeSet<TopicName>) -> Result<(), Denied> {
+        self.core.permit_list(context)?;
+        self.core.permit(context, requested.iter().map(|name| topic(Operation::Describe, name)))
+    }
+
+    /// Streams the events of all reachable nodes, starting with the last `recent` events of this node. `kinds` filters
+    /// them unless it is empty; dropped events are always reported. The stream ends if the caller loses its permission.
+    pub fn watch_events(
+        &self,
+        context: &Context,
+        kinds: BTreeSet<String>,
+        recent: usize,
+    ) -> Result<BoxStream<'static, Event>, Denied> {
+        self.permit_cluster(context)?;
+        let events = unfold(self.subscribe_events(recent), |mut events| async move {
+            events.recv().await.map(|event| (event, events))
+        });
+        let (core, context) = (Arc::clone(&self.core), context.clone());
+        let permitted =
+            events.take_while(move |_| ready(core.permit(&context, [cluster(Operation::Describe)]).is_ok()));
+        let selected = permitted.filter(move |event| {
+            ready(kinds.is_empty() || kinds.contains(&event.kind) || event.kind == kind::EVENTS_DROPPED)
+        });
+        Ok(selected.boxed())
+    }
+
+    /// Collects a report from every node and evaluates the health checks.
+    pub async fn health(&self, context: &Context) -> Result<Health, admin::Error> {
+        self.permit_cluster(context)?;
+        Ok(health::health(&self.admin).await)
+    }
+
+    /// Requires `describe` on the cluster, for requests about data that the server holds, such as traces.
+    pub fn permit_cluster(&self, context: &Context) -> Result<(), Denied> {
+        self.core.permit(context, [cluster(Operation::Describe)])
+    }
+}

@@ -1,0 +1,166 @@
+//! Consumer groups, and the requests that cover both group types.
+//!
+//! Both types share one namespace. A name is looked up as a consumer group first, and then as a queue group.
+
+mod list;
+
+pub use list::{GroupList, GroupType, ListedGroup};
+
+use crate::broker::Broker;
+use crate::broker::needs::{group, of_commit, of_partitions, of_seek, topic};
+use crate::context::Context;
+use crate::forward::RequestError;
+use crate::groups::{
+    CommitOffsets, DeleteOffsets, Error, FetchOffsets, FetchedOffsets, Finding, Group, GroupPage, Heartbeat,
+    HeartbeatAnswer, ListGroups, PartitionFailure, Seek, Seeked, UpdateGroup, prefix_of,
+};
+use crate::queue::QueueGroup;
+use flotilla_types::error::Describe;
+use flotilla_types::{GroupId, Operation, Reason, Resource};
+
+/// The description of a group of either type.
+#[derive(Clone, Debug, PartialEq)]
+pub enum AnyGroup {
+    /// A consumer group.
+    Consumer(Group),
+    /// A queue group.
+    Queue(QueueGroup),
+}
+
+/// Both group types.
+impl Broker {
+    /// Describes a group of either type.
+    pub async fn describe_group(&self, context: &Context, id: GroupId) -> Result<AnyGroup, Error> {
+        let not_found = match self.get_group(context, id.clone()).await {
+            Err(error) if is_not_found(&error) => error,
+            result => return result.map(AnyGroup::Consumer),
+        };
+        let found =
+            self.get_queue_group(context, &id).await.map_err(|error| Error::remote(error.describe()))?;
+        found.map(AnyGroup::Queue).ok_or(not_found)
+    }
+
+    /// Lists the groups of the given types, ordered by name.
+    pub async fn list_groups_by_type(
+        &self,
+        context: &Context,
+        types: &[GroupType],
+        list: ListGroups,
+    ) -> Result<GroupList, Error> {
+        let (mut pages, size) = (Vec::new(), list.size() as usize);
+        if types.contains(&GroupType::Consumer) {
+            let page = self.list_groups(context, list.clone()).await?;
+            let groups = page.groups.into_iter().map(ListedGroup::Consumer).collect();
+            pages.push(GroupList { groups, next_page_token: page.next_page_token });
+        }
+        if types.contains(&GroupType::Queue) {
+            let page = self
+                .list_queue_groups(context, list)
+                .await
+                .map_err(|error| Error::remote(error.describe()))?;
+            let groups = page.groups.into_iter().map(ListedGroup::Queue).collect();
+            pages.push(GroupList { groups, next_page_token: page.next_page_token });
+        }
+        Ok(GroupList::merge(pages, size))
+    }
+
+    /// Deletes a group of either type. With `force`, it succeeds even if the group has members, which are fenced, or
+    /// records in flight.
+    pub async fn delete_group(&self, context: &Context, id: GroupId, force: bool) -> Result<(), Error> {
+        let name = id.clone();
+        let deleted =
+            audited!(self, groups, delete_group(context, name, force), needs[group(Operation::Delete, &id)]);
+        let not_found = match deleted {
+            Err(error) if is_not_found(&error) => error,
+            result => return result,
+        };
+        let deleted = self.delete_queue_group(context, &id, force).await;
+        deleted
+            .map_err(|error| if is_not_found(&error) { not_found } else { Error::remote(error.describe()) })
+    }
+
+    /// Whether a queue group has this name, according to the partition leaders that respond in time.
+    pub(crate) async fn is_queue_group(&self, id: &GroupId) -> bool {
+        self.groups.find_queue(id).await.is_some()
+    }
+
+    /// For requests that only consumer groups support: replaces `NOT_FOUND` with a type mismatch if `id` is a queue group.
+    async fn check_group_type<T>(&self, id: GroupId, result: Result<T, Error>) -> Result<T, Error> {
+        let is_unknown = result.as_ref().is_err_and(is_not_found);
+        if is_unknown && self.is_queue_group(&id).await {
+            return Err(Error::OtherType(id));
+        }
+        result
+    }
+}
+
+/// Consumer groups.
+impl Broker {
+    /// Handles a member's heartbeat. Requires `read` on the group and on every topic that the member subscribes to.
+    pub async fn heartbeat(&self, context: &Context, heartbeat: Heartbeat) -> Result<HeartbeatAnswer, Error> {
+        self.core.permit(context, [group(Operation::Read, &heartbeat.group)])?;
+        if let Some(subscription) = &heartbeat.subscription {
+            self.core.permit(context, subscription.topics.iter().map(|name| topic(Operation::Read, name)))?;
+            if !subscription.pattern.is_empty() {
+                // The pattern also matches topics that are created later, so every possible match must be allowed.
+                let prefix = prefix_of(&subscription.pattern);
+                self.core.permit(context, [(Operation::Read, Resource::topics(&prefix))])?;
+            }
+        }
+        self.groups.heartbeat(context, heartbeat).await
+    }
+
+    /// Reports that the client connection from `address` was closed.
+    pub fn client_closed(&self, address: &str) {
+        self.groups.client_closed(address);
+    }
+
+    handled_by! { groups:
+        /// Commits offsets. Returns the partitions that failed.
+        commit_offsets(commit: CommitOffsets) -> Result<Vec<PartitionFailure>, Error>, needs of_commit(&commit);
+        /// Reads committed offsets.
+        fetch_offsets(fetch: FetchOffsets) -> Result<FetchedOffsets, Error>,
+            needs of_partitions(&fetch.partitions).chain([group(Operation::Describe, &fetch.group)]);
+        /// Describes a consumer group.
+        get_group(id: GroupId) -> Result<Group, Error>, needs [group(Operation::Describe, &id)];
+    }
+
+    listed_by! { groups:
+        /// Lists consumer groups.
+        list_groups(ListGroups) -> Result<GroupPage, Error>, groups by id as group;
+    }
+
+    /// Lists the known reasons why a consumer group does not advance.
+    pub async fn explain_group(&self, context: &Context, id: GroupId) -> Result<Vec<Finding>, Error> {
+        self.core.permit(context, [group(Operation::Describe, &id)])?;
+        let findings = self.groups.explain_group(context, id.clone()).await;
+        self.check_group_type(id, findings).await
+    }
+
+    /// Updates a consumer group, and returns the updated group.
+    pub async fn update_group(&self, context: &Context, update: UpdateGroup) -> Result<Group, Error> {
+        let id = update.group.clone();
+        let updated =
+            audited!(self, groups, update_group(context, update), needs[group(Operation::Alter, &id)]);
+        self.check_group_type(id, updated).await
+    }
+
+    /// Deletes a consumer group's offsets of a topic that no member subscribes to. Returns their number.
+    pub async fn delete_offsets(&self, context: &Context, delete: DeleteOffsets) -> Result<u32, Error> {
+        let id = delete.group.clone();
+        let deleted = audited!(self, groups, delete_offsets(context, delete),
+            needs [group(Operation::Delete, &id), topic(Operation::Describe, &delete.topic)]);
+        self.check_group_type(id, deleted).await
+    }
+
+    /// Moves a consumer group's committed offsets.
+    pub async fn seek_group(&self, context: &Context, seek: Seek) -> Result<Seeked, Error> {
+        let id = seek.group.clone();
+        let moved = audited!(self, groups, seek_group(context, seek), needs of_seek(&seek));
+        self.check_group_type(id, moved).await
+    }
+}
+
+fn is_not_found(error: &impl Describe) -> bool {
+    error.describe().reason == Reason::NotFound
+}

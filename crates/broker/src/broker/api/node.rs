@@ -1,0 +1,66 @@
+//! The state of this node, for the server's own use. Nothing here is authorized.
+
+use crate::broker::Broker;
+use crate::health::{self, Health};
+use crate::metrics::Metrics;
+use crate::routes::Routes;
+use flotilla_types::{ClusterId, NodeId, ShardId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+/// Exposes methods of the core.
+macro_rules! from_core {
+    ($($(#[$doc:meta])* $call:ident() -> $value:ty;)*) => {$(
+        $(#[$doc])*
+        pub fn $call(&self) -> $value {
+            self.core.$call()
+        }
+    )*};
+}
+
+impl Broker {
+    from_core! {
+        /// This node's id.
+        node() -> NodeId;
+        /// The cluster that this node is configured for.
+        cluster() -> ClusterId;
+        /// The broker's metrics.
+        metrics() -> &Metrics;
+        /// The complete routing table. For a client, use [`Broker::metadata`].
+        routes() -> Arc<Routes>;
+        /// The current routing table and every later one. A slow receiver sees only the latest.
+        watch_routes() -> watch::Receiver<Arc<Routes>>;
+        /// The nodes with a replica of the controller. Empty until this node knows them.
+        members() -> BTreeSet<NodeId>;
+        /// Whether this node can serve clients.
+        is_ready() -> bool;
+        /// Why this node is quarantined.
+        quarantined() -> Option<&str>;
+        /// Why this node's replica of the controller has stopped.
+        controller_error() -> Option<String>;
+        /// Why this node's disk cannot be measured or read.
+        disk_error() -> Option<String>;
+        /// The shards with corrupt data on this node's disk.
+        damaged_shards() -> BTreeMap<ShardId, String>;
+    }
+
+    /// Restores [`Broker::damaged_shards`] after a restart.
+    pub fn restore_damage(&self, damaged: BTreeMap<ShardId, String>) {
+        self.core.restore_damage(damaged);
+    }
+
+    /// Describes the unavailable coordinators, based on this node's state alone. `None` if all are available.
+    pub fn coordinator_error(&self) -> Option<String> {
+        health::groups_away(&self.core)
+    }
+
+    /// The cluster's health for a quarantined node, which has authorized its own caller. `None` if this node stops.
+    pub async fn health_for_peer(&self) -> Option<Health> {
+        // On the broker's threads: the calling thread may be needed for consensus.
+        let (mut task, admin) = (JoinSet::new(), Arc::clone(&self.admin));
+        task.spawn_on(async move { health::health(&admin).await }, &self.core.runtime);
+        task.join_next().await?.ok()
+    }
+}

@@ -1,0 +1,85 @@
+//! Queue groups and dead letters. The requests that cover both group types are in `groups`.
+
+use crate::broker::Broker;
+use crate::broker::needs::{group, of_policy, of_replay, topic};
+use crate::context::Context;
+use crate::groups::ListGroups;
+use crate::queue::{
+    Delivery, Error, Event, LetterPage, LetterRun, LetterSelection, ListLetters, Open, PartitionStats, Pull,
+    QueueGroup, QueuePage, Receiver, ReplayTo, Room, Settlement, UpdateQueue,
+};
+use crate::quotas::Used;
+use flotilla_types::{Failure, GroupId, Operation, TopicName};
+
+impl Broker {
+    /// Delivers records to a worker as soon as any are available. Returns none while the caller exceeds its fetch quota,
+    /// and charges the delivered bytes to it.
+    pub async fn pull(&self, context: &Context, pull: Pull) -> Result<Vec<Delivery>, Error> {
+        self.core
+            .permit(context, [group(Operation::Read, &pull.group), topic(Operation::Read, &pull.topic)])?;
+        let deliveries = self.queues.pull(context, pull).await?;
+        self.charge_deliveries(context, &deliveries);
+        Ok(deliveries)
+    }
+
+    /// Waits for the next event of a stream that [`Broker::receive`] opened. Waits first while the caller exceeds its fetch
+    /// quota, and charges the delivered bytes to it. If the future is dropped, nothing was delivered.
+    pub async fn receive_next(
+        &self,
+        context: &Context,
+        receiver: &Receiver,
+        room: Room,
+    ) -> Result<Event, Error> {
+        self.core.await_quota(&context.principal, Used::Fetched).await;
+        let event = receiver.next(room).await?;
+        if let Event::Records(deliveries) = &event {
+            self.charge_deliveries(context, deliveries);
+        }
+        Ok(event)
+    }
+
+    fn charge_deliveries(&self, context: &Context, deliveries: &[Delivery]) {
+        let bytes = deliveries.iter().map(|delivery| delivery.record.len() as u64).sum();
+        self.core.charge(&context.principal, Used::Fetched, bytes);
+    }
+
+    handled_by! { queues:
+        /// Opens a worker's stream. This node must lead the partitions.
+        receive(open: Open) -> Result<Receiver, Error>,
+            needs open.partitions.iter().map(|(name, _)| topic(Operation::Read, name))
+                .chain([group(Operation::Read, &open.group)]);
+        /// Settles records at their partitions' leaders. Returns one entry per settlement, which is `None` on success.
+        settle(group_id: &GroupId, settlements: Vec<Settlement>) -> Result<Vec<Option<Failure>>, Error>,
+            needs [group(Operation::Read, group_id)];
+        /// A group's statistics for each partition of one topic, or of all its topics.
+        queue_stats(group_id: &GroupId, of: Option<&TopicName>) -> Result<Vec<PartitionStats>, Error>,
+            needs of.into_iter().map(|name| topic(Operation::Describe, name))
+                .chain([group(Operation::Describe, group_id)]);
+        /// Describes a queue group. Returns `None` if no partition has it.
+        get_queue_group(group_id: &GroupId) -> Result<Option<QueueGroup>, Error>,
+            needs [group(Operation::Describe, group_id)];
+        /// Lists a group's dead letters of one topic.
+        list_dead_letters(group_id: &GroupId, name: &TopicName, list: ListLetters) -> Result<LetterPage, Error>,
+            needs [group(Operation::Read, group_id), topic(Operation::Read, name)];
+    }
+
+    listed_by! { queues:
+        /// Lists queue groups.
+        list_queue_groups(ListGroups) -> Result<QueuePage, Error>, groups by group as group;
+    }
+
+    administered_by! { queues:
+        /// Sets a queue group's policy, and returns the updated group.
+        update_queue_group(update: UpdateQueue) -> Result<QueueGroup, Error>, needs of_policy(&update);
+        /// Deletes a queue group in all partitions. With `force`, it succeeds even if records are in flight, which
+        /// workers can then no longer settle.
+        delete_queue_group(group_id: &GroupId, force: bool) -> Result<(), Error>,
+            needs [group(Operation::Delete, group_id)];
+        /// Replays at most `per_second` dead letters per second; 0 is unlimited. With `validate_only` it only counts them.
+        replay_dead_letters(selection: LetterSelection, to: ReplayTo, per_second: u32, validate_only: bool)
+            -> Result<LetterRun, Error>, needs of_replay(&selection, to);
+        /// Purges dead letters. With `validate_only` it only counts them.
+        purge_dead_letters(selection: LetterSelection, validate_only: bool) -> Result<LetterRun, Error>,
+            needs [group(Operation::Delete, &selection.group), topic(Operation::Read, &selection.topic)];
+    }
+}

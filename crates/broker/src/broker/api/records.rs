@@ -1,0 +1,78 @@
+//! Producing and fetching records.
+
+use crate::broker::Broker;
+use crate::broker::needs::topic;
+use crate::context::Context;
+use crate::fetch::{self, FetchedPartition, offsets};
+use crate::produce::{self, Pending, Permit, ProduceTrace};
+use crate::quotas::Used;
+use flotilla_types::trace::{Carried, TraceId, TraceState};
+use flotilla_types::{Failure, Operation};
+use std::time::Duration;
+
+/// The response to a fetch.
+#[derive(Debug)]
+pub struct Fetched {
+    /// One entry per requested partition, in request order.
+    pub partitions: Vec<FetchedPartition>,
+    /// How long the caller's quota will delay its next fetch.
+    pub throttle_time: Duration,
+}
+
+impl Broker {
+    /// Waits while the caller exceeds its produce or request quota. Call it before reading each batch from a connection.
+    /// Returns `false` if the caller's token or certificate is no longer valid.
+    pub async fn ready_to_produce(&self, context: &Context) -> bool {
+        for used in [Used::Produced, Used::Requests] {
+            self.core.await_quota(&context.principal, used).await;
+        }
+        !self.core.has_token_ended(context)
+    }
+
+    /// Starts the trace of a batch that was just received.
+    pub fn start_produce_trace(&self, carried: Carried, state: Option<TraceState>) -> Box<ProduceTrace> {
+        self.writer.start_trace(carried, state)
+    }
+
+    /// Checks a batch's size against the node's limit, and waits briefly for memory. If possible, call it before
+    /// decoding the batch.
+    pub async fn admit(&self, bytes: usize) -> Result<Permit, produce::Error> {
+        self.writer.admit(bytes).await
+    }
+
+    /// Proposes a batch, whose position in the partition is fixed when this returns. Call it sequentially for the batches
+    /// of one connection. Requires `write` on the topic, and on the transactional id if there is one.
+    ///
+    /// Charges the batch's bytes and one request to the caller's quota, even if the batch is rejected.
+    pub async fn produce(&self, context: &Context, request: produce::Request, permit: Permit) -> Pending {
+        let for_bytes = self.core.charge(&context.principal, Used::Produced, request.body.len() as u64);
+        let for_request = self.core.charge(&context.principal, Used::Requests, 1);
+        self.writer.produce(context, request, permit).await.with_throttle_time(for_bytes.max(for_request))
+    }
+
+    /// Records a batch's latency and spans. Call it when the response is sent. Returns the trace id if spans were recorded.
+    pub fn record_produce_span(
+        &self,
+        trace: &ProduceTrace,
+        outcome: Result<&produce::Answer, &Failure>,
+    ) -> Option<TraceId> {
+        self.writer.record_produce_span(trace, outcome)
+    }
+
+    /// Waits until `min_bytes` are available, a partition has an error, or `max_wait` elapses. Returns no batches while
+    /// the caller exceeds its fetch quota, and charges the returned bytes to it.
+    pub async fn fetch(&self, context: &Context, request: fetch::Request) -> Result<Fetched, fetch::Error> {
+        self.core.permit(context, request.partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
+        let partitions = self.reader.fetch(context, request).await?;
+        let batches = partitions.iter().flat_map(|partition| &partition.batches);
+        let bytes = batches.map(|batch| batch.body.len() as u64).sum();
+        let throttle_time = self.core.charge(&context.principal, Used::Fetched, bytes);
+        Ok(Fetched { partitions, throttle_time })
+    }
+
+    handled_by! { reader:
+        /// Looks up the start or end of partitions, or their offset at a timestamp. Results are in query order.
+        list_offsets(request: offsets::Request) -> Result<Vec<offsets::Found>, fetch::Error>,
+            needs request.queries.iter().map(|of| topic(Operation::Describe, &of.topic));
+    }
+}

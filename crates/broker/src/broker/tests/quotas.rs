@@ -1,0 +1,159 @@
+//! What each operation of the API charges to a quota, and which quotas delay it.
+
+use crate::admin::{ListAccess, Rule};
+use crate::metrics::BoundLabel;
+use crate::queue::{Event, Open, Pull, Room, StreamOptions};
+use crate::quotas::Used;
+use crate::testing::{Node, administrator, batch, body, config, context, fetch_request, record};
+use crate::{Context, Denied, fetch};
+use flotilla_types::topic::TopicConfig;
+use flotilla_types::{Clock as _, GroupId, PartitionId, Principal, Quota, TopicName};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+const VALUE: &str = "hello";
+/// With one unit per second and a burst of one second, this usage causes `DELAY`.
+const EXCESS: u64 = 16;
+const DELAY: Duration = Duration::from_secs(15);
+const MAX_WAIT: Duration = Duration::from_secs(20);
+
+#[derive(Clone, Copy, Debug)]
+enum Call {
+    AnyRequest,
+    Produce,
+    RejectedProduce,
+    Fetch,
+    Pull,
+    Receive,
+    Metadata,
+}
+
+/// A node with one record in the topic `source`, an empty topic `sink`, and ACLs that allow every principal to use them.
+async fn start() -> Node {
+    let node = Node::start(config()).await;
+    let source = node.topic("source", 1, TopicConfig::default()).await;
+    node.topic("sink", 1, TopicConfig::default()).await;
+    node.produce(batch(&source, &[VALUE], None)).await.unwrap();
+    for (operations, resource) in [("read", "topic:source"), ("write", "topic:sink*"), ("read", "group:*")] {
+        let (operations, resource) = (operations.parse().unwrap(), resource.parse().unwrap());
+        let rule = Rule { principal: "*".to_owned(), resource, operations };
+        node.broker.grant(&administrator(), rule).await.unwrap();
+    }
+    // Listing is refused until the node has synchronized its ACLs with the controller.
+    node.broker.list_rules(&administrator(), ListAccess::default()).await.unwrap();
+    node
+}
+
+/// A new principal whose quotas all allow one unit per second.
+async fn limited(node: &Node, name: String) -> Context {
+    let quota = Quota { produce_bytes: 1, fetch_bytes: 1, requests: 1 };
+    node.broker.set_quota(&administrator(), name.clone(), quota).await.unwrap();
+    Context { principal: Principal::Named(name.into()), ..context() }
+}
+
+fn seconds(time: Duration) -> u64 {
+    (time + Duration::from_millis(500)).as_secs()
+}
+
+/// The units that were charged to a quota less than half a second ago.
+fn usage(node: &Node, caller: &Context, used: Used) -> u64 {
+    seconds(node.broker.core.charge(&caller.principal, used, EXCESS)) - DELAY.as_secs()
+}
+
+/// Performs the call as a protocol does. Returns the throttle time, if the response has one.
+async fn perform(node: &Node, caller: &Context, call: Call) -> Option<Duration> {
+    let (broker, source) = (&node.broker, TopicName::new("source").unwrap());
+    let group = GroupId::new(&caller.principal.to_string()).unwrap();
+    match call {
+        Call::AnyRequest => Some(broker.admit_request(&caller.principal, || Ok(())).await.unwrap()),
+        Call::Produce | Call::RejectedProduce => {
+            let exists = matches!(call, Call::Produce);
+            let topic = TopicName::new(if exists { "sink" } else { "sink-missing" }).unwrap();
+            let request = batch(&topic, &[VALUE], None);
+            assert!(broker.ready_to_produce(caller).await);
+            let permit = broker.admit(request.body.len()).await.unwrap();
+            let pending = broker.produce(caller, request, permit).await;
+            let throttle_time = pending.throttle_time();
+            assert_eq!(pending.await.is_ok(), exists);
+            Some(throttle_time)
+        }
+        Call::Fetch => {
+            let request = fetch::Request { max_wait: MAX_WAIT, ..fetch_request(&[(&source, 0, 0)]) };
+            let fetched = broker.fetch(caller, request).await;
+            Some(fetched.unwrap().throttle_time)
+        }
+        Call::Pull => {
+            let pull = Pull { group, topic: source, max_records: 1, max_wait: MAX_WAIT, lease: None };
+            assert_eq!(broker.pull(caller, pull).await.unwrap().len(), 1);
+            None
+        }
+        Call::Receive => {
+            let (partitions, options) = (vec![(source, PartitionId(0))], StreamOptions::default());
+            let open = Open { group, member: None, partitions, held: Vec::new(), options };
+            let receiver = broker.receive(caller, open).await.unwrap();
+            let event = broker.receive_next(caller, &receiver, Room { records: 1, bytes: 1 }).await;
+            assert!(matches!(event, Ok(Event::Records(_))), "{event:?}");
+            None
+        }
+        Call::Metadata => {
+            broker.metadata(caller, &BTreeSet::from([source])).unwrap();
+            None
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_operation_charges_and_waits_for_its_quotas() {
+    use Used::{Fetched, Produced, Requests};
+    let node = start().await;
+    let record = record(VALUE.as_bytes(), None);
+    let (record_bytes, batch_bytes) = (record.len() as u64, body(&[record]).len() as u64);
+    // The call, its charges, and the throttle time of its response in seconds. A quota delays the calls that it is
+    // charged for, and no others.
+    let table = [
+        (Call::AnyRequest, vec![(Requests, 1)], Some(0)),
+        (Call::Produce, vec![(Produced, batch_bytes), (Requests, 1)], Some(batch_bytes - 1)),
+        (Call::RejectedProduce, vec![(Produced, batch_bytes), (Requests, 1)], Some(batch_bytes - 1)),
+        (Call::Fetch, vec![(Fetched, batch_bytes)], Some(batch_bytes - 1)),
+        (Call::Pull, vec![(Fetched, record_bytes)], None),
+        (Call::Receive, vec![(Fetched, record_bytes)], None),
+        (Call::Metadata, vec![], None),
+    ];
+    for (row, (call, charges, throttle_time)) in table.into_iter().enumerate() {
+        let caller = limited(&node, format!("within-{row}")).await;
+        assert_eq!(perform(&node, &caller, call).await.map(seconds), throttle_time, "{call:?}");
+        let charged = Used::ALL.into_iter().map(|used| (used, usage(&node, &caller, used)));
+        assert_eq!(charged.filter(|(_, units)| *units > 0).collect::<Vec<_>>(), charges, "{call:?}");
+
+        for used in Used::ALL {
+            let caller = limited(&node, format!("over-{row}-{}", used as usize)).await;
+            let label = BoundLabel { bound: used.name() };
+            let waits = || node.broker.metrics().quota_waits.get_or_create(&label).get();
+            let (waits_before, started) = (waits(), node.clock.monotonic());
+            node.broker.core.charge(&caller.principal, used, EXCESS);
+            perform(&node, &caller, call).await;
+            let is_delayed = node.clock.monotonic().since(started) >= DELAY;
+            let applies = charges.iter().any(|(quota, _)| *quota == used);
+            assert_eq!(
+                (is_delayed, waits() - waits_before),
+                (applies, u64::from(applies)),
+                "{call:?}, {used:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn credentials_are_validated_again_only_after_a_delay() {
+    let node = start().await;
+    let caller = limited(&node, "billing".to_owned()).await;
+    let revoked = || Err(Denied::UnknownToken);
+    assert_eq!(node.broker.admit_request(&caller.principal, revoked).await, Ok(Duration::ZERO));
+    node.broker.core.charge(&caller.principal, Used::Requests, EXCESS);
+    assert_eq!(node.broker.admit_request(&caller.principal, revoked).await, Err(Denied::UnknownToken));
+    assert_eq!(
+        usage(&node, &caller, Used::Requests),
+        1,
+        "only the burst is left: the request was not charged"
+    );
+}
