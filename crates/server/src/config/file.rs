@@ -1,6 +1,5 @@
 //! The configuration file, each setting with its line.
 
-use super::keys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::Path;
@@ -29,7 +28,7 @@ impl Given {
 }
 
 /// The settings of a file, unknown keys included.
-pub(super) fn read(file: &Path) -> Result<Vec<Given>, String> {
+pub(super) fn read(file: &Path, known: &BTreeSet<String>) -> Result<Vec<Given>, String> {
     let name = file.display();
     let bytes = std::fs::read(file).map_err(|error| format!("{name}: {error}"))?;
     let text = flotilla_types::text::decode(&bytes).map_err(|why| format!("{name}: {why}"))?;
@@ -40,7 +39,7 @@ pub(super) fn read(file: &Path) -> Result<Vec<Given>, String> {
         locate("", document.get_ref(), &lines, &mut places);
     }
     let mut found = Vec::new();
-    flatten("", table, &keys(), &mut found);
+    flatten("", table, known, &mut found);
     let place = |key: &str| places.get(key).map_or_else(|| name.to_string(), |line| format!("{name}:{line}"));
     Ok(found.into_iter().map(|(key, value)| Given { place: place(&key), key, value }).collect())
 }

@@ -73,7 +73,7 @@ pub fn load(
 ) -> Result<Config, LoadError> {
     let environment: Vec<(String, String)> = environment.into_iter().collect();
     let home = environment.iter().find(|(name, _)| name == "HOME").map(|(_, home)| home.clone());
-    let file = file.map(read).transpose().map_err(LoadError::Read)?.unwrap_or_default();
+    let file = file.map(|file| read(file, &keys())).transpose().map_err(LoadError::Read)?.unwrap_or_default();
     let layers = vec![
         Layer::defaults(default_values()),
         layer(file)?,
