@@ -197,7 +197,7 @@ impl ClusterClock {
     }
 
     /// Lets deletion follow a jump at once.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub fn accept_jump(&self) {
         *self.deletion.lock() = None;
     }

@@ -65,7 +65,7 @@ pub struct Serving {
 }
 
 /// What all parts of a node share.
-pub struct Core {
+pub(crate) struct Core {
     pub(crate) config: Config,
     pub(crate) info: NodeInfo,
     pub(crate) transport: Arc<dyn Transport>,

@@ -388,12 +388,12 @@ mod tests {
         let node = crate::testing::Node::start(crate::testing::config()).await;
         for (error, status) in [(Some("Input/output error"), Status::Degraded), (None, Status::Healthy)] {
             node.store.fail_reads(error);
-            node.broker.look_at_disk().await;
+            node.broker.core.look_at_disk().await;
             let checks = node.broker.health(&crate::testing::context()).await.unwrap().checks;
             let disk = checks.iter().find(|check| check.name == "disk").unwrap();
             assert_eq!(disk.status, status);
             assert!(disk.detail.contains(error.unwrap_or(" free")), "{disk:?}");
-            assert_eq!(node.broker.metrics.disk_measurement_failed.get(), i64::from(error.is_some()));
+            assert_eq!(node.broker.core.metrics.disk_measurement_failed.get(), i64::from(error.is_some()));
         }
         let mut older = report(DiskState::Normal, 0);
         older.values_mut().for_each(|report| report.disk_total = 0);

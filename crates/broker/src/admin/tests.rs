@@ -67,7 +67,7 @@ async fn shards_of_deleted_topics_go_and_unknown_ones_stay() {
     let node = Node::start(config()).await;
     let topic = node.topic("orders", 2, TopicConfig::default()).await;
     let shard = node.broker.routes().topics[&topic].partitions[0].shard;
-    let serving = node.broker.serving().unwrap().clone();
+    let serving = node.broker.core.serving().unwrap().clone();
     let stranger = flotilla_types::ShardId(5000);
     serving
         .host
@@ -75,18 +75,19 @@ async fn shards_of_deleted_topics_go_and_unknown_ones_stay() {
         .await
         .unwrap();
     // What was wrong with a shard goes with it.
-    node.broker.notices.broken.lock().insert(shard, "its log contradicts itself".to_owned());
-    node.broker.notices.reverted.lock().insert((shard, NodeId(2)), "it lost an entry".to_owned());
-    node.broker.metrics.broken_shards.set(1);
+    node.broker.core.notices.broken.lock().insert(shard, "its log contradicts itself".to_owned());
+    node.broker.core.notices.reverted.lock().insert((shard, NodeId(2)), "it lost an entry".to_owned());
+    node.broker.core.metrics.broken_shards.set(1);
     node.broker.delete_topic(&context(), &topic, None).await.unwrap();
     let gone = async {
-        let is_broken = || node.broker.metrics.broken_shards.get() > 0;
-        while serving.host.shard(shard).is_some() || is_broken() || node.broker.orphans.lock().is_empty() {
+        let is_broken = || node.broker.core.metrics.broken_shards.get() > 0;
+        while serving.host.shard(shard).is_some() || is_broken() || node.broker.core.orphans.lock().is_empty()
+        {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(120), gone).await.unwrap();
-    assert_eq!(*node.broker.orphans.lock(), [stranger]);
+    assert_eq!(*node.broker.core.orphans.lock(), [stranger]);
     assert!(serving.host.shard(stranger).is_some(), "reported, never deleted");
     let health = node.broker.health(&context()).await.unwrap();
     let broken = health.checks.iter().find(|check| check.name == "broken_shards").unwrap();
@@ -105,12 +106,12 @@ async fn shards_that_only_the_disk_has_are_found() {
     store.submit(vote, Box::new(|written| assert!(written.is_ok())));
     let node = Node::start_on(config(), store).await;
     let found = async {
-        while node.broker.orphans.lock().is_empty() {
+        while node.broker.core.orphans.lock().is_empty() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(120), found).await.unwrap();
-    assert_eq!(*node.broker.orphans.lock(), [stranger]);
+    assert_eq!(*node.broker.core.orphans.lock(), [stranger]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -189,7 +190,7 @@ async fn retention_by_time_and_by_size_removes_the_oldest() {
     }
     let start = |topic: &TopicName| {
         let shard = node.broker.routes().topics[topic].partitions[0].shard;
-        node.broker.shard(shard).unwrap().progress().log_start
+        node.broker.core.shard(shard).unwrap().progress().log_start
     };
     wait_until_stored(&node).await;
     retain_once(&node.broker.queues).await;
@@ -207,7 +208,7 @@ async fn retention_by_time_and_by_size_removes_the_oldest() {
 
 async fn wait_until_stored(node: &Node) {
     for (_, _, placed) in node.broker.routes().partitions() {
-        let shard = node.broker.shard(placed.shard).unwrap();
+        let shard = node.broker.core.shard(placed.shard).unwrap();
         wait_for(|| shard.stored_to() >= shard.progress().high_watermark).await;
     }
 }
@@ -228,7 +229,7 @@ async fn a_well_node_says_so_and_lists_its_partitions() {
     let well = async {
         // A new cluster places its coordinators in its first moments.
         while node.broker.health(&context()).await.unwrap().status != Status::Healthy
-            || node.broker.groups_away().is_some()
+            || node.broker.coordinator_error().is_some()
         {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -287,7 +288,7 @@ async fn a_partition_whose_only_node_is_away_counts_as_leaderless() {
     let wanted = CreateTopic { partition_count: 3, ..create("orders") };
     let name = cluster.broker(NodeId(1)).create_topic(&context(), wanted).await.unwrap().name;
     let leaderless = |cluster: &Cluster, count| {
-        cluster.brokers().all(|broker| broker.metrics.leaderless_partitions.get() == count)
+        cluster.brokers().all(|broker| broker.core.metrics.leaderless_partitions.get() == count)
     };
     cluster.until("leaders", |cluster| leaderless(cluster, 0)).await;
     let routes = cluster.broker(NodeId(1)).routes();
@@ -318,7 +319,8 @@ async fn a_node_that_cannot_ask_the_controller_describes_nothing() {
 #[tokio::test(start_paused = true)]
 async fn a_retry_after_a_lost_response_reports_only_what_is_known() {
     let cluster = Cluster::start(3, |_| {}).await;
-    let controller = |broker: &&Arc<crate::Broker>| broker.led(flotilla_types::ShardId::CONTROLLER).is_some();
+    let controller =
+        |broker: &&Arc<crate::Broker>| broker.core.led(flotilla_types::ShardId::CONTROLLER).is_some();
     let broker = cluster.brokers().find(|broker| !controller(broker)).unwrap();
     let topic = broker.create_topic(&context(), create("orders")).await.unwrap();
     let outcome = |result: Result<(), Error>| {

@@ -6,17 +6,12 @@ use crate::exemplar::Exemplar;
 use bytes::Bytes;
 use flotilla_machine::{Command, Outcome};
 use flotilla_raft::{ProposeError, Shard};
-use flotilla_types::trace::{Journey, Span, SpanIds, SpanKind, TraceId, Tracer};
+use flotilla_types::trace::{Journey, Span, SpanIds, SpanKind, TraceId};
 use flotilla_types::{Monotonic, ShardId};
 use std::borrow::Cow;
 use std::sync::Arc;
 
 impl Core {
-    /// Makes spans.
-    pub fn tracer(&self) -> &Tracer {
-        &self.tracer
-    }
-
     /// What a histogram's bucket says of a sampled request that is over.
     pub(crate) fn exemplar(&self, trace: TraceId) -> Exemplar {
         Exemplar::now(trace, &*self.clock)

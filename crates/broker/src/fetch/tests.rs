@@ -40,7 +40,7 @@ async fn memory_and_disk_give_the_same() {
 
 async fn wait_until_stored(node: &Node, end: u64) {
     let shard = node.broker.routes().partitions().next().unwrap().2.shard;
-    let shard = node.broker.shard(shard).unwrap();
+    let shard = node.broker.core.shard(shard).unwrap();
     while shard.stored_to() < Offset(end) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
@@ -57,7 +57,7 @@ async fn small_answers_go_on_where_the_last_ended() {
         let (mut offset, mut rounds) = (0, 0);
         while offset < 40 {
             let request = Request { max_bytes: 1, ..fetch_request(&[(&topic, 0, offset)]) };
-            let answer = node.broker.fetch(&context(), request).await.unwrap().remove(0);
+            let answer = node.broker.fetch(&context(), request).await.unwrap().partitions.remove(0);
             assert_eq!(answer.batches.len(), 1, "the first batch comes even if it is larger than asked");
             assert_eq!(answer.batches[0].base_offset, Offset(offset));
             offset = answer.next_offset.get();
@@ -74,12 +74,12 @@ async fn an_answer_from_disk_takes_one_look_at_it() {
     node.forget_tail();
     let all = node.fetch(&topic, 0, Duration::ZERO).await.batches;
     let store = metrics::SourceLabel { source: "store" };
-    let looks = || node.broker.metrics.fetch_reads.get_or_create(&store).get();
+    let looks = || node.broker.core.metrics.fetch_reads.get_or_create(&store).get();
     assert_eq!((all.len(), looks()), (20, 1));
     for (fit, looked) in [(3, 2), (18, 3)] {
         let max_bytes = 1 + all[..fit].iter().map(FetchedBatch::weight).sum::<usize>();
         let request = Request { max_bytes, ..fetch_request(&[(&topic, 0, 0)]) };
-        let answer = node.broker.fetch(&context(), request).await.unwrap().remove(0);
+        let answer = node.broker.fetch(&context(), request).await.unwrap().partitions.remove(0);
         assert_eq!((&answer.batches[..], looks()), (&all[..fit], looked));
     }
 }
@@ -104,7 +104,7 @@ async fn what_was_read_ahead_is_given_once_and_only_as_far_as_a_read_would_go() 
 
     read_ahead();
     let request = Request { max_bytes: 1, ..fetch_request(&[(&topic, 0, 10)]) };
-    let answer = node.broker.fetch(&context(), request).await.unwrap().remove(0);
+    let answer = node.broker.fetch(&context(), request).await.unwrap().partitions.remove(0);
     assert_eq!(answer.batches, ahead[..1]);
 
     read_ahead();
@@ -136,13 +136,17 @@ async fn min_bytes_are_waited_for_but_not_beyond_the_time() {
         max_wait: Duration::from_millis(100),
         ..fetch_request(&[(&topic, 0, 0)])
     };
-    let begun = node.broker.clock.monotonic();
+    let begun = node.broker.core.clock.monotonic();
     let asking = context();
     let fetching = node.broker.fetch(&asking, request);
     let writing = node.produce(batch(&topic, &["more"], None));
     let (answer, _) = tokio::join!(fetching, writing);
-    assert!(node.broker.clock.monotonic().since(begun) >= Duration::from_millis(100));
-    assert_eq!(answer.unwrap()[0].batches.len(), 2, "what came while waiting is in the answer, once");
+    assert!(node.broker.core.clock.monotonic().since(begun) >= Duration::from_millis(100));
+    assert_eq!(
+        answer.unwrap().partitions[0].batches.len(),
+        2,
+        "what came while waiting is in the answer, once"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,9 +162,9 @@ async fn an_answer_that_takes_no_more_waits_for_nothing() {
             ..fetch_request(&[(&topic, 0, 0)])
         };
         request.partitions[0].max_bytes = of_one;
-        let begun = node.broker.clock.monotonic();
-        let answer = node.broker.fetch(&context(), request).await.unwrap().remove(0);
-        let took = node.broker.clock.monotonic().since(begun);
+        let begun = node.broker.core.clock.monotonic();
+        let answer = node.broker.fetch(&context(), request).await.unwrap().partitions.remove(0);
+        let took = node.broker.core.clock.monotonic().since(begun);
         assert_eq!(answer.next_offset, Offset(4), "two batches fit");
         assert!(took < Duration::from_secs(1), "{took:?}");
     }
@@ -218,10 +222,10 @@ async fn many_partitions_wait_for_their_elections_together() {
     };
     let ends = offsets::Request { queries: (0..8).map(ends).collect(), isolation: Isolation::ReadCommitted };
     for _ in 0..30 {
-        let begun = alone.clock.monotonic();
+        let begun = alone.core.clock.monotonic();
         let answers = alone.fetch(&context(), fetch_request(&all)).await.unwrap();
         assert_eq!(alone.list_offsets(&context(), ends.clone()).await.unwrap().len(), 8);
-        let took = alone.clock.monotonic().since(begun);
+        let took = alone.core.clock.monotonic().since(begun);
         assert!(answers.len() == 8 && took < Duration::from_secs(2), "{took:?}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -234,15 +238,15 @@ async fn who_is_far_ahead_of_its_quota_waits_as_long_as_it_asked_to_and_gets_not
     for wait in [0, 2] {
         let wait = Duration::from_secs(wait);
         let request = Request { max_wait: wait, ..fetch_request(&[(&topic, 0, 0)]) };
-        let begun = node.broker.clock.monotonic();
-        let answer = node.broker.fetch(&reader, request).await.unwrap().remove(0);
-        let took = node.broker.clock.monotonic().since(begun);
+        let begun = node.broker.core.clock.monotonic();
+        let answer = node.broker.fetch(&reader, request).await.unwrap().partitions.remove(0);
+        let took = node.broker.core.clock.monotonic().since(begun);
         assert!((wait..wait + Duration::from_millis(100)).contains(&took), "{took:?}");
         assert!(answer.error.is_none() && answer.batches.is_empty(), "{answer:?}");
         assert_eq!((answer.next_offset, answer.high_watermark), (Offset(0), Offset(2)));
     }
     let request = Request { max_wait: Duration::from_secs(20), ..fetch_request(&[(&topic, 0, 0)]) };
-    let answer = node.broker.fetch(&reader, request).await.unwrap().remove(0);
+    let answer = node.broker.fetch(&reader, request).await.unwrap().partitions.remove(0);
     assert_eq!(answer.next_offset, Offset(2), "the quota has room again before the time is over");
 }
 
@@ -272,7 +276,7 @@ async fn stale_and_future_leader_epochs_are_fenced() {
         (now, None),
         (Term(now.get() - 1), Some(Reason::FencedLeaderEpoch)),
     ] {
-        let answer = node.broker.fetch(&context(), asked(epoch)).await.unwrap().remove(0);
+        let answer = node.broker.fetch(&context(), asked(epoch)).await.unwrap().partitions.remove(0);
         assert_eq!(answer.error.map(|failure| failure.reason), reason);
     }
 }
@@ -285,7 +289,7 @@ async fn partitions_that_fail_do_not_hold_up_the_others() {
         max_wait: Duration::from_secs(20),
         ..fetch_request(&[(&other, 0, 0), (&topic, 0, 0), (&topic, 5, 0)])
     };
-    let answers = node.broker.fetch(&context(), request).await.unwrap();
+    let answers = node.broker.fetch(&context(), request).await.unwrap().partitions;
     assert_eq!(answers.iter().map(|answer| answer.error.is_some()).collect::<Vec<_>>(), [true, false, true]);
     assert_eq!(answers[1].batches.len(), 2);
 }
@@ -294,9 +298,9 @@ async fn partitions_that_fail_do_not_hold_up_the_others() {
 async fn a_fetch_of_nothing_waits_for_nothing() {
     let node = Node::start(config()).await;
     let request = Request { max_wait: Duration::from_secs(20), ..fetch_request(&[]) };
-    let begun = node.broker.clock.monotonic();
-    assert!(node.broker.fetch(&context(), request).await.unwrap().is_empty());
-    assert!(node.broker.clock.monotonic().since(begun) < Duration::from_secs(1));
+    let begun = node.broker.core.clock.monotonic();
+    assert!(node.broker.fetch(&context(), request).await.unwrap().partitions.is_empty());
+    assert!(node.broker.core.clock.monotonic().since(begun) < Duration::from_secs(1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -305,7 +309,7 @@ async fn draining_ends_the_waiting() {
     let waiting = node.fetch(&topic, 0, Duration::from_secs(20));
     let draining = async {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        node.broker.draining.send_replace(true);
+        node.broker.core.draining.send_replace(true);
     };
     let both = async { tokio::join!(waiting, draining) };
     tokio::time::timeout(Duration::from_secs(120), both).await.unwrap();
@@ -315,7 +319,7 @@ async fn draining_ends_the_waiting() {
 async fn offsets_are_found_by_time_in_memory_and_on_disk() {
     let (node, topic) = filled(3).await;
     node.clock.advance(Duration::from_secs(100));
-    let middle = node.broker.clock.wall();
+    let middle = node.broker.core.clock.wall();
     node.produce(batch(&topic, &["late"], None)).await.unwrap();
     let ask = |position| offsets::Request {
         queries: vec![Query { topic: topic.clone(), partition: PartitionId(0), position }],

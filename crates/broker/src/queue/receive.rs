@@ -150,7 +150,7 @@ impl Receiver {
     }
 
     /// Waits until there is something for the worker. Dropped before it ends, it has handed out nothing.
-    pub async fn next(&self, room: Room) -> Result<Event, Error> {
+    pub(crate) async fn next(&self, room: Room) -> Result<Event, Error> {
         let is_hungry = room.records > 0 && room.bytes > 0;
         let mut first = None;
         loop {

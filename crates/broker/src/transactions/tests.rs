@@ -82,7 +82,7 @@ async fn fetch(cluster: &Cluster, partition: u32, isolation: Isolation) -> Fetch
         loop {
             for broker in cluster.brokers() {
                 let request = fetch::Request { isolation, ..fetch_request(&[(&topic(), partition, 0)]) };
-                let fetched = broker.fetch(&context(), request).await.unwrap().remove(0);
+                let fetched = broker.fetch(&context(), request).await.unwrap().partitions.remove(0);
                 if fetched.error.is_none() {
                     return fetched;
                 }

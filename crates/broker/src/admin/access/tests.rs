@@ -5,14 +5,10 @@ use crate::admin::ListTopics;
 use crate::admin::partitions::ListPartitions;
 use crate::groups::{CommitOffsets, ListGroups, OffsetCommit};
 use crate::queue::{Event, Open, Policy, Room, UpdateQueue};
-use crate::testing::{Cluster, Node, batch, config, context};
+use crate::testing::{Cluster, Node, administrator, batch, config, context};
 use crate::{Broker, Denied, ShownToken};
 use flotilla_types::error::Describe;
 use flotilla_types::{Clock as _, Failure, GroupId, PartitionId, Principal, Reason, TopicName};
-
-fn administrator() -> Context {
-    Context { principal: Principal::Administrator, ..context() }
-}
 
 fn billing() -> Context {
     Context { principal: Principal::Named("billing".into()), ..context() }
@@ -76,10 +72,11 @@ async fn a_token_holds_on_all_nodes_when_its_call_is_answered() {
     let stream = Context { token: Some(ShownToken::Own(TokenId(1))), ..context() };
     let ended = cluster.broker(three).token_ended(&stream);
     assert!(tokio::time::timeout(overlap / 2, ended).await.is_err());
-    assert!(!cluster.broker(three).has_token_ended(&stream));
+    assert!(!cluster.broker(three).core.has_token_ended(&stream));
     cluster.broker(three).token_ended(&stream).await;
     assert!(
-        cluster.broker(three).has_token_ended(&stream) && !cluster.broker(three).has_token_ended(&caller)
+        cluster.broker(three).core.has_token_ended(&stream)
+            && !cluster.broker(three).core.has_token_ended(&caller)
     );
     all_say(1, Err(Denied::Revoked(TokenId(1))));
 
@@ -163,7 +160,7 @@ async fn callers_see_what_a_rule_allows_and_nothing_of_the_rest() {
     assert_eq!(topics(billing(), 0).await, ("bills orders".to_owned(), String::new()));
     assert_eq!(topics(billing(), 1).await, ("bills".to_owned(), "bills".to_owned()));
     assert_eq!(topics(context(), 0).await.0, "bills orders secret", "nobody has to say who it is here");
-    let visible = broker.visible(&billing(), &broker.routes());
+    let visible = broker.core.visible(&billing(), &broker.routes());
     assert_eq!(visible.topics.keys().map(TopicName::as_str).collect::<Vec<_>>(), ["bills", "orders"]);
     // A page token names no group that is hidden.
     let list = ListGroups { page_size: 1, ..ListGroups::default() };

@@ -89,7 +89,13 @@ async fn has_group(broker: &Broker, group: &str) -> bool {
 }
 
 fn log_start(broker: &Broker) -> u64 {
-    broker.shard(broker.routes().topics[&topic()].partitions[0].shard).unwrap().progress().log_start.get()
+    broker
+        .core
+        .shard(broker.routes().topics[&topic()].partitions[0].shard)
+        .unwrap()
+        .progress()
+        .log_start
+        .get()
 }
 
 async fn clock_check(broker: &Broker) -> (Status, String) {
@@ -106,7 +112,7 @@ async fn cluster_with_topic() -> (Cluster, NodeId) {
     cluster.broker(NODES[0]).create_topic(&context(), create).await.unwrap();
     let shard = cluster.broker(NODES[0]).routes().topics[&topic()].partitions[0].shard;
     let leader =
-        |cluster: &Cluster| NODES.into_iter().find(|node| cluster.broker(*node).led(shard).is_some());
+        |cluster: &Cluster| NODES.into_iter().find(|node| cluster.broker(*node).core.led(shard).is_some());
     cluster.until("a leader", |cluster| leader(cluster).is_some()).await;
     let leader = leader(&cluster).unwrap();
     (cluster, leader)
@@ -144,7 +150,7 @@ async fn a_leader_with_a_wrong_clock_decides_nothing() {
             assert!(has_group(&broker, group).await, "offsets are kept");
         }
         assert_eq!(log_start(&broker), 0, "records are kept");
-        for shard in broker.serving().unwrap().host.shards() {
+        for shard in broker.core.serving().unwrap().host.shards() {
             assert!(shard.read(flotilla_machine::Shard::log_time) < Some(now() + 5_000), "{}", shard.id());
         }
 
@@ -172,10 +178,11 @@ async fn a_node_that_starts_with_a_wrong_clock_adopts_the_cluster_time_before_it
         cluster.clock(NODES[0]).advance(MONTH);
         cluster.restart(NODES[0], LevelRange::SUPPORTED).await;
         let broker = cluster.broker(NODES[0]);
-        let leads =
-            |_: &Cluster| broker.routes().partitions().any(|(.., placed)| broker.led(placed.shard).is_some());
+        let leads = |_: &Cluster| {
+            broker.routes().partitions().any(|(.., placed)| broker.core.led(placed.shard).is_some())
+        };
         cluster.until("the node to lead its only replica", leads).await;
-        assert!(broker.clock.wall().abs_diff(cluster.clock(NODES[1]).wall()) < 5_000);
+        assert!(broker.core.clock.wall().abs_diff(cluster.clock(NODES[1]).wall()) < 5_000);
     }
 }
 
@@ -288,7 +295,7 @@ async fn a_node_among_older_builds_leads_and_a_reset_waits_for_the_feature_level
     let (old, new) = (Some(LevelRange::BASE), Some(LevelRange::SUPPORTED));
     let cluster = Cluster::start_builds(&[new, old, old], eager).await;
     let broker = cluster.broker(NODES[0]);
-    cluster.until("a verified time", |_| broker.cluster_clock.verified().is_some()).await;
+    cluster.until("a verified time", |_| broker.core.cluster_clock.verified().is_some()).await;
     let refused = broker.reset_log_time(&context(), false).await.unwrap_err().describe();
     assert_eq!(refused.reason, Reason::UnsupportedVersion);
 }

@@ -32,12 +32,15 @@ async fn upgraded(nodes: &[NodeId]) -> Cluster {
 }
 
 fn levels(cluster: &Cluster) -> Vec<FeatureLevel> {
-    cluster.brokers().map(|broker| broker.serving().unwrap().host.level()).collect()
+    cluster.brokers().map(|broker| broker.core.serving().unwrap().host.level()).collect()
 }
 
 async fn controller_leader(cluster: &Cluster) -> NodeId {
     let leader = |cluster: &Cluster| {
-        cluster.brokers().find(|broker| broker.led(ShardId::CONTROLLER).is_some()).map(|broker| broker.node())
+        cluster
+            .brokers()
+            .find(|broker| broker.core.led(ShardId::CONTROLLER).is_some())
+            .map(|broker| broker.node())
     };
     cluster.until("a controller leader", |cluster| leader(cluster).is_some()).await;
     leader(cluster).unwrap()
@@ -49,7 +52,7 @@ async fn move_controller(cluster: &Cluster, to: NodeId) {
         if leader == to {
             return;
         }
-        let _ = cluster.broker(leader).shard(ShardId::CONTROLLER).unwrap().transfer_leadership(to).await;
+        let _ = cluster.broker(leader).core.shard(ShardId::CONTROLLER).unwrap().transfer_leadership(to).await;
         sleep(Duration::from_millis(100)).await;
     }
 }
@@ -165,7 +168,7 @@ async fn a_deposed_leader_does_not_overrule_a_hold() {
     cluster.silence(NODES[2]);
     cluster
         .until("another leader", |c| {
-            NODES[..2].iter().any(|n| c.broker(*n).led(ShardId::CONTROLLER).is_some())
+            NODES[..2].iter().any(|n| c.broker(*n).core.led(ShardId::CONTROLLER).is_some())
         })
         .await;
     cluster
@@ -194,9 +197,9 @@ async fn refusals_name_the_old_node() {
     let unknown = update(&cluster, NODES[0], finalize(&[NodeId(9)])).await.unwrap_err();
     assert_eq!(unknown.to_string(), "node 9 does not exist");
 
-    let refused = cluster.broker(NODES[0]).require_level(LATEST).unwrap_err();
+    let refused = cluster.broker(NODES[0]).core.require_level(LATEST).unwrap_err();
     assert!(refused.message.contains("node 3 supports only level 0"), "{refused}");
-    assert_eq!(cluster.broker(NODES[0]).require_level(BASE), Ok(()));
+    assert_eq!(cluster.broker(NODES[0]).core.require_level(BASE), Ok(()));
     sleep(DELAY / 4).await;
     let health = cluster.broker(NODES[0]).health(&context()).await.unwrap();
     assert_eq!(health.status, Status::Healthy, "a rolling upgrade waits for this: {health:?}");

@@ -2,7 +2,8 @@
 
 use super::super::pattern::Pattern;
 use super::super::{Error, Heartbeat, Leave};
-use flotilla_types::limits;
+use crate::forward::RequestError;
+use flotilla_types::{Failure, Reason, limits};
 
 /// Refuses invalid requests without asking the coordinator.
 pub(super) fn check(heartbeat: &Heartbeat) -> Result<(), Error> {
@@ -15,6 +16,16 @@ pub(super) fn check(heartbeat: &Heartbeat) -> Result<(), Error> {
         }
         return Ok(());
     };
+    for (field, text) in [
+        ("subscription.assignor", &subscription.assignor),
+        ("subscription.rack_id", &subscription.rack),
+        ("subscription.client_id", &subscription.client_id),
+    ] {
+        if text.len() > limits::NAME_MAX_LEN {
+            let message = format!("{field} has {} bytes, limit {}", text.len(), limits::NAME_MAX_LEN);
+            return Err(Error::remote(Failure::new(Reason::InvalidArgument, message).with("field", field)));
+        }
+    }
     let count = subscription.topics.len();
     if count > limits::SUBSCRIPTION_MAX_TOPICS {
         let expected = format!("expected at most {}", limits::SUBSCRIPTION_MAX_TOPICS);

@@ -24,7 +24,7 @@ async fn has_all(broker: &Broker, mut epoch: u64) -> Monotonic {
         let answer = broker.heartbeat(&context(), beat("b", epoch, SOON)).await.unwrap();
         epoch = answer.member_epoch;
         if answer.assignment.is_some_and(|assignment| assignment.entries.len() == 4) {
-            return broker.clock.monotonic();
+            return broker.core.clock.monotonic();
         }
     }
 }
@@ -34,7 +34,7 @@ async fn a_member_whose_client_is_gone_is_out_after_the_reconnect_timeout() {
     let node = with_topic(4).await;
     let (a, b) = two_members(&node).await;
     hang_up(&node.broker, &context(), "a", a).await;
-    let gone = node.broker.clock.monotonic();
+    let gone = node.broker.core.clock.monotonic();
     assert_eq!(has_all(&node.broker, b).await.since(gone).as_secs(), RECONNECT);
     assert_eq!(reason(send(&node, beat("a", a, SOON)).await), Reason::UnknownMemberId);
 }
@@ -53,8 +53,8 @@ async fn a_member_whose_connection_closes_between_two_heartbeats_is_out_soon() {
     tokio::time::sleep(SECOND * 10).await;
     beat_by("10.0.0.1:1001").await;
     node.broker.client_closed("10.0.0.1:1001");
-    let gone = node.broker.clock.monotonic();
-    let interval = node.broker.config.groups.heartbeat_interval.as_secs();
+    let gone = node.broker.core.clock.monotonic();
+    let interval = node.broker.core.config.groups.heartbeat_interval.as_secs();
     assert_eq!(has_all(&node.broker, b).await.since(gone).as_secs(), RECONNECT + interval);
 }
 
@@ -76,7 +76,7 @@ async fn a_member_that_comes_back_in_time_stays() {
 async fn a_static_member_keeps_its_whole_session() {
     let node = with_topic(4).await;
     let (a, b) = two_members_as(&node, InstanceId::new("i1").ok()).await;
-    let heard = node.broker.clock.monotonic();
+    let heard = node.broker.core.clock.monotonic();
     hang_up(&node.broker, &context(), "a", a).await;
     assert_eq!(has_all(&node.broker, b).await.since(heard).as_secs(), SESSION);
 }
@@ -85,7 +85,7 @@ async fn a_static_member_keeps_its_whole_session() {
 async fn a_member_that_hangs_keeps_its_whole_session() {
     let node = with_topic(4).await;
     let (a, b) = two_members(&node).await;
-    let heard = node.broker.clock.monotonic();
+    let heard = node.broker.core.clock.monotonic();
     send(&node, beat("a", a, SECOND)).await.unwrap();
     assert_eq!(has_all(&node.broker, b).await.since(heard).as_secs(), SESSION);
 }
@@ -94,7 +94,7 @@ async fn a_member_that_hangs_keeps_its_whole_session() {
 async fn a_call_that_timed_out_does_not_count_as_closed() {
     let node = with_topic(4).await;
     let (a, _) = two_members(&node).await;
-    let context = Context { deadline: Some(node.broker.clock.monotonic().plus(SECOND)), ..context() };
+    let context = Context { deadline: Some(node.broker.core.clock.monotonic().plus(SECOND)), ..context() };
     hang_up(&node.broker, &context, "a", a).await;
     tokio::time::sleep(SECOND * 10).await;
     send(&node, beat("a", a, Duration::ZERO)).await.expect("it is still a member");
@@ -116,7 +116,7 @@ async fn the_node_that_took_the_call_tells_the_coordinator() {
     let (cluster, coordinator, by, a) = with_member().await;
     let coordinator = cluster.broker(coordinator);
     hang_up(cluster.broker(by), &context(), "a", a).await;
-    let gone = coordinator.clock.monotonic();
+    let gone = coordinator.core.clock.monotonic();
     let b = coordinator.heartbeat(&context(), join("b", &["orders"])).await.unwrap();
     assert_eq!(has_all(coordinator, b.member_epoch).await.since(gone).as_secs(), RECONNECT);
 }
@@ -126,7 +126,7 @@ async fn the_node_that_took_the_call_tells_the_coordinator() {
 async fn a_coordinator_that_takes_over_is_told_too() {
     let (cluster, coordinator, by, a) = with_member().await;
     hang_up(cluster.broker(by), &context(), "a", a).await;
-    let gone = cluster.broker(by).clock.monotonic();
+    let gone = cluster.broker(by).core.clock.monotonic();
     let told = |cluster: &Cluster| cluster.broker(coordinator).groups.local.memory.next_due();
     let soon = gone.plus(SECOND * (RECONNECT as u32 + 1));
     cluster.until("news of the client", |cluster| told(cluster).is_some_and(|due| due < soon)).await;
@@ -138,7 +138,7 @@ async fn a_coordinator_that_takes_over_is_told_too() {
     let next = cluster.broker(next);
     let b = next.heartbeat(&context(), join("b", &["orders"])).await.unwrap();
     let took = has_all(next, b.member_epoch).await.since(gone).as_secs();
-    let interval = next.config.groups.heartbeat_interval.as_secs();
+    let interval = next.core.config.groups.heartbeat_interval.as_secs();
     assert!((RECONNECT..=2 * (RECONNECT + interval)).contains(&took), "{took} s");
 }
 
@@ -149,7 +149,8 @@ async fn a_node_that_dies_costs_its_members_nothing() {
     let broker = cluster.broker(by).clone();
     let mut held = JoinSet::new();
     held.spawn(async move { broker.heartbeat(&context(), beat("a", a, SOON)).await.is_ok() });
-    let is_held = |cluster: &Cluster| cluster.broker(coordinator).metrics.group_heartbeats_held.get() == 1;
+    let is_held =
+        |cluster: &Cluster| cluster.broker(coordinator).core.metrics.group_heartbeats_held.get() == 1;
     cluster.until("a held heartbeat", is_held).await;
     cluster.kill(by);
     drop(held);

@@ -23,14 +23,14 @@ async fn commit_of(node: &Node, group: &str, next: i64) {
 async fn seconds(node: &Node, group: &str) -> Option<u64> {
     node.broker.groups.measure_groups().await;
     let label = GroupLabel { group: group.to_owned() };
-    let found = node.broker.metrics.group_lag_seconds.get(&label).map(|gauge| gauge.get());
+    let found = node.broker.core.metrics.group_lag_seconds.get(&label).map(|gauge| gauge.get());
     found.map(|seconds| seconds as u64)
 }
 
 /// The same of partition 0: records and seconds.
 fn place(node: &Node, group: &str) -> Option<(i64, u64)> {
     let label = GroupPartitionLabels { group: group.to_owned(), topic: "orders".to_owned(), partition: 0 };
-    let metrics = &node.broker.metrics;
+    let metrics = &node.broker.core.metrics;
     let records = metrics.group_partition_lag.get(&label).map(|gauge| gauge.get())?;
     let seconds = metrics.group_partition_lag_seconds.get(&label).map(|gauge| gauge.get())?;
     Some((records, seconds as u64))
@@ -128,7 +128,7 @@ async fn records_of_partitions_without_an_offset_count_too() {
         assert_eq!(listed.unwrap().groups[0].lag, Some(6));
         node.broker.groups.measure_groups().await;
         let label = GroupLabel { group: "g".to_owned() };
-        assert_eq!(node.broker.metrics.group_lag.get(&label).map(|gauge| gauge.get()), Some(6));
+        assert_eq!(node.broker.core.metrics.group_lag.get(&label).map(|gauge| gauge.get()), Some(6));
     };
     look().await;
     send(&node, join("a", &["orders"])).await.unwrap();

@@ -27,13 +27,13 @@ async fn a_held_heartbeat_is_answered_at_once_when_the_assignment_changes() {
     let (held_by, epoch) = (node.clone(), first.member_epoch);
     let mut held = tokio::task::JoinSet::new();
     held.spawn(async move { send(&held_by, beat("a", epoch, SOON)).await });
-    while node.broker.metrics.group_heartbeats_held.get() == 0 {
+    while node.broker.core.metrics.group_heartbeats_held.get() == 0 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     send(&node, join("b", &["orders"])).await.unwrap();
     let told = held.join_next().await.unwrap().unwrap().unwrap();
     assert_eq!(owned(&told).len(), 2);
-    assert_eq!(node.broker.metrics.group_heartbeats_held.get(), 0);
+    assert_eq!(node.broker.core.metrics.group_heartbeats_held.get(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,7 +68,7 @@ async fn a_heartbeat_that_was_overtaken_takes_no_news() {
     let (by, first) = (node.clone(), numbered(1, SOON));
     let mut held = tokio::task::JoinSet::new();
     held.spawn(async move { send(&by, first).await });
-    while node.broker.metrics.group_heartbeats_held.get() == 0 {
+    while node.broker.core.metrics.group_heartbeats_held.get() == 0 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     send(&node, numbered(3, Duration::ZERO)).await.unwrap();
@@ -139,7 +139,7 @@ async fn a_static_member_that_is_gone_gives_way_long_before_its_session_ends() {
         let context = context();
         let held = node.broker.heartbeat(&context, beat("a", a.member_epoch, wait));
         assert_eq!(tokio::time::timeout(Duration::from_secs(2), held).await.is_err(), is_killed);
-        let gone = node.broker.clock.monotonic();
+        let gone = node.broker.core.clock.monotonic();
         let next = Heartbeat { instance: instance(), ..join("a2", &["orders"]) };
         let joined = loop {
             match send(&node, next.clone()).await {
@@ -148,7 +148,7 @@ async fn a_static_member_that_is_gone_gives_way_long_before_its_session_ends() {
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         };
-        assert_eq!(node.broker.clock.monotonic().since(gone).as_secs(), seconds, "killed: {is_killed}");
+        assert_eq!(node.broker.core.clock.monotonic().since(gone).as_secs(), seconds, "killed: {is_killed}");
         assert_eq!(owned(&joined), owned(&a), "no partition moves");
     }
 }

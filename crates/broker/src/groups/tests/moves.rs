@@ -36,7 +36,7 @@ async fn held(
     let broker = cluster.broker(by).clone();
     let mut held = JoinSet::new();
     held.spawn(async move { broker.heartbeat(&context(), beat("a", epoch, Duration::from_secs(14))).await });
-    let holds = |broker: &Arc<Broker>| broker.metrics.group_heartbeats_held.get() == 1;
+    let holds = |broker: &Arc<Broker>| broker.core.metrics.group_heartbeats_held.get() == 1;
     cluster.until("a held heartbeat", |cluster| holds(cluster.broker(coordinator))).await;
     held
 }
@@ -115,10 +115,10 @@ async fn a_coordinator_that_moves_says_so_to_whom_it_holds() {
 async fn a_node_that_stops_lets_go_of_whom_it_passed_on() {
     let (cluster, coordinator, by, joined) = with_member().await;
     let mut held = held(&cluster, by, coordinator, joined.member_epoch).await;
-    cluster.broker(by).draining.send_replace(true);
+    cluster.broker(by).core.draining.send_replace(true);
     let answer = held.join_next().await.unwrap().unwrap();
     assert_retriable(&answer);
-    let idle = |cluster: &Cluster| cluster.broker(coordinator).metrics.group_heartbeats_held.get() == 0;
+    let idle = |cluster: &Cluster| cluster.broker(coordinator).core.metrics.group_heartbeats_held.get() == 0;
     cluster.until("nothing held", idle).await;
 }
 
@@ -176,7 +176,7 @@ async fn a_session_that_outlives_its_coordinator_ends_a_session_later() {
     for _ in 0..3 {
         epoch = beat_of(beat("b", epoch, SOON)).await.unwrap().member_epoch;
     }
-    let killed = broker.clock.monotonic();
+    let killed = broker.core.clock.monotonic();
     cluster.kill(coordinator);
     let has_all = async {
         loop {
@@ -193,7 +193,7 @@ async fn a_session_that_outlives_its_coordinator_ends_a_session_later() {
         }
     };
     tokio::time::timeout(Duration::from_secs(30), has_all).await.expect("b gets everything");
-    let took = broker.clock.monotonic().since(killed);
+    let took = broker.core.clock.monotonic().since(killed);
     println!("b had everything {took:?} after the coordinator's node was killed");
     assert!(took >= SESSION, "the next coordinator granted {took:?}");
     let late = broker.heartbeat(&context(), beat("a", a.member_epoch, SOON)).await;
@@ -208,7 +208,7 @@ async fn a_session_that_outlives_its_coordinator_ends_a_session_later() {
     let late = broker.commit_offsets(&context(), commit).await.unwrap_err().describe();
     assert_eq!(late.reason, Reason::UnknownMemberId);
     let causes = |node: NodeId| {
-        let (events, _) = cluster.broker(node).notices.events.after(0);
+        let (events, _) = cluster.broker(node).core.notices.events.after(0);
         let all = events.into_iter().flat_map(|event| event.attributes.clone());
         all.filter(|(key, _)| key == "cause").map(|(_, cause)| cause).collect::<Vec<_>>()
     };

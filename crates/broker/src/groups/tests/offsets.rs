@@ -141,7 +141,7 @@ fn of_orders(partitions: &[u32]) -> DeleteOffsets {
 #[tokio::test(start_paused = true)]
 async fn offsets_of_a_topic_that_no_member_subscribes_to_expire() {
     let node = with_unsubscribed().await;
-    let expiry = node.broker.config.groups.offsets_expiry;
+    let expiry = node.broker.core.config.groups.offsets_expiry;
     for (days, left) in [(0, 2), (6, 2), (2, 1)] {
         node.skip(Duration::from_secs(days * 24 * 3600));
         node.broker.groups.expire_offsets().await;

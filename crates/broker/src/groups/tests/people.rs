@@ -118,7 +118,7 @@ async fn a_rebalance_is_told_with_all_that_it_came_to() {
     let node = with_topic(4).await;
     two_members(&node).await;
     let told = |kind: &str| {
-        let (events, _) = node.broker.notices.events.after(0);
+        let (events, _) = node.broker.core.notices.events.after(0);
         let of_kind = events.iter().filter(|event| event.kind == kind);
         of_kind.map(|event| event.attributes.iter().cloned().collect::<BTreeMap<_, _>>()).collect::<Vec<_>>()
     };
@@ -151,7 +151,7 @@ async fn groups_are_measured() {
     let a = send(&node, join("a", &["orders"])).await.unwrap();
     assert_eq!(commit(&node, Some(("a", a.member_epoch)), vec![offset("orders", 0, 1)]).await, []);
     node.broker.groups.measure_groups().await;
-    let metrics = &node.broker.metrics;
+    let metrics = &node.broker.core.metrics;
     let label = crate::metrics::GroupLabel { group: "g".to_owned() };
     let state = |state| metrics.groups.get_or_create(&crate::metrics::StateLabel { state }).get();
     assert_eq!((state("stable"), state("empty"), metrics.group_members.get()), (1, 0, 1));
@@ -171,7 +171,7 @@ async fn held_members_hear_of_a_pause_and_of_its_end_at_once() {
         held
     };
     let is_held = async || {
-        while node.broker.metrics.group_heartbeats_held.get() == 0 {
+        while node.broker.core.metrics.group_heartbeats_held.get() == 0 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
@@ -199,7 +199,7 @@ async fn a_group_without_offsets_is_measured_too() {
     send(&node, join("a", &["orders"])).await.unwrap();
     send(&node, join("b", &["orders"])).await.unwrap();
     node.broker.groups.measure_groups().await;
-    let metrics = &node.broker.metrics;
+    let metrics = &node.broker.core.metrics;
     let label = crate::metrics::GroupLabel { group: "g".to_owned() };
     let shown = |family: &prometheus_client::metrics::family::Family<_, Gauge>| {
         family.get(&label).map(|gauge| gauge.get())
@@ -252,9 +252,9 @@ async fn lag_of_partitions_that_cannot_be_reached_is_unknown() {
     broker.groups.measure_groups().await;
     let label = crate::metrics::GroupLabel { group: "g".to_owned() };
     let unknown = of_victim.iter().filter(|of_victim| **of_victim).count() as i64;
-    assert_eq!(broker.metrics.group_lag_unknown.get_or_create(&label).get(), unknown);
+    assert_eq!(broker.core.metrics.group_lag_unknown.get_or_create(&label).get(), unknown);
     assert_eq!(
-        broker.metrics.group_size.get_or_create(&label).get(),
+        broker.core.metrics.group_size.get_or_create(&label).get(),
         1,
         "and the group is shown all the same"
     );

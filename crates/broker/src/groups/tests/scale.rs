@@ -74,14 +74,16 @@ async fn two_thousand_idle_groups() {
         let coordinators = node.broker.routes().coordinators.clone();
         coordinators
             .iter()
-            .map(|c| node.broker.shard(c.shard).unwrap().progress().applied.map_or(0, |at| at.index.get()))
+            .map(|c| {
+                node.broker.core.shard(c.shard).unwrap().progress().applied.map_or(0, |at| at.index.get())
+            })
             .sum()
     };
     let before = applied();
     let idle = share(Duration::from_secs(30)).await;
     assert_eq!(applied(), before, "heartbeats that change nothing write nothing");
     assert!(members.try_join_next().is_none(), "all members live");
-    let held = node.broker.metrics.group_heartbeats_held.get();
+    let held = node.broker.core.metrics.group_heartbeats_held.get();
     println!(
         "{GROUPS} idle groups: {:.2} % of a core (members' own tasks included; without groups {:.2} %), {} KiB more, \
          {held} heartbeats held",

@@ -26,7 +26,7 @@ async fn a_session_ends_and_its_partitions_go_on() {
     assert_eq!(reason(send(&node, beat("a", a.member_epoch, SOON)).await), Reason::UnknownMemberId);
     let late = commit(&node, Some(("a", a.member_epoch)), vec![offset("orders", 0, 0)]).await;
     assert_eq!(late, [Reason::UnknownMemberId]);
-    let (events, _) = node.broker.notices.events.after(0);
+    let (events, _) = node.broker.core.notices.events.after(0);
     let causes: Vec<&str> = events
         .iter()
         .flat_map(|event| &event.attributes)
@@ -88,7 +88,7 @@ async fn a_member_is_told_the_rebalance_timeout_that_holds() {
         assert_eq!((again.assignment, again.rebalance_timeout), (None, seconds(told)));
     }
     let mut a = send(&node, join("a", &["orders"])).await.unwrap();
-    let begun = node.broker.clock.monotonic();
+    let begun = node.broker.core.clock.monotonic();
     let mut b = send(&node, join("b", &["orders"])).await.unwrap();
     // Both live, and a never gives anything up.
     while b.assignment.as_ref().is_none_or(|assignment| assignment.entries.len() < 2) {
@@ -97,7 +97,7 @@ async fn a_member_is_told_the_rebalance_timeout_that_holds() {
         }
         b = send(&node, beat("b", b.member_epoch, Duration::from_secs(10))).await.unwrap();
     }
-    let took = node.broker.clock.monotonic().since(begun);
+    let took = node.broker.core.clock.monotonic().since(begun);
     assert_eq!(Some(Duration::from_secs(took.as_secs())), a.rebalance_timeout);
 }
 
@@ -108,11 +108,11 @@ async fn a_new_leader_grants_a_full_session() {
     let shard = node.broker.groups.coordinator(&group()).unwrap();
     let key = memory::MemberKey { shard: shard.id(), group: group(), member: member("a") };
     let timer = memory::Timer::Session(key.clone());
-    let session = node.broker.config.groups.session_timeout;
+    let session = node.broker.core.config.groups.session_timeout;
     // What the leader remembers goes with its term.
     node.broker.groups.local.memory.end(shard.id());
     assert!(!node.broker.groups.local.memory.is_armed(&timer));
-    let now: Monotonic = node.broker.clock.monotonic();
+    let now: Monotonic = node.broker.core.clock.monotonic();
     node.broker.groups.notice_coordinators();
     assert!(node.broker.groups.local.memory.due(now.plus(session * 9 / 10)).is_empty());
     let due = node.broker.groups.local.memory.due(now.plus(session + SOON));

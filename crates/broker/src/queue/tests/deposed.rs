@@ -48,7 +48,7 @@ fn heartbeat(member_epoch: u64) -> Heartbeat {
 }
 
 fn shards(broker: &Broker) -> Vec<Arc<flotilla_raft::Shard>> {
-    broker.serving().unwrap().host.shards()
+    broker.core.serving().unwrap().host.shards()
 }
 
 async fn produce(broker: &Broker, values: &[&str]) -> Option<()> {
@@ -84,7 +84,7 @@ async fn depose(liveness_timeout_ms: u64) -> Deposed {
     cluster.silence(NodeId(1));
     let others = [NodeId(2), NodeId(3)].map(|id| cluster.broker(id).clone());
     let all_replaced = |_: &Cluster| {
-        shards(&old).iter().all(|shard| others.iter().any(|broker| broker.led(shard.id()).is_some()))
+        shards(&old).iter().all(|shard| others.iter().any(|broker| broker.core.led(shard.id()).is_some()))
     };
     cluster.until("new leaders", all_replaced).await;
     assert!(produce(&others[0], &["c"]).await.or(produce(&others[1], &["c"]).await).is_some());
@@ -226,7 +226,7 @@ async fn a_waiting_fetch_ends_when_its_leader_loses_the_majority() {
     let create = CreateTopic { replication_factor: 3, ..create("orders") };
     cluster.broker(NodeId(1)).create_topic(&context(), create).await.unwrap();
     let leads =
-        |broker: &&Arc<Broker>| broker.locate(&broker.routes(), &topic(), PartitionId(0), None).is_ok();
+        |broker: &&Arc<Broker>| broker.core.locate(&broker.routes(), &topic(), PartitionId(0), None).is_ok();
     let leader = until("a leader", async || cluster.brokers().find(leads).cloned()).await;
     let request = fetch::Request { max_wait: SOON, ..fetch_request(&[(&topic(), 0, 0)]) };
     let cut = async {

@@ -26,7 +26,7 @@ async fn start(values: &[&str]) -> Cluster {
 fn leader_now(cluster: &Cluster) -> Option<NodeId> {
     cluster.ids().into_iter().find(|id| {
         let broker = cluster.broker(*id);
-        broker.locate(&broker.routes(), &topic(), PartitionId(0), None).is_ok()
+        broker.core.locate(&broker.routes(), &topic(), PartitionId(0), None).is_ok()
     })
 }
 

@@ -39,7 +39,7 @@ async fn node_keeping(kept: TopicConfig, policy: Policy) -> Node {
 
 fn log_start(node: &Node, topic: &TopicName, partition: usize) -> u64 {
     let shard = node.broker.routes().topics[topic].partitions[partition].shard;
-    node.broker.shard(shard).unwrap().progress().log_start.get()
+    node.broker.core.shard(shard).unwrap().progress().log_start.get()
 }
 
 async fn summary(node: &Node) -> QueueSummary {
@@ -94,7 +94,7 @@ async fn node_with_manual_disk(values: &[&str]) -> Node {
 /// A full disk accepts settlements and trims, but no dead letters.
 fn set_disk_full(node: &Node, is_full: bool) {
     let free = if is_full { 9 << 30 } else { 90 << 30 };
-    node.broker.disk.observe(DiskUsage { total: 100 << 30, free, used: 0 });
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free, used: 0 });
 }
 
 async fn replay_letter(node: &Node, offset: u64) {
@@ -241,7 +241,7 @@ async fn an_operators_trim_waits_while_records_are_reopened() {
     let node = node_with(&["a"]).await;
     take_and(&node, Outcome::Reject).await;
     until_letters(&node.broker, 1).await;
-    let suspended = node.broker.suspend_trims(node.broker.routes().topics[&topic()].partitions[0].shard);
+    let suspended = node.broker.core.suspend_trims(node.broker.routes().topics[&topic()].partitions[0].shard);
     let resume = async {
         sleep(Duration::from_millis(500)).await;
         assert_eq!(replay(&node, ReplayTo::Group).await.0, 1);
@@ -267,8 +267,9 @@ async fn a_size_limit_stops_at_a_record_that_was_replayed_after_its_save() {
         until_letters(&node.broker, 2).await;
         replay_letter(&node, 0).await;
         set_disk_full(&node, save_fails);
-        let shard = node.broker.shard(node.broker.routes().topics[&topic()].partitions[0].shard).unwrap();
-        let by_size = node.broker.save_dead_letters(&shard, Offset(3), DropCause::Size).await;
+        let shard =
+            node.broker.core.shard(node.broker.routes().topics[&topic()].partitions[0].shard).unwrap();
+        let by_size = node.broker.core.save_dead_letters(&shard, Offset(3), DropCause::Size).await;
 
         set_disk_full(&node, true);
         replay_letter(&node, 1).await;
@@ -312,7 +313,8 @@ async fn no_trim_is_proposed_while_records_are_reopened() {
     let node = node_with(&["a"]).await;
     take_and(&node, Outcome::Acknowledge).await;
     let (queues, id) = (&node.broker.queues, node.broker.routes().topics[&topic()].partitions[0].shard);
-    let trims = || queues.propose_trim(&node.broker.shard(id).unwrap(), Offset(1), ForcedTrim::default(), 0);
+    let trims =
+        || queues.propose_trim(&node.broker.core.shard(id).unwrap(), Offset(1), ForcedTrim::default(), 0);
     let (first, second) = (queues.suspend_trims(id), queues.suspend_trims(id));
     drop(first);
     assert!(!trims());

@@ -61,7 +61,7 @@ async fn every_delivery_starts_at_the_commit() {
         sampled_with(record::field::DELIVER_AT_MS, node.clock.wall() + 10_000),
     ];
     append(&node, &records).await;
-    let appended = node.broker.tracer().unix(node.clock.monotonic());
+    let appended = node.broker.core.tracer.unix(node.clock.monotonic());
     tokio::time::sleep(Duration::from_secs(2)).await;
 
     let first = take(&node.broker, 10).await;

@@ -36,7 +36,7 @@ async fn end(node: &Node, holder: &Holder, commit: bool) -> Holder {
 /// The ids of what is open in the partition.
 fn open(node: &Node) -> Vec<String> {
     let shard = node.broker.routes().partitions().next().unwrap().2.shard;
-    node.broker.shard(shard).unwrap().read(|state| {
+    node.broker.core.shard(shard).unwrap().read(|state| {
         state.partition().unwrap().transactions().open().map(|(_, open)| open.id.to_string()).collect()
     })
 }
@@ -54,7 +54,7 @@ async fn read(node: &Node, from: u64, isolation: Isolation) -> (Vec<u64>, u64) {
     let (mut offsets, mut next) = (Vec::new(), from);
     loop {
         let asked = fetch::Request { isolation, ..fetch_request(&[(&topic(), 0, next)]) };
-        let fetched = node.broker.fetch(&context(), asked).await.unwrap().remove(0);
+        let fetched = node.broker.fetch(&context(), asked).await.unwrap().partitions.remove(0);
         assert!(fetched.error.is_none(), "{fetched:?}");
         for batch in &fetched.batches {
             let all = batch.base_offset.get()..batch.end_offset().get();
@@ -78,7 +78,7 @@ async fn at(node: &Node, position: Position, isolation: Isolation) -> Option<u64
 /// All that is written, from the store alone.
 async fn stored(node: &Node, to: u64) {
     let shard = node.broker.routes().partitions().next().unwrap().2.shard;
-    let shard = node.broker.shard(shard).unwrap();
+    let shard = node.broker.core.shard(shard).unwrap();
     let written = async {
         while shard.stored_to() < Offset(to) {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -215,7 +215,7 @@ async fn retention_and_snapshots_keep_what_tells_aborted_records_apart() {
     assert_eq!(read(&node, 17, ALL).await.0.len(), 23);
     let shard = node.broker.routes().partitions().next().unwrap().2.shard;
     let known = |node: &Node| {
-        let shard = node.broker.shard(shard).unwrap();
+        let shard = node.broker.core.shard(shard).unwrap();
         shard.read(|state| state.partition().unwrap().transactions().aborted().count())
     };
     assert_eq!(known(&node), 6, "those with a record from 17 on, and no more");
@@ -229,8 +229,8 @@ async fn with_a_full_disk_transactions_are_decided_and_told() {
     let (first, second) = (hold(&node, "first").await, hold(&node, "second").await);
     put(&node, &first, 0, &["a"]).await;
     put(&node, &second, 0, &["b"]).await;
-    node.broker.disk.observe(DiskUsage { total: 100 << 30, free: 1 << 30, used: 0 });
-    node.broker.serving().unwrap().host.set_full(true);
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 1 << 30, used: 0 });
+    node.broker.core.serving().unwrap().host.set_full(true);
     assert_eq!(reason(node.produce(request(&first, 0, 1, &["c"])).await), Reason::DiskFull);
     for (holder, commit) in [(&first, true), (&second, false)] {
         let ended = node.broker.end_transaction(&context(), holder.clone(), commit).await.unwrap();
@@ -245,8 +245,8 @@ async fn with_a_full_disk_transactions_are_decided_and_told() {
     assert_eq!(read(&node, 0, COMMITTED).await, (vec![0], 2));
     let again = hold(&node, "first").await;
     assert!(again.epoch > first.epoch, "an id is taken over with a full disk too");
-    node.broker.disk.observe(DiskUsage { total: 100 << 30, free: 50 << 30, used: 0 });
-    node.broker.serving().unwrap().host.set_full(false);
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 50 << 30, used: 0 });
+    node.broker.core.serving().unwrap().host.set_full(false);
     assert_eq!(put(&node, &again, 0, &["d"]).await, 2);
     end(&node, &again, true).await;
     assert_eq!(read(&node, 0, COMMITTED).await, (vec![0, 2], 3));

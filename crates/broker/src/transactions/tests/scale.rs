@@ -50,7 +50,7 @@ async fn ten_thousand_open_transactions_on_one_coordinator() {
     let opened = opened.buffer_unordered(AT_ONCE).count().await;
     let (took, grew) = (node.clock.monotonic().since(begun), resident().saturating_sub(before));
     assert_eq!(opened, IDS);
-    let rows = node.broker.shard(first).unwrap().read(flotilla_machine::Shard::rows);
+    let rows = node.broker.core.shard(first).unwrap().read(flotilla_machine::Shard::rows);
     let bytes: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
 
     node.broker.shutdown().await;
@@ -79,7 +79,7 @@ async fn ten_thousand_open_transactions_on_one_coordinator() {
     assert!(grew < 256 << 20, "{grew} bytes");
     assert!(bytes < IDS * 512, "{bytes} bytes of state");
     // They can all be ended.
-    let shard = node.broker.shard(first).unwrap();
+    let shard = node.broker.core.shard(first).unwrap();
     let open = lead::look(&shard, |transactions| transactions.ongoing().count()).unwrap();
     assert_eq!(open, IDS);
     let ended = futures::stream::iter(ids).map(|name| {
