@@ -30,11 +30,11 @@ pub struct Acceptor {
 #[derive(Debug)]
 pub enum Accepted {
     /// The connection meets the port's TLS requirements.
-    Welcome(Stream),
+    Admitted(Stream),
     /// The connection does not meet the requirements. Use it only to send the error to the client.
     Refused(Stream, TlsError),
     /// The client closed the connection without sending anything, as a TCP health check does.
-    Gone,
+    Closed,
 }
 
 /// The first byte of a TLS connection: the content type of its first record. No supported protocol starts with it.

@@ -226,7 +226,7 @@ async fn many_partitions_wait_for_their_elections_together() {
         let answers = alone.fetch(&context(), fetch_request(&all)).await.unwrap();
         assert_eq!(alone.list_offsets(&context(), ends.clone()).await.unwrap().len(), 8);
         let took = alone.core.clock.monotonic().since(begun);
-        assert!(answers.len() == 8 && took < Duration::from_secs(2), "{took:?}");
+        assert!(answers.partitions.len() == 8 && took < Duration::from_secs(2), "{took:?}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

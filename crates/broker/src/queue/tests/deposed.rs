@@ -102,7 +102,7 @@ async fn send(deposed: &Deposed, request: &str) -> Option<Reason> {
     let shard = old.routes().topics[&topic].partitions[0].shard;
     let fetch = async |offset| {
         let request = fetch::Request { max_wait: SOON, ..fetch_request(&[(&topic, 0, offset)]) };
-        old.fetch(&context, request).await.unwrap().remove(0).error.map(|failure| failure.reason)
+        old.fetch(&context, request).await.unwrap().partitions.remove(0).error.map(|failure| failure.reason)
     };
     let list_offsets = async |position| {
         let queries = vec![Query { topic: topic.clone(), partition: PartitionId(0), position }];
@@ -236,6 +236,6 @@ async fn a_waiting_fetch_ends_when_its_leader_loses_the_majority() {
     let context = context();
     let fetch = tokio::time::timeout(Duration::from_secs(3), leader.fetch(&context, request));
     let (fetched, ()) = tokio::join!(fetch, cut);
-    let error = fetched.expect("the fetch ends early").unwrap().remove(0).error;
+    let error = fetched.expect("the fetch ends early").unwrap().partitions.remove(0).error;
     assert_eq!(error.map(|failure| failure.reason), Some(Reason::LeaderNotAvailable));
 }
