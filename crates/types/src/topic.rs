@@ -1,47 +1,170 @@
-//! A topic's configuration and its defaults.
+//! A topic's configuration. Each setting is declared once, in [`crate::topic_settings!`].
 
-use crate::limits;
+mod setting;
+
+pub use setting::{Entry, Kind, Retention, Setting, Value, required_level};
+
+use crate::{FeatureLevel, limits};
 use std::time::Duration;
 
-/// A topic's settings. `None` means the cluster's default; see [`TopicConfig::resolved`].
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct TopicConfig {
-    /// Records older than this may be deleted. Zero is invalid. The default is 7 days.
-    pub retention: Option<Retention>,
-    /// Body bytes retained per partition, beyond which the oldest records may be deleted. The default is no
-    /// limit.
-    pub retention_bytes: Option<u64>,
-    /// Maximum batch size in bytes as sent, 1 KiB to 8 MiB. The default is 1 MiB.
-    pub max_batch_bytes: Option<u32>,
-    /// How long each partition deduplicates by message id. Deduplication is off by default.
-    pub dedup_window: Option<Duration>,
-    /// Fraction of records without a trace context that are sampled, 0 to 1.
-    pub trace_sample_ratio: Option<f64>,
+/// The table of topic settings. Passes its entries to the macro `$generate`.
+///
+/// `TopicConfig`, `Resolved`, `SETTINGS` and the protobuf conversion are generated from the table.
+/// Validation, update masks, the JSON between nodes, the stored bytes and the CLI iterate over `SETTINGS`.
+/// [`crate::topic::Setting`] describes the properties of an entry.
+///
+/// # Adding a setting
+///
+/// 1. Append an entry with a feature level that is not released yet. The order is the stored order.
+/// 2. Add a field with the same name to `TopicConfig` in `admin.proto`.
+/// 3. Replace the table in `docs/using/topics.md` with the one that `tests/tidy` prints, and add a case to
+///    `tests/e2e/topic_settings.rs`.
+///
+/// The client library exports `TopicConfig` and `Resolved`, and both are exhaustive. Any new field, even a private
+/// one, breaks the callers that list all fields in a literal or a pattern; callers that use `..` are not affected.
+/// The first new setting must therefore either ship in a breaking release that marks both structs
+/// `#[non_exhaustive]`, or avoid the break: keep both structs with their five fields as conversions for the existing
+/// client methods, and generate `#[non_exhaustive]` structs under new names. In both cases, later settings are
+/// compatible additions.
+#[macro_export]
+macro_rules! topic_settings {
+    ($generate:ident) => {
+        $generate! {
+            /// Records older than this may be deleted. Zero is invalid. The default is 7 days.
+            retention {
+                value: Retention(Retention),
+                /// How long records are kept; `None` means forever.
+                resolved: Option<Duration> = |retention| retention.and_then(Retention::limit),
+                default: Some(Value::Retention(Retention::For(DEFAULT_RETENTION))),
+                min: Value::Retention(Retention::For(Duration::from_secs(1))),
+                max: None,
+                expected: "expected at least 1s, or -1s for no limit",
+                level: FeatureLevel::BASE,
+                help: "Retention time, such as 7d or 12h",
+                summary: "retention time",
+            }
+            /// Body bytes retained per partition, beyond which the oldest records may be deleted. The default is no
+            /// limit.
+            retention_bytes {
+                value: SizeLimit(u64),
+                /// Bytes kept per partition; `None` = no limit.
+                resolved: Option<u64> = |bytes| bytes,
+                default: None,
+                min: Value::SizeLimit(1024),
+                max: None,
+                expected: "expected at least 1024, or -1 for no limit",
+                level: FeatureLevel::BASE,
+                help: "Retention size per partition, such as 10GiB",
+                summary: "retention size per partition; empty if unlimited",
+            }
+            /// Maximum batch size in bytes as sent, 1 KiB to 8 MiB. The default is 1 MiB.
+            max_batch_bytes {
+                value: Size(u32),
+                /// Maximum batch size in bytes as sent.
+                resolved: usize = |bytes| bytes.unwrap_or_default() as usize,
+                default: Some(Value::Size(limits::BATCH_DEFAULT_MAX_BYTES as u32)),
+                min: Value::Size(1024),
+                max: Some(Value::Size(limits::BATCH_MAX_BYTES as u32)),
+                expected: "expected 1024 to 8388608",
+                level: FeatureLevel::BASE,
+                help: "Maximum batch size after compression",
+                summary: "maximum batch size",
+            }
+            /// How long each partition deduplicates by message id. Deduplication is off by default.
+            dedup_window {
+                value: Duration(Duration),
+                /// How long message ids are deduplicated; `None` if deduplication is off.
+                resolved: Option<Duration> = |window| window,
+                default: None,
+                min: Value::Duration(Duration::from_secs(1)),
+                max: Some(Value::Duration(Duration::from_secs(7 * 24 * 3600))),
+                expected: "expected 1s to 7 days, or 0 for none",
+                level: FeatureLevel::BASE,
+                help: "Time window in which records are deduplicated by message id, such as 10m",
+                summary: "deduplication window for message ids; empty if disabled",
+            }
+            /// Fraction of records without a trace context that are sampled, 0 to 1.
+            trace_sample_ratio {
+                value: Ratio(f64),
+                /// Fraction of batches without a trace context that are sampled, 0 to 1; 0 uses the node's setting.
+                resolved: f64 = Option::unwrap_or_default,
+                default: None,
+                min: Value::Ratio(0.0),
+                max: Some(Value::Ratio(1.0)),
+                expected: "expected 0 to 1",
+                level: FeatureLevel::BASE,
+                help: "Fraction of batches without a trace context that are traced; 0 uses the node's ratio",
+                summary: "fraction of batches without a trace context that are traced; empty if the node's ratio applies",
+            }
+        }
+    };
 }
 
-/// How long records are kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retention {
-    /// This long, counted from the append time.
-    For(Duration),
-    /// Forever.
-    Unlimited,
+/// Generates the structs and `SETTINGS`. `value` is the `Kind` and the type of the field in `TopicConfig`. `resolved`
+/// is the type of the field in `Resolved`, and the function that computes it from the value or the default.
+macro_rules! declare {
+    ($(
+        $(#[$doc:meta])*
+        $name:ident {
+            value: $kind:ident($type:ty),
+            $(#[$resolved_doc:meta])*
+            resolved: $resolved:ty = $resolve:expr,
+            $($property:ident: $content:expr,)*
+        }
+    )*) => {
+        /// A topic's settings. `None` means the cluster's default; see [`TopicConfig::resolved`].
+        #[derive(Clone, Debug, Default, PartialEq)]
+        pub struct TopicConfig {
+            $($(#[$doc])* pub $name: Option<$type>,)*
+        }
+
+        /// A topic's configuration with all defaults filled in.
+        #[derive(Clone, Copy, Debug, PartialEq)]
+        pub struct Resolved {
+            $($(#[$resolved_doc])* pub $name: $resolved,)*
+        }
+
+        /// All topic settings, in stored order.
+        pub const SETTINGS: &[Setting; [$(stringify!($name)),*].len()] = &[$(
+            Setting {
+                name: stringify!($name),
+                path: concat!("config.", stringify!($name)),
+                kind: Kind::$kind,
+                $($property: $content,)*
+            }
+        ),*];
+
+        impl TopicConfig {
+            /// Returns the value of a setting, or `None` if it is not set.
+            pub fn get(&self, setting: &Setting) -> Option<Value> {
+                match setting.name {
+                    $(stringify!($name) => self.$name.map(Value::$kind),)*
+                    _ => None,
+                }
+            }
+
+            /// Sets a setting. `None`, or a value of another kind, resets it to its default.
+            pub fn set(&mut self, setting: &Setting, value: Option<Value>) {
+                match (setting.name, value) {
+                    $(
+                        (stringify!($name), Some(Value::$kind(value))) => self.$name = Some(value),
+                        (stringify!($name), _) => self.$name = None,
+                    )*
+                    _ => {}
+                }
+            }
+
+            /// With every default filled in.
+            pub fn resolved(&self) -> Resolved {
+                let config = self.with_defaults();
+                $(let $name: fn(Option<$type>) -> $resolved = $resolve;)*
+                Resolved { $($name: $name(config.$name),)* }
+            }
+        }
+    };
 }
 
-/// A topic's configuration with all defaults filled in.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Resolved {
-    /// How long records are kept; `None` means forever.
-    pub retention: Option<Duration>,
-    /// Bytes kept per partition; `None` = no limit.
-    pub retention_bytes: Option<u64>,
-    /// Maximum batch size in bytes as sent.
-    pub max_batch_bytes: usize,
-    /// How long message ids are deduplicated; `None` if deduplication is off.
-    pub dedup_window: Option<Duration>,
-    /// Fraction of batches without a trace context that are sampled, 0 to 1; 0 uses the node's setting.
-    pub trace_sample_ratio: f64,
-}
+topic_settings!(declare);
 
 /// The default retention, the same as Kafka's.
 pub const DEFAULT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -59,52 +182,39 @@ pub struct InvalidConfig {
 }
 
 impl TopicConfig {
-    /// With every default filled in.
-    pub fn resolved(&self) -> Resolved {
-        Resolved {
-            retention: match self.retention {
-                None => Some(DEFAULT_RETENTION),
-                Some(Retention::For(time)) => Some(time),
-                Some(Retention::Unlimited) => None,
-            },
-            retention_bytes: self.retention_bytes,
-            max_batch_bytes: self.max_batch_bytes.map_or(limits::BATCH_DEFAULT_MAX_BYTES, |b| b as usize),
-            dedup_window: self.dedup_window,
-            trace_sample_ratio: self.trace_sample_ratio.unwrap_or(0.0),
-        }
+    /// Returns every setting with its value, in the order of [`SETTINGS`].
+    pub fn entries(&self) -> Vec<Entry> {
+        SETTINGS.iter().map(|setting| (setting, self.get(setting))).collect()
+    }
+
+    /// Returns a copy in which each unset setting has its default, if it has one.
+    pub fn with_defaults(&self) -> Self {
+        SETTINGS.iter().map(|setting| (setting, self.get(setting).or(setting.default))).collect()
     }
 
     /// Validates the settings.
     pub fn check(&self) -> Result<(), InvalidConfig> {
-        let invalid = |field, value: String, expected| Err(InvalidConfig { field, value, expected });
-        if let Some(Retention::For(time)) = self.retention
-            && time < Duration::from_secs(1)
-        {
-            return invalid("retention", format!("{time:?}"), "expected at least 1s, or -1s for no limit");
-        }
-        if let Some(bytes @ ..1024) = self.retention_bytes {
-            return invalid(
-                "retention_bytes",
-                bytes.to_string(),
-                "expected at least 1024, or -1 for no limit",
-            );
-        }
-        if let Some(bytes) = self.max_batch_bytes
-            && !(1024..=limits::BATCH_MAX_BYTES).contains(&(bytes as usize))
-        {
-            return invalid("max_batch_bytes", bytes.to_string(), "expected 1024 to 8388608");
-        }
-        if let Some(window) = self.dedup_window
-            && !(Duration::from_secs(1)..=Duration::from_secs(7 * 24 * 3600)).contains(&window)
-        {
-            return invalid("dedup_window", format!("{window:?}"), "expected 1s to 7 days, or 0 for none");
-        }
-        if let Some(ratio) = self.trace_sample_ratio
-            && !(0.0..=1.0).contains(&ratio)
-        {
-            return invalid("trace_sample_ratio", ratio.to_string(), "expected 0 to 1");
+        for setting in SETTINGS {
+            let value = match self.get(setting).filter(|value| !setting.accepts(*value)) {
+                None => continue,
+                // The API has no size units.
+                Some(Value::SizeLimit(bytes)) => bytes.to_string(),
+                Some(Value::Size(bytes)) => bytes.to_string(),
+                Some(value) => value.to_string(),
+            };
+            return Err(InvalidConfig { field: setting.name, value, expected: setting.expected });
         }
         Ok(())
+    }
+}
+
+impl FromIterator<Entry> for TopicConfig {
+    fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Self {
+        let mut config = Self::default();
+        for (setting, value) in entries {
+            config.set(setting, value);
+        }
+        config
     }
 }
 
@@ -122,5 +232,27 @@ mod tests {
         assert!(TopicConfig::default().check().is_ok());
         let nan = TopicConfig { trace_sample_ratio: Some(f64::NAN), ..TopicConfig::default() };
         assert!(nan.check().is_err());
+    }
+
+    #[test]
+    fn a_duration_is_not_rounded_into_its_range() {
+        let window = Duration::new(7 * 24 * 3600, 500_000);
+        let config = TopicConfig { dedup_window: Some(window), ..TopicConfig::default() };
+        assert_eq!(config.check().unwrap_err().value, "604800.0005s");
+    }
+
+    #[test]
+    fn the_table_is_consistent() {
+        assert!(SETTINGS.is_sorted_by_key(|setting| setting.level), "append new settings to the table");
+        let released = SETTINGS.iter().filter(|setting| setting.level <= FeatureLevel::RETENTION);
+        assert_eq!(released.count(), 5, "a new setting needs a new feature level");
+        for setting in SETTINGS {
+            assert!(setting.level <= FeatureLevel::LATEST, "{}", setting.name);
+            for value in [Some(setting.min), setting.max, setting.default].into_iter().flatten() {
+                let config: TopicConfig = [(setting, Some(value))].into_iter().collect();
+                assert_eq!(config.get(setting), Some(value), "{}: wrong kind", setting.name);
+                assert_eq!(config.check(), Ok(()));
+            }
+        }
     }
 }

@@ -3,41 +3,115 @@
 use crate::convert::{Invalid, duration_from_wire, duration_to_wire};
 use crate::v1;
 use crate::v1::topic_config::{Cleanup, Flush, SchemaCheck};
-use flotilla_types::topic::{Retention, TopicConfig};
+use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicConfig};
+use std::time::Duration;
 
-/// Reads a configuration. Zero and empty mean "not set"; -1 seconds and -1 bytes of retention mean no
-/// limit. Settings of later versions are refused rather than ignored.
-pub fn config_from_wire(wire: &v1::TopicConfig) -> Result<TopicConfig, Invalid> {
-    refuse_later_settings(wire)?;
-    let retention = match &wire.retention {
-        None => None,
-        Some(time) if time.seconds < 0 || time.nanos < 0 => Some(Retention::Unlimited),
-        Some(time) => Some(Retention::For(duration_from_wire("config.retention", *time)?)),
+/// Converts each setting from and to the protobuf field with the same name. If a field is reported as unknown here,
+/// add it to `TopicConfig` in `admin.proto`.
+macro_rules! conversions {
+    ($($(#[$doc:meta])* $name:ident $properties:tt)*) => {
+        /// Reads a configuration. Zero and empty mean "not set"; -1 seconds and -1 bytes of retention mean no
+        /// limit. Settings of later versions are refused rather than ignored.
+        pub fn config_from_wire(wire: &v1::TopicConfig) -> Result<TopicConfig, Invalid> {
+            refuse_later_settings(wire)?;
+            let [$($name),*] = SETTINGS;
+            Ok(TopicConfig { $($name: WireValue::read($name, wire.$name)?,)* })
+        }
+
+        /// Writes a configuration as it was set: what was left to the defaults stays absent.
+        pub fn config_to_wire(config: &TopicConfig) -> v1::TopicConfig {
+            v1::TopicConfig {
+                $($name: WireValue::write(config.$name),)*
+                cleanup: Cleanup::Delete as i32,
+                flush: Flush::BeforeAck as i32,
+                schema_subject: String::new(),
+                schema_check: SchemaCheck::Unspecified as i32,
+            }
+        }
     };
-    let retention_bytes = match wire.retention_bytes {
-        0 | -1 => None,
-        bytes => Some(u64::try_from(bytes).map_err(|_| {
-            Invalid::new("config.retention_bytes", format!("is {bytes}, expected -1 for no limit or a size"))
-        })?),
-    };
-    let max_batch_bytes = match wire.max_batch_bytes {
-        0 => None,
-        bytes => Some(u32::try_from(bytes).map_err(|_| {
-            Invalid::new("config.max_batch_bytes", format!("is {bytes}, expected 1024 to 8388608"))
-        })?),
-    };
-    let dedup_window = wire
-        .dedup_window
-        .map(|window| duration_from_wire("config.dedup_window", window))
-        .transpose()?
-        .filter(|window| !window.is_zero());
-    Ok(TopicConfig {
-        retention,
-        retention_bytes,
-        max_batch_bytes,
-        dedup_window,
-        trace_sample_ratio: (wire.trace_sample_ratio != 0.0).then_some(wire.trace_sample_ratio),
-    })
+}
+
+flotilla_types::topic_settings!(conversions);
+
+/// The protobuf representation of one type of setting. `None` is a setting that is not set.
+trait WireValue: Sized {
+    type Wire;
+    fn read(setting: &Setting, wire: Self::Wire) -> Result<Option<Self>, Invalid>;
+    fn write(value: Option<Self>) -> Self::Wire;
+}
+
+impl WireValue for Retention {
+    type Wire = Option<prost_types::Duration>;
+
+    fn read(setting: &Setting, wire: Self::Wire) -> Result<Option<Self>, Invalid> {
+        Ok(match wire {
+            None => None,
+            Some(time) if time.seconds < 0 || time.nanos < 0 => Some(Self::Unlimited),
+            Some(time) => Some(Self::For(duration_from_wire(setting.path, time)?)),
+        })
+    }
+
+    fn write(value: Option<Self>) -> Self::Wire {
+        let unlimited = prost_types::Duration { seconds: -1, nanos: 0 };
+        value.map(|retention| retention.limit().map_or(unlimited, duration_to_wire))
+    }
+}
+
+impl WireValue for Duration {
+    type Wire = Option<prost_types::Duration>;
+
+    fn read(setting: &Setting, wire: Self::Wire) -> Result<Option<Self>, Invalid> {
+        let time = wire.map(|time| duration_from_wire(setting.path, time)).transpose()?;
+        Ok(time.filter(|time| !time.is_zero()))
+    }
+
+    fn write(value: Option<Self>) -> Self::Wire {
+        value.map(duration_to_wire)
+    }
+}
+
+impl WireValue for u64 {
+    type Wire = i64;
+
+    fn read(setting: &Setting, wire: i64) -> Result<Option<Self>, Invalid> {
+        match wire {
+            -1 | 0 => Ok(None),
+            1.. => Ok(Some(wire as u64)),
+            _ => Err(Invalid::new(setting.path, format!("is {wire}, expected -1 for no limit or a size"))),
+        }
+    }
+
+    fn write(value: Option<Self>) -> i64 {
+        value.map_or(0, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX))
+    }
+}
+
+impl WireValue for u32 {
+    type Wire = i32;
+
+    fn read(setting: &Setting, wire: i32) -> Result<Option<Self>, Invalid> {
+        match wire {
+            0 => Ok(None),
+            1.. => Ok(Some(wire as u32)),
+            _ => Err(Invalid::new(setting.path, format!("is {wire}, {}", setting.expected))),
+        }
+    }
+
+    fn write(value: Option<Self>) -> i32 {
+        value.map_or(0, |bytes| bytes as i32)
+    }
+}
+
+impl WireValue for f64 {
+    type Wire = f64;
+
+    fn read(_: &Setting, wire: f64) -> Result<Option<Self>, Invalid> {
+        Ok((wire != 0.0).then_some(wire))
+    }
+
+    fn write(value: Option<Self>) -> f64 {
+        value.unwrap_or(0.0)
+    }
 }
 
 fn refuse_later_settings(wire: &v1::TopicConfig) -> Result<(), Invalid> {
@@ -64,24 +138,6 @@ fn refuse_later_settings(wire: &v1::TopicConfig) -> Result<(), Invalid> {
     }
 }
 
-/// Writes a configuration as it was set: what was left to the defaults stays absent.
-pub fn config_to_wire(config: &TopicConfig) -> v1::TopicConfig {
-    v1::TopicConfig {
-        retention: config.retention.map(|retention| match retention {
-            Retention::For(time) => duration_to_wire(time),
-            Retention::Unlimited => prost_types::Duration { seconds: -1, nanos: 0 },
-        }),
-        retention_bytes: config.retention_bytes.map_or(0, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX)),
-        cleanup: Cleanup::Delete as i32,
-        flush: Flush::BeforeAck as i32,
-        max_batch_bytes: config.max_batch_bytes.map_or(0, |bytes| bytes as i32),
-        dedup_window: config.dedup_window.map(duration_to_wire),
-        schema_subject: String::new(),
-        schema_check: SchemaCheck::Unspecified as i32,
-        trace_sample_ratio: config.trace_sample_ratio.unwrap_or(0.0),
-    }
-}
-
 /// Reads an update's mask: which fields are taken from the rest of the message. An absent or empty one is
 /// refused, because it would reset whatever the caller left out.
 pub fn mask_from_wire(mask: Option<prost_types::FieldMask>) -> Result<Vec<String>, Invalid> {
@@ -92,7 +148,6 @@ pub fn mask_from_wire(mask: Option<prost_types::FieldMask>) -> Result<Vec<String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     fn config() -> TopicConfig {
         TopicConfig {

@@ -1,0 +1,190 @@
+//! The description of a topic setting, and its values as users write them.
+
+use crate::bytesize::ByteSize;
+use crate::{FeatureLevel, duration};
+use std::fmt;
+use std::time::Duration;
+
+/// One entry of the table of topic settings. This type, [`Kind`] and [`Value`] are shared by Flotilla's own crates
+/// and may be extended in any release.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Setting {
+    /// The field name in the API.
+    pub name: &'static str,
+    /// The path in update masks and in the CLI's output, such as `config.retention`.
+    pub path: &'static str,
+    /// The type of the values.
+    pub kind: Kind,
+    /// The value that applies if the setting is not set; `None` if the limit or feature is then off.
+    pub default: Option<Value>,
+    /// The smallest valid value.
+    pub min: Value,
+    /// The largest valid value, if there is one.
+    pub max: Option<Value>,
+    /// The valid values in the API's notation, for error messages.
+    pub expected: &'static str,
+    /// The feature level that a cluster needs before the setting can be set.
+    pub level: FeatureLevel,
+    /// The description of the CLI flag and in the manual.
+    pub help: &'static str,
+    /// The description of the output field.
+    pub summary: &'static str,
+}
+
+/// The type of a setting, which determines its notation and its encodings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// A duration, or unlimited.
+    Retention,
+    /// A duration. 0 means not set.
+    Duration,
+    /// A 64-bit size. Unlimited means not set.
+    SizeLimit,
+    /// A 32-bit size. 0 means not set.
+    Size,
+    /// A fraction. 0 means not set.
+    Ratio,
+}
+
+/// The value of a setting. Only values of the same kind are meaningfully ordered.
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
+pub enum Value {
+    /// See [`Kind::Retention`].
+    Retention(Retention),
+    /// See [`Kind::Duration`].
+    Duration(Duration),
+    /// See [`Kind::SizeLimit`].
+    SizeLimit(u64),
+    /// See [`Kind::Size`].
+    Size(u32),
+    /// See [`Kind::Ratio`].
+    Ratio(f64),
+}
+
+/// How long records are kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
+pub enum Retention {
+    /// This long, counted from the append time.
+    For(Duration),
+    /// Forever.
+    Unlimited,
+}
+
+/// A setting and its value; `None` if it is not set.
+pub type Entry = (&'static Setting, Option<Value>);
+
+/// Returns the highest feature level among the settings that are set.
+pub fn required_level(entries: &[Entry]) -> FeatureLevel {
+    let set = entries.iter().filter(|(_, value)| value.is_some());
+    set.map(|(setting, _)| setting.level).max().unwrap_or(FeatureLevel::BASE)
+}
+
+impl Setting {
+    /// Returns the name of the CLI flag, without the leading dashes.
+    pub fn flag(&self) -> String {
+        self.name.replace('_', "-")
+    }
+
+    /// Returns whether the value is within the bounds.
+    pub fn accepts(&self, value: Value) -> bool {
+        value >= self.min && self.max.is_none_or(|max| value <= max)
+    }
+
+    /// Describes the valid values in the notation of [`Setting::parse`].
+    pub fn valid_values(&self) -> String {
+        let special = match self.kind {
+            Kind::Retention | Kind::SizeLimit => ", or unlimited",
+            Kind::Duration | Kind::Size if self.default.is_some() => ", or 0 for the default",
+            Kind::Duration | Kind::Size => ", or 0 to disable",
+            Kind::Ratio => "",
+        };
+        match self.max {
+            Some(max) => format!("{} to {max}{special}", self.min),
+            None => format!("at least {}{special}", self.min),
+        }
+    }
+
+    /// Parses a value as users write it. Returns `None` for a value that means "not set".
+    ///
+    /// The bounds of [`Kind::Duration`] and [`Kind::Size`] are left to the cluster, because scripts may rely on its
+    /// `INVALID_ARGUMENT` error.
+    pub fn parse(&self, text: &str) -> Result<Option<Value>, String> {
+        let expected = format!("expected {}", self.valid_values());
+        match self.kind.parse(text) {
+            Ok(Some(value)) if !matches!(self.kind, Kind::Duration | Kind::Size) && !self.accepts(value) => {
+                Err(expected)
+            }
+            Ok(value) => Ok(value),
+            Err(_) if self.kind.is_well_formed(text) => {
+                Err(format!("{} is too large; {expected}", text.trim()))
+            }
+            Err(why) => Err(format!("{why}; {expected}")),
+        }
+    }
+}
+
+impl Kind {
+    fn parse(self, text: &str) -> Result<Option<Value>, String> {
+        // The API and Kafka write -1.
+        let is_unlimited = ["unlimited", "-1", "-1s"].contains(&text);
+        Ok(match self {
+            Self::Retention if is_unlimited => Some(Value::Retention(Retention::Unlimited)),
+            Self::Retention => Some(Value::Retention(Retention::For(duration::parse(text)?))),
+            Self::Duration => {
+                Some(duration::parse(text)?).filter(|time| !time.is_zero()).map(Value::Duration)
+            }
+            Self::SizeLimit if is_unlimited => None,
+            Self::SizeLimit => Some(Value::SizeLimit(text.parse::<ByteSize>()?.0)),
+            Self::Size => {
+                // The field in the API is signed.
+                let bytes = i32::try_from(text.parse::<ByteSize>()?.0).map_err(|error| error.to_string())?;
+                (bytes != 0).then_some(Value::Size(bytes as u32))
+            }
+            Self::Ratio => {
+                let invalid =
+                    |_| format!("ratio \"{}\" is not a decimal number such as 0.1", text.escape_default());
+                let ratio: f64 = text.trim().parse().map_err(invalid)?;
+                (ratio != 0.0).then_some(Value::Ratio(ratio))
+            }
+        })
+    }
+
+    /// Returns whether `text` is a whole number with a valid unit, regardless of its magnitude.
+    fn is_well_formed(self, text: &str) -> bool {
+        let text = text.trim();
+        let unit = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '_');
+        self != Self::Ratio
+            && text.starts_with(|c: char| c.is_ascii_digit())
+            && self.parse(&format!("1{unit}")).is_ok()
+    }
+}
+
+impl Retention {
+    /// Returns the duration, or `None` if records are kept forever.
+    pub fn limit(self) -> Option<Duration> {
+        match self {
+            Self::For(time) => Some(time),
+            Self::Unlimited => None,
+        }
+    }
+}
+
+impl fmt::Display for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Retention(Retention::Unlimited) => f.write_str("unlimited"),
+            Self::Retention(Retention::For(time)) | Self::Duration(time) => {
+                // The API accepts durations that whole milliseconds cannot represent.
+                let text = duration::format(time);
+                if duration::parse(&text) == Ok(time) {
+                    f.write_str(&text)
+                } else {
+                    write!(f, "{}s", time.as_secs_f64())
+                }
+            }
+            Self::SizeLimit(bytes) => write!(f, "{}", ByteSize(bytes)),
+            Self::Size(bytes) => write!(f, "{}", ByteSize(bytes.into())),
+            Self::Ratio(ratio) => write!(f, "{ratio}"),
+        }
+    }
+}
