@@ -9,6 +9,7 @@ mod nodes;
 mod outcome;
 mod placement;
 mod settings;
+pub(crate) mod topic_config;
 mod topics;
 
 pub use access::{Access, EVERYBODY, Token};

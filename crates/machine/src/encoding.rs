@@ -42,6 +42,11 @@ impl<'a> Reader<'a> {
         if len <= self.0.len() { Ok(len) } else { Err(Bad("a length that exceeds the data")) }
     }
 
+    /// Consumes the next byte if it is `marker`, and returns whether it was.
+    pub fn skip(&mut self, marker: u8) -> bool {
+        self.0.first() == Some(&marker) && self.bytes(1).is_ok()
+    }
+
     pub fn end(self) -> Result<(), Bad> {
         if self.0.is_empty() { Ok(()) } else { Err(Bad("trailing bytes")) }
     }

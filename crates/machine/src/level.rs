@@ -3,12 +3,16 @@
 //! A kind that is missing here has [`FeatureLevel::UNASSIGNED`], so it is refused in every test that uses it. The
 //! kinds of a released level never change: a new kind, or a new version of one, gets a new arm with a new level.
 
-use flotilla_types::{ChangeSet, FeatureLevel};
+use crate::controller::topic_config;
+use flotilla_types::{ChangeSet, FeatureLevel, TopicId, TopicName};
 
 /// The level that a cluster must have before this encoded command may be proposed.
 pub fn of_command(header: &[u8]) -> FeatureLevel {
     // Version, then kind.
     match header {
+        // `CreateTopic` and `UpdateTopic` have the level of their settings.
+        [1, 36, fields @ ..] => topic_config::level_after::<TopicName>(fields),
+        [1, 37, fields @ ..] => topic_config::level_after::<TopicId>(fields),
         [1, 1..=7 | 32..=49 | 64..=78 | 96..=102 | 112..=114, ..] => FeatureLevel::BASE,
         [1, 8..=9, ..] => FeatureLevel::RETENTION,
         _ => FeatureLevel::UNASSIGNED,
@@ -23,9 +27,11 @@ pub fn of_changes(changes: &ChangeSet) -> FeatureLevel {
 
 fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
     // Version, then kind.
-    match (value.first(), key.first()) {
-        (Some(1), Some(1..=2 | 16..=27 | 32..=41 | 64..=73 | 96..=98)) => FeatureLevel::BASE,
-        (Some(1), Some(28..=29)) => FeatureLevel::RETENTION,
+    match (value, key.first()) {
+        // A topic's row has the level of its settings.
+        ([1, fields @ ..], Some(34)) => topic_config::level_after::<TopicName>(fields),
+        ([1, ..], Some(1..=2 | 16..=27 | 32..=41 | 64..=73 | 96..=98)) => FeatureLevel::BASE,
+        ([1, ..], Some(28..=29)) => FeatureLevel::RETENTION,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

@@ -1,25 +1,19 @@
 //! Which fields of a topic an update changes.
 
 use super::{Error, UpdateTopic};
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::{SETTINGS, TopicConfig};
 use std::collections::BTreeMap;
 
-const CONFIG: [&str; 5] = [
-    "config.retention",
-    "config.retention_bytes",
-    "config.max_batch_bytes",
-    "config.dedup_window",
-    "config.trace_sample_ratio",
-];
 const WHOLE: [&str; 3] = ["config", "labels", "partition_count"];
 
 /// Refuses names of fields that do not exist or cannot be changed.
 pub(crate) fn check(fields: &[String]) -> Result<(), Error> {
-    match fields.iter().find(|field| !CONFIG.contains(&field.as_str()) && !WHOLE.contains(&field.as_str())) {
+    let config: Vec<&str> = SETTINGS.iter().map(|setting| setting.path).collect();
+    match fields.iter().find(|field| !config.contains(&field.as_str()) && !WHOLE.contains(&field.as_str())) {
         None => Ok(()),
         Some(unknown) => {
             let unknown: String = unknown.chars().take(80).collect();
-            let expected = format!("expected {} or {}", WHOLE.join(", "), CONFIG.join(", "));
+            let expected = format!("expected {} or {}", WHOLE.join(", "), config.join(", "));
             Err(Error::invalid("update_mask", unknown, expected))
         }
     }
@@ -34,16 +28,8 @@ pub(crate) fn merge(
     let all = update.fields.is_empty();
     let named = |field: &str| all || update.fields.iter().any(|named| named == field);
     let mut merged = if named("config") { update.config.clone() } else { config.clone() };
-    let new = &update.config;
-    for field in &update.fields {
-        match field.as_str() {
-            "config.retention" => merged.retention = new.retention,
-            "config.retention_bytes" => merged.retention_bytes = new.retention_bytes,
-            "config.max_batch_bytes" => merged.max_batch_bytes = new.max_batch_bytes,
-            "config.dedup_window" => merged.dedup_window = new.dedup_window,
-            "config.trace_sample_ratio" => merged.trace_sample_ratio = new.trace_sample_ratio,
-            _ => {}
-        }
+    for setting in SETTINGS.iter().filter(|setting| named(setting.path)) {
+        merged.set(setting, update.config.get(setting));
     }
     let labels = if named("labels") { update.labels.clone() } else { labels.clone() };
     (merged, labels, update.new_partition_count())

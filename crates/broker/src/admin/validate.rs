@@ -1,18 +1,39 @@
 //! What can be refused without asking the controller.
 
-use super::{CreateTopic, Error};
+use super::{CreateTopic, Error, UpdateTopic, mask};
+use crate::core::Core;
+use crate::forward::RequestError;
 use flotilla_machine::controller::{LABEL_VALUE_MAX, LABELS_MAX};
-use flotilla_types::{limits, name};
+use flotilla_types::topic::{Entry, TopicConfig, required_level};
+use flotilla_types::{FeatureLevel, limits, name};
 use std::collections::BTreeMap;
 
-pub(crate) fn create(create: &CreateTopic) -> Result<(), Error> {
+pub(crate) fn create(core: &Core, create: &CreateTopic) -> Result<(), Error> {
     partition_count(create.partition_count)?;
     if create.replication_factor > limits::REPLICATION_MAX {
         let expected = format!("expected 1 to {}", limits::REPLICATION_MAX);
         return Err(Error::invalid("replication_factor", create.replication_factor, expected));
     }
     labels(&create.labels)?;
-    Ok(create.config.check()?)
+    create.config.check()?;
+    level(core, &create.config.entries())
+}
+
+/// Validates the mask and the settings that it selects. This must precede forwarding, because JSON encodes NaN and
+/// infinity as null, which the leader would apply as a reset.
+pub(crate) fn update(core: &Core, update: &UpdateTopic) -> Result<(), Error> {
+    mask::check(&update.fields)?;
+    let (selected, ..) = mask::merge(update, &TopicConfig::default(), &BTreeMap::new());
+    selected.check()?;
+    level(core, &selected.entries())
+}
+
+/// Rejects settings above the cluster's feature level, which a leader with an older build would silently ignore.
+pub(super) fn level(core: &Core, entries: &[Entry]) -> Result<(), Error> {
+    match required_level(entries) {
+        FeatureLevel::BASE => Ok(()),
+        required => core.require_level(required).map_err(Error::remote),
+    }
 }
 
 pub(crate) fn partition_count(count: u32) -> Result<(), Error> {

@@ -1,61 +1,77 @@
 //! The wire form of topic settings and partition states.
 
 use super::partitions::{PartitionState, Replica, Role};
-use flotilla_types::topic::{Retention, TopicConfig};
 use flotilla_types::{LogIndex, NodeId, Offset, PartitionId, ShardId, Term, TopicName};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// For `#[serde(with = ...)]` on a topic's settings.
+/// For `#[serde(with = ...)]` on a topic's settings: a JSON object with one field per setting, and a second one for
+/// a retention. Nodes ignore unknown fields, so senders check the feature level first (`validate::level`).
 pub(super) mod config {
-    use super::{ConfigDto, TopicConfig};
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+    use flotilla_types::FeatureLevel;
+    use flotilla_types::topic::{Entry, Kind, Retention, SETTINGS, Setting, TopicConfig, Value};
+    use serde::{Deserialize, Deserializer, Serializer};
+    use serde_json::{Map, Value as Json};
+    use std::time::Duration;
+
+    const UNLIMITED: Option<Value> = Some(Value::Retention(Retention::Unlimited));
 
     pub fn serialize<S: Serializer>(config: &TopicConfig, to: S) -> Result<S::Ok, S::Error> {
-        ConfigDto::from(config).serialize(to)
+        to.collect_map(write(&config.entries()))
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<TopicConfig, D::Error> {
-        ConfigDto::deserialize(from).map(|dto| TopicConfig::from(&dto))
+        let fields = Map::<String, Json>::deserialize(from)?;
+        let entries = SETTINGS.iter().map(|setting| read(setting, &fields).map(|value| (setting, value)));
+        entries.collect::<Result<TopicConfig, _>>().map_err(serde::de::Error::custom)
     }
-}
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct ConfigDto {
-    retention_ms: Option<u64>,
-    retention_unlimited: bool,
-    retention_bytes: Option<u64>,
-    max_batch_bytes: Option<u32>,
-    dedup_window_ms: Option<u64>,
-    trace_sample_ratio: Option<f64>,
-}
+    pub(super) fn write(entries: &[Entry]) -> Vec<(String, Json)> {
+        let mut fields = Vec::new();
+        for &(setting, value) in entries {
+            let json = match value {
+                None if setting.level > FeatureLevel::BASE => continue,
+                None | Some(Value::Retention(Retention::Unlimited)) => Json::Null,
+                Some(Value::Retention(Retention::For(time)) | Value::Duration(time)) => {
+                    Json::from(time.as_millis() as u64)
+                }
+                Some(Value::SizeLimit(bytes)) => Json::from(bytes),
+                Some(Value::Size(bytes)) => Json::from(bytes),
+                Some(Value::Ratio(ratio)) => Json::from(ratio),
+            };
+            fields.push((key(setting), json));
+            if setting.kind == Kind::Retention {
+                fields.push((unlimited_key(setting), Json::Bool(value == UNLIMITED)));
+            }
+        }
+        fields
+    }
 
-impl From<&TopicConfig> for ConfigDto {
-    fn from(config: &TopicConfig) -> Self {
-        Self {
-            retention_ms: match config.retention {
-                Some(Retention::For(time)) => Some(time.as_millis() as u64),
-                _ => None,
-            },
-            retention_unlimited: config.retention == Some(Retention::Unlimited),
-            retention_bytes: config.retention_bytes,
-            max_batch_bytes: config.max_batch_bytes,
-            dedup_window_ms: config.dedup_window.map(|window| window.as_millis() as u64),
-            trace_sample_ratio: config.trace_sample_ratio,
+    pub(super) fn read(setting: &Setting, fields: &Map<String, Json>) -> serde_json::Result<Option<Value>> {
+        if fields.get(&unlimited_key(setting)) == Some(&Json::Bool(true)) {
+            return Ok(UNLIMITED);
+        }
+        let Some(json) = fields.get(&key(setting)).filter(|json| !json.is_null()) else { return Ok(None) };
+        Ok(Some(match setting.kind {
+            Kind::Retention => {
+                Value::Retention(Retention::For(Duration::from_millis(u64::deserialize(json)?)))
+            }
+            Kind::Duration => Value::Duration(Duration::from_millis(u64::deserialize(json)?)),
+            Kind::SizeLimit => Value::SizeLimit(u64::deserialize(json)?),
+            Kind::Size => Value::Size(u32::deserialize(json)?),
+            Kind::Ratio => Value::Ratio(f64::deserialize(json)?),
+        }))
+    }
+
+    fn key(setting: &Setting) -> String {
+        match setting.kind {
+            Kind::Retention | Kind::Duration => format!("{}_ms", setting.name),
+            Kind::SizeLimit | Kind::Size | Kind::Ratio => setting.name.to_owned(),
         }
     }
-}
 
-impl From<&ConfigDto> for TopicConfig {
-    fn from(config: &ConfigDto) -> Self {
-        let retention = config.retention_ms.map(|ms| Retention::For(Duration::from_millis(ms)));
-        Self {
-            retention: if config.retention_unlimited { Some(Retention::Unlimited) } else { retention },
-            retention_bytes: config.retention_bytes,
-            max_batch_bytes: config.max_batch_bytes,
-            dedup_window: config.dedup_window_ms.map(Duration::from_millis),
-            trace_sample_ratio: config.trace_sample_ratio,
-        }
+    fn unlimited_key(setting: &Setting) -> String {
+        format!("{}_unlimited", setting.name)
     }
 }
 
@@ -116,15 +132,56 @@ impl StateDto {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admin::validate;
+    use crate::testing::{self, Node};
+    use flotilla_types::error::Describe;
+    use flotilla_types::topic::{Entry, Retention, SETTINGS, Setting, TopicConfig, Value};
+    use flotilla_types::{FeatureLevel, Reason};
+
+    /// A size that a later build adds to the table.
+    static ADDED: Setting = Setting { name: "added", level: FeatureLevel::LATEST.next(), ..SETTINGS[2] };
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Wire(#[serde(with = "config")] TopicConfig);
+
+    fn with_added(value: Option<Value>) -> Vec<Entry> {
+        let mut entries = TopicConfig::default().entries();
+        entries.push((&ADDED, value));
+        entries
+    }
 
     #[test]
     fn settings_survive_the_wire() {
-        let config = TopicConfig {
+        let sent = Wire(TopicConfig {
             retention: Some(Retention::Unlimited),
             dedup_window: Some(Duration::from_secs(60)),
             ..TopicConfig::default()
-        };
-        let json = serde_json::to_string(&ConfigDto::from(&config)).unwrap();
-        assert_eq!(TopicConfig::from(&serde_json::from_str::<ConfigDto>(&json).unwrap()), config);
+        });
+        let json = serde_json::to_string(&sent).unwrap();
+        let released = concat!(
+            r#"{"retention_ms":null,"retention_unlimited":true,"retention_bytes":null,"max_batch_bytes":null,"#,
+            r#""dedup_window_ms":60000,"trace_sample_ratio":null}"#
+        );
+        assert_eq!(json, released);
+        assert_eq!(serde_json::from_str::<Wire>(&json).unwrap(), sent);
+    }
+
+    #[test]
+    fn a_new_setting_is_sent_only_if_it_is_set() {
+        assert_eq!(config::write(&with_added(None)), config::write(&TopicConfig::default().entries()));
+        for value in [None, Some(Value::Size(7))] {
+            let fields: serde_json::Map<_, _> = config::write(&with_added(value)).into_iter().collect();
+            assert_eq!(config::read(&ADDED, &fields).unwrap(), value);
+            let received: Wire = serde_json::from_value(fields.into()).unwrap();
+            assert_eq!(received.0, TopicConfig::default(), "this build ignores it");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_setting_is_not_forwarded_below_its_level() {
+        let node = Node::start(testing::config()).await;
+        assert_eq!(validate::level(&node.broker, &with_added(None)), Ok(()));
+        let error = validate::level(&node.broker, &with_added(Some(Value::Size(7)))).unwrap_err();
+        assert_eq!(error.describe().reason, Reason::UnsupportedVersion);
     }
 }

@@ -2,13 +2,12 @@
 //! same answer again.
 
 use crate::encoding::{Bad, Field, Reader, fields};
-use flotilla_types::topic::{Retention, TopicConfig};
+use flotilla_types::topic::TopicConfig;
 use flotilla_types::{
     ClusterId, NodeId, Operations, Quota, ResourcePattern, ShardId, StoreId, TimestampMs, TokenHash, TokenId,
     TopicId, TopicName,
 };
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// A command for the controller. `now` is the leader's clock when it proposed.
 #[derive(Clone, Debug, PartialEq)]
@@ -121,22 +120,6 @@ pub struct NodeSpec {
 }
 
 fields!(NodeSpec { id, peer, client, rack });
-fields!(TopicConfig { retention, retention_bytes, max_batch_bytes, dedup_window, trace_sample_ratio });
-
-/// A missing time means no limit.
-impl Field for Retention {
-    fn put(&self, out: &mut Vec<u8>) {
-        match self {
-            Self::For(time) => Some(*time).put(out),
-            Self::Unlimited => None::<Duration>.put(out),
-        }
-    }
-
-    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        let time: Option<Duration> = Field::take(reader)?;
-        Ok(time.map_or(Self::Unlimited, Self::For))
-    }
-}
 
 /// The second byte of these commands.
 mod kind {

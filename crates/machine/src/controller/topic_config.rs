@@ -1,0 +1,151 @@
+//! The encoding of a topic's settings in commands and rows.
+//!
+//! Settings are stored by position, in the order of [`SETTINGS`], up to the highest feature level among those that are
+//! set. A level above the base level is written first. A new setting therefore changes no bytes until it is set.
+
+use crate::encoding::{Bad, Field, Reader};
+use flotilla_types::FeatureLevel;
+use flotilla_types::topic::{Entry, Kind, Retention, SETTINGS, Setting, TopicConfig, Value, required_level};
+use std::time::Duration;
+
+/// Precedes the level. Without it, the first byte is the presence flag of the first setting, 0 or 1.
+const LEVEL_MARKER: u8 = 2;
+const WRONG_LEVEL: Bad = Bad("a feature level that does not match its topic settings");
+
+impl Field for TopicConfig {
+    fn put(&self, out: &mut Vec<u8>) {
+        put(&self.entries(), out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        Ok(take(SETTINGS, reader)?.into_iter().collect())
+    }
+}
+
+/// Returns the level of the settings that follow a `T` in `fields`. Malformed fields have the base level; decoding
+/// rejects them.
+pub(crate) fn level_after<T: Field>(fields: &[u8]) -> FeatureLevel {
+    let mut reader = Reader::new(fields);
+    T::take(&mut reader).and_then(|_| take_level(&mut reader)).unwrap_or(FeatureLevel::BASE)
+}
+
+fn put(entries: &[Entry], out: &mut Vec<u8>) {
+    let level = required_level(entries);
+    if level > FeatureLevel::BASE {
+        out.push(LEVEL_MARKER);
+        level.get().put(out);
+    }
+    for &(_, value) in entries.iter().filter(|(setting, _)| setting.level <= level) {
+        value.is_some().put(out);
+        match value {
+            None => {}
+            Some(Value::Retention(retention)) => retention.limit().put(out),
+            Some(Value::Duration(time)) => time.put(out),
+            Some(Value::SizeLimit(bytes)) => bytes.put(out),
+            Some(Value::Size(bytes)) => bytes.put(out),
+            Some(Value::Ratio(ratio)) => ratio.put(out),
+        }
+    }
+}
+
+fn take(table: &'static [Setting], reader: &mut Reader<'_>) -> Result<Vec<Entry>, Bad> {
+    let level = take_level(reader)?;
+    let mut entries = Vec::with_capacity(table.len());
+    for setting in table {
+        let is_set = setting.level <= level && bool::take(reader)?;
+        entries.push((setting, if is_set { Some(take_value(setting.kind, reader)?) } else { None }));
+    }
+    // A configuration has exactly one encoding.
+    if required_level(&entries) == level { Ok(entries) } else { Err(WRONG_LEVEL) }
+}
+
+fn take_level(reader: &mut Reader<'_>) -> Result<FeatureLevel, Bad> {
+    if !reader.skip(LEVEL_MARKER) {
+        return Ok(FeatureLevel::BASE);
+    }
+    let level = FeatureLevel(u32::take(reader)?);
+    if level > FeatureLevel::BASE { Ok(level) } else { Err(WRONG_LEVEL) }
+}
+
+fn take_value(kind: Kind, reader: &mut Reader<'_>) -> Result<Value, Bad> {
+    Ok(match kind {
+        Kind::Retention => {
+            let limit: Option<Duration> = Field::take(reader)?;
+            Value::Retention(limit.map_or(Retention::Unlimited, Retention::For))
+        }
+        Kind::Duration => Value::Duration(Field::take(reader)?),
+        Kind::SizeLimit => Value::SizeLimit(Field::take(reader)?),
+        Kind::Size => Value::Size(Field::take(reader)?),
+        Kind::Ratio => Value::Ratio(Field::take(reader)?),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::level;
+    use flotilla_types::{ChangeSet, StateWrite};
+
+    const NEXT: FeatureLevel = FeatureLevel::LATEST.next();
+    /// The table of a later build: the five base settings and an additional size.
+    static LATER: [Setting; 6] = {
+        let added = Setting { name: "added", level: NEXT, ..SETTINGS[2] };
+        [SETTINGS[0], SETTINGS[1], SETTINGS[2], SETTINGS[3], SETTINGS[4], added]
+    };
+    /// `max_batch_bytes` is 4096.
+    const OLD: [u8; 9] = [0, 0, 1, 0, 16, 0, 0, 0, 0];
+
+    fn entries(added: Option<Value>) -> Vec<Entry> {
+        LATER.iter().zip([None, None, Some(Value::Size(4096)), None, None, added]).collect()
+    }
+
+    fn encode(entries: &[Entry]) -> Vec<u8> {
+        let mut out = Vec::new();
+        put(entries, &mut out);
+        out
+    }
+
+    fn decode(table: &'static [Setting], bytes: &[u8]) -> Result<Vec<Entry>, Bad> {
+        let mut reader = Reader::new(bytes);
+        let entries = take(table, &mut reader)?;
+        reader.end().map(|()| entries)
+    }
+
+    fn with_level(level: FeatureLevel, added: &[u8]) -> Vec<u8> {
+        [&[LEVEL_MARKER][..], &level.get().to_le_bytes()[..], &OLD[..], added].concat()
+    }
+
+    /// The levels of `CreateTopic`, `UpdateTopic` and a topic's row with these settings.
+    fn levels(config: &[u8]) -> [FeatureLevel; 3] {
+        let after = |prefix: &[u8]| [prefix, config].concat();
+        let row = StateWrite { key: vec![34_u8].into(), value: Some(after(b"\x01\x01\0\0\0t").into()) };
+        [
+            level::of_command(&after(b"\x01\x24\x01\0\0\0t")),
+            level::of_command(&after(b"\x01\x25\x02\0\0\0\0\0\0\0")),
+            level::of_changes(&ChangeSet { state: [row].into_iter().collect(), ..ChangeSet::default() }),
+        ]
+    }
+
+    #[test]
+    fn a_new_setting_changes_no_bytes_until_it_is_set() {
+        assert_eq!(decode(&LATER, &OLD), Ok(entries(None)));
+        assert_eq!(encode(&entries(None)), OLD);
+        assert_eq!(levels(&OLD), [FeatureLevel::BASE; 3]);
+    }
+
+    #[test]
+    fn a_new_setting_that_is_set_requires_its_level() {
+        let entries = entries(Some(Value::Size(7)));
+        let bytes = encode(&entries);
+        assert_eq!(bytes, with_level(NEXT, &[1, 7, 0, 0, 0]));
+        assert_eq!(decode(&LATER, &bytes), Ok(entries));
+        assert_eq!(levels(&bytes), [NEXT; 3]);
+        assert_eq!(decode(&LATER[..5], &bytes), Err(WRONG_LEVEL));
+    }
+
+    #[test]
+    fn a_level_that_no_setting_requires_is_rejected() {
+        assert_eq!(decode(&LATER, &with_level(NEXT, &[0])), Err(WRONG_LEVEL));
+        assert_eq!(decode(&LATER, &with_level(FeatureLevel::BASE, &[])), Err(WRONG_LEVEL));
+    }
+}
