@@ -1,6 +1,8 @@
 //! `flotilla topic`.
 
-use crate::args::{OutputArgument, duration, pair, size};
+mod settings;
+
+use crate::args::{OutputArgument, pair};
 use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::offset::Point;
@@ -10,11 +12,10 @@ use crate::warnings;
 use clap::{Args, Subcommand};
 use flotilla_client::admin::{PartitionState, Topic};
 use flotilla_client::{Admin, Isolation, NewTopic, OffsetQuery, TopicUpdate};
-use flotilla_types::bytesize::ByteSize;
-use flotilla_types::topic::{Retention, TopicConfig};
-use flotilla_types::{Offset, PartitionId, duration as durations};
+use flotilla_types::topic::SETTINGS;
+use flotilla_types::{Offset, PartitionId};
 use serde_json::{Value, json};
-use std::time::Duration;
+use settings::Settings;
 
 /// `flotilla topic`.
 #[derive(Debug, Subcommand)]
@@ -128,32 +129,13 @@ pub struct UpdateArguments {
     /// Label to set. Can be repeated. The given labels replace all existing labels
     #[arg(long = "label", value_parser = pair, value_name = "KEY=VALUE")]
     labels: Vec<(String, String)>,
-    /// Reset these settings to their defaults (comma-separated): retention, retention_bytes, max_batch_bytes,
-    /// dedup_window
-    #[arg(long, value_delimiter = ',', value_name = "SETTING")]
+    #[arg(long, value_delimiter = ',', value_name = "SETTING", help = settings::unset_help(), add = settings::names())]
     unset: Vec<String>,
     /// Validate the request without updating the topic
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     output: OutputArgument,
-}
-
-/// A topic's settings on the command line.
-#[derive(Debug, Args)]
-struct Settings {
-    /// Retention time, such as 7d, 12h or unlimited
-    #[arg(long, value_parser = retention, value_name = "TIME", allow_hyphen_values = true)]
-    retention: Option<Retention>,
-    /// Retention size per partition, such as 10GiB or unlimited
-    #[arg(long, value_parser = bytes_kept, value_name = "SIZE", allow_hyphen_values = true)]
-    retention_bytes: Option<BytesKept>,
-    /// Maximum batch size, from 1KiB to 8MiB
-    #[arg(long, value_parser = size, value_name = "SIZE")]
-    max_batch_bytes: Option<ByteSize>,
-    /// Time window in which records are deduplicated by message id, such as 10m
-    #[arg(long, value_parser = duration, value_name = "TIME")]
-    dedup_window: Option<Duration>,
 }
 
 impl Command {
@@ -171,20 +153,26 @@ impl Command {
     }
 }
 
-pub(crate) const TOPIC: Shape = Shape {
-    what: "a topic",
-    columns: &[
-        Column::new("topic", "topic name"),
-        Column::new("partition_count", "number of partitions"),
-        Column::new("replication_factor", "configured number of replicas per partition"),
-        Column::new("config.retention", "retention time"),
-        Column::new("config.retention_bytes", "retention size per partition; empty if unlimited"),
-        Column::wide("config.max_batch_bytes", "maximum batch size"),
-        Column::wide("config.dedup_window", "deduplication window for message ids; empty if disabled"),
-        Column::wide("labels", "user-defined labels"),
-        Column::wide("topic_id", "unique id, which changes if the topic is recreated"),
-        Column::new("create_time", "creation time"),
-    ],
+pub(crate) const TOPIC: Shape = Shape { what: "a topic", columns: &TOPIC_COLUMNS };
+
+/// Further settings follow the released columns, so that those keep their positions in CSV output.
+const TOPIC_COLUMNS: [Column; 6 + SETTINGS.len()] = {
+    let mut columns = [const { Column::new("", "") }; 6 + SETTINGS.len()];
+    columns[0] = Column::new("topic", "topic name");
+    columns[1] = Column::new("partition_count", "number of partitions");
+    columns[2] = Column::new("replication_factor", "configured number of replicas per partition");
+    columns[7] = Column::wide("labels", "user-defined labels");
+    columns[8] = Column::wide("topic_id", "unique id, which changes if the topic is recreated");
+    columns[9] = Column::new("create_time", "creation time");
+    let mut index = 0;
+    while index < SETTINGS.len() {
+        let (field, about) = (SETTINGS[index].path, SETTINGS[index].summary);
+        let position = if index < 4 { 3 + index } else { 6 + index };
+        // The default table shows only the two retention settings.
+        columns[position] = Column { field, about, wide: index >= 2 };
+        index += 1;
+    }
+    columns
 };
 
 /// Also what `cluster partitions` prints.
@@ -230,72 +218,13 @@ pub(crate) const TRIMMED: Shape = Shape {
     ],
 };
 
-/// No limit, as it is written here and as the contract and Kafka write it.
-fn is_unlimited(text: &str) -> bool {
-    ["unlimited", "-1", "-1s"].contains(&text)
-}
-
-fn retention(text: &str) -> Result<Retention, String> {
-    if is_unlimited(text) {
-        return Ok(Retention::Unlimited);
-    }
-    match duration(text) {
-        Ok(time) if time < Duration::from_secs(1) => Err("expected at least 1s, or unlimited".to_owned()),
-        Ok(time) => Ok(Retention::For(time)),
-        Err(why) => Err(format!("{why}; use \"unlimited\" for no limit")),
-    }
-}
-
-/// Bytes of a partition that are kept; `None` = no limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct BytesKept(Option<u64>);
-
-fn bytes_kept(text: &str) -> Result<BytesKept, String> {
-    if is_unlimited(text) {
-        return Ok(BytesKept(None));
-    }
-    match size(text) {
-        Ok(size) if size.0 < 1024 => Err("expected at least 1KiB, or unlimited".to_owned()),
-        Ok(size) => Ok(BytesKept(Some(size.0))),
-        Err(why) => Err(format!("{why}; use \"unlimited\" for no limit")),
-    }
-}
-
-impl Settings {
-    fn config(&self) -> TopicConfig {
-        TopicConfig {
-            retention: self.retention,
-            retention_bytes: self.retention_bytes.and_then(|kept| kept.0),
-            max_batch_bytes: self.max_batch_bytes.map(|size| u32::try_from(size.0).unwrap_or(u32::MAX)),
-            dedup_window: self.dedup_window,
-            trace_sample_ratio: None,
-        }
-    }
-
-    fn named(&self) -> Vec<&'static str> {
-        let given = [
-            ("retention", self.retention.is_some()),
-            ("retention_bytes", self.retention_bytes.is_some()),
-            ("max_batch_bytes", self.max_batch_bytes.is_some()),
-            ("dedup_window", self.dedup_window.is_some()),
-        ];
-        given.into_iter().filter_map(|(name, given)| given.then_some(name)).collect()
-    }
-}
-
 fn topic_row(topic: &Topic) -> Value {
-    let resolved = topic.config.resolved();
     json!({
         "topic": topic.topic,
         "topic_id": topic.topic_id,
         "partition_count": topic.partition_count,
         "replication_factor": topic.replication_factor,
-        "config": {
-            "retention": resolved.retention.map_or("unlimited".to_owned(), durations::format),
-            "retention_bytes": resolved.retention_bytes,
-            "max_batch_bytes": resolved.max_batch_bytes,
-            "dedup_window": resolved.dedup_window.map(durations::format),
-        },
+        "config": settings::to_json(&topic.config),
         "labels": topic.labels,
         "create_time": time(topic.create_time),
     })
@@ -414,8 +343,7 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
     if helped(output, &TOPIC)? {
         return Ok(());
     }
-    let mut mask: Vec<String> =
-        arguments.settings.named().into_iter().map(|name| format!("config.{name}")).collect();
+    let mut mask = arguments.settings.mask();
     mask.extend(arguments.unset.iter().map(|name| format!("config.{}", name.replace('-', "_"))));
     mask.extend(arguments.partitions.map(|_| "partition_count".to_owned()));
     if !arguments.labels.is_empty() {
@@ -499,24 +427,5 @@ async fn trim(
     match failed.into_iter().next() {
         Some((_, error)) => Err(error.into()),
         None => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn advice_can_be_typed_as_it_is_given() {
-        for none in ["unlimited", "-1", "-1s"] {
-            assert_eq!(retention(none), Ok(Retention::Unlimited), "{none}");
-            assert_eq!(bytes_kept(none), Ok(BytesKept(None)), "{none}");
-        }
-        assert_eq!(retention("7d"), Ok(Retention::For(Duration::from_secs(7 * 86_400))));
-        assert_eq!(bytes_kept("1GiB"), Ok(BytesKept(Some(1 << 30))));
-        for slip in ["0", "500ms", "-2", "x", ""] {
-            assert!(retention(slip).unwrap_err().contains("unlimited"), "{slip}");
-            assert!(bytes_kept(slip).unwrap_err().contains("unlimited"), "{slip}");
-        }
     }
 }

@@ -1,0 +1,216 @@
+//! Every topic setting in every layer: bounds, protobuf, stored bytes, update masks and the CLI.
+
+use flotilla_machine::{Command, controller};
+use flotilla_proto::convert::admin::{config_from_wire, config_to_wire};
+use flotilla_tests::cluster::Cluster;
+use flotilla_tests::command::flotilla;
+use flotilla_types::TopicId;
+use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicConfig, Value};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+struct Case {
+    flag: &'static str,
+    /// A valid argument, and the JSON that the CLI prints for it.
+    valid: (&'static str, &'static str),
+    /// The encoding, in hex, of a configuration with only that value. Released builds wrote these bytes.
+    stored: &'static str,
+    /// The JSON that the CLI prints for the default.
+    default: &'static str,
+    /// Arguments that reset the setting.
+    resets: &'static [&'static str],
+    /// The lowest and the highest valid argument.
+    bounds: [&'static str; 2],
+    /// Values just outside the bounds, and how the API's error continues after "config.NAME is ".
+    outside: &'static [(Value, &'static str)],
+    /// Arguments that the CLI rejects, and a part of the error.
+    invalid: &'static [(&'static str, &'static str)],
+}
+
+const CASES: &[Case] = &[
+    Case {
+        flag: "retention",
+        valid: ("1h", "\"1h\""),
+        stored: "0101100e0000000000000000000000000000",
+        default: "\"7d\"",
+        resets: &[],
+        bounds: ["1s", "unlimited"],
+        outside: &[(
+            Value::Retention(Retention::For(Duration::from_millis(999))),
+            "999ms, expected at least 1s, or -1s for no limit",
+        )],
+        invalid: &[
+            ("999ms", "expected at least 1s, or unlimited"),
+            ("1GiB", "with ms, s, m, h or d; expected at least 1s, or unlimited"),
+            ("99999999999999999d", "is too large; expected at least 1s, or unlimited"),
+        ],
+    },
+    Case {
+        flag: "retention-bytes",
+        valid: ("1GiB", "1073741824"),
+        stored: "00010000004000000000000000",
+        default: "null",
+        resets: &["unlimited", "-1"],
+        bounds: ["1KiB", "9223372036854775807"],
+        outside: &[(Value::SizeLimit(1023), "1023, expected at least 1024, or -1 for no limit")],
+        invalid: &[
+            ("1023", "expected at least 1KiB, or unlimited"),
+            ("10%", "with B, KiB, MiB, GiB or TiB; expected at least 1KiB, or unlimited"),
+            ("99999999999TiB", "is too large; expected at least 1KiB, or unlimited"),
+        ],
+    },
+    Case {
+        flag: "max-batch-bytes",
+        valid: ("4KiB", "4096"),
+        stored: "000001001000000000",
+        default: "1048576",
+        resets: &["0"],
+        bounds: ["1KiB", "8MiB"],
+        outside: &[
+            (Value::Size(1023), "1023, expected 1024 to 8388608"),
+            (Value::Size(8_388_609), "8388609, expected 1024 to 8388608"),
+        ],
+        invalid: &[
+            ("1MB", "with B, KiB, MiB, GiB or TiB; expected 1KiB to 8MiB"),
+            ("-1", "expected 1KiB to 8MiB, or 0 for the default"),
+            ("2GiB", "is too large; expected 1KiB to 8MiB"),
+        ],
+    },
+    Case {
+        flag: "dedup-window",
+        valid: ("60s", "\"1m\""),
+        stored: "000000013c000000000000000000000000",
+        default: "null",
+        resets: &["0", "0s"],
+        bounds: ["1s", "7d"],
+        outside: &[
+            (Value::Duration(Duration::from_millis(999)), "999ms, expected 1s to 7 days, or 0 for none"),
+            (Value::Duration(Duration::from_secs(604_860)), "10081m, expected 1s to 7 days, or 0 for none"),
+        ],
+        invalid: &[
+            ("1.5s", "is not a whole number with ms, s, m, h or d; expected 1s to 7d"),
+            ("-1s", "expected 1s to 7d, or 0 to disable"),
+            ("99999999999999999999s", "is too large; expected 1s to 7d"),
+        ],
+    },
+    Case {
+        flag: "trace-sample-ratio",
+        valid: ("0.01", "0.01"),
+        stored: "00000000017b14ae47e17a843f",
+        default: "null",
+        resets: &["0"],
+        bounds: ["0", "1"],
+        outside: &[
+            (Value::Ratio(-0.001), "-0.001, expected 0 to 1"),
+            (Value::Ratio(1.001), "1.001, expected 0 to 1"),
+            (Value::Ratio(f64::NAN), "NaN, expected 0 to 1"),
+        ],
+        invalid: &[
+            ("NaN", "expected 0 to 1"),
+            ("1.5", "expected 0 to 1"),
+            ("-0.1", "expected 0 to 1"),
+            ("1e999", "expected 0 to 1"),
+            ("10%", "is not a decimal number such as 0.1; expected 0 to 1"),
+        ],
+    },
+];
+
+fn cases() -> Vec<(&'static Setting, &'static Case)> {
+    let flags: Vec<String> = SETTINGS.iter().map(Setting::flag).collect();
+    let covered: Vec<&str> = CASES.iter().map(|case| case.flag).collect();
+    assert_eq!(flags, covered, "every topic setting needs an entry in CASES");
+    SETTINGS.iter().zip(CASES).collect()
+}
+
+fn only(setting: &Setting, value: Option<Value>) -> TopicConfig {
+    let mut config = TopicConfig::default();
+    config.set(setting, value);
+    config
+}
+
+fn update_command(config: TopicConfig) -> Command {
+    Command::Controller(controller::Command::UpdateTopic {
+        topic: TopicId(2),
+        config,
+        labels: BTreeMap::new(),
+    })
+}
+
+#[test]
+fn every_setting_is_validated_and_encoded() {
+    for (setting, case) in cases() {
+        let parsed = |text: &str| only(setting, setting.parse(text).expect("the argument is valid"));
+        for text in [case.valid.0, case.bounds[0], case.bounds[1]] {
+            let config = parsed(text);
+            assert_eq!(config.check(), Ok(()));
+            assert_eq!(config_from_wire(&config_to_wire(&config)), Ok(config.clone()));
+            let command = update_command(config);
+            assert_eq!(Command::decode(&command.encode()), Ok(command));
+        }
+        let encoded = update_command(parsed(case.valid.0)).encode();
+        let hex: Vec<String> = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(hex.concat(), format!("01250200000000000000{}00000000", case.stored), "{}", case.flag);
+        for &(value, message) in case.outside {
+            let received =
+                config_from_wire(&config_to_wire(&only(setting, Some(value)))).expect("it is well formed");
+            let error = received.check().expect_err("the value is out of range");
+            assert_eq!(error.to_string(), format!("{} is {message}", setting.path));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cli_sets_shows_and_resets_every_setting() {
+    let mut cluster = Cluster::start(1, "").await;
+    let topic = |line: &str| flotilla(&cluster, &format!("topic {line}"), "");
+    let config = |line: &str| topic(&format!("{line} -o json")).json()["config"].clone();
+    let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).expect("the case contains JSON");
+
+    let flags: Vec<String> = CASES.iter().map(|case| format!("--{} {}", case.flag, case.valid.0)).collect();
+    let all = config(&format!("create t {}", flags.join(" ")));
+    let csv = topic("describe t -o csv").succeeded().out;
+    let released = "topic,partition_count,replication_factor,config.retention,config.retention_bytes,\
+                    config.max_batch_bytes,config.dedup_window,labels,topic_id,create_time,";
+    assert!(csv.starts_with(released), "{csv}");
+    let help = topic("list -o help").succeeded().out;
+
+    for (setting, case) in cases() {
+        let (name, flag) = (setting.name, case.flag);
+        assert_eq!(all[name], json(case.valid.1), "{name}");
+        assert!(csv.contains(setting.path) && help.contains(setting.summary), "{name}: {csv}{help}");
+
+        // Comparing whole configurations shows that the mask selects only this setting.
+        let mut reset = all.clone();
+        reset[name] = json(case.default);
+        let mut resets = vec![format!("--unset {name}"), format!("--unset {flag}")];
+        resets.extend(case.resets.iter().map(|text| format!("--{flag} {text}")));
+        for arguments in resets {
+            assert_eq!(config(&format!("update t {arguments}")), reset, "{arguments}");
+            assert_eq!(config(&format!("update t --{flag} {}", case.valid.0)), all, "{name}");
+        }
+
+        for command in ["create u", "update t"] {
+            let with = |text: &str| topic(&format!("{command} --dry-run --{flag} {text}"));
+            for text in case.bounds {
+                with(text).succeeded();
+            }
+            for &(value, _) in case.outside {
+                let ended = with(&value.to_string());
+                assert!(ended.code != Some(0) && ended.errors.contains("expected "), "{ended:?}");
+            }
+            for &(text, message) in case.invalid {
+                let ended = with(text);
+                assert_eq!(ended.code, Some(2), "{ended:?}");
+                assert!(
+                    ended.errors.contains(&format!("'{text}'")) && ended.errors.contains(message),
+                    "{ended:?}"
+                );
+            }
+        }
+    }
+    for arguments in ["--max-batch-bytes 12", "--dedup-window 8d", "--unset colour"] {
+        assert_eq!(topic(&format!("update t {arguments} -o json")).refused().0, "INVALID_ARGUMENT");
+    }
+    assert_eq!(config("describe t"), all);
+    cluster.assert_healthy();
+}
