@@ -53,6 +53,7 @@ mod stop;
 mod storage;
 mod tls;
 mod topic_changes;
+mod topic_settings;
 mod trace_commands;
 mod traces;
 mod traces_client;

@@ -22,6 +22,7 @@ mod protocols;
 mod repository;
 mod root;
 mod tokens;
+mod topic_settings;
 mod words;
 
 use repository::Repository;
@@ -105,6 +106,11 @@ fn the_manual_is_whole() {
 #[test]
 fn every_setting_is_in_the_shipped_configuration() {
     holds(configuration::check);
+}
+
+#[test]
+fn the_api_and_the_manual_agree_with_the_topic_settings() {
+    holds(topic_settings::check);
 }
 
 #[test]

@@ -94,7 +94,7 @@ impl Admin {
     }
 
     async fn try_create(&self, context: &Context, create: CreateTopic) -> Result<Topic, Error> {
-        validate::create(&create)?;
+        validate::create(&self.core, &create)?;
         // The same for every try of this call, so that a lost answer cannot turn into ALREADY_EXISTS.
         let request = (u128::from(self.random.bits()) << 64) | u128::from(self.random.bits()) | 1;
         let topic = self.call(CreateTopicRequest::new(&create, request)).await?.topic;
@@ -147,7 +147,7 @@ impl Admin {
     }
 
     async fn try_update(&self, context: &Context, update: UpdateTopic) -> Result<Topic, Error> {
-        mask::check(&update.fields)?;
+        validate::update(&self.core, &update)?;
         let TopicResponse { topic, version } = self.call(UpdateTopicRequest::new(&update)).await?;
         if !update.validate_only {
             tracing::info!(topic = %topic.name, client = %context.client, "topic updated");
