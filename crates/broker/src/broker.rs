@@ -189,6 +189,7 @@ impl Broker {
             trims: Trims::default(),
             requires_auth,
             is_exposed,
+            max_batch_bytes,
             quotas: Quotas::default(),
             has_caught_up: AtomicBool::new(false),
             must_catch_up: Notify::new(),
@@ -218,8 +219,7 @@ impl Broker {
             local: queue::Local::default(),
         });
         core.trims.dead_letters.get_or_init(|| Arc::<QueueManager>::downgrade(&queues));
-        let writer =
-            Arc::new(Writer { core: core.clone(), transactions: transactions.clone(), max_batch_bytes });
+        let writer = Arc::new(Writer { core: core.clone(), transactions: transactions.clone() });
         Self { core, admin, reader, groups, transactions, queues, writer, tasks: Mutex::default() }
     }
 

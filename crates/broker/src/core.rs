@@ -98,6 +98,8 @@ pub(crate) struct Core {
     pub(crate) requires_auth: bool,
     /// Whether others than programs on this machine reach it without saying who they are.
     pub(crate) is_exposed: bool,
+    /// The node's batch size limit, which applies in addition to the topic's.
+    pub(crate) max_batch_bytes: usize,
     pub(crate) quotas: Quotas,
     /// Whether this node has heard from the controller since its start. Before, tokens and access rules may be missing
     /// here.

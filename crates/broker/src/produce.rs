@@ -38,8 +38,6 @@ pub(crate) struct Writer {
     pub core: Arc<Core>,
     /// Asked before a transaction's first batch to a partition.
     pub transactions: Arc<TransactionCoordinator>,
-    /// The node's limit, which applies in addition to the topic's.
-    pub max_batch_bytes: usize,
 }
 
 impl Deref for Writer {
@@ -52,7 +50,7 @@ impl Deref for Writer {
 
 impl Writer {
     pub async fn admit(&self, bytes: usize) -> Result<Permit, Error> {
-        let limit = limits::largest_body(self.max_batch_bytes);
+        let limit = limits::largest_body(self.core.max_batch_bytes);
         if bytes > limit {
             return Err(Error::TooLargeForNode { bytes, limit });
         }

@@ -15,8 +15,7 @@ pub(crate) fn create(core: &Core, create: &CreateTopic) -> Result<(), Error> {
         return Err(Error::invalid("replication_factor", create.replication_factor, expected));
     }
     labels(&create.labels)?;
-    create.config.check()?;
-    level(core, &create.config.entries())
+    settings(core, &create.config)
 }
 
 /// Validates the mask and the settings that it selects. This must precede forwarding, because JSON encodes NaN and
@@ -24,8 +23,17 @@ pub(crate) fn create(core: &Core, create: &CreateTopic) -> Result<(), Error> {
 pub(crate) fn update(core: &Core, update: &UpdateTopic) -> Result<(), Error> {
     mask::check(&update.fields)?;
     let (selected, ..) = mask::merge(update, &TopicConfig::default(), &BTreeMap::new());
-    selected.check()?;
-    level(core, &selected.entries())
+    settings(core, &selected)
+}
+
+fn settings(core: &Core, config: &TopicConfig) -> Result<(), Error> {
+    if let Some(bytes) = config.max_batch_bytes.filter(|bytes| *bytes as usize > core.max_batch_bytes) {
+        let expected =
+            format!("expected at most {} (limits.message_bytes of this node)", core.max_batch_bytes);
+        return Err(Error::invalid("config.max_batch_bytes", bytes, expected));
+    }
+    config.check()?;
+    level(core, &config.entries())
 }
 
 /// Rejects settings above the cluster's feature level, which a leader with an older build would silently ignore.

@@ -8,7 +8,6 @@ use flotilla_proto::convert::{self, Invalid, errors, timestamp_to_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::admin_server::Admin;
 use flotilla_proto::v1::partition_state::replica::Role as WireRole;
-use flotilla_types::topic::TopicConfig;
 use flotilla_types::{Offset, TopicId};
 use tonic::{Request, Response, Status};
 
@@ -18,10 +17,7 @@ impl Admin for Api {
         &self,
         request: Request<v1::CreateTopicRequest>,
     ) -> Result<Response<v1::Topic>, Status> {
-        let (context, create) = self.calls.accept("CreateTopic", request, |wire| {
-            let create = create_from_wire(wire)?;
-            self.check_batch_limit(&create.config).map(|()| create)
-        })?;
+        let (context, create) = self.calls.accept("CreateTopic", request, create_from_wire)?;
         let work = async { self.broker.create_topic(&context, create).await.map(topic_to_wire) };
         self.calls.unary("CreateTopic", &context, Changes::State, work).await
     }
@@ -55,14 +51,7 @@ impl Admin for Api {
         &self,
         request: Request<v1::UpdateTopicRequest>,
     ) -> Result<Response<v1::Topic>, Status> {
-        let (context, update) = self.calls.accept("UpdateTopic", request, |wire| {
-            let update = update_from_wire(wire)?;
-            let sets = |field: &String| field == "config" || field == MAX_BATCH_BYTES;
-            if update.fields.is_empty() || update.fields.iter().any(sets) {
-                self.check_batch_limit(&update.config)?;
-            }
-            Ok(update)
-        })?;
+        let (context, update) = self.calls.accept("UpdateTopic", request, update_from_wire)?;
         let work = async { self.broker.update_topic(&context, update).await.map(topic_to_wire) };
         self.calls.unary("UpdateTopic", &context, Changes::State, work).await
     }
@@ -239,23 +228,6 @@ impl Admin for Api {
             Ok::<_, admin::Error>(v1::RevokeTokenResponse { token, unreached_node_ids })
         };
         self.calls.unary("RevokeToken", &context, Changes::State, work).await
-    }
-}
-
-const MAX_BATCH_BYTES: &str = "config.max_batch_bytes";
-
-impl Api {
-    /// A topic takes no batches that its nodes do not take.
-    fn check_batch_limit(&self, config: &TopicConfig) -> Result<(), Invalid> {
-        let limit = self.limits.message_bytes;
-        match config.max_batch_bytes.map(u64::from) {
-            Some(bytes) if bytes > limit.0 => {
-                let why =
-                    format!("is {bytes}, expected at most {} (limits.message_bytes of this node)", limit.0);
-                Err(Invalid::new(MAX_BATCH_BYTES, why))
-            }
-            _ => Ok(()),
-        }
     }
 }
 
