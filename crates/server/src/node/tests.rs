@@ -21,6 +21,7 @@ mod cluster_id;
 mod exposed;
 mod groups;
 mod identity;
+mod limits;
 mod queue;
 mod tls;
 mod transactions;
