@@ -7,7 +7,7 @@ use flotilla_types::{LevelTooLow, NodeId, ShardId, Term};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This node does not lead the shard.
-    #[error("this node does not lead the shard; leader: {leader:?}")]
+    #[error("this node does not lead the shard; {}", describe_leader(*leader))]
     NotLeader {
         /// The leader, as far as this node knows.
         leader: Option<(NodeId, Term)>,
@@ -52,7 +52,7 @@ pub enum Error {
     Config { why: String },
     #[error("shard {shard} is not hosted by this node")]
     UnknownShard { shard: ShardId },
-    #[error("this node does not lead shard {shard}; leader: {leader:?}")]
+    #[error("this node does not lead shard {shard}; {}", describe_leader(*leader))]
     NotLeader {
         shard: ShardId,
         /// The leader, as far as this node knows.
@@ -77,4 +77,11 @@ pub enum Error {
     Refused { shard: ShardId, why: String },
     #[error("shard {shard} is stopped on this node")]
     Stopped { shard: ShardId },
+}
+
+fn describe_leader(leader: Option<(NodeId, Term)>) -> String {
+    match leader {
+        Some((node, term)) => format!("the leader is node {node} in term {term}"),
+        None => "no leader is known".to_owned(),
+    }
 }
