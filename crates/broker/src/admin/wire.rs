@@ -180,8 +180,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_new_setting_is_not_forwarded_below_its_level() {
         let node = Node::start(testing::config()).await;
-        assert_eq!(validate::level(&node.broker, &with_added(None)), Ok(()));
-        let error = validate::level(&node.broker, &with_added(Some(Value::Size(7)))).unwrap_err();
+        assert_eq!(validate::level(&node.broker.core, &with_added(None)), Ok(()));
+        let error = validate::level(&node.broker.core, &with_added(Some(Value::Size(7)))).unwrap_err();
         assert_eq!(error.describe().reason, Reason::UnsupportedVersion);
     }
 }
