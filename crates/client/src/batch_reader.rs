@@ -1,7 +1,7 @@
 //! Fetched batches become records: the checksum is verified, the body unpacked, and every offset accounted for.
 
 use crate::error::{Error, Result};
-use crate::record::{ConsumedRecord, Header, WireRecord, WireRecords};
+use crate::record::{ConsumedRecord, Header};
 use bytes::Bytes;
 use flotilla_proto::convert::records::{Fetched, fetched_from_wire};
 use flotilla_proto::v1;
@@ -63,7 +63,7 @@ pub(crate) fn read(
         }
         let body = unpack(&fetched).map_err(&corrupt)?;
         read.bytes += body.len();
-        let records = WireRecords::decode(body).map_err(|error| corrupt(error.to_string()))?.records;
+        let records = v1::Records::decode(body).map_err(|error| corrupt(error.to_string()))?.records;
         if records.len() != fetched.batch.header.record_count as usize {
             let said = fetched.batch.header.record_count;
             return Err(corrupt(format!(
@@ -98,7 +98,7 @@ fn consumed(
     partition: PartitionId,
     offset: Offset,
     fetched: &Fetched,
-    record: WireRecord,
+    record: v1::Record,
 ) -> ConsumedRecord {
     let header = &fetched.batch.header;
     ConsumedRecord {

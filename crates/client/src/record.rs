@@ -2,6 +2,7 @@
 
 use crate::traces::{Given, Received};
 use bytes::{BufMut, Bytes, BytesMut};
+use flotilla_proto::v1;
 use flotilla_types::trace::{TRACEPARENT, TraceContext};
 use flotilla_types::{Offset, PartitionId, ProducerEpoch, ProducerId, Term, TimestampMs, TopicName, limits};
 use prost::Message;
@@ -157,53 +158,14 @@ pub struct ConsumedRecord {
     pub received: Received,
 }
 
-/// `flotilla.v1.Record`, with bytes that are shared with the body instead of copied.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct WireRecord {
-    #[prost(int64, optional, tag = "1")]
-    pub(crate) offset_delta: Option<i64>,
-    #[prost(int64, tag = "2")]
-    pub(crate) timestamp_delta: i64,
-    #[prost(bytes = "bytes", optional, tag = "3")]
-    pub(crate) key: Option<Bytes>,
-    #[prost(bytes = "bytes", optional, tag = "4")]
-    pub(crate) value: Option<Bytes>,
-    #[prost(message, repeated, tag = "5")]
-    pub(crate) headers: Vec<WireHeader>,
-    #[prost(string, optional, tag = "6")]
-    pub(crate) message_id: Option<String>,
-    #[prost(int64, optional, tag = "7")]
-    pub(crate) deliver_at_ms: Option<i64>,
-    #[prost(int64, optional, tag = "8")]
-    pub(crate) expire_at_ms: Option<i64>,
-}
-
-impl WireRecord {
-    /// Bytes that its sender gave, without what encoding adds.
-    fn content_len(&self) -> usize {
-        let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let headers = self.headers.iter().map(|header| header.key.len() + header.value.len());
-        of(&self.key)
-            + of(&self.value)
-            + self.message_id.as_ref().map_or(0, String::len)
-            + headers.sum::<usize>()
-    }
-}
-
-/// `flotilla.v1.Header`.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct WireHeader {
-    #[prost(string, tag = "1")]
-    pub(crate) key: String,
-    #[prost(bytes = "bytes", tag = "2")]
-    pub(crate) value: Bytes,
-}
-
-/// `flotilla.v1.Records`.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct WireRecords {
-    #[prost(message, repeated, tag = "1")]
-    pub(crate) records: Vec<WireRecord>,
+/// The size of a record's key, value, headers and message ID, excluding encoding overhead.
+fn content_len(record: &v1::Record) -> usize {
+    let of = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    let headers = record.headers.iter().map(|header| header.key.len() + header.value.len());
+    of(&record.key)
+        + of(&record.value)
+        + record.message_id.as_ref().map_or(0, String::len)
+        + headers.sum::<usize>()
 }
 
 /// Field 1, length-delimited: the tag before each record of a body.
@@ -212,7 +174,7 @@ const RECORDS_TAG: u8 = 0x0a;
 /// A record ready to be put into a body, with its size known.
 #[derive(Debug)]
 pub(crate) struct Encodable {
-    wire: WireRecord,
+    wire: v1::Record,
     len: usize,
     timestamp: TimestampMs,
     given: Given,
@@ -249,8 +211,8 @@ impl Encodable {
         if record.headers.len() > limits::RECORD_MAX_HEADERS {
             return Err(InvalidRecord::TooManyHeaders { count: record.headers.len() });
         }
-        let headers = record.headers.into_iter().map(|h| WireHeader { key: h.key, value: h.value }).collect();
-        let wire = WireRecord {
+        let headers = record.headers.into_iter().map(|h| v1::Header { key: h.key, value: h.value }).collect();
+        let wire = v1::Record {
             offset_delta: None,
             timestamp_delta: 0,
             key: record.key,
@@ -260,7 +222,7 @@ impl Encodable {
             deliver_at_ms: deliver_at,
             expire_at_ms: expire_at,
         };
-        let bytes = wire.content_len();
+        let bytes = content_len(&wire);
         if bytes > limits::RECORD_MAX_BYTES {
             return Err(InvalidRecord::TooLarge { bytes });
         }
@@ -288,7 +250,7 @@ impl Encodable {
     pub(crate) fn carry(&mut self, context: TraceContext) -> bool {
         if self.room > 0 {
             let value = context.to_string().into();
-            self.wire.headers.push(WireHeader { key: TRACEPARENT.to_owned(), value });
+            self.wire.headers.push(v1::Header { key: TRACEPARENT.to_owned(), value });
         }
         self.room > 0
     }
@@ -344,7 +306,7 @@ mod tests {
         flotilla_types::record::walk(&body, 3, &mut |index, id: &[u8]| ids.push((index, id.to_vec())))
             .unwrap();
         assert_eq!(ids, [(0, b"id-1".to_vec())]);
-        let read = WireRecords::decode(body.freeze()).unwrap().records;
+        let read = v1::Records::decode(body.freeze()).unwrap().records;
         assert_eq!(read.iter().map(|r| r.timestamp_delta).collect::<Vec<_>>(), [0, -10, 5]);
         assert_eq!(read[0].value.as_deref(), Some(&b"one"[..]));
         assert_eq!((read[1].value.as_ref(), read[1].key.as_deref()), (None, Some(&b"gone"[..])));

@@ -13,8 +13,8 @@
 use super::{Pipeline, Sent, State};
 use crate::batcher::{Settled, Stored, pack};
 use crate::error::{Error, Result};
-use crate::record::{WireRecord, WireRecords};
 use bytes::Bytes;
+use flotilla_proto::v1;
 use flotilla_types::{Batch, BatchHeader, Offset, Reason, compression};
 use parking_lot::Mutex;
 use prost::Message;
@@ -59,7 +59,7 @@ impl Outcomes {
 /// How to divide a batch. Each index into `records` is in exactly one of the other fields.
 #[derive(Debug, Default)]
 pub(super) struct Division {
-    records: Vec<WireRecord>,
+    records: Vec<v1::Record>,
     ended: Vec<(usize, Result<Stored>)>,
     /// Records that repeat a message id, each with its first copy.
     repeats: Vec<(usize, usize)>,
@@ -102,7 +102,7 @@ impl Division {
 
     /// One part with the records that neither end nor repeat.
     fn without(
-        records: Vec<WireRecord>,
+        records: Vec<v1::Record>,
         ended: Vec<(usize, Result<Stored>)>,
         repeats: Vec<(usize, usize)>,
     ) -> Self {
@@ -114,7 +114,7 @@ impl Division {
     }
 
     /// Parts of at most `limit` bytes. A larger record gets a part of its own.
-    fn by_size(records: Vec<WireRecord>, limit: usize) -> Option<Self> {
+    fn by_size(records: Vec<v1::Record>, limit: usize) -> Option<Self> {
         let mut parts: Vec<Vec<usize>> = Vec::new();
         let mut part_bytes = 0;
         for (index, record) in records.iter().enumerate() {
@@ -171,9 +171,9 @@ impl Pipeline {
         }
         let mut batches = Vec::with_capacity(parts.len());
         for part in parts {
-            let kept: Vec<WireRecord> = part.iter().map(|index| records[*index].clone()).collect();
+            let kept: Vec<v1::Record> = part.iter().map(|index| records[*index].clone()).collect();
             let with_id = kept.iter().filter(|record| record.message_id.is_some()).count();
-            let body = WireRecords { records: kept }.encode_to_vec();
+            let body = v1::Records { records: kept }.encode_to_vec();
             let (compression, body) = pack(self.shared.options.compression, body.into());
             let header = BatchHeader { record_count: part.len() as u32, compression, ..sent.batch.header };
             batches.push(Sent {
@@ -232,7 +232,7 @@ pub(super) fn exceeded_limit(error: &Error) -> Option<usize> {
 }
 
 /// The records that repeat a message id, each with its first copy.
-fn repeats(records: &[WireRecord]) -> Vec<(usize, usize)> {
+fn repeats(records: &[v1::Record]) -> Vec<(usize, usize)> {
     let mut first_copies: HashMap<&str, usize> = HashMap::new();
     let mut repeats = Vec::new();
     for (index, record) in records.iter().enumerate() {
@@ -254,8 +254,8 @@ fn record_outcome(error: &Error) -> Result<Stored> {
 }
 
 /// The records of a batch that this producer encoded.
-fn decode(sent: &Sent) -> Option<Vec<WireRecord>> {
+fn decode(sent: &Sent) -> Option<Vec<v1::Record>> {
     let mut raw = Vec::new();
     compression::decompress(sent.batch.header.compression, &sent.batch.body, &mut raw).ok()?;
-    Some(WireRecords::decode(Bytes::from(raw)).ok()?.records)
+    Some(v1::Records::decode(Bytes::from(raw)).ok()?.records)
 }
