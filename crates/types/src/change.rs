@@ -1,7 +1,7 @@
 //! The rows written by applying one command. `machine` creates them, and `store` writes them as opaque data.
 
 use crate::id::{ProducerEpoch, ProducerId};
-use crate::offset::{LogIndex, Offset};
+use crate::offset::{LogIndex, Offset, batch_end};
 use crate::time::TimestampMs;
 use bytes::Bytes;
 
@@ -27,9 +27,9 @@ pub struct IndexRow {
 }
 
 impl IndexRow {
-    /// Offset after the batch's last record.
+    /// Offset after the batch's last record. A log entry is never rewritten, so its batch has no gaps.
     pub const fn end_offset(&self) -> Offset {
-        self.base_offset.plus(self.record_count as u64)
+        batch_end(self.base_offset, self.record_count, None)
     }
 }
 

@@ -3,8 +3,10 @@
 //! A body is a serialised `flotilla.v1.Records`. The broker walks it once, before it proposes a batch;
 //! nothing is copied and no length field is trusted.
 
+mod locate;
 mod parts;
 
+pub use locate::{Located, locate};
 pub use parts::{Parts, add_bytes, add_header, add_number, field, headers, places, without};
 
 use crate::limits;
@@ -54,8 +56,9 @@ pub enum WalkError {
     },
 }
 
-const RECORDS_FIELD: u64 = 1;
-const OFFSET_DELTA_FIELD: u64 = 1;
+/// The field of a body that holds its records.
+pub const RECORDS_FIELD: u64 = 1;
+const OFFSET_DELTA_FIELD: u64 = field::OFFSET_DELTA;
 const HEADERS_FIELD: u64 = 5;
 const MESSAGE_ID_FIELD: u64 = 6;
 

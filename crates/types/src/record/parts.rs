@@ -5,6 +5,8 @@ use std::ops::Range;
 
 /// The protobuf field numbers of a record.
 pub mod field {
+    /// The distance from the batch's base offset. Set only if records were removed from the batch.
+    pub const OFFSET_DELTA: u64 = 1;
     /// Milliseconds after the batch's base timestamp.
     pub const TIMESTAMP_DELTA: u64 = 2;
     /// The value.
@@ -17,7 +19,6 @@ pub mod field {
     pub const EXPIRE_AT_MS: u64 = 8;
 }
 
-const OFFSET_DELTA: u64 = 1;
 const KEY: u64 = 3;
 const MESSAGE_ID: u64 = 6;
 const HEADER_KEY: u64 = 1;
@@ -69,8 +70,8 @@ impl<'a> Parts<'a> {
                         parts.traceparent = Some(value);
                     }
                 }
-                (OFFSET_DELTA, Value::Number(_)) | (field::VALUE, Value::Bytes(_)) => {}
-                (OFFSET_DELTA..=field::EXPIRE_AT_MS, _) => {
+                (field::OFFSET_DELTA, Value::Number(_)) | (field::VALUE, Value::Bytes(_)) => {}
+                (field::OFFSET_DELTA..=field::EXPIRE_AT_MS, _) => {
                     return Err(cursor.malformed("a field with the wrong wire type"));
                 }
                 _ => {}
