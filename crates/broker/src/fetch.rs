@@ -6,10 +6,13 @@
 mod ahead;
 mod committed;
 mod deliveries;
+mod dense;
 mod error;
 pub mod offsets;
+mod raft_log;
 mod read;
 mod request;
+mod source;
 mod times;
 
 pub use crate::tail::FetchedBatch;
@@ -18,6 +21,7 @@ pub use request::{FetchPartition, FetchedPartition, Isolation, Request};
 
 pub(crate) use ahead::Ahead;
 pub(crate) use deliveries::{Deliveries, Noted};
+pub(crate) use raft_log::index_row_from;
 
 use crate::context::Context;
 use crate::core::Core;
@@ -29,6 +33,8 @@ use flotilla_raft::{Progress, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::{Monotonic, Offset, Term};
 use futures::future::{join_all, select_all};
+use read::Page;
+use source::{BatchSource, ReadRequest};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,6 +89,7 @@ pub(crate) struct Reader {
     pub tail: Arc<Tail>,
     pub deliveries: Arc<Deliveries>,
     pub ahead: Arc<Ahead>,
+    source: Arc<dyn BatchSource>,
 }
 
 impl Deref for Reader {
@@ -94,6 +101,10 @@ impl Deref for Reader {
 }
 
 impl Reader {
+    pub fn new(core: Arc<Core>, tail: Arc<Tail>, deliveries: Arc<Deliveries>) -> Self {
+        Self { core, tail, deliveries, ahead: Arc::default(), source: Arc::new(raft_log::RaftLog) }
+    }
+
     pub async fn fetch(&self, context: &Context, request: Request) -> Result<Vec<FetchedPartition>, Error> {
         self.metrics.fetch_requests.inc();
         let limit = self.config.fetch_max_partitions as usize;
@@ -132,7 +143,7 @@ impl Reader {
                     continue;
                 }
                 let room = max_bytes.saturating_sub(bytes);
-                match self.read_on(reading, answer, request.isolation, room, bytes == 0).await {
+                match self.read_on(reading, answer, &request, room, bytes == 0).await {
                     Ok(read) => bytes += read,
                     Err(error) => {
                         answer.error = Some(error.describe());
@@ -261,13 +272,13 @@ impl Reader {
         &self,
         reading: &mut Reading,
         answer: &mut FetchedPartition,
-        isolation: Isolation,
+        request: &Request,
         room: usize,
         one_fits: bool,
     ) -> Result<usize, Error> {
         let now = *reading.progress.borrow_and_update();
         answer.see(&now);
-        let bound = isolation.bound(&now);
+        let bound = request.isolation.bound(&now);
         reading.bound = bound;
         if answer.next_offset < now.log_start {
             if !answer.batches.is_empty() {
@@ -280,39 +291,60 @@ impl Reader {
             if answer.next_offset >= bound || (room == 0 && !one_fits) {
                 return Ok(0);
             }
-            let (mut batches, sources) =
-                self.read(&reading.shard, answer.next_offset, bound, room, one_fits).await?;
-            reading.sources = (reading.sources.0 | sources.0, reading.sources.1 | sources.1);
-            if batches.first().is_some_and(|first| first.base_offset > answer.next_offset) {
-                return Err(self.missing(reading, answer.next_offset));
+            let range =
+                ReadRequest { shard: reading.shard.id(), from: answer.next_offset, bound, room, one_fits };
+            let mut page = self.read(&reading.shard, range).await?;
+            reading.sources = (reading.sources.0 | page.sources.0, reading.sources.1 | page.sources.1);
+            if request.isolation == Isolation::ReadCommitted {
+                self.keep_committed(&reading.shard, &mut page);
             }
-            let end = match isolation {
-                Isolation::ReadCommitted => self.keep_committed(&reading.shard, &mut batches),
-                Isolation::ReadUncommitted => batches.last().map(FetchedBatch::end_offset),
-            };
-            let Some(end) = end.filter(|end| *end > answer.next_offset) else { return Ok(0) };
-            answer.next_offset = end;
-            if !batches.is_empty() {
-                let read = batches.iter().map(FetchedBatch::weight).sum();
+            if page.has_gaps {
+                let now = *reading.progress.borrow();
+                // The gap may come from a trim during the read, which a fetch must not skip.
+                if range.from < now.log_start {
+                    return Err(out_of_range(range.from, &now));
+                }
+                if request.sparse {
+                    answer.sparse = true;
+                } else {
+                    page = self.make_dense(page, range, request.isolation, answer).await?;
+                }
+            }
+            if page.end <= answer.next_offset {
+                return Ok(0);
+            }
+            answer.next_offset = page.end;
+            if !page.batches.is_empty() {
+                let read = page.batches.iter().map(FetchedBatch::weight).sum();
                 reading.bytes += read;
-                answer.batches.extend(batches);
+                answer.batches.extend(page.batches);
                 return Ok(read);
             }
         }
-        // Nothing but aborted records for a long way: the reader hears how far it got.
+        // A long range without visible records: respond now, so that the client's position advances.
         Ok(1)
     }
 
-    /// Why the store has nothing at an offset that was in the log, only after it: it was trimmed in the very moment, or it
-    /// is lost.
-    fn missing(&self, reading: &Reading, at: Offset) -> Error {
-        let now = *reading.progress.borrow();
-        if at < now.log_start {
-            return out_of_range(at, &now);
+    /// Converts a page with gaps for a client that does not set `sparse`. See [`dense`].
+    async fn make_dense(
+        &self,
+        page: Page,
+        range: ReadRequest,
+        isolation: Isolation,
+        response: &FetchedPartition,
+    ) -> Result<Page, Error> {
+        let split = self.pool.run(move || dense::split(page, range)).await;
+        let mut page = split.map_err(|full| Error::Overloaded(full.0))??;
+        // Clients discard the batches of a response with an error, so those before the gap are returned first.
+        if isolation == Isolation::ReadUncommitted
+            && let Some(gap) = dense::truncate_at_gap(&mut page, range.from)
+            && page.batches.is_empty()
+            && response.batches.is_empty()
+        {
+            let (topic, partition) = (response.topic.clone(), response.partition);
+            return Err(Error::GapUnsupported { topic, partition, at: gap.start, next: gap.end });
         }
-        let lost = Error::Corrupt { shard: reading.shard.id(), at, why: "the index has a gap".to_owned() };
-        self.corrupt_read(reading.shard.id(), Some(&lost));
-        lost
+        Ok(page)
     }
 
     /// Until any partition's watermark or leader moves, the node drains, or `left` has passed.
@@ -390,6 +422,7 @@ fn empty(asked: &FetchPartition) -> FetchedPartition {
         log_start: Offset(0),
         batches: Vec::new(),
         next_offset: asked.offset,
+        sparse: false,
         error: None,
     }
 }
@@ -402,5 +435,7 @@ impl FetchedPartition {
     }
 }
 
+#[cfg(test)]
+mod gap_tests;
 #[cfg(test)]
 mod tests;

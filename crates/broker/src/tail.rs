@@ -8,17 +8,20 @@
 use crate::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_machine::Append;
+use flotilla_types::offset::batch_end;
 use flotilla_types::{BatchHeader, IndexRow, Offset, ShardId, Term, TimestampMs};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// A batch, exactly as its maker sent it, and what was decided about it.
+/// A batch with its position in the partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedBatch {
-    /// Offset of its first record.
+    /// The offset that its records' offsets are relative to. The first record may be later.
     pub base_offset: Offset,
+    /// The `offset_delta` of its last record. `None` if the records are consecutive from `base_offset`.
+    pub last_offset_delta: Option<u32>,
     /// The leadership that appended it.
     pub term: Term,
     /// When it was appended.
@@ -34,6 +37,7 @@ impl FetchedBatch {
     pub(crate) fn new(row: &IndexRow, append: &Append, body: Bytes) -> Self {
         Self {
             base_offset: row.base_offset,
+            last_offset_delta: None,
             term: row.term,
             append_time: row.append_time,
             header: append.batch,
@@ -43,7 +47,7 @@ impl FetchedBatch {
 
     /// Offset after its last record.
     pub fn end_offset(&self) -> Offset {
-        self.base_offset.plus(u64::from(self.header.record_count))
+        batch_end(self.base_offset, self.header.record_count, self.last_offset_delta)
     }
 
     /// Bytes it weighs in an answer.
@@ -63,7 +67,7 @@ pub struct Tail {
     metrics: Metrics,
 }
 
-/// One partition's batches: dense, in offset order.
+/// One partition's batches in offset order. They come from log entries, so they have no gaps.
 #[derive(Debug, Default)]
 struct Recent {
     batches: VecDeque<FetchedBatch>,

@@ -1,6 +1,6 @@
 //! What a reader of old records will ask for next, read from disk while its last answer is on the way.
 
-use super::read::Stored;
+use super::source::Stored;
 use flotilla_types::{Offset, ShardId};
 use parking_lot::Mutex;
 use std::time::Duration;

@@ -2,11 +2,12 @@
 //!
 //! The partition's state is asked after the batches were read: what is forgotten in between has left the log.
 
+use super::read::Page;
+use super::source::ReadRequest;
 use super::{Error, FetchedBatch, Reader};
 use flotilla_machine::partitions::Fate;
 use flotilla_raft::Shard;
 use flotilla_types::{IndexRow, LogIndex, Offset, TimestampMs};
-use std::sync::Arc;
 
 /// Reads that may find nothing to give before the reader is told how far it got.
 pub(super) const ROUNDS_MAX: usize = 64;
@@ -14,9 +15,23 @@ pub(super) const ROUNDS_MAX: usize = 64;
 const LOOK_BYTES: usize = 1 << 20;
 
 impl Reader {
-    /// Keeps what counts. Answers how far the batches went.
-    pub(crate) fn keep_committed(&self, shard: &Shard, batches: &mut Vec<FetchedBatch>) -> Option<Offset> {
-        let mut end = batches.last().map(FetchedBatch::end_offset);
+    /// Reads about `room` bytes from `from` on, and at least one batch, and removes those that are not committed.
+    pub(crate) async fn read_committed(
+        &self,
+        shard: &Shard,
+        from: Offset,
+        bound: Offset,
+        room: usize,
+    ) -> Result<(Vec<FetchedBatch>, Offset), Error> {
+        let request = ReadRequest { shard: shard.id(), from, bound, room, one_fits: true };
+        let mut page = self.read(shard, request).await?;
+        self.keep_committed(shard, &mut page);
+        Ok((page.batches, page.end.max(from)))
+    }
+
+    /// Removes aborted batches, and ends the page before the first batch of an open transaction.
+    pub(super) fn keep_committed(&self, shard: &Shard, page: &mut Page) {
+        let batches = &mut page.batches;
         if batches.iter().any(|batch| batch.header.transactional) {
             let fates: Vec<Fate> = shard.read(|state| {
                 let fate = |batch: &FetchedBatch| state.partition().map(|p| p.fate(&row(batch)));
@@ -24,7 +39,7 @@ impl Reader {
             });
             // Below the stable offset none is open; if one were, nothing after it could be given either.
             if let Some(open) = fates.iter().position(|fate| *fate == Fate::Open) {
-                end = Some(batches[open].base_offset);
+                page.end = batches[open].base_offset;
                 batches.truncate(open);
             }
             let mut fates = fates.into_iter();
@@ -36,13 +51,12 @@ impl Reader {
             });
             self.metrics.fetch_aborted_records.inc_by(aborted);
         }
-        end
     }
 
-    /// The first record from an offset on that readers of committed records are given.
+    /// The first position from `from` on that is not in an aborted batch. It may be in a gap.
     pub(crate) async fn first_committed(
         &self,
-        shard: &Arc<Shard>,
+        shard: &Shard,
         from: (Offset, TimestampMs),
         bound: Offset,
     ) -> Result<Option<(Offset, TimestampMs)>, Error> {
@@ -54,8 +68,7 @@ impl Reader {
         }
         let mut next = from.0;
         while next < bound {
-            let (mut batches, _) = self.read(shard, next, bound, LOOK_BYTES, true).await?;
-            let Some(end) = self.keep_committed(shard, &mut batches) else { break };
+            let (batches, end) = self.read_committed(shard, next, bound, LOOK_BYTES).await?;
             if let Some(batch) = batches.first() {
                 return Ok(Some((batch.base_offset.max(from.0), batch.append_time)));
             }
@@ -68,12 +81,12 @@ impl Reader {
     }
 }
 
-/// What the rules look at.
+/// The row of the batch as it was appended, up to its last remaining record.
 fn row(batch: &FetchedBatch) -> IndexRow {
     IndexRow {
         base_offset: batch.base_offset,
         log_index: LogIndex(0),
-        record_count: batch.header.record_count,
+        record_count: (batch.end_offset().get() - batch.base_offset.get()) as u32,
         body_bytes: batch.body.len() as u32,
         append_time: batch.append_time,
         term: batch.term,

@@ -5,7 +5,7 @@
 //! is fetched without a span; a queue's span for it has no duration.
 
 use super::{FetchPartition, FetchedBatch, FetchedPartition, Reader};
-use flotilla_types::trace::{Carried, SpanKind, TraceContext};
+use flotilla_types::trace::{Carried, SpanKind, TRACEPARENT, TraceContext};
 use flotilla_types::{Compression, Monotonic, Offset, ShardId, TopicName, compression, record};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
@@ -77,43 +77,32 @@ impl Deliveries {
     }
 }
 
-/// Sampled contexts of a batch's records.
-#[derive(Default)]
-struct Contexts(Vec<(u32, TraceContext)>);
-
-impl record::Visit<'_> for Contexts {
-    fn message_id(&mut self, _: u32, _: &[u8]) {}
-
-    fn traceparent(&mut self, index: u32, carried: Carried) {
-        if let Some(context) = carried.context().filter(|context| context.sampled)
-            && self.0.len() < SPANS_MAX
-        {
-            self.0.push((index, context));
-        }
-    }
-}
-
-/// The records of a batch that a reader asked for, and whose children their `deliver` spans are.
-fn contexts(batch: &FetchedBatch, noted: &Noted, from: Offset) -> Vec<(Offset, TraceContext)> {
-    let mut found = Contexts::default();
+/// The offset and the parent context of each `deliver` span for a batch's records from `from` on.
+pub(super) fn contexts(batch: &FetchedBatch, noted: &Noted, from: Offset) -> Vec<(Offset, TraceContext)> {
     let mut plain = Vec::new();
-    let count = batch.header.record_count;
-    if batch.body.len() <= BODY_MAX_BYTES {
-        let body: &[u8] = match batch.header.compression {
-            Compression::None => &batch.body,
-            // What does not decompress was not taken in the first place.
-            other => match compression::decompress(other, &batch.body, &mut plain) {
-                Ok(()) => &plain,
-                Err(_) => &[],
-            },
-        };
-        let _ = record::walk(body, count, &mut found);
+    let body: &[u8] = match batch.header.compression {
+        _ if batch.body.len() > BODY_MAX_BYTES => &[],
+        Compression::None => &batch.body,
+        // A body that does not decompress is rejected on produce.
+        other => match compression::decompress(other, &batch.body, &mut plain) {
+            Ok(()) => &plain,
+            Err(_) => &[],
+        },
+    };
+    let records = record::locate(body, batch.base_offset, batch.last_offset_delta).unwrap_or_default();
+    let sampled = records.iter().flat_map(|located| {
+        let headers = record::headers(&body[located.bytes.clone()]).unwrap_or_default();
+        let parents = headers.into_iter().filter(|(key, _)| *key == TRACEPARENT);
+        let parents = parents.filter_map(|(_, value)| Carried::read(value).context());
+        let offset = located.offset;
+        parents.filter(|context| context.sampled).map(move |context| (offset, context))
+    });
+    let mut found: Vec<(Offset, TraceContext)> = sampled.take(SPANS_MAX).collect();
+    if found.is_empty() {
+        return vec![(records.first().map_or(batch.base_offset, |first| first.offset), noted.above)];
     }
-    if found.0.is_empty() {
-        return vec![(batch.base_offset, noted.above)];
-    }
-    let at = |(index, context)| (batch.base_offset.plus(u64::from(index)), context);
-    found.0.into_iter().map(at).filter(|(offset, _)| *offset >= from).collect()
+    found.retain(|(offset, _)| *offset >= from);
+    found
 }
 
 impl Reader {

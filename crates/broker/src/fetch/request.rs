@@ -27,6 +27,8 @@ pub struct Request {
     pub max_wait: Duration,
     /// What may be seen.
     pub isolation: Isolation,
+    /// Whether the client reads `offset_delta` and accepts gaps at both isolation levels.
+    pub sparse: bool,
 }
 
 /// One partition of a fetch.
@@ -65,6 +67,8 @@ pub struct FetchedPartition {
     pub batches: Vec<FetchedBatch>,
     /// Where to go on, also when `batches` is empty.
     pub next_offset: Offset,
+    /// Whether records below `next_offset` may have been removed from storage. Set only if the request is sparse.
+    pub sparse: bool,
     /// Why there is nothing.
     pub error: Option<Failure>,
 }

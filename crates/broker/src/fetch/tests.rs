@@ -95,7 +95,7 @@ async fn what_was_read_ahead_is_given_once_and_only_as_far_as_a_read_would_go() 
     let shard = node.broker.routes().partitions().next().unwrap().2.shard;
     let read_ahead = || {
         let tell = node.broker.reader.ahead.begin(shard, Offset(10)).unwrap();
-        tell.send(read::Stored { batches: ahead.clone(), next_weight: 0 }).unwrap();
+        tell.send(source::Stored { batches: ahead.clone(), ..Default::default() }).unwrap();
     };
     read_ahead();
     let answer = node.fetch(&topic, 10, Duration::ZERO).await;
@@ -173,11 +173,12 @@ async fn an_answer_that_takes_no_more_waits_for_nothing() {
 #[tokio::test(start_paused = true)]
 async fn what_was_read_before_a_trim_is_handed_out() {
     let (node, topic) = filled(1).await;
-    let (reader, asked) = (&node.broker.reader, fetch_request(&[(&topic, 0, 0)]).partitions.remove(0));
+    let request = fetch_request(&[(&topic, 0, 0)]);
+    let (reader, asked) = (&node.broker.reader, request.partitions[0].clone());
     let mut answer = empty(&asked);
     let mut reading = reader.begin_reading(&asked, &mut answer).await.expect("it is led here");
     let mut read_on = async |one_fits| {
-        reader.read_on(&mut reading, &mut answer, Isolation::ReadCommitted, 1 << 20, one_fits).await.unwrap()
+        reader.read_on(&mut reading, &mut answer, &request, 1 << 20, one_fits).await.unwrap()
     };
     assert!(read_on(true).await > 0);
     node.produce(batch(&topic, &["c", "d"], None)).await.unwrap();

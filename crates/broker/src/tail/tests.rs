@@ -10,6 +10,7 @@ fn batch(base: u64, records: u32, bytes: usize) -> FetchedBatch {
     let header = BatchHeader::new(records);
     FetchedBatch {
         base_offset: Offset(base),
+        last_offset_delta: None,
         term: Term(1),
         append_time: base as i64 * 10,
         header,

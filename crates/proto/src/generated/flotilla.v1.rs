@@ -2260,8 +2260,9 @@ pub struct Header {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Record {
-    /// By default, a record's offset is base_offset plus its index in the batch. This field is set
-    /// only in batches from which compaction has removed records. Producers leave it unset.
+    /// A record's offset is base_offset plus this field, or plus its index in the batch if this field
+    /// is unset. It is set only in batches from which records were removed, and only if the fetch set
+    /// FetchRequest.sparse. A produced batch that sets it is rejected.
     #[prost(int64, optional, tag = "1")]
     pub offset_delta: ::core::option::Option<i64>,
     /// Milliseconds relative to RecordBatch.base_timestamp.
@@ -4324,6 +4325,11 @@ pub struct FetchRequest {
     /// Not implemented: a non-empty filter fails with UNIMPLEMENTED.
     #[prost(message, optional, tag = "6")]
     pub filter: ::core::option::Option<Filter>,
+    /// Set if the client reads Record.offset_delta and accepts gaps in offsets at both isolation
+    /// levels. If unset, the records of each returned batch have consecutive offsets, and a read
+    /// uncommitted fetch fails with UNSUPPORTED_VERSION when it reaches a gap.
+    #[prost(bool, tag = "7")]
+    pub sparse: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchPartition {
@@ -4390,6 +4396,10 @@ pub struct FetchedPartition {
     /// Reserved for divergence detection. Currently never set.
     #[prost(int64, optional, tag = "9")]
     pub diverging_offset: ::core::option::Option<i64>,
+    /// True if records between fetch_offset and next_offset may have been removed from the partition.
+    /// Set only if the request set sparse. If false, a gap in a read uncommitted fetch is an error.
+    #[prost(bool, tag = "10")]
+    pub sparse: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeRequest {

@@ -90,6 +90,7 @@ fn fetch_from_wire(wire: v1::FetchRequest) -> Result<fetch::Request, Invalid> {
         max_bytes: count("max_bytes", wire.max_bytes)?,
         max_wait: Duration::from_millis(count("max_wait_ms", wire.max_wait_ms)?),
         isolation: isolation(wire.isolation_level)?,
+        sparse: wire.sparse,
     })
 }
 
@@ -108,6 +109,7 @@ fn fetched_to_wire(fetched: FetchedPartition) -> v1::FetchedPartition {
         batches: batches.collect(),
         next_offset: fetched.next_offset.get() as i64,
         diverging_offset: None,
+        sparse: fetched.sparse,
     }
 }
 

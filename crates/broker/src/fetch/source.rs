@@ -1,0 +1,82 @@
+//! The interface between readers and stored batches. Only a [`BatchSource`] can declare that records were removed on
+//! purpose. Any other missing offset is corruption.
+
+use super::Error;
+use crate::tail::FetchedBatch;
+use flotilla_store::Store;
+use flotilla_types::{Offset, ShardId};
+
+/// Reads the stored batches of a partition.
+pub(crate) trait BatchSource: Send + Sync {
+    /// Returns the batches that end after `request.from`, within the request's limits. Blocks on the disk.
+    fn read(&self, store: &dyn Store, request: ReadRequest) -> Result<Stored, Error>;
+}
+
+/// The range and the size limit of one read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReadRequest {
+    pub shard: ShardId,
+    pub from: Offset,
+    /// Batches must end at or below this offset.
+    pub bound: Offset,
+    /// The limit on the batches' total weight, in bytes.
+    pub room: usize,
+    /// Whether the first batch is returned even if it exceeds `room`.
+    pub one_fits: bool,
+}
+
+/// The result of one read from a [`BatchSource`].
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Stored {
+    /// In offset order.
+    pub batches: Vec<FetchedBatch>,
+    /// Declares gaps: `batches` contains every remaining record from the start of the read up to this offset, and the
+    /// others were removed on purpose. A reader may skip to it. 0 if there are no gaps.
+    pub sparse_end: Offset,
+    /// The weight of the next batch, if it was omitted because it does not fit.
+    pub next_weight: usize,
+}
+
+impl ReadRequest {
+    /// Given the end and the weight of each batch, returns how many are within the limits, and the weight of the next
+    /// one if it does not fit.
+    pub fn fitting(self, batches: impl Iterator<Item = (Offset, usize)>) -> (usize, usize) {
+        let (mut bytes, mut kept) = (0, 0);
+        for (_, weight) in batches.take_while(|(end, _)| *end <= self.bound) {
+            bytes += weight;
+            if bytes > self.room && !(self.one_fits && kept == 0) {
+                return (kept, weight);
+            }
+            kept += 1;
+        }
+        (kept, 0)
+    }
+}
+
+impl Stored {
+    /// Keeps the batches within the request's limits.
+    pub fn cut(mut self, request: ReadRequest) -> Self {
+        let batches = self.batches.iter().map(|batch| (batch.end_offset(), batch.weight()));
+        let (kept, next_weight) = request.fitting(batches);
+        if let Some(omitted) = self.batches.get(kept) {
+            self.sparse_end = self.sparse_end.min(omitted.base_offset);
+            self.next_weight = next_weight;
+            self.batches.truncate(kept);
+        }
+        self
+    }
+
+    /// Where the first gap from `from` on starts that the source has not declared. For a gap inside a batch, this is the
+    /// first offset of the batch that is not covered by the declaration.
+    pub fn undeclared_gap(&self, from: Offset) -> Option<Offset> {
+        let mut next = from.max(self.sparse_end);
+        for batch in &self.batches {
+            let end = batch.end_offset();
+            if batch.base_offset > next || (batch.last_offset_delta.is_some() && end > next) {
+                return Some(next);
+            }
+            next = next.max(end);
+        }
+        None
+    }
+}
