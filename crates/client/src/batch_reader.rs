@@ -5,6 +5,7 @@ use crate::record::{ConsumedRecord, Header};
 use bytes::Bytes;
 use flotilla_proto::convert::records::{Fetched, fetched_from_wire};
 use flotilla_proto::v1;
+use flotilla_types::offset::RecordOffsets;
 use flotilla_types::{Compression, Offset, PartitionId, Reason, Term, TopicName, compression};
 use prost::Message;
 
@@ -20,17 +21,16 @@ pub(crate) struct Read {
     pub(crate) bytes: usize,
 }
 
-/// Whether the leader leaves records out.
+/// Whether a response may have gaps in its offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Density {
-    /// Every record is there: what is missing is an error, never a silent gap.
+    /// A missing offset is an error.
     Dense,
-    /// Those of aborted transactions are not, so offsets may be missing between batches.
+    /// The leader omits aborted records, or has declared that records were removed.
     Filtered,
 }
 
-/// Reads batches from `position` on. A batch may begin before it; one that begins after is an error unless
-/// records are left out.
+/// Decodes the records from `position` on. The first batch may start before it.
 pub(crate) fn read(
     topic: &TopicName,
     partition: PartitionId,
@@ -52,15 +52,6 @@ pub(crate) fn read(
         if !fetched.batch.header.verify(&fetched.batch.body) {
             return Err(corrupt("CRC32C does not match".to_owned()));
         }
-        if fetched.base_offset > read.next && density == Density::Dense {
-            let why =
-                format!("offsets {} to {} are missing before it", read.next, fetched.base_offset.get() - 1);
-            return Err(corrupt(why));
-        }
-        let end = fetched.base_offset.plus(u64::from(fetched.batch.header.record_count));
-        if end <= read.next {
-            continue; // wholly before the position
-        }
         let body = unpack(&fetched).map_err(&corrupt)?;
         read.bytes += body.len();
         let records = v1::Records::decode(body).map_err(|error| corrupt(error.to_string()))?.records;
@@ -71,14 +62,24 @@ pub(crate) fn read(
                 records.len()
             )));
         }
-        for (index, record) in records.into_iter().enumerate() {
-            let offset = fetched.base_offset.plus(index as u64);
-            if offset >= read.next {
-                read.records.push(consumed(topic, partition, offset, &fetched, record));
+        let mut offsets = RecordOffsets::new(fetched.base_offset);
+        for record in records {
+            let offset = offsets.advance(record.offset_delta).map_err(|error| corrupt(error.to_string()))?;
+            if offset < read.next {
+                continue;
             }
+            if offset > read.next && density == Density::Dense {
+                let place = if offset == fetched.base_offset { "before" } else { "in" };
+                return Err(corrupt(format!(
+                    "offsets {} to {} are missing {place} it",
+                    read.next,
+                    offset.get() - 1
+                )));
+            }
+            read.records.push(consumed(topic, partition, offset, &fetched, record));
+            read.next = offset.next();
+            read.epoch = Some(fetched.term);
         }
-        read.next = end;
-        read.epoch = Some(fetched.term);
     }
     Ok(read)
 }

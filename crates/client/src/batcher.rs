@@ -4,6 +4,7 @@ use crate::error::{Error, Result};
 use crate::record::Encodable;
 use crate::traces::SendTrace;
 use bytes::{Bytes, BytesMut};
+use flotilla_types::offset::record_offset;
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{Compression, Monotonic, Offset, TimestampMs, compression};
 use futures::FutureExt;
@@ -24,7 +25,7 @@ pub(crate) struct Stored {
 impl Stored {
     /// The same for the batch's record at `index`.
     pub(crate) fn record(&self, index: usize) -> Self {
-        Self { base_offset: self.base_offset.plus(index as u64), ..self.clone() }
+        Self { base_offset: record_offset(self.base_offset, index as u32, None), ..self.clone() }
     }
 }
 

@@ -3,9 +3,11 @@
 //!
 //! # Guarantees
 //!
-//! - Within a partition, each record from the position onwards is returned once and in order. A gap or a
-//!   corrupt batch causes an error that identifies the partition and offset, and stops the partition until
-//!   the next seek.
+//! - Within a partition, each record from the position onwards is returned once and in order. A missing
+//!   record or a corrupt batch causes an error that identifies the partition and offset, and stops the
+//!   partition until the next seek.
+//! - Offsets are not always consecutive. The position advances past aborted and removed records, even if no
+//!   record follows, and a seek into such a gap continues at the next record.
 //! - An out-of-range position causes an error, unless the options specify a reset policy.
 //! - After [`Consumer::assign_topic`], partitions that are added to the topic are read from their first
 //!   record.
@@ -219,7 +221,8 @@ impl Consumer {
         self.order(topic, partition, |_, order| order.paused = false)
     }
 
-    /// Returns the offset of the next record to be returned, or `None` while the position is being resolved.
+    /// Returns the offset from which the consumer continues, or `None` while the position is being resolved.
+    /// The next record has this offset, or a higher one after a gap.
     pub fn position(&self, topic: &str, partition: PartitionId) -> Option<Offset> {
         self.partitions.get(&key(topic, partition).ok()?)?.position()
     }

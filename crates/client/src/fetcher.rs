@@ -411,6 +411,7 @@ impl Fetcher {
             max_wait_ms: call::wire_ms(self.options.max_wait),
             isolation_level: isolation_to_wire(self.options.isolation),
             filter: None,
+            sparse: true,
         };
         let timeout = self.options.max_wait.saturating_add(ANSWER_SLACK);
         let stamp = around.map(|around| &around.stamp);
@@ -484,6 +485,9 @@ impl Fetcher {
         }
         let (density, end) = match self.options.isolation {
             crate::Isolation::ReadCommitted => (Density::Filtered, fetched.last_stable_offset),
+            crate::Isolation::ReadUncommitted if fetched.sparse => {
+                (Density::Filtered, fetched.high_watermark)
+            }
             crate::Isolation::ReadUncommitted => (Density::Dense, fetched.high_watermark),
         };
         let mut read = batch_reader::read(&self.topic, self.partition, position, density, fetched.batches)?;

@@ -10,6 +10,7 @@ mod admin_retries;
 mod batch_boundaries;
 mod cluster_id;
 mod consume;
+mod gaps;
 mod group_positions;
 mod group_sessions;
 mod groups;

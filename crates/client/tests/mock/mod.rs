@@ -17,6 +17,7 @@ pub mod transactions;
 use flotilla_proto::convert::errors::to_wire;
 use flotilla_proto::convert::records::{batch_from_wire, fetched_to_wire};
 use flotilla_proto::v1;
+use flotilla_types::offset::batch_end;
 use flotilla_types::{Batch, Failure, LeaderHint, NodeId, Offset, Reason, Term};
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -81,6 +82,10 @@ pub struct Partition {
     pub invalid_value: Option<&'static str>,
     /// Larger batches are refused.
     pub max_batch_bytes: Option<usize>,
+    /// Whether the node declares gaps to sparse fetches, and fails other fetches at the first gap.
+    pub declares_gaps: bool,
+    /// Whether the node treats every fetch as if `sparse` were unset.
+    pub ignores_sparse: bool,
 }
 
 /// A span that a node keeps.
@@ -291,6 +296,10 @@ fn records_of(batch: &Batch) -> Vec<v1::Record> {
     records.records
 }
 
+fn last_offset_delta(batch: &Batch) -> Option<u32> {
+    records_of(batch).pop()?.offset_delta.map(|delta| delta as u32)
+}
+
 pub fn values_of(batch: &Batch) -> Vec<String> {
     let text = |r: v1::Record| String::from_utf8(r.value.unwrap_or_default().to_vec()).unwrap();
     records_of(batch).into_iter().map(text).collect()
@@ -372,7 +381,9 @@ impl Cluster {
         }
     }
 
-    pub fn fetch(&self, node: usize, asked: &v1::FetchPartition, committed: bool) -> v1::FetchedPartition {
+    pub fn fetch(&self, node: usize, request: &v1::FetchRequest) -> v1::FetchedPartition {
+        let asked = &request.partitions[0];
+        let committed = request.isolation_level != v1::IsolationLevel::ReadUncommitted as i32;
         let partitions = self.partitions.lock();
         let mut answer = v1::FetchedPartition {
             topic: asked.topic.clone(),
@@ -400,10 +411,16 @@ impl Cluster {
             answer.error = Some(to_wire(&Failure::new(Reason::OffsetOutOfRange, message)));
         } else {
             let mut bytes = 0;
+            answer.sparse = partition.declares_gaps && request.sparse && !partition.ignores_sparse;
+            let stops_at_gap = partition.declares_gaps && !answer.sparse;
             for (base, term, batch) in &partition.batches {
-                let end = base + u64::from(batch.header.record_count);
+                let last_delta = if partition.declares_gaps { last_offset_delta(batch) } else { None };
+                let end = batch_end(Offset(*base), batch.header.record_count, last_delta).get();
                 if end <= offset || bytes >= asked.max_bytes as usize {
                     continue;
+                }
+                if stops_at_gap && (*base > answer.next_offset as u64 || last_delta.is_some()) {
+                    break;
                 }
                 if committed && *base >= partition.stable() {
                     break;
@@ -416,6 +433,13 @@ impl Cluster {
                 let wire = fetched_to_wire(Offset(*base), Term(*term), &batch.header, batch.body.clone());
                 answer.batches.push(wire);
                 answer.next_offset = end as i64;
+            }
+            if answer.sparse && bytes < asked.max_bytes as usize {
+                answer.next_offset = answer.high_watermark;
+            }
+            if stops_at_gap && answer.batches.is_empty() && offset < partition.next_offset {
+                let failure = Failure::new(Reason::UnsupportedVersion, "gap").with("offset", offset);
+                answer.error = Some(to_wire(&failure));
             }
             self.fetched_bytes.fetch_add(bytes, std::sync::atomic::Ordering::Relaxed);
         }
@@ -470,7 +494,7 @@ pub fn refused(
 
 impl Partition {
     fn is_aborted(&self, batch: &Batch) -> bool {
-        let stamp = batch.header.producer.unwrap();
+        let Some(stamp) = batch.header.producer else { return false };
         let of = (stamp.id.get() as i64, stamp.epoch.get() as i64);
         batch.header.transactional && self.aborted.contains(&of)
     }

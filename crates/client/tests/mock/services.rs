@@ -91,18 +91,17 @@ impl Log for Node {
         let request = request.into_inner();
         let wait = Duration::from_millis(request.max_wait_ms as u64);
         let asked = request.partitions.first().cloned().unwrap();
-        let committed = request.isolation_level != v1::IsolationLevel::ReadUncommitted as i32;
         let mut waited = Duration::ZERO;
         let pause = self.cluster.pauses.lock().pop_front();
         if let Some(pause) = pause {
-            let mut fetched = self.cluster.fetch(self.node, &asked, committed);
+            let mut fetched = self.cluster.fetch(self.node, &request);
             fetched.batches.clear();
             fetched.next_offset = asked.fetch_offset;
             let throttle_time_ms = pause.as_millis() as i64;
             return Ok(Response::new(v1::FetchResponse { partitions: vec![fetched], throttle_time_ms }));
         }
         loop {
-            let fetched = self.cluster.fetch(self.node, &asked, committed);
+            let fetched = self.cluster.fetch(self.node, &request);
             let news = !fetched.batches.is_empty() || fetched.next_offset > asked.fetch_offset;
             if fetched.error.is_some() || news || waited >= wait {
                 return Ok(Response::new(v1::FetchResponse {
