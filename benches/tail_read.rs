@@ -19,6 +19,7 @@ const BATCHES: u64 = 600;
 fn batch(number: u64, body: &Bytes) -> FetchedBatch {
     FetchedBatch {
         base_offset: Offset(number * u64::from(RECORDS)),
+        last_offset_delta: None,
         term: Term(1),
         append_time: number as i64,
         header: BatchHeader::new(RECORDS),

@@ -178,6 +178,7 @@ impl Wire {
                 min_bytes: 1,
                 max_bytes: 4 << 20,
                 max_wait_ms: 1000,
+                sparse: true,
                 ..v1::FetchRequest::default()
             };
             let answer = self.log.fetch(request).await?.into_inner();
@@ -188,10 +189,8 @@ impl Wire {
             }
             let before = next;
             for batch in fetched.batches {
-                let base = batch.base_offset as u64;
                 let values = values(&batch).map_err(Status::data_loss)?;
-                let kept = values.into_iter().enumerate().map(|(at, value)| (base + at as u64, value));
-                records.extend(kept.filter(|(offset, _)| *offset >= next && *offset < end));
+                records.extend(values.into_iter().filter(|(offset, _)| *offset >= next && *offset < end));
             }
             next = fetched.next_offset as u64;
             if next <= before {
@@ -216,8 +215,8 @@ impl Wire {
     }
 }
 
-/// Values of a fetched batch, its checksum verified.
-fn values(batch: &v1::RecordBatch) -> Result<Vec<Bytes>, String> {
+/// Offsets and values of a fetched batch, its checksum verified.
+fn values(batch: &v1::RecordBatch) -> Result<Vec<(u64, Bytes)>, String> {
     let fetched =
         flotilla_proto::convert::records::fetched_from_wire(batch.clone()).map_err(|e| e.to_string())?;
     let Batch { header, body } = fetched.batch;
@@ -227,7 +226,12 @@ fn values(batch: &v1::RecordBatch) -> Result<Vec<Bytes>, String> {
     let mut plain = Vec::new();
     compression::decompress(header.compression, &body, &mut plain).map_err(|e| e.to_string())?;
     let records = v1::Records::decode(&plain[..]).map_err(|e| e.to_string())?;
-    Ok(records.records.into_iter().map(|r| r.value.unwrap_or_default()).collect())
+    let mut offsets = flotilla_types::offset::RecordOffsets::new(fetched.base_offset);
+    let with_offset = |record: v1::Record| {
+        let offset = offsets.advance(record.offset_delta).map_err(|e| e.to_string())?;
+        Ok::<_, String>((offset.get(), record.value.unwrap_or_default()))
+    };
+    records.records.into_iter().map(with_offset).collect()
 }
 
 /// A batch of these values, as a producer without an identity sends it.

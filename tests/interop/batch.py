@@ -43,4 +43,7 @@ def opened(batch: Any) -> list[tuple[int, Any]]:
     """The records of a fetched batch, its checksum verified, each with its offset."""
     if batch.crc32c != checksum(batch):
         raise ValueError(f"the checksum of the batch at offset {batch.base_offset} is wrong")
-    return list(enumerate(batch.records.records, batch.base_offset))
+    return [
+        (batch.base_offset + (record.offset_delta if record.HasField("offset_delta") else index), record)
+        for index, record in enumerate(batch.records.records)
+    ]

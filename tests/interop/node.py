@@ -54,7 +54,7 @@ class Leader:
     def fetch(self, offset: int, context: Mapping[str, str]) -> Any:
         """The batches from an offset on."""
         partition = log.FetchPartition(topic=self.topic, fetch_offset=offset, max_bytes=1 << 20)
-        request = log.FetchRequest(partitions=[partition], min_bytes=1, max_bytes=1 << 20, max_wait_ms=5_000)
+        request = log.FetchRequest(partitions=[partition], min_bytes=1, max_bytes=1 << 20, max_wait_ms=5_000, sparse=True)
         [fetched] = self.log.Fetch(request, timeout=PATIENCE, metadata=list(context.items())).partitions
         if fetched.HasField("error"):
             raise RuntimeError(f"fetch of {self.topic}/0@{offset}: {fetched.error}")

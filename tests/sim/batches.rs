@@ -57,16 +57,11 @@ pub fn value(record: &[u8]) -> u64 {
 
 /// Offset and value of each record of a batch.
 pub fn records(batch: &FetchedBatch) -> Vec<(u64, u64)> {
-    let mut rest = &batch.body[..];
-    let mut found = Vec::new();
-    while let [0x0a, len, tail @ ..] = rest {
-        let (record, tail) = tail.split_at(usize::from(*len));
-        let offset = batch.base_offset.get() + found.len() as u64;
-        found.push((offset, value(record)));
-        rest = tail;
-    }
-    assert!(rest.is_empty() && found.len() == batch.header.record_count as usize, "a batch of ours");
-    found
+    let found = flotilla_types::record::locate(&batch.body, batch.base_offset, batch.last_offset_delta);
+    let found = found.expect("a batch of ours");
+    assert_eq!(found.len(), batch.header.record_count as usize, "a batch of ours");
+    assert_eq!(found.last().map(|last| last.bytes.end), Some(batch.body.len()), "a batch of ours");
+    found.into_iter().map(|record| (record.offset.get(), value(&batch.body[record.bytes]))).collect()
 }
 
 /// Offset and value of each record at or after an offset.

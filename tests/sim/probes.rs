@@ -78,6 +78,7 @@ async fn fetch_end(broker: &Broker, topic: TopicName, offset: Offset) -> Option<
         max_bytes: 1,
         max_wait: Duration::ZERO,
         isolation: Isolation::ReadUncommitted,
+        sparse: true,
     };
     let fetched = broker.fetch(&context(), request).await.ok()?.partitions.pop()?;
     let has_end = fetched.error.is_none_or(|failure| failure.reason == Reason::OffsetOutOfRange);

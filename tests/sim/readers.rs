@@ -123,6 +123,7 @@ pub async fn fetch(
                 max_bytes: 0,
                 max_wait,
                 isolation: Isolation::ReadCommitted,
+                sparse: true,
             };
             let mut fetched = broker.fetch(&context(), request).await.map_err(|error| error.describe())?;
             let fetched = fetched.partitions.remove(0);

@@ -199,7 +199,7 @@ impl Broker {
         });
         let admin = Arc::new(Admin::new(core.clone()));
         let (tail, deliveries) = (observer.tail.clone(), observer.deliveries.clone());
-        let reader = Arc::new(Reader { core: core.clone(), tail, deliveries, ahead: Arc::default() });
+        let reader = Arc::new(Reader::new(core.clone(), tail, deliveries));
         let groups = Arc::new(GroupCoordinator {
             core: core.clone(),
             reader: reader.clone(),

@@ -246,6 +246,7 @@ pub fn fetch_request(of: &[(&TopicName, u32, u64)]) -> fetch::Request {
         max_bytes: 0,
         max_wait: Duration::ZERO,
         isolation: Isolation::ReadCommitted,
+        sparse: true,
     }
 }
 

@@ -4,7 +4,7 @@ use crate::access::Denied;
 use crate::routes::RouteError;
 use flotilla_store::ReadError;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, Offset, Reason, ShardId};
+use flotilla_types::{Failure, Offset, PartitionId, Reason, ShardId, TopicName};
 use std::time::Duration;
 
 /// Why a partition (or a whole fetch) was not read.
@@ -25,6 +25,21 @@ pub enum Error {
         log_start: Offset,
         /// First offset that is not committed.
         high_watermark: Offset,
+    },
+    /// A read-uncommitted fetch without `sparse` has reached a gap.
+    #[error(
+        "partition {topic}/{partition} has a gap at offset {at}, which this client cannot read with read \
+         uncommitted isolation: upgrade the client, use read committed isolation, or seek to offset {next}"
+    )]
+    GapUnsupported {
+        /// The topic.
+        topic: TopicName,
+        /// The partition.
+        partition: PartitionId,
+        /// The first offset without a record.
+        at: Offset,
+        /// The offset at which the client can continue.
+        next: Offset,
     },
     /// This node could not confirm that it still leads.
     #[error("leadership could not be confirmed in time")]
@@ -65,6 +80,13 @@ impl Describe for Error {
                 Failure::new(Reason::OffsetOutOfRange, message)
                     .with("log_start_offset", log_start)
                     .with("high_watermark", high_watermark)
+            }
+            Self::GapUnsupported { topic, partition, at, next } => {
+                Failure::new(Reason::UnsupportedVersion, message)
+                    .with("topic", topic)
+                    .with("partition", partition)
+                    .with("offset", at)
+                    .with("next_offset", next)
             }
             Self::Unconfirmed => {
                 Failure::new(Reason::LeaderNotAvailable, message).retry_after(Duration::from_millis(50))

@@ -59,7 +59,7 @@ async fn node() -> Node {
 
 fn shard(node: &Node) -> Arc<Shard> {
     let id = node.broker.routes().partitions().next().unwrap().2.shard;
-    node.broker.shard(id).unwrap()
+    node.broker.core.shard(id).unwrap()
 }
 
 /// The trace context of the record at `offset`, which identifies it.
@@ -205,7 +205,7 @@ async fn every_reader_returns_the_original_offsets_around_every_gap() {
         let offsets: Vec<u64> = (0..END).filter(|_| random.below(3) > 0).collect();
         check_readers(&node, &format!("seed {seed}"), &offsets).await;
     }
-    assert_eq!(node.broker.metrics.corrupt_reads.get(), 0);
+    assert_eq!(node.broker.core.metrics.corrupt_reads.get(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -218,13 +218,13 @@ async fn a_gap_that_the_source_does_not_declare_is_never_skipped() {
         for (sparse_end, max_bytes) in [(0, 0), (0, 1), (gap, 0), (gap, 1)] {
             let reader = reader(&node, thinned(offsets, 1), sparse_end);
             for isolation in ISOLATIONS {
-                let before = node.broker.metrics.corrupt_reads.get();
+                let before = node.broker.core.metrics.corrupt_reads.get();
                 let fetch = Request { max_bytes, ..request(0, isolation, true) };
                 let (_, position, error) = consume(&reader, fetch).await;
                 assert!(position <= gap, "{shape}: position {position}");
                 assert_eq!(error.map(|e| e.reason), is_corrupt.then_some(Reason::StorageFailure), "{shape}");
                 assert_eq!(
-                    node.broker.metrics.corrupt_reads.get() - before,
+                    node.broker.core.metrics.corrupt_reads.get() - before,
                     u64::from(is_corrupt),
                     "{shape}"
                 );

@@ -166,7 +166,7 @@ impl Reader {
             return Some(time);
         }
         let store = self.serving().ok()?.store.clone();
-        let row = self.pool.run(move || store.index_floor(shard, offset)).await.ok()?.ok()??;
+        let row = self.pool.run(move || super::index_row_from(&*store, shard, offset)).await.ok()?.ok()??;
         Some(self.effective_time(shard, offset, row.append_time))
     }
 

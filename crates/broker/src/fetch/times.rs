@@ -33,8 +33,9 @@ pub(super) fn search(
     let (mut low, mut high, mut found) = (offsets.start, offsets.end, None);
     while low < high {
         let middle = Offset(low.get().midpoint(high.get()));
-        let Some(row) = store.index_floor(shard, middle)?.filter(|row| row.end_offset() > middle) else {
-            // Not stored yet.
+        let Some(row) = super::index_row_from(store, shard, middle)?.filter(|row| row.base_offset < high)
+        else {
+            // A gap, or not stored yet.
             high = middle;
             continue;
         };

@@ -97,8 +97,8 @@ impl GroupCoordinator {
             let (chunk, store) = (chunk.to_vec(), serving.store.clone());
             let look = move || {
                 let found = chunk.into_iter().filter_map(|(shard, asked, offset)| {
-                    let row = store.index_floor(shard, offset).ok()??;
-                    (row.end_offset() > offset).then_some((shard, asked, row.append_time))
+                    let row = crate::fetch::index_row_from(&*store, shard, offset).ok()??;
+                    Some((shard, asked, row.append_time))
                 });
                 found.collect::<Vec<_>>()
             };

@@ -274,11 +274,11 @@ impl QueuePartition {
         let mut next = from;
         let mut read = Vec::new();
         for batch in batches {
-            if next < batch.base_offset {
-                left_over.push(Settlement::Finish { from: next, to: batch.base_offset });
-            }
-            next = next.max(batch.end);
             for offset in batch.offsets(from) {
+                if next < offset {
+                    left_over.push(Settlement::Finish { from: next, to: offset });
+                }
+                next = offset.next();
                 read.push((offset, batch.record(offset).and_then(|record| fields(&record, by_key))));
             }
         }

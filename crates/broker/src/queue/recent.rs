@@ -8,7 +8,6 @@ use bytes::Bytes;
 use flotilla_raft::Shard;
 use flotilla_types::{Compression, Offset, TimestampMs, compression, record};
 use std::collections::VecDeque;
-use std::ops::Range;
 use std::sync::Arc;
 
 /// Bytes that are kept of one group's partition. The last batch is kept whatever it has.
@@ -28,7 +27,7 @@ pub(super) struct Records {
     /// Decompressed.
     body: Bytes,
     /// Of each record in the body. Empty where it cannot be read.
-    places: Vec<Range<usize>>,
+    places: Vec<record::Located>,
 }
 
 impl Records {
@@ -43,7 +42,7 @@ impl Records {
                 Err(_) => Bytes::new(),
             },
         };
-        let places = record::places(&body).unwrap_or_default();
+        let places = record::locate(&body, base_offset, batch.last_offset_delta).unwrap_or_default();
         let base_timestamp = match batch.header.base_timestamp {
             0 => batch.append_time,
             given => given,
@@ -54,14 +53,20 @@ impl Records {
 
     /// One record, serialised. Shared with the batch, not copied.
     pub fn record(&self, offset: Offset) -> Option<Bytes> {
-        let number = offset.get().checked_sub(self.base_offset.get())?;
-        let place = self.places.get(usize::try_from(number).ok()?)?;
-        Some(self.body.slice(place.clone()))
+        Some(self.body.slice(self.find(offset)?.bytes.clone()))
     }
 
-    /// Its offsets from `from` on.
-    pub fn offsets(&self, from: Offset) -> impl Iterator<Item = Offset> + use<> {
-        (self.base_offset.max(from).get()..self.end.get()).map(Offset)
+    fn find(&self, offset: Offset) -> Option<&record::Located> {
+        // In a batch without gaps, the distance from the base offset is the index.
+        let guess = usize::try_from(offset.get().checked_sub(self.base_offset.get())?).ok()?;
+        let search = || self.places.get(self.places.binary_search_by_key(&offset, |r| r.offset).ok()?);
+        self.places.get(guess).filter(|found| found.offset == offset).or_else(search)
+    }
+
+    /// The offsets of its records from `from` on. If the body is unreadable, all offsets that it spans.
+    pub fn offsets(&self, from: Offset) -> impl Iterator<Item = Offset> {
+        let spanned = (self.base_offset.max(from).get()..self.end.get()).map(Offset);
+        spanned.filter(move |offset| self.places.is_empty() || self.find(*offset).is_some())
     }
 }
 
@@ -109,8 +114,7 @@ impl QueueManager {
         if from >= bound {
             return Ok((Vec::new(), from));
         }
-        let (mut batches, _) = self.reader.read(shard, from, bound, most, true).await?;
-        let end = self.reader.keep_committed(shard, &mut batches).unwrap_or(from).max(from);
+        let (batches, end) = self.reader.read_committed(shard, from, bound, most).await?;
         let mut read = Vec::with_capacity(batches.len());
         for batch in batches {
             read.push(Arc::new(self.open_batch(batch).await?));
