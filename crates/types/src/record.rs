@@ -58,8 +58,6 @@ pub enum WalkError {
 
 /// The field of a body that holds its records.
 pub const RECORDS_FIELD: u64 = 1;
-const OFFSET_DELTA_FIELD: u64 = field::OFFSET_DELTA;
-const HEADERS_FIELD: u64 = 5;
 const MESSAGE_ID_FIELD: u64 = 6;
 
 /// Receives what a body holds, with each record's index in the batch.
@@ -114,8 +112,8 @@ fn check_record<'a>(record: &'a [u8], index: u32, visit: &mut impl Visit<'a>) ->
     let mut cursor = Cursor { bytes: record, at: 0 };
     while let Some((field, value)) = cursor.field()? {
         match (field, value) {
-            (OFFSET_DELTA_FIELD, _) => return Err(WalkError::OffsetDelta { index }),
-            (HEADERS_FIELD, header) => {
+            (field::OFFSET_DELTA, _) => return Err(WalkError::OffsetDelta { index }),
+            (field::HEADER, header) => {
                 headers += 1;
                 if let Value::Bytes(header) = header
                     && let Some(value) = header.strip_prefix(TRACEPARENT_HEADER)
@@ -139,7 +137,7 @@ fn content_len(record: &[u8]) -> Result<usize, WalkError> {
     let mut bytes = 0;
     while let Some((field, value)) = cursor.field()? {
         match value {
-            Value::Bytes(header) if field == HEADERS_FIELD => bytes += content_len(header)?,
+            Value::Bytes(header) if field == field::HEADER => bytes += content_len(header)?,
             Value::Bytes(content) => bytes += content.len(),
             Value::Number(_) | Value::Fixed => {}
         }

@@ -1,6 +1,6 @@
 //! Access to the individual records of a body: reading the fields that queues need, and rewriting fields.
 
-use super::{Cursor, RECORDS_FIELD, Value, WalkError};
+use super::{Cursor, MESSAGE_ID_FIELD, RECORDS_FIELD, Value, WalkError};
 use std::ops::Range;
 
 /// The protobuf field numbers of a record.
@@ -20,7 +20,6 @@ pub mod field {
 }
 
 const KEY: u64 = 3;
-const MESSAGE_ID: u64 = 6;
 const HEADER_KEY: u64 = 1;
 const HEADER_VALUE: u64 = 2;
 
@@ -63,7 +62,7 @@ impl<'a> Parts<'a> {
                 (field::DELIVER_AT_MS, Value::Number(at)) => parts.deliver_at_ms = Some(at as i64),
                 (field::EXPIRE_AT_MS, Value::Number(at)) => parts.expire_at_ms = Some(at as i64),
                 (KEY, Value::Bytes(key)) => parts.key = Some(key),
-                (MESSAGE_ID, Value::Bytes(id)) if std::str::from_utf8(id).is_ok() => {}
+                (MESSAGE_ID_FIELD, Value::Bytes(id)) if std::str::from_utf8(id).is_ok() => {}
                 (field::HEADER, Value::Bytes(bytes)) => {
                     let (key, value) = header(bytes)?;
                     if key == crate::trace::TRACEPARENT {
@@ -216,7 +215,7 @@ mod tests {
         };
         assert!(refused(&|record| add_number(record, field::VALUE, 1)));
         assert!(refused(&|record| add_bytes(record, field::EXPIRE_AT_MS, b"soon")));
-        assert!(refused(&|record| add_bytes(record, MESSAGE_ID, b"\xff")));
+        assert!(refused(&|record| add_bytes(record, MESSAGE_ID_FIELD, b"\xff")));
         assert!(refused(&|record| add_bytes(record, field::HEADER, b"\x0a\x01\xff")));
         assert!(!refused(&|record| add_bytes(record, 99, b"\xff")), "a field of a later version");
         for len in 1..record().len() {
