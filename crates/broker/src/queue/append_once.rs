@@ -6,7 +6,6 @@
 use super::QueueManager;
 use super::error::Error;
 use super::partition::refused;
-use super::recent::Recent;
 use super::request::as_text;
 use super::routing::PartitionLeader;
 use crate::disk::DiskState;
@@ -16,10 +15,9 @@ use flotilla_machine::partitions::Refusal;
 use flotilla_machine::{Append, Command, Outcome};
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
-use flotilla_types::{BatchHeader, Offset, ShardId, TimestampMs, record};
+use flotilla_types::{BatchHeader, ShardId, TimestampMs, record};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 /// For so long a partition remembers what was appended this way, in milliseconds.
 const REMEMBERED_MS: u64 = 24 * 3600 * 1000;
@@ -37,14 +35,6 @@ pub(crate) struct UniqueRecord {
     pub record: Bytes,
 }
 
-/// A record as it is in the log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LogRecord {
-    pub timestamp: TimestampMs,
-    #[serde(with = "as_text")]
-    pub record: Bytes,
-}
-
 declare_request! {
     struct AppendOnce { shard: ShardId, records: Vec<UniqueRecord> }
     wire: Wire::queue("Append", "Done"),
@@ -52,17 +42,6 @@ declare_request! {
     retry: |_| Retry::Never,
     handle: |request, queues: &QueueManager| -> () {
         queues.append_once(request.shard, request.records).await
-    }
-}
-
-declare_request! {
-    /// Reads records from the log, as their producers sent them.
-    struct ReadRecords { shard: ShardId, offsets: Vec<Offset> }
-    wire: Wire::queue("Read", "Read"),
-    leader: PartitionLeader = |request| PartitionLeader(request.shard),
-    retry: |_| Retry::Never,
-    handle: |request, queues: &QueueManager| -> Vec<Option<LogRecord>> {
-        queues.originals_here(request.shard, &request.offsets).await
     }
 }
 
@@ -127,34 +106,5 @@ impl QueueManager {
             Ok(outcome) => outcome.map_err(refused),
             Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
         }
-    }
-
-    /// Records of a partition that this node leads; `None` where one is not kept any more.
-    pub(super) async fn originals_here(
-        &self,
-        id: ShardId,
-        offsets: &[Offset],
-    ) -> Result<Vec<Option<LogRecord>>, Error> {
-        let (_, shard) = self.confirmed_place(id).await?;
-        let mut recent = Recent::default();
-        let mut originals = Vec::with_capacity(offsets.len());
-        for offset in offsets {
-            originals.push(self.original(&shard, &mut recent, *offset).await?);
-        }
-        Ok(originals)
-    }
-
-    pub(super) async fn original(
-        &self,
-        shard: &Arc<Shard>,
-        recent: &mut Recent,
-        offset: Offset,
-    ) -> Result<Option<LogRecord>, Error> {
-        let batch = self.batch_of(shard, recent, offset).await?;
-        Ok(batch.and_then(|batch| {
-            let record = batch.record(offset)?;
-            let delta = record::Parts::read(&record).map_or(0, |parts| parts.timestamp_delta);
-            Some(LogRecord { timestamp: batch.base_timestamp.saturating_add(delta), record })
-        }))
     }
 }

@@ -1,19 +1,19 @@
 //! Queue groups as a whole: their policy, which every partition has, and their end.
 
+use super::QueueManager;
 use super::error::Error;
-use super::letters::check_group;
+use super::names::check_group;
 use super::partition::QueuePartition;
+use super::policy::PolicyDto;
 use super::routing::PartitionLeader;
 use super::stats::PartitionStats;
 use super::warnings::{Warning, warnings};
-use super::{NAME_CHECK_MAX, QueueManager};
 use crate::context::Context;
 use crate::forward::{Component, LeaderRequest, Retry, Wire, declare_request};
 use crate::routes::RouteError;
-use flotilla_machine::queue::{Backoff, Command, Policy, Refusal};
+use flotilla_machine::queue::{Command, Policy, Refusal};
 use flotilla_types::{GroupId, Operation, Resource, ShardId, TopicName};
 use futures::future::join_all;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -44,54 +44,6 @@ pub struct UpdateQueue {
     pub policy: Policy,
 }
 
-/// A policy between nodes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct PolicyDto {
-    lease_ms: u64,
-    max_deliveries: u32,
-    max_in_flight: u32,
-    order_by_key: bool,
-    initial_ms: u64,
-    max_ms: u64,
-    multiplier: f64,
-    jitter: f64,
-    dead_letter_topic: Option<TopicName>,
-    copy_value: bool,
-}
-
-impl From<&Policy> for PolicyDto {
-    fn from(policy: &Policy) -> Self {
-        let Backoff { initial_ms, max_ms, multiplier, jitter } = policy.backoff;
-        Self {
-            lease_ms: policy.lease_ms,
-            max_deliveries: policy.max_deliveries,
-            max_in_flight: policy.max_in_flight,
-            order_by_key: policy.order_by_key,
-            initial_ms,
-            max_ms,
-            multiplier,
-            jitter,
-            dead_letter_topic: policy.dead_letter_topic.clone(),
-            copy_value: policy.copy_value,
-        }
-    }
-}
-
-impl From<PolicyDto> for Policy {
-    fn from(dto: PolicyDto) -> Self {
-        let PolicyDto { initial_ms, max_ms, multiplier, jitter, .. } = dto;
-        Self {
-            lease_ms: dto.lease_ms,
-            max_deliveries: dto.max_deliveries,
-            max_in_flight: dto.max_in_flight,
-            order_by_key: dto.order_by_key,
-            backoff: Backoff { initial_ms, max_ms, multiplier, jitter },
-            dead_letter_topic: dto.dead_letter_topic,
-            copy_value: dto.copy_value,
-        }
-    }
-}
-
 declare_request! {
     struct Configure { group: GroupId, shard: ShardId, policy: PolicyDto }
     wire: Wire::queue("Configure", "Done"),
@@ -99,17 +51,6 @@ declare_request! {
     retry: |_| Retry::Never,
     handle: |request, queues: &QueueManager| -> () {
         queues.configure_here(request.shard, request.group, request.policy).await
-    }
-}
-
-declare_request! {
-    /// Returns `None` if the partition has no such group.
-    struct GetPolicy { group: GroupId, shard: ShardId }
-    wire: Wire::queue("Policy", "Policy"),
-    leader: PartitionLeader = |request| PartitionLeader(request.shard),
-    retry: |_| Retry::Never,
-    handle: |request, queues: &QueueManager| -> Option<PolicyDto> {
-        queues.policy_here(request.shard, &request.group).await
     }
 }
 
@@ -196,28 +137,6 @@ impl QueueManager {
         Ok(())
     }
 
-    /// The group's policy in other partitions, for a partition that does not have the group yet; `None` = no partition
-    /// has it. Refuses the name of a consumer group.
-    pub(super) async fn policy_elsewhere(&self, group: &GroupId) -> Result<Option<Policy>, Error> {
-        if let Some(queue) = self.local.find_any(group) {
-            // Without a leader hint, which would name the leader of another partition than the caller's.
-            let unconfirmed =
-                |error: Error| Error::Unavailable(format!("the group's policy cannot be read: {error}"));
-            self.confirm_led(&queue).await.map_err(unconfirmed)?;
-            if let Ok(policy) = queue.look(|state| state.policy().clone()) {
-                return Ok(Some(policy));
-            }
-        }
-        let Some((node, shard)) = self.groups.find_queue(group).await else {
-            return self.check_name(group).await.map(|()| None);
-        };
-        match self.send_within(node, GetPolicy { group: group.clone(), shard }, NAME_CHECK_MAX).await {
-            Ok(policy) => Ok(policy.map(Policy::from)),
-            Err(error) if node == self.info.id => Err(error),
-            Err(_) => Err(Error::Unavailable(format!("node {node} did not return the group's policy"))),
-        }
-    }
-
     /// The partitions of these topics.
     fn shards_of(&self, topics: impl Iterator<Item = TopicName>) -> Result<Vec<ShardId>, Error> {
         let routes = self.routes();
@@ -258,11 +177,6 @@ impl QueueManager {
             Some(served) => served.adopt().await,
             None => Ok(()),
         }
-    }
-
-    pub(super) async fn policy_here(&self, id: ShardId, group: &GroupId) -> Result<Option<PolicyDto>, Error> {
-        let (_, shard) = self.confirmed_place(id).await?;
-        Ok(shard.read(|state| Some(state.partition()?.queues().get(group)?.policy().into())))
     }
 
     pub(super) async fn delete_queue_here(&self, id: ShardId, group: GroupId) -> Result<(), Error> {

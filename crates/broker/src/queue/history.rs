@@ -2,7 +2,6 @@
 //! settlement and a late one alike. The leader's memory distinguishes them, until it is overwritten or the leader changes.
 
 use super::error::Error;
-use super::release::TOO_MANY_RELEASES;
 use super::request::Outcome;
 use crate::forward::RequestError;
 use flotilla_machine::queue::{Cause, End, Refusal};
@@ -12,6 +11,8 @@ use std::collections::VecDeque;
 
 /// The reason of an attempt that failed because its lease expired.
 pub(super) const LEASE_EXPIRED: &str = "lease expired";
+/// The reason of a failed attempt that was a release.
+pub(super) const TOO_MANY_RELEASES: &str = "released too often without a result";
 /// Deliveries in each list: twice the default `max_in_flight`.
 const KEPT_MAX: usize = 4_000;
 

@@ -1,7 +1,7 @@
 //! Queue groups by name, page by page. Only partitions know them, so all nodes that lead some are asked.
 
 use super::error::Error;
-use super::letters::LETTERS_GROUP;
+use super::names::LETTERS_GROUP;
 use super::{QueueManager, stats};
 use crate::context::Context;
 use crate::forward::{Component, Wire, declare_request};

@@ -38,6 +38,21 @@ impl QueuePartition {
         join_all(answers).await.into_iter().map(|answer| answer.unwrap_or_else(stopping)).collect()
     }
 
+    /// Has the partition decide, and fails if it could not. Refusals are decisions, made before.
+    pub(super) async fn settle_all(self: &Arc<Self>, settlements: Vec<Settlement>) -> Result<(), Error> {
+        if settlements.is_empty() {
+            return Ok(());
+        }
+        for answer in self.settle(settlements).await {
+            if let Err(error) = answer
+                && !matches!(error, Error::Rules(_))
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
     /// `None` = too many wait.
     fn enqueue(self: &Arc<Self>, settlements: Vec<Settlement>) -> Option<Vec<oneshot::Receiver<Answer>>> {
         let mut answers = Vec::with_capacity(settlements.len());

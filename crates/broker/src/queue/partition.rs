@@ -1,13 +1,12 @@
 //! One queue group in one partition, as the partition's leader serves it: its memory, and the way to what is replicated.
 
-use super::QueueManager;
+use super::batch::Recent;
 use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::history::History;
 use super::outbox::Outbox;
-use super::recent::Recent;
 use super::table::{Lease, Table, Takeover};
-use super::watch::Waiters;
+use crate::fetch::Isolation;
 use crate::forward::RequestError;
 use crate::metrics::Metrics;
 use bytes::Bytes;
@@ -24,11 +23,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// How far ahead of its hand-outs a leader tells the partition that it will hand out. Of so many records a new leader
 /// cannot know whether a worker has them.
 const REACH_AHEAD: u64 = 1_024;
+/// Pauses between two rounds over all partitions that this node leads.
+pub(super) const MEASURE_EVERY: Duration = Duration::from_secs(5);
 /// A smaller step back of the clock only lengthens the backoffs that are running.
 const SET_BACK_MIN_MS: i64 = 10_000;
 
@@ -50,26 +51,33 @@ pub(super) struct Environment {
     pub work: Arc<Notify>,
 }
 
-impl Environment {
-    pub fn of(manager: &QueueManager) -> Self {
-        Self {
-            clock: Arc::clone(&manager.clock),
-            random: Arc::clone(&manager.random),
-            metrics: manager.metrics.clone(),
-            runtime: manager.runtime.clone(),
-            timeout: manager.config.forward_timeout,
-            grace: manager.config.queues.reconnect_grace,
-            work: Arc::clone(&manager.local.work),
-        }
-    }
-}
-
 /// A partition as people and clients name it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TopicPartition {
     pub topic: TopicName,
     pub topic_id: TopicId,
     pub partition: PartitionId,
+}
+
+/// The workers that wait for records of one partition.
+#[derive(Debug, Default)]
+pub(super) struct Waiters {
+    /// Held by the worker that the next change wakes. It is fair.
+    pub first: Arc<tokio::sync::Mutex<()>>,
+    /// Moves when one worker may get a record.
+    pub ready: watch::Sender<u64>,
+    /// Moves when every worker has to look at its stream.
+    pub all: watch::Sender<u64>,
+    /// The version at which no worker could get a record.
+    pub empty: Mutex<Option<Version>>,
+}
+
+/// What a partition may have for workers. Each record that becomes ready changes it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Version {
+    /// The offset after the last record that workers may see.
+    pub end: Offset,
+    ready: u64,
 }
 
 /// A queue group in a partition that this node leads.
@@ -164,6 +172,35 @@ impl QueuePartition {
         self.is_over.store(true, Ordering::Release);
         drop(outbox);
         self.notify_all();
+    }
+
+    /// Wakes a worker that waits for records.
+    pub(super) fn notify(&self) {
+        self.waiters.ready.send_modify(|number| *number = number.wrapping_add(1));
+    }
+
+    /// Wakes all workers: some have lost records, or their stream.
+    pub(super) fn notify_all(&self) {
+        self.waiters.all.send_modify(|number| *number = number.wrapping_add(1));
+    }
+
+    pub(super) fn version(&self) -> Version {
+        let end = Isolation::ReadCommitted.bound(&self.shard.progress());
+        Version { end, ready: *self.waiters.ready.borrow() }
+    }
+
+    /// After a hand-out: if it left nothing, waiting workers need not look until there is more than at `version`.
+    pub(super) fn note_empty(&self, version: Version) {
+        if !self.table.lock().may_have_records(version.end) {
+            *self.waiters.empty.lock() = Some(version);
+        }
+    }
+
+    /// A lease begins that may end before the task behind all queues looks at leases again.
+    pub(super) fn wake_for(&self, lease: Duration) {
+        if lease < MEASURE_EVERY {
+            self.env.work.notify_one();
+        }
     }
 
     /// The cluster time. The table keeps all its times by this clock, not by log time.

@@ -5,10 +5,10 @@
 //! is something.
 
 use super::QueueManager;
+use super::delivery::AcquireRequest;
 use super::delivery_id::DeliveryId;
 use super::error::Error;
-use super::hand_out::AcquireRequest;
-use super::letters::check_group;
+use super::names::check_group;
 use super::partition::QueuePartition;
 use super::request::{Delivery, Pull, Settlement, StreamOptions};
 use super::settle::{Settle, checked_lease};

@@ -1,10 +1,10 @@
 //! A worker's stream with the leader of its partitions: records as they become ready, and word of those it has lost.
 
 use super::QueueManager;
+use super::delivery::AcquireRequest;
 use super::delivery_id::DeliveryId;
 use super::error::Error;
-use super::hand_out::AcquireRequest;
-use super::letters::check_group;
+use super::names::check_group;
 use super::partition::QueuePartition;
 use super::pull::{ANSWER_BYTES, RECORDS_MAX};
 use super::request::{Delivery, Open, StreamOptions};

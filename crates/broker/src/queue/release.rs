@@ -4,6 +4,7 @@
 //! counted in the leader's memory: the replicated number of returns also includes those that no worker caused, such as
 //! a change of leader.
 
+use super::history::TOO_MANY_RELEASES;
 use super::partition::QueuePartition;
 use flotilla_machine::queue::End;
 use flotilla_types::{LogIndex, Offset};
@@ -12,8 +13,6 @@ use flotilla_types::{LogIndex, Offset};
 pub(super) const IMMEDIATE_MAX: u32 = 3;
 /// Releases of a record that count no attempt.
 pub(super) const RELEASES_MAX: u32 = 20;
-/// The reason of a failed attempt that was a release.
-pub(super) const TOO_MANY_RELEASES: &str = "released too often without a result";
 
 impl QueuePartition {
     /// Counts that a worker returns a record without a result, and decides how that delivery ends. `delay_ms` is the

@@ -1,7 +1,7 @@
 //! Order by key holds within a partition, and adding partitions moves keys. It is therefore refused while a group that
 //! orders by key has unsettled records in the topic: their successors would overtake them.
 
-use super::letters::letters_group;
+use super::names::letters_group;
 use super::{Error, QueueManager, stats};
 use crate::admin::{self, Topic, UpdateTopic};
 use crate::context::Context;

@@ -2,11 +2,11 @@
 //! Retention by size and an operator's trim do not, but first return replayed records to the dead letters.
 
 use super::QueueManager;
-use super::append_once::LogRecord;
+use super::batch::LogRecord;
+use super::dead_letters::format;
 use super::error::Error;
-use super::letter;
-use super::letters::letters_group;
 use super::list::ListQueues;
+use super::names::letters_group;
 use crate::core::{DropCause, ForcedTrim, SaveDeadLetters, of_queues};
 use crate::forward::Component;
 use crate::routes::TopicRoute;
@@ -115,7 +115,7 @@ impl QueueManager {
                 batch.offsets(to).find(|offset| {
                     let stored_in = (queue.place.topic.clone(), queue.place.partition);
                     let record = batch.record(*offset).map(|record| LogRecord { timestamp: 0, record });
-                    record.and_then(|record| letter::read(&record, stored_in, *offset)).is_some()
+                    record.and_then(|record| format::read(&record, stored_in, *offset)).is_some()
                 })
             });
             let is_done = first_letter.is_some() || read_to <= to || read_to >= end;

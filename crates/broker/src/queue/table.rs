@@ -6,7 +6,11 @@
 //! 2. Ready records are handed out ([`Table::pick`]), each with a lease.
 //! 3. What the partition decides about a record comes back as [`Table::settled`] or [`Table::returned`].
 
-use super::request::{Probe, StreamOptions};
+mod leases;
+mod pick;
+
+pub(super) use pick::{Acquire, HandOut, PROBE_WINDOW};
+
 use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
@@ -23,13 +27,6 @@ const KNOWN_MAX: usize = 100_000;
 const PIECES_MAX: usize = RANGES_MAX - 3 * IN_FLIGHT_MAX as usize;
 /// From so many failures on, a record is handed out alone: what it does to its worker hurts no other record.
 const ALONE_FROM: u32 = 3;
-/// Records that are picked at once, with those whose time is over.
-const PICKED_MAX: usize = 2_000;
-/// A record whose time is over, and that the partition has not taken as a dead letter, is tried again after this, in
-/// milliseconds.
-const EXPIRED_AGAIN_MS: i64 = 1_000;
-/// Ready records among which a probe is chosen.
-pub(super) const PROBE_WINDOW: usize = 10_000;
 
 /// What the record itself says.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -88,37 +85,6 @@ pub(super) struct Takeover {
     pub reach: Offset,
     /// Until then, workers may say which records they have.
     pub grace_until: Monotonic,
-}
-
-/// What a worker wants.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Acquire {
-    pub holder: Holder,
-    pub records: usize,
-    /// It has no other record.
-    pub is_idle: bool,
-    /// It asks again, so that it can settle first what it has.
-    pub is_stream: bool,
-    pub lease_until: Monotonic,
-    pub options: StreamOptions,
-}
-
-/// A record that is handed out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct HandOut {
-    pub offset: Offset,
-    pub since: LogIndex,
-    pub failures: u32,
-    pub returns: u32,
-    pub trace: Option<TraceContext>,
-    pub confirm_start: bool,
-}
-
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Picked {
-    pub records: Vec<HandOut>,
-    /// Their time was over before a worker had them.
-    pub expired: Vec<(Offset, LogIndex)>,
 }
 
 /// A worker's latest stream.
@@ -406,92 +372,6 @@ impl Table {
         !gone.is_empty()
     }
 
-    /// Hands out what the worker wants, as far as it is ready.
-    pub fn pick(&mut self, acquire: &Acquire, now: TimestampMs) -> Picked {
-        let mut picked = Picked::default();
-        let has_one_attempt = self.policy.max_deliveries == 1;
-        let room = (self.policy.max_in_flight as usize).saturating_sub(self.leases.len());
-        if self.alone.is_empty() {
-            self.reserved = None;
-        }
-        let may_probe = acquire.options.probe.is_some() && acquire.is_idle && room > 0;
-        let fresh = if may_probe { self.next_probe() } else { None };
-        let offsets: Vec<Offset> = if fresh.is_some() || acquire.options.probe == Some(Probe::FreshOnly) {
-            fresh.into_iter().collect()
-        } else if acquire.is_idle && !self.alone.is_empty() {
-            if self.reserved == Some(acquire.holder) {
-                self.reserved = None;
-            }
-            self.alone.iter().copied().take(room.min(1)).collect()
-        } else if acquire.is_stream && self.must_drain(acquire.holder) {
-            Vec::new()
-        } else {
-            let mut places = room.min(acquire.records);
-            if has_one_attempt && !acquire.options.confirms_start {
-                // A record that only waited at this worker would be dead-lettered if the worker died.
-                places = places.min(usize::from(acquire.is_idle));
-            }
-            // Those whose time is over are picked too, and take no place.
-            let is_picked = |offset: &Offset| {
-                let expire_at = self.entries.get(offset).and_then(|entry| entry.fields.expire_at);
-                let is_over = expire_at.is_some_and(|at| at <= now);
-                let fits = is_over || places > 0;
-                places -= usize::from(fits && !is_over);
-                fits
-            };
-            self.ready.iter().copied().take_while(is_picked).take(PICKED_MAX).collect()
-        };
-        for offset in offsets {
-            let Some(Entry { since, failures, returns, fields, .. }) = self.entries.get(&offset).copied()
-            else {
-                continue;
-            };
-            if fields.expire_at.is_some_and(|at| at <= now) {
-                // Out of the others' way: while no dead letters can be stored, the partition may not take it.
-                self.set(offset, State::Delayed(now.saturating_add(EXPIRED_AGAIN_MS)));
-                picked.expired.push((offset, since));
-                continue;
-            }
-            // Confirmation costs a round trip, so a first attempt requires it only if it is also the last.
-            let confirm_start = acquire.options.confirms_start && (failures > 0 || has_one_attempt);
-            let lease = Lease {
-                holder: acquire.holder,
-                until: acquire.lease_until,
-                delivered_at: now,
-                is_unconfirmed: confirm_start,
-            };
-            self.set(offset, State::Leased(lease));
-            picked.records.push(HandOut {
-                offset,
-                since,
-                failures,
-                returns,
-                trace: fields.trace,
-                confirm_start,
-            });
-        }
-        picked
-    }
-
-    /// A ready record without a failed attempt. Bad records often come in runs, and the oldest ones have just failed, so
-    /// successive probes take the newest record, then records at other positions.
-    fn next_probe(&mut self) -> Option<Offset> {
-        /// Positions in quarters of the candidates, from the newest.
-        const QUARTERS: [usize; 4] = [0, 2, 1, 3];
-        let is_fresh = |offset: &Offset| self.entries.get(offset).is_some_and(|entry| entry.failures == 0);
-        let fresh: Vec<Offset> =
-            self.ready.iter().rev().take(PROBE_WINDOW).copied().filter(is_fresh).collect();
-        let offset = *fresh.get(fresh.len() * QUARTERS[self.probes % QUARTERS.len()] / QUARTERS.len())?;
-        self.probes = self.probes.wrapping_add(1);
-        Some(offset)
-    }
-
-    /// Whether a worker that has records must settle them before it gets more, because its next one is to be its only
-    /// one. Of all workers it is one at a time.
-    pub fn must_drain(&mut self, holder: Holder) -> bool {
-        !self.alone.is_empty() && *self.reserved.get_or_insert(holder) == holder
-    }
-
     /// Whether there is a record that may go out.
     pub fn has_ready(&self) -> bool {
         self.has_room() && !(self.ready.is_empty() && self.alone.is_empty())
@@ -506,29 +386,6 @@ impl Table {
         self.leases.len() < self.policy.max_in_flight as usize
     }
 
-    /// How many records a worker has, and whether one of them is to be its only one.
-    pub fn holdings(&self, holder: Holder) -> (usize, bool) {
-        let Some(held) = self.held.get(&holder) else { return (0, false) };
-        let is_alone = |offset: &Offset| {
-            let failures = self.entries.get(offset).map_or(0, |entry| entry.failures);
-            goes_alone(failures, self.policy.max_deliveries)
-        };
-        (held.len(), held.iter().any(is_alone))
-    }
-
-    /// A hand-out did not leave the node.
-    pub fn put_back(&mut self, offset: Offset, now: TimestampMs) {
-        match self.entries.get(&offset) {
-            Some(Entry { state: State::Leased(_), is_seen: true, .. }) => {
-                self.set(offset, State::Ready);
-                self.place(offset, now);
-            }
-            // It comes back when the leader looks at it.
-            Some(Entry { state: State::Leased(_), is_seen: false, .. }) => self.settled(offset, now),
-            _ => {}
-        }
-    }
-
     /// The worker that has a record, and as of which entry.
     pub fn lease(&self, offset: Offset) -> Option<(Lease, LogIndex)> {
         match self.entries.get(&offset) {
@@ -540,121 +397,6 @@ impl Table {
     /// What is known of a record: as of which entry, its failures, its trace.
     pub fn known(&self, offset: Offset) -> Option<(LogIndex, u32, Option<TraceContext>)> {
         self.entries.get(&offset).map(|entry| (entry.since, entry.failures, entry.fields.trace))
-    }
-
-    /// A worker says that it has a record. The caller has found that the partition agrees. `false` = another worker has
-    /// it by now.
-    pub fn restore(&mut self, offset: Offset, record: &Record, lease: Lease) -> bool {
-        let lease = match self.entries.get(&offset) {
-            None => {
-                self.enter(offset, None, record);
-                lease
-            }
-            Some(entry) if entry.since != record.since => return false,
-            // This leader has handed it out: the worker has it for as long as it was told, or longer.
-            Some(Entry { state: State::Leased(known), .. }) => {
-                Lease { holder: lease.holder, until: known.until.max(lease.until), ..*known }
-            }
-            Some(_) => lease,
-        };
-        self.set(offset, State::Leased(lease));
-        true
-    }
-
-    /// Counts a release and returns the record's total; 0 if `since` does not name its latest delivery.
-    pub fn count_release(&mut self, offset: Offset, since: LogIndex) -> u32 {
-        if self.entries.get(&offset).is_none_or(|entry| entry.since != since) {
-            return 0;
-        }
-        let releases = self.releases.entry(offset).or_default();
-        *releases = releases.saturating_add(1);
-        *releases
-    }
-
-    /// A worker wants to hold a record for longer. `false` = it does not have it.
-    pub fn extend(&mut self, offset: Offset, since: LogIndex, until: Monotonic) -> bool {
-        match self.lease(offset).filter(|(_, of)| *of == since) {
-            Some((lease, _)) => {
-                self.set(offset, State::Leased(Lease { until, is_unconfirmed: false, ..lease }));
-            }
-            None => return false,
-        }
-        true
-    }
-
-    /// A worker's stream is over. Its leases go on.
-    pub fn leave(&mut self, holder: Holder, number: u64) {
-        if self.is_latest(holder, number) {
-            self.streams.remove(&holder);
-            self.reserved.take_if(|reserved| *reserved == holder);
-        }
-    }
-
-    /// Leases that are over, at most so many. They are looked at again after `again_at`, should the partition not decide
-    /// by then.
-    pub fn overdue(
-        &mut self,
-        now: Monotonic,
-        again_at: Monotonic,
-        most: usize,
-    ) -> Vec<(Offset, LogIndex, Lease)> {
-        let due: Vec<Offset> = self
-            .leases
-            .iter()
-            .take_while(|(until, _)| *until <= now)
-            .map(|(_, offset)| *offset)
-            .take(most)
-            .collect();
-        let mut overdue = Vec::with_capacity(due.len());
-        for offset in due {
-            if let Some((lease, since)) = self.lease(offset) {
-                self.set(offset, State::Leased(Lease { until: again_at, ..lease }));
-                overdue.push((offset, since, lease));
-            }
-        }
-        overdue
-    }
-
-    /// Records that an earlier leader may have handed out, and that no worker has asked for in time, at most so many.
-    pub fn doubtful(&self, now: Monotonic, most: usize) -> Vec<(Offset, LogIndex)> {
-        if now < self.takeover.grace_until {
-            return Vec::new();
-        }
-        let since = |offset: &Offset| Some((*offset, self.entries.get(offset)?.since));
-        self.doubtful.iter().filter_map(since).take(most).collect()
-    }
-
-    /// A worker's stream begins, in place of the one before it.
-    pub fn join(&mut self, holder: Holder, number: u64) {
-        self.streams.insert(holder, Stream { number, lost: Vec::new() });
-    }
-
-    /// Whether a worker has opened no other stream since this one.
-    pub fn is_latest(&self, holder: Holder, number: u64) -> bool {
-        self.streams.get(&holder).is_some_and(|stream| stream.number == number)
-    }
-
-    /// Workers that have a stream.
-    pub fn workers(&self) -> usize {
-        self.streams.len()
-    }
-
-    /// The records that a worker has.
-    pub fn held_by(&self, holder: Holder) -> Vec<(Offset, LogIndex)> {
-        let held = self.held.get(&holder).into_iter().flatten();
-        held.filter_map(|offset| Some((*offset, self.entries.get(offset)?.since))).collect()
-    }
-
-    /// A worker's lease ended without its doing. One without a stream cannot be told.
-    pub fn lose(&mut self, holder: Holder, offset: Offset, since: LogIndex) {
-        if let Some(stream) = self.streams.get_mut(&holder) {
-            stream.lost.push((offset, since));
-        }
-    }
-
-    /// What a worker has lost since it was told last.
-    pub fn take_lost(&mut self, holder: Holder) -> Vec<(Offset, LogIndex)> {
-        self.streams.get_mut(&holder).map(|stream| std::mem::take(&mut stream.lost)).unwrap_or_default()
     }
 
     /// The partition has made a record available again.

@@ -1,7 +1,7 @@
 //! Settings of a queue group and of its topics that contradict each other. They are allowed, because each can be
 //! changed on its own, and reported with the group.
 
-use super::dead_letter::topic_of;
+use super::names::topic_of;
 use crate::routes::{Routes, TopicRoute};
 use flotilla_machine::queue::Policy;
 use flotilla_types::bytesize::ByteSize;

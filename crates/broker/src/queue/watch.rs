@@ -3,39 +3,16 @@
 //! One record is for one worker. So the workers that wait for a partition stand in order, and a change wakes the first
 //! one only. The next one is woken when the first has taken what it wants.
 
-use super::partition::QueuePartition;
-use crate::fetch::Isolation;
+use super::partition::{QueuePartition, Version};
 use flotilla_raft::Leadership;
-use flotilla_types::{Monotonic, Offset};
+use flotilla_types::Monotonic;
 use futures::future::select_all;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, watch};
 
 /// Not asked more often than this for something whose time has come.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
-
-/// The workers that wait for records of one partition.
-#[derive(Debug, Default)]
-pub(super) struct Waiters {
-    /// Held by the worker that the next change wakes. It is fair.
-    first: Arc<tokio::sync::Mutex<()>>,
-    /// Moves when one worker may get a record.
-    ready: watch::Sender<u64>,
-    /// Moves when every worker has to look at its stream.
-    all: watch::Sender<u64>,
-    /// The version at which no worker could get a record.
-    empty: Mutex<Option<Version>>,
-}
-
-/// What a partition may have for workers. Each record that becomes ready changes it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Version {
-    /// The offset after the last record that workers may see.
-    pub end: Offset,
-    ready: u64,
-}
 
 /// The worker is the first of a partition's waiters while it holds this.
 pub(super) type First = OwnedMutexGuard<()>;
@@ -104,28 +81,6 @@ async fn first_of<F: Future + Unpin>(
 }
 
 impl QueuePartition {
-    /// Wakes a worker that waits for records.
-    pub(super) fn notify(&self) {
-        self.waiters.ready.send_modify(|number| *number = number.wrapping_add(1));
-    }
-
-    /// Wakes all workers: some have lost records, or their stream.
-    pub(super) fn notify_all(&self) {
-        self.waiters.all.send_modify(|number| *number = number.wrapping_add(1));
-    }
-
-    pub(super) fn version(&self) -> Version {
-        let end = Isolation::ReadCommitted.bound(&self.shard.progress());
-        Version { end, ready: *self.waiters.ready.borrow() }
-    }
-
-    /// After a hand-out: if it left nothing, waiting workers need not look until there is more than at `version`.
-    pub(super) fn note_empty(&self, version: Version) {
-        if !self.table.lock().may_have_records(version.end) {
-            *self.waiters.empty.lock() = Some(version);
-        }
-    }
-
     /// Ends when this is the first worker that waits, and there may be a record that was not there at `seen`.
     async fn wait_for_records(&self, seen: Version) -> First {
         let first = Arc::clone(&self.waiters.first).lock_owned().await;

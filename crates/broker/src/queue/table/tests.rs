@@ -1,6 +1,8 @@
 //! The leader's memory, step by step, and against chance.
 
+use super::pick::EXPIRED_AGAIN_MS;
 use super::*;
+use crate::queue::request::{Probe, StreamOptions};
 use flotilla_types::Random;
 use flotilla_types::random::Seeded;
 use std::time::Duration;

@@ -3,16 +3,17 @@
 //! A letter is handled first and noted as handled afterwards. A run that ends in between handles it again when it is
 //! repeated: records that are appended to their topic are known there by then, those that a group gets again are not.
 
-use super::QueueManager;
-use super::append_once::{AppendOnce, ReadRecords, UniqueRecord};
-use super::error::Error;
-use super::letter::DeadLetter;
-use super::letters::{GetLetters, ListLetters, PAGE_MAX, letters_group};
-use super::routing::PartitionLeader;
+use super::format::{DeadLetter, bare};
+use super::list::{GetLetters, ListLetters, PAGE_MAX};
+use super::settle::{Finish, Reopen};
 use crate::context::Context;
-use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::forward::{Component, RequestError};
+use crate::queue::QueueManager;
+use crate::queue::append_once::{AppendOnce, UniqueRecord};
+use crate::queue::error::Error;
+use crate::queue::names::letters_group;
+use crate::queue::read::ReadRecords;
 use bytes::Bytes;
-use flotilla_machine::queue::{Refusal, Settled, Settlement};
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, Monotonic, Offset, Reason, ShardId, TopicName};
 use std::collections::BTreeMap;
@@ -22,10 +23,6 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// Letters that are sent again in one go.
 const TOGETHER_MAX: usize = 100;
-/// Longest wait for a partition to note that a dead letter is stored. The record cannot be handed out before.
-const NOTED_WITHIN: Duration = Duration::from_secs(1);
-/// A pause between two tries to hand such a record out.
-const PAUSE: Duration = Duration::from_millis(20);
 /// A pause between two tries to give a group more records than it has room for.
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
 /// Letters that can be chosen one by one.
@@ -95,28 +92,6 @@ pub struct LetterRun {
     begun: Monotonic,
 }
 
-declare_request! {
-    /// Marks records as settled.
-    struct Finish { group: GroupId, shard: ShardId, offsets: Vec<Offset> }
-    wire: Wire::queue("Finish", "Done"),
-    leader: PartitionLeader = |request| PartitionLeader(request.shard),
-    retry: |_| Retry::Never,
-    handle: |request, queues: &QueueManager| -> () {
-        queues.finish_here(request.shard, &request.group, &request.offsets).await
-    }
-}
-
-declare_request! {
-    /// Makes settled records deliverable again. Returns the offsets that are open now.
-    struct Reopen { group: GroupId, shard: ShardId, offsets: Vec<Offset> }
-    wire: Wire::queue("Reopen", "Reopened"),
-    leader: PartitionLeader = |request| PartitionLeader(request.shard),
-    retry: |_| Retry::Never,
-    handle: |request, queues: &QueueManager| -> Vec<Offset> {
-        queues.reopen_here(request.shard, &request.group, &request.offsets).await
-    }
-}
-
 impl QueueManager {
     pub async fn replay_dead_letters(
         self: &Arc<Self>,
@@ -183,64 +158,6 @@ impl QueueManager {
             failures: BTreeMap::new(),
             begun: self.clock.monotonic(),
         })
-    }
-
-    /// Nothing is left to do with these records of a partition that this node leads.
-    pub(super) async fn finish_here(
-        &self,
-        shard: ShardId,
-        group: &GroupId,
-        offsets: &[Offset],
-    ) -> Result<(), Error> {
-        let queue = self.queue_partition(shard, group, true).await?;
-        let finish = |offset: &Offset| Settlement::Finish { from: *offset, to: offset.next() };
-        queue.settle_all(offsets.iter().map(finish).collect()).await?;
-        self.local.work.notify_one();
-        Ok(())
-    }
-
-    /// Hands settled records of a partition that this node leads out again. Answers those that are open now; an error if
-    /// there is room for none. A group that was deleted is not made again: it would begin with the oldest record.
-    pub(super) async fn reopen_here(
-        &self,
-        shard: ShardId,
-        group: &GroupId,
-        offsets: &[Offset],
-    ) -> Result<Vec<Offset>, Error> {
-        let queue = self.queue_partition(shard, group, false).await?;
-        let _suspended = self.suspend_trims(shard);
-        let reopen = |offset: &Offset| Settlement::Reopen { offset: *offset };
-        let begun = self.clock.monotonic();
-        let (mut open, mut left) = (Vec::with_capacity(offsets.len()), offsets.to_vec());
-        let mut full = None;
-        loop {
-            let answers = queue.settle(left.iter().map(reopen).collect()).await;
-            let mut dead = Vec::new();
-            for (offset, answer) in left.into_iter().zip(answers) {
-                match answer {
-                    Ok(Settled::Available(_)) => open.push(offset),
-                    Err(Error::Rules(refusal)) => match *refusal {
-                        // An earlier run has opened it.
-                        Refusal::Open { .. } => open.push(offset),
-                        // Its letter is stored, and that is noted in a moment.
-                        Refusal::Dead { .. } => dead.push(offset),
-                        Refusal::Full { what, limit } => full = Some(Refusal::Full { what, limit }),
-                        // Retention has removed it.
-                        _ => {}
-                    },
-                    Ok(_) => {}
-                    Err(error) => return Err(error),
-                }
-            }
-            if dead.is_empty() || self.clock.monotonic().since(begun) >= NOTED_WITHIN {
-                return match full {
-                    Some(refusal) if open.is_empty() => Err(refusal.into()),
-                    _ => Ok(open),
-                };
-            }
-            left = dead;
-            tokio::time::sleep(PAUSE).await;
-        }
     }
 }
 
@@ -420,7 +337,7 @@ impl LetterRun {
         let Some(shard) = self.source(letter) else { return Ok(None) };
         let original =
             self.manager.call(ReadRecords { shard, offsets: vec![letter.offset] }).await?.pop().flatten();
-        Ok(original.and_then(|original| super::letter::bare(&original.record)).map(Into::into))
+        Ok(original.and_then(|original| bare(&original.record)).map(Into::into))
     }
 }
 

@@ -2,30 +2,27 @@
 //! stored, and is settled then. A leader that takes over goes on with what is left, and the dead-letter topic takes each
 //! one once.
 
-use super::append_once::{AppendOnce, UniqueRecord};
-use super::error::Error;
-use super::letter::{self, Source};
-use super::letters::letters_group;
-use super::partition::QueuePartition;
-use super::recent::Recent;
-use super::replay::Finish;
-use super::{Key, QueueManager};
+use super::format::{self, Source};
+use super::settle::Finish;
 use crate::admin::CreateTopic;
 use crate::context::Context;
 use crate::forward::Component;
 use crate::metrics::CauseLabel;
+use crate::queue::append_once::{AppendOnce, UniqueRecord};
+use crate::queue::batch::Recent;
+use crate::queue::error::Error;
+use crate::queue::manager::{Key, QueueManager};
+use crate::queue::names::{LABEL, letters_group, topic_of};
+use crate::queue::partition::{QueuePartition, TopicPartition};
 use flotilla_machine::queue::{Policy, Record, Settlement};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::{Retention, TopicConfig};
 use flotilla_types::trace::{Carried, SpanKind};
-use flotilla_types::{GroupId, Offset, PartitionId, Reason, ShardId, TopicName, limits, record};
+use flotilla_types::{Offset, Reason, ShardId, limits, record};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use xxhash_rust::xxh3::xxh3_64;
 
-/// The label of a dead-letter topic that the cluster created.
-pub(super) const LABEL: &str = "dead-letters-of";
 /// Dead letters that are stored in one go.
 const TOGETHER_MAX: usize = 100;
 /// Bytes of them. The first one goes also if it is larger.
@@ -38,7 +35,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 impl QueueManager {
     /// Stores the dead letters of a group in a partition, unless that is under way.
-    pub(super) fn store_soon(self: &Arc<Self>, key: Key) {
+    pub(crate) fn store_soon(self: &Arc<Self>, key: Key) {
         if !self.local.storing.lock().insert(key.clone()) {
             return;
         }
@@ -92,7 +89,7 @@ impl QueueManager {
             let original = self.original(&queue.shard, &mut recent, *offset).await?;
             let source = queue.source(*offset);
             let fits = original.as_ref().is_none_or(|original| original.record.len() <= COPY_MAX_BYTES);
-            let record = letter::write(&source, state, original.as_ref(), policy.copy_value && fits);
+            let record = format::write(&source, state, original.as_ref(), policy.copy_value && fits);
             bytes += record.len();
             if bytes > TOGETHER_BYTES && !letters.is_empty() {
                 break;
@@ -177,52 +174,7 @@ impl QueueManager {
 
 impl QueuePartition {
     fn source(&self, offset: Offset) -> Source<'_> {
-        let super::partition::TopicPartition { topic, topic_id, partition } = &self.place;
+        let TopicPartition { topic, topic_id, partition } = &self.place;
         Source { topic, topic_id: *topic_id, partition: *partition, offset, group: &self.group }
-    }
-}
-
-/// Where a group's dead letters of a topic go. Not to that topic: the group would get them there, again and again.
-pub(super) fn topic_of(policy: &Policy, topic: &TopicName, group: &GroupId) -> TopicName {
-    if let Some(named) = policy.dead_letter_topic.as_ref().filter(|named| *named != topic) {
-        return named.clone();
-    }
-    let name = format!("{topic}.{group}.dlq");
-    TopicName::new(&name).unwrap_or_else(|_| {
-        // Too long: as much of both as there is room for, and a hash that keeps them apart.
-        let hash = format!(".{:016x}.dlq", xxh3_64(name.as_bytes()));
-        let cut = format!("{}{hash}", &name[..limits::NAME_MAX_LEN - hash.len()]);
-        TopicName::new(&cut).unwrap_or_else(|_| topic.clone())
-    })
-}
-
-/// The partition of a dead-letter topic that has the dead letters.
-pub(super) const PARTITION: PartitionId = PartitionId(0);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_group_has_a_dead_letter_topic_of_its_own() {
-        let name = |topic: &str, group: &str| {
-            let (topic, group) = (TopicName::new(topic).unwrap(), GroupId::new(group).unwrap());
-            topic_of(&Policy::default(), &topic, &group).to_string()
-        };
-        assert_eq!(name("orders", "mail"), "orders.mail.dlq");
-        let (long, longer) = (name(&"t".repeat(249), "a"), name(&"t".repeat(249), "b"));
-        assert!(
-            long != longer && long.len() == 249 && long.strip_suffix(".dlq").is_some(),
-            "{long} {longer}"
-        );
-        let named = Policy { dead_letter_topic: TopicName::new("dead").ok(), ..Policy::default() };
-        let (topic, group) = (TopicName::new("orders").unwrap(), GroupId::new("mail").unwrap());
-        assert_eq!(topic_of(&named, &topic, &group).as_str(), "dead");
-        let dead = TopicName::new("dead").unwrap();
-        assert_eq!(
-            topic_of(&named, &dead, &group).as_str(),
-            "dead.mail.dlq",
-            "not where the group takes it from"
-        );
     }
 }

@@ -1,7 +1,7 @@
 //! A dead letter: the record that failed, with headers that say what became of it.
 
-use super::append_once::LogRecord;
-use super::request::as_text;
+use crate::queue::batch::LogRecord;
+use crate::queue::request::as_text;
 use bytes::Bytes;
 use flotilla_machine::queue::{Cause, Record};
 use flotilla_types::trace::{Carried, TRACEPARENT};
@@ -139,7 +139,7 @@ pub(super) fn write(
 }
 
 /// Reads a dead letter; `None` for a record that is none.
-pub(super) fn read(
+pub(crate) fn read(
     original: &LogRecord,
     stored_in: (TopicName, PartitionId),
     offset: Offset,

@@ -3,26 +3,21 @@
 //! A dead-letter topic is a topic like any other. Which of its letters were replayed or purged is the state of a queue
 //! group of its own there, [`LETTERS_GROUP`], that has no workers: its open records are the letters that there are.
 
-use super::QueueManager;
-use super::append_once::LogRecord;
-use super::dead_letter::{PARTITION, topic_of};
-use super::error::Error;
-use super::groups::GetPolicy;
-use super::letter::{self, DeadLetter};
-use super::routing::PartitionLeader;
+use super::format::{self, DeadLetter};
 use crate::context::Context;
 use crate::forward::{Component, Retry, Wire, declare_request};
+use crate::queue::QueueManager;
+use crate::queue::batch::LogRecord;
+use crate::queue::error::Error;
+use crate::queue::names::{PARTITION, check_group, letters_group, topic_of};
+use crate::queue::routing::PartitionLeader;
 use crate::routes::RouteError;
 use flotilla_machine::queue::{Cause, Policy};
-use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, Offset, Reason, ShardId, TimestampMs, TopicName, record};
+use flotilla_types::{GroupId, Offset, ShardId, TimestampMs, TopicName, record};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::time::Duration;
-
-/// The group whose open records are the dead letters of a dead-letter topic.
-pub(crate) const LETTERS_GROUP: &str = "__dead_letters";
 
 /// Letters of a page where the request says nothing, and at most.
 const PAGE_DEFAULT: usize = 100;
@@ -117,22 +112,6 @@ impl Filter {
     }
 }
 
-/// Refuses a group's name that stands for something else.
-pub(super) fn check_group(group: &GroupId) -> Result<(), Error> {
-    if group.as_str() == LETTERS_GROUP {
-        return Err(Error::invalid(
-            "group_id",
-            group.as_str(),
-            "a different name; this one is reserved for dead letters",
-        ));
-    }
-    Ok(())
-}
-
-pub(super) fn letters_group() -> Result<GroupId, Error> {
-    GroupId::new(LETTERS_GROUP).map_err(|error| Error::invalid("group_id", LETTERS_GROUP, error.to_string()))
-}
-
 declare_request! {
     struct GetLetters { shard: ShardId, list: ListLetters }
     wire: Wire::queue("Letters", "Letters"),
@@ -181,7 +160,7 @@ impl QueueManager {
     }
 
     /// The dead letters of a partition that this node leads.
-    pub(super) async fn letters_here(&self, id: ShardId, list: &ListLetters) -> Result<LetterPage, Error> {
+    pub(crate) async fn letters_here(&self, id: ShardId, list: &ListLetters) -> Result<LetterPage, Error> {
         let filter: Filter = list.filter.parse()?;
         let (place, shard) = self.confirmed_place(id).await?;
         let (letters_group, now) = (letters_group()?, self.clock.wall());
@@ -239,7 +218,7 @@ impl QueueManager {
                     let original =
                         LogRecord { timestamp: batch.base_timestamp.saturating_add(delta), record };
                     let stored_in = (place.topic.clone(), place.partition);
-                    let letter = letter::read(&original, stored_in, offset);
+                    let letter = format::read(&original, stored_in, offset);
                     let is_wanted = |letter: &DeadLetter| {
                         list.group.as_ref().is_none_or(|group| *group == letter.group)
                             && list.topic.as_ref().is_none_or(|topic| *topic == letter.topic)
@@ -254,15 +233,6 @@ impl QueueManager {
             next = next_chosen(if is_read { next.max(read_to) } else { next });
         }
         Ok(page)
-    }
-
-    /// A group's policy in a partition; `None` if the group is not there.
-    pub(super) async fn policy_of(&self, group: &GroupId, shard: ShardId) -> Result<Option<Policy>, Error> {
-        match self.call(GetPolicy { group: group.clone(), shard }).await {
-            Ok(policy) => Ok(policy.map(Policy::from)),
-            Err(error) if error.describe().reason == Reason::NotFound => Ok(None),
-            Err(error) => Err(error),
-        }
     }
 }
 

@@ -1,17 +1,24 @@
 //! Batches as single records, and the ones that were looked at lately: most records are handed out soon after the leader
 //! has looked at them.
 
-use super::QueueManager;
-use super::error::Error;
-use crate::fetch::{self, FetchedBatch, Isolation};
+use super::request::as_text;
+use crate::fetch::FetchedBatch;
 use bytes::Bytes;
-use flotilla_raft::Shard;
 use flotilla_types::{Compression, Offset, TimestampMs, compression, record};
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Bytes that are kept of one group's partition. The last batch is kept whatever it has.
 const KEPT_MAX_BYTES: usize = 256 << 10;
+
+/// A record as it is in the log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LogRecord {
+    pub timestamp: TimestampMs,
+    #[serde(with = "as_text")]
+    pub record: Bytes,
+}
 
 /// A batch whose records can be taken one by one.
 #[derive(Debug)]
@@ -31,7 +38,7 @@ pub(super) struct Records {
 }
 
 impl Records {
-    fn new(batch: FetchedBatch) -> Self {
+    pub fn new(batch: FetchedBatch) -> Self {
         let (base_offset, end) = (batch.base_offset, batch.end_offset());
         let mut plain = Vec::new();
         let body = match batch.header.compression {
@@ -88,7 +95,7 @@ impl Recent {
         }
     }
 
-    fn find(&mut self, offset: Offset) -> Option<Arc<Records>> {
+    pub fn find(&mut self, offset: Offset) -> Option<Arc<Records>> {
         self.is_used = true;
         let holds = |batch: &&Arc<Records>| batch.base_offset <= offset && offset < batch.end;
         self.batches.iter().rev().find(holds).cloned()
@@ -99,59 +106,5 @@ impl Recent {
         if !std::mem::take(&mut self.is_used) {
             self.batches.clear();
         }
-    }
-}
-
-impl QueueManager {
-    /// What readers of committed records may see from `from` on, some `most` bytes of it, and how far that goes.
-    pub(super) async fn read_records(
-        &self,
-        shard: &Arc<Shard>,
-        from: Offset,
-        most: usize,
-    ) -> Result<(Vec<Arc<Records>>, Offset), Error> {
-        let bound = Isolation::ReadCommitted.bound(&shard.progress());
-        if from >= bound {
-            return Ok((Vec::new(), from));
-        }
-        let (batches, end) = self.reader.read_committed(shard, from, bound, most).await?;
-        let mut read = Vec::with_capacity(batches.len());
-        for batch in batches {
-            read.push(Arc::new(self.open_batch(batch).await?));
-        }
-        Ok((read, end))
-    }
-
-    /// Large compressed bodies are opened where they hold nothing else up.
-    async fn open_batch(&self, batch: FetchedBatch) -> Result<Records, Error> {
-        let is_dear = batch.header.compression != Compression::None
-            && batch.body.len() >= self.config.check_inline_bytes.get();
-        if !is_dear {
-            return Ok(Records::new(batch));
-        }
-        let opened = self.pool.run(move || Records::new(batch)).await;
-        opened.map_err(|full| fetch::Error::Overloaded(full.0).into())
-    }
-
-    /// The batch of a record that a queue has looked at; `None` where retention has removed it.
-    pub(super) async fn batch_of(
-        &self,
-        shard: &Arc<Shard>,
-        recent: &mut Recent,
-        offset: Offset,
-    ) -> Result<Option<Arc<Records>>, Error> {
-        // Its bytes may still be there.
-        if offset < shard.progress().log_start {
-            return Ok(None);
-        }
-        if let Some(found) = recent.find(offset) {
-            return Ok(Some(found));
-        }
-        let (read, _) = self.read_records(shard, offset, 1).await?;
-        let found = read.into_iter().find(|batch| batch.base_offset <= offset && offset < batch.end);
-        if let Some(found) = &found {
-            recent.keep(Arc::clone(found));
-        }
-        Ok(found)
     }
 }

@@ -1,12 +1,11 @@
 //! What time brings for the queue groups that a node serves: leases end, dead letters are stored, depths are measured.
 
-use super::dead_letter::LABEL;
-use super::hand_out::released;
+use super::delivery::released;
 use super::history::LEASE_EXPIRED;
-use super::letters::LETTERS_GROUP;
-use super::partition::QueuePartition;
+use super::names::{LABEL, LETTERS_GROUP};
+use super::partition::{MEASURE_EVERY, QueuePartition};
 use super::table::Lease;
-use super::{Key, QueueManager, stats};
+use super::{QueueManager, stats};
 use crate::core::{ForcedTrim, of_queues};
 use crate::metrics::{GroupPartitionLabels, QueueDepthLabels};
 use flotilla_machine::queue::{End, Settlement};
@@ -14,8 +13,6 @@ use flotilla_types::{LogIndex, Offset};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Pauses between two rounds over all partitions that this node leads.
-const MEASURE_EVERY: Duration = Duration::from_secs(5);
 /// Leases that end together are ended together.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// A lease that could not be ended is looked at again after this.
@@ -89,25 +86,6 @@ impl QueueManager {
         }
     }
 
-    /// The partition is led elsewhere, or gone, or the group was deleted.
-    pub(super) async fn forget_queue(&self, queue: &Arc<QueuePartition>) {
-        let _taking_over = self.local.taking_over.lock().await;
-        queue.end().await;
-        let key: Key = (queue.id(), queue.group.clone());
-        let mut served = self.local.served.lock();
-        if served.get(&key).is_some_and(|found| Arc::ptr_eq(found, queue)) {
-            served.remove(&key);
-        }
-    }
-
-    /// Before a group is made: ends the service of a deleted one of the same name, whose late settlements are not for
-    /// the new one.
-    pub(super) async fn forget_deleted(&self, key: &Key) {
-        if let Some(deleted) = self.local.find(key).filter(|served| !served.is_current()) {
-            self.forget_queue(&deleted).await;
-        }
-    }
-
     /// Shows how deep the queues are, also those that no worker asks, and finds dead letters that an earlier leader left.
     async fn measure_queues(self: &Arc<Self>) {
         let routes = self.routes();
@@ -142,13 +120,6 @@ impl QueueManager {
 }
 
 impl QueuePartition {
-    /// A lease begins that may end before the task behind all queues looks at leases again.
-    pub(super) fn wake_for(&self, lease: Duration) {
-        if lease < MEASURE_EVERY {
-            self.env.work.notify_one();
-        }
-    }
-
     /// Lets the leader hand out an open record that it has passed by. The record gets a new delivery id, because a
     /// worker may still have it.
     async fn find(self: Arc<Self>, missed: (Offset, LogIndex)) {

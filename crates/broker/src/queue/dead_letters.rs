@@ -1,0 +1,10 @@
+//! Dead letters: records that a queue group has stopped delivering.
+//!
+//! `format` encodes a dead letter as a record, `store` appends it to the dead-letter topic, `list` reads it back, and
+//! `replay` replays or purges it. `settle` has the requests that settle and reopen records without a worker.
+
+pub(super) mod format;
+pub(crate) mod list;
+pub(super) mod replay;
+pub(crate) mod settle;
+mod store;

@@ -1,0 +1,124 @@
+//! Creates a queue group in a partition, and starts and stops serving it on the partition's leader.
+
+use super::error::Error;
+use super::manager::{Key, QueueManager};
+use super::names::LETTERS_GROUP;
+use super::partition::{Environment, QueuePartition, refused};
+use crate::forward::RequestError;
+use flotilla_machine::queue::{Command, Refusal};
+use flotilla_machine::{Command as Entry, Outcome as Applied};
+use flotilla_types::{GroupId, ShardId};
+use std::sync::Arc;
+
+impl QueueManager {
+    /// A queue group in a partition that this node leads. With `makes`, a group that is not there is made.
+    pub(super) async fn queue_partition(
+        &self,
+        shard: ShardId,
+        group: &GroupId,
+        makes: bool,
+    ) -> Result<Arc<QueuePartition>, Error> {
+        let key = (shard, group.clone());
+        if let Some(found) = self.local.find(&key).filter(|found| found.is_current()) {
+            return Ok(found);
+        }
+        let (place, led) = self.led_place(shard)?;
+        if makes {
+            self.ensure_group(shard, group, false).await?;
+        }
+        let _taking_over = self.local.taking_over.lock().await;
+        if let Some(found) = self.local.find(&key) {
+            if found.is_current() {
+                return Ok(found);
+            }
+            found.end().await;
+        }
+        let queue = QueuePartition::new(group.clone(), place, led, self.environment())?;
+        self.local.served.lock().insert(key, Arc::clone(&queue));
+        self.local.work.notify_one();
+        Ok(queue)
+    }
+
+    /// Adds the group to a partition that lacks it, with the policy that it has elsewhere. Returns whether the group
+    /// existed nowhere and was created with the default policy, which `must_exist` refuses.
+    pub(super) async fn ensure_group(
+        &self,
+        shard: ShardId,
+        group: &GroupId,
+        must_exist: bool,
+    ) -> Result<bool, Error> {
+        let (place, led) = self.led_place(shard)?;
+        let is_there =
+            || led.read(|state| state.partition().is_some_and(|p| p.queues().get(group).is_some()));
+        if is_there() {
+            return Ok(false);
+        }
+        let is_own = group.as_str() == LETTERS_GROUP;
+        let policy = if is_own { None } else { self.policy_elsewhere(group).await? };
+        // A policy that was set here meanwhile is the newer one.
+        if is_there() {
+            return Ok(false);
+        }
+        let is_new = policy.is_none();
+        if is_new && must_exist {
+            self.confirmed_place(shard).await?;
+            return Err(Refusal::UnknownGroup(group.clone()).into());
+        }
+        self.forget_deleted(&(shard, group.clone())).await;
+        let command = Command::Configure { group: group.clone(), policy, now: self.clock.wall() };
+        self.configure_queue(&led, command).await?;
+        tracing::info!(%group, topic = %place.topic, partition = %place.partition, "queue group created");
+        Ok(is_new)
+    }
+
+    /// Has a partition make, change or delete a group.
+    pub(super) async fn configure_queue(
+        &self,
+        shard: &flotilla_raft::Shard,
+        command: Command,
+    ) -> Result<flotilla_machine::queue::Outcome, Error> {
+        let proposal = self.propose_as("configure queue", shard, Entry::Queue(command));
+        match tokio::time::timeout(self.config.forward_timeout, proposal).await {
+            Ok(Ok(Applied::Queue(outcome))) => match *outcome {
+                flotilla_machine::queue::Outcome::Refused(refusal) => Err(refusal.into()),
+                outcome => Ok(outcome),
+            },
+            Ok(Ok(other)) => {
+                Err(Error::outcome_unknown(format!("unexpected response from the partition: {other:?}")))
+            }
+            Ok(Err(error)) => Err(refused(error)),
+            Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
+        }
+    }
+
+    /// The partition is led elsewhere, or gone, or the group was deleted.
+    pub(super) async fn forget_queue(&self, queue: &Arc<QueuePartition>) {
+        let _taking_over = self.local.taking_over.lock().await;
+        queue.end().await;
+        let key: Key = (queue.id(), queue.group.clone());
+        let mut served = self.local.served.lock();
+        if served.get(&key).is_some_and(|found| Arc::ptr_eq(found, queue)) {
+            served.remove(&key);
+        }
+    }
+
+    /// Before a group is made: ends the service of a deleted one of the same name, whose late settlements are not for
+    /// the new one.
+    pub(super) async fn forget_deleted(&self, key: &Key) {
+        if let Some(deleted) = self.local.find(key).filter(|served| !served.is_current()) {
+            self.forget_queue(&deleted).await;
+        }
+    }
+
+    fn environment(&self) -> Environment {
+        Environment {
+            clock: Arc::clone(&self.clock),
+            random: Arc::clone(&self.random),
+            metrics: self.metrics.clone(),
+            runtime: self.runtime.clone(),
+            timeout: self.config.forward_timeout,
+            grace: self.config.queues.reconnect_grace,
+            work: Arc::clone(&self.local.work),
+        }
+    }
+}

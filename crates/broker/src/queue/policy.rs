@@ -1,0 +1,118 @@
+//! Reads a queue group's policy. Every partition of the group stores a copy.
+
+use super::QueueManager;
+use super::error::Error;
+use super::routing::PartitionLeader;
+use crate::forward::{Component, Retry, Wire, declare_request};
+use crate::groups::NAME_CHECK_MAX;
+use crate::groups::describe::GetGroup;
+use flotilla_machine::queue::{Backoff, Policy};
+use flotilla_types::error::Describe;
+use flotilla_types::{GroupId, Reason, ShardId, TopicName};
+use serde::{Deserialize, Serialize};
+
+/// A policy between nodes.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct PolicyDto {
+    lease_ms: u64,
+    max_deliveries: u32,
+    max_in_flight: u32,
+    order_by_key: bool,
+    initial_ms: u64,
+    max_ms: u64,
+    multiplier: f64,
+    jitter: f64,
+    dead_letter_topic: Option<TopicName>,
+    copy_value: bool,
+}
+
+impl From<&Policy> for PolicyDto {
+    fn from(policy: &Policy) -> Self {
+        let Backoff { initial_ms, max_ms, multiplier, jitter } = policy.backoff;
+        Self {
+            lease_ms: policy.lease_ms,
+            max_deliveries: policy.max_deliveries,
+            max_in_flight: policy.max_in_flight,
+            order_by_key: policy.order_by_key,
+            initial_ms,
+            max_ms,
+            multiplier,
+            jitter,
+            dead_letter_topic: policy.dead_letter_topic.clone(),
+            copy_value: policy.copy_value,
+        }
+    }
+}
+
+impl From<PolicyDto> for Policy {
+    fn from(dto: PolicyDto) -> Self {
+        let PolicyDto { initial_ms, max_ms, multiplier, jitter, .. } = dto;
+        Self {
+            lease_ms: dto.lease_ms,
+            max_deliveries: dto.max_deliveries,
+            max_in_flight: dto.max_in_flight,
+            order_by_key: dto.order_by_key,
+            backoff: Backoff { initial_ms, max_ms, multiplier, jitter },
+            dead_letter_topic: dto.dead_letter_topic,
+            copy_value: dto.copy_value,
+        }
+    }
+}
+
+declare_request! {
+    /// Returns `None` if the partition has no such group.
+    struct GetPolicy { group: GroupId, shard: ShardId }
+    wire: Wire::queue("Policy", "Policy"),
+    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    retry: |_| Retry::Never,
+    handle: |request, queues: &QueueManager| -> Option<PolicyDto> {
+        queues.policy_here(request.shard, &request.group).await
+    }
+}
+
+impl QueueManager {
+    /// A group's policy in a partition; `None` if the group is not there.
+    pub(super) async fn policy_of(&self, group: &GroupId, shard: ShardId) -> Result<Option<Policy>, Error> {
+        match self.call(GetPolicy { group: group.clone(), shard }).await {
+            Ok(policy) => Ok(policy.map(Policy::from)),
+            Err(error) if error.describe().reason == Reason::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) async fn policy_here(&self, id: ShardId, group: &GroupId) -> Result<Option<PolicyDto>, Error> {
+        let (_, shard) = self.confirmed_place(id).await?;
+        Ok(shard.read(|state| Some(state.partition()?.queues().get(group)?.policy().into())))
+    }
+
+    /// The group's policy in other partitions, for a partition that does not have the group yet; `None` = no partition
+    /// has it. Refuses the name of a consumer group.
+    pub(super) async fn policy_elsewhere(&self, group: &GroupId) -> Result<Option<Policy>, Error> {
+        if let Some(queue) = self.local.find_any(group) {
+            // Without a leader hint, which would name the leader of another partition than the caller's.
+            let unconfirmed =
+                |error: Error| Error::Unavailable(format!("the group's policy cannot be read: {error}"));
+            self.confirm_led(&queue).await.map_err(unconfirmed)?;
+            if let Ok(policy) = queue.look(|state| state.policy().clone()) {
+                return Ok(Some(policy));
+            }
+        }
+        let Some((node, shard)) = self.groups.find_queue(group).await else {
+            return self.check_name(group).await.map(|()| None);
+        };
+        match self.send_within(node, GetPolicy { group: group.clone(), shard }, NAME_CHECK_MAX).await {
+            Ok(policy) => Ok(policy.map(Policy::from)),
+            Err(error) if node == self.info.id => Err(error),
+            Err(_) => Err(Error::Unavailable(format!("node {node} did not return the group's policy"))),
+        }
+    }
+
+    /// Refuses the name of a consumer group for a new queue group.
+    pub(super) async fn check_name(&self, group: &GroupId) -> Result<(), Error> {
+        let get = self.groups.call(GetGroup { group: group.clone() });
+        match tokio::time::timeout(NAME_CHECK_MAX, get).await {
+            Ok(Ok(_)) => Err(Error::OtherType(group.clone())),
+            Ok(Err(_)) | Err(_) => Ok(()),
+        }
+    }
+}
