@@ -5,7 +5,7 @@
 
 use super::QueueManager;
 use super::error::Error;
-use super::partition::refused;
+use super::partition::await_applied;
 use super::request::as_text;
 use super::routing::PartitionLeader;
 use crate::disk::DiskState;
@@ -102,9 +102,6 @@ impl QueueManager {
             joins: None,
         };
         let proposal = shard.propose(Command::Append(append), body.into());
-        match tokio::time::timeout(self.config.forward_timeout, proposal).await {
-            Ok(outcome) => outcome.map_err(refused),
-            Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
-        }
+        await_applied(proposal, self.config.forward_timeout).await
     }
 }

@@ -27,7 +27,7 @@ pub(super) struct Records {
     /// The offset after the last one.
     pub end: Offset,
     /// What the records' times are counted from.
-    pub base_timestamp: TimestampMs,
+    base_timestamp: TimestampMs,
     /// Log time at which the leader proposed the batch.
     pub append_time: TimestampMs,
     pub schema_id: Option<i32>,
@@ -61,6 +61,13 @@ impl Records {
     /// One record, serialised. Shared with the batch, not copied.
     pub fn record(&self, offset: Offset) -> Option<Bytes> {
         Some(self.body.slice(self.find(offset)?.bytes.clone()))
+    }
+
+    /// A record together with its absolute timestamp.
+    pub fn log_record(&self, offset: Offset) -> Option<LogRecord> {
+        let record = self.record(offset)?;
+        let delta = record::Parts::read(&record).map_or(0, |parts| parts.timestamp_delta);
+        Some(LogRecord { timestamp: self.base_timestamp.saturating_add(delta), record })
     }
 
     fn find(&self, offset: Offset) -> Option<&record::Located> {

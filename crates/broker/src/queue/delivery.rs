@@ -2,7 +2,7 @@
 //! before it hands out what was never handed out.
 
 use super::QueueManager;
-use super::batch::Recent;
+use super::batch::{LogRecord, Recent};
 use super::error::Error;
 use super::partition::{QueuePartition, Version};
 use super::request::{Delivery, StreamOptions};
@@ -10,7 +10,7 @@ use super::scan::dead;
 use super::table::{Acquire, HandOut, Holder, PROBE_WINDOW};
 use flotilla_machine::queue::{Cause, End, Queue, Settlement};
 use flotilla_types::trace::{SpanKind, TraceContext};
-use flotilla_types::{LogIndex, Offset, TimestampMs, record};
+use flotilla_types::{LogIndex, Offset, TimestampMs};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,8 +152,8 @@ impl QueueManager {
         for HandOut { offset, since, failures, returns, confirm_start, trace, .. } in records.iter().copied()
         {
             let batch = self.batch_of(&queue.shard, recent, offset).await?;
-            let record = batch.as_ref().and_then(|batch| batch.record(offset));
-            let (Some(batch), Some(record)) = (batch, record) else {
+            let record = batch.as_ref().and_then(|batch| batch.log_record(offset));
+            let (Some(batch), Some(LogRecord { timestamp, record })) = (batch, record) else {
                 // Retention has removed it, and the partition knows.
                 let now = queue.now();
                 queue.table.lock().settled(offset, now);
@@ -163,7 +163,6 @@ impl QueueManager {
                 break;
             }
             bytes += record.len();
-            let delta = record::Parts::read(&record).map_or(0, |parts| parts.timestamp_delta);
             let attempt = failures.saturating_add(1);
             if let Some(parent) = trace {
                 let (base_offset, append_time) = (batch.base_offset, batch.append_time);
@@ -177,7 +176,7 @@ impl QueueManager {
                 delivery_count: attempt,
                 acquire_count: returns.saturating_add(1),
                 lease_expires,
-                timestamp: batch.base_timestamp.saturating_add(delta),
+                timestamp,
                 record,
                 schema_id: batch.schema_id,
                 confirm_start,
@@ -204,11 +203,9 @@ impl QueueManager {
             let since = committed.unwrap_or(now);
             let span = self
                 .span(format!("deliver {}", queue.place.topic), SpanKind::Internal, begun.place, (since, now))
-                .with("messaging.operation.name", "deliver")
-                .with("messaging.destination.name", queue.place.topic.to_string())
-                .with("messaging.destination.partition.id", queue.place.partition.to_string())
-                .with("messaging.consumer.group.name", queue.group.to_string())
-                .with("messaging.flotilla.offset", record.offset.get())
+                .with("messaging.operation.name", "deliver");
+            let span = queue
+                .annotate(span, record.offset)
                 .with("messaging.flotilla.attempt", record.attempt)
                 .with("messaging.flotilla.queue_ms", waited);
             self.tracer.record(span);

@@ -3,10 +3,11 @@
 use super::error::Error;
 use super::manager::{Key, QueueManager};
 use super::names::LETTERS_GROUP;
-use super::partition::{Environment, QueuePartition, refused};
+use super::partition::{Environment, QueuePartition, await_applied, read_queue};
 use crate::forward::RequestError;
-use flotilla_machine::queue::{Command, Refusal};
+use flotilla_machine::queue::{Command, Outcome, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
+use flotilla_raft::Shard;
 use flotilla_types::{GroupId, ShardId};
 use std::sync::Arc;
 
@@ -48,8 +49,7 @@ impl QueueManager {
         must_exist: bool,
     ) -> Result<bool, Error> {
         let (place, led) = self.led_place(shard)?;
-        let is_there =
-            || led.read(|state| state.partition().is_some_and(|p| p.queues().get(group).is_some()));
+        let is_there = || read_queue(&led, group, |_| ()).is_some();
         if is_there() {
             return Ok(false);
         }
@@ -72,22 +72,16 @@ impl QueueManager {
     }
 
     /// Has a partition make, change or delete a group.
-    pub(super) async fn configure_queue(
-        &self,
-        shard: &flotilla_raft::Shard,
-        command: Command,
-    ) -> Result<flotilla_machine::queue::Outcome, Error> {
+    pub(super) async fn configure_queue(&self, shard: &Shard, command: Command) -> Result<Outcome, Error> {
         let proposal = self.propose_as("configure queue", shard, Entry::Queue(command));
-        match tokio::time::timeout(self.config.forward_timeout, proposal).await {
-            Ok(Ok(Applied::Queue(outcome))) => match *outcome {
-                flotilla_machine::queue::Outcome::Refused(refusal) => Err(refusal.into()),
+        match await_applied(proposal, self.config.forward_timeout).await? {
+            Applied::Queue(outcome) => match *outcome {
+                Outcome::Refused(refusal) => Err(refusal.into()),
                 outcome => Ok(outcome),
             },
-            Ok(Ok(other)) => {
+            other => {
                 Err(Error::outcome_unknown(format!("unexpected response from the partition: {other:?}")))
             }
-            Ok(Err(error)) => Err(refused(error)),
-            Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
         }
     }
 

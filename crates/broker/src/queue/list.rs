@@ -4,10 +4,12 @@ use super::error::Error;
 use super::names::LETTERS_GROUP;
 use super::{QueueManager, stats};
 use crate::context::Context;
+use crate::core::of_queues;
 use crate::forward::{Component, Wire, declare_request};
 use crate::groups::{Filter, GroupState, ListGroups};
 use crate::routes::RouteError;
 use flotilla_machine::partitions::Partition;
+use flotilla_raft::Shard;
 use flotilla_types::{GroupId, ShardId, TopicName};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -116,14 +118,11 @@ impl QueueManager {
     /// The groups of one partition that this node leads.
     pub(super) async fn list_partition(&self, id: ShardId) -> Result<Vec<ListedQueue>, Error> {
         let (place, shard) = self.confirmed_place(id).await?;
-        let listed = |group: &GroupId| {
+        let listed = |group| {
             let topics = BTreeSet::from([place.topic.clone()]);
-            ListedQueue { group: group.clone(), topics, is_used: false, lag: None }
+            ListedQueue { group, topics, is_used: false, lag: None }
         };
-        Ok(shard.read(|state| {
-            let queues = state.partition().into_iter().flat_map(|partition| partition.queues().iter());
-            queues.map(|(name, _)| name).filter(|name| name.as_str() != LETTERS_GROUP).map(listed).collect()
-        }))
+        Ok(visible_groups(&shard).into_iter().map(listed).collect())
     }
 
     /// The first groups after a name in the partitions that this node leads, and one more than `limit`.
@@ -139,22 +138,17 @@ impl QueueManager {
         let led = self.confirmed_shards(ids).await;
         for (topic, _, placed) in routes.partitions() {
             let Some(shard) = led.get(&placed.shard) else { continue };
-            shard.read(|state| {
-                let queues = state.partition().into_iter().flat_map(|partition| partition.queues().iter());
-                let names = queues.map(|(name, _)| name);
-                for name in names.filter(|name| after.is_none_or(|after| *name > after)) {
-                    if found.len() > limit && found.last_key_value().is_some_and(|(last, _)| name > last) {
-                        break;
-                    }
-                    if name.as_str() == LETTERS_GROUP {
-                        continue;
-                    }
-                    found.entry(name.clone()).or_default().insert(topic.name.clone());
-                    if found.len() > limit + 1 {
-                        found.pop_last();
-                    }
+            for name in
+                visible_groups(shard).into_iter().filter(|name| after.is_none_or(|after| name > after))
+            {
+                if found.len() > limit && found.last_key_value().is_some_and(|(last, _)| name > *last) {
+                    break;
                 }
-            });
+                found.entry(name).or_default().insert(topic.name.clone());
+                if found.len() > limit + 1 {
+                    found.pop_last();
+                }
+            }
         }
         let used = self.local.used();
         let listed = |(group, topics): (GroupId, BTreeSet<TopicName>)| {
@@ -163,4 +157,10 @@ impl QueueManager {
         };
         found.into_iter().map(listed).collect()
     }
+}
+
+/// A partition's groups, ordered by name, without the internal one.
+fn visible_groups(shard: &Shard) -> Vec<GroupId> {
+    let names = of_queues(shard, |_| Some(())).into_iter().map(|(name, ())| name);
+    names.filter(|name| name.as_str() != LETTERS_GROUP).collect()
 }

@@ -133,16 +133,16 @@ impl QueuePartition {
     /// Workers have not settled these in time: the attempts failed, and others get the records at once.
     async fn end_leases(self: Arc<Self>, overdue: Vec<(Offset, LogIndex, Lease)>) {
         let end = |(offset, since, lease): &(Offset, LogIndex, Lease)| {
-            if lease.is_unconfirmed {
+            let how = if lease.is_unconfirmed {
                 // The record only waited at its worker.
-                return Settlement::End {
-                    offset: *offset,
-                    since: *since,
-                    how: self.release((*offset, *since), 0),
-                };
-            }
-            let (reason, delivered_at) = (LEASE_EXPIRED.to_owned(), lease.delivered_at);
-            let how = End::Failed { delay_ms: 0, reason, delivered_at };
+                self.release((*offset, *since), 0)
+            } else {
+                End::Failed {
+                    delay_ms: 0,
+                    reason: LEASE_EXPIRED.to_owned(),
+                    delivered_at: lease.delivered_at,
+                }
+            };
             Settlement::End { offset: *offset, since: *since, how }
         };
         let answers = self.settle(overdue.iter().map(end).collect()).await;

@@ -6,6 +6,7 @@ use crate::admin::Admin;
 use crate::core::Core;
 use crate::fetch::Reader;
 use crate::groups::GroupCoordinator;
+use flotilla_raft::Shard;
 use flotilla_types::{GroupId, ShardId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,10 +86,7 @@ impl Local {
 
 impl QueueManager {
     /// A partition that this node leads, by its shard.
-    pub(super) fn led_place(
-        &self,
-        id: ShardId,
-    ) -> Result<(TopicPartition, Arc<flotilla_raft::Shard>), Error> {
+    pub(super) fn led_place(&self, id: ShardId) -> Result<(TopicPartition, Arc<Shard>), Error> {
         let routes = self.routes();
         let Some((topic, partition, _)) = routes.of_shard(id) else {
             return Err(Error::Unavailable(format!("shard {id} holds no partition known to this node")));
@@ -99,10 +97,7 @@ impl QueueManager {
     }
 
     /// The same, for a response from the partition's state.
-    pub(super) async fn confirmed_place(
-        &self,
-        id: ShardId,
-    ) -> Result<(TopicPartition, Arc<flotilla_raft::Shard>), Error> {
+    pub(super) async fn confirmed_place(&self, id: ShardId) -> Result<(TopicPartition, Arc<Shard>), Error> {
         let (place, shard) = self.led_place(id)?;
         shard.confirm_leadership().await.map_err(refused)?;
         Ok((place, shard))

@@ -15,6 +15,7 @@ use flotilla_machine::queue::{Command, Outcome, Queue, Record, Refusal, Settled,
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
 use flotilla_types::error::Describe;
+use flotilla_types::trace::Span;
 use flotilla_types::{
     Clock, GroupId, LogIndex, Offset, PartitionId, Random, ShardId, Term, TimestampMs, TopicId, TopicName,
 };
@@ -152,6 +153,14 @@ impl QueuePartition {
         DeliveryId { shard: self.id(), group, created: self.created, offset, since }
     }
 
+    /// Adds the attributes that identify a record of this group to a span.
+    pub(super) fn annotate(&self, span: Span, offset: Offset) -> Span {
+        span.with("messaging.destination.name", self.place.topic.to_string())
+            .with("messaging.destination.partition.id", self.place.partition.to_string())
+            .with("messaging.consumer.group.name", self.group.to_string())
+            .with("messaging.flotilla.offset", offset.get())
+    }
+
     /// Whether this node leads the partition as it did when this was made, and the group is still there.
     pub(super) fn is_current(&self) -> bool {
         let leadership = self.shard.leadership();
@@ -228,11 +237,10 @@ impl QueuePartition {
 
     /// Looks at what is replicated.
     pub(super) fn look<T>(&self, look: impl FnOnce(&Queue) -> T) -> Result<T, Error> {
-        let looked = self.shard.read(|state| {
-            let queue = state.partition()?.queues().get(&self.group)?;
+        let found = read_queue(&self.shard, &self.group, |queue| {
             (queue.created() == self.created).then(|| look(queue))
         });
-        looked.ok_or_else(|| Refusal::UnknownGroup(self.group.clone()).into())
+        found.flatten().ok_or_else(|| Refusal::UnknownGroup(self.group.clone()).into())
     }
 
     /// The partition knows that records up to this one may be handed out.
@@ -258,11 +266,9 @@ impl QueuePartition {
         };
         let proposal = self.shard.propose(Entry::Queue(command), Bytes::new());
         async move {
-            let outcome = match tokio::time::timeout(self.env.timeout, proposal).await {
-                Ok(Ok(Applied::Queue(outcome))) => *outcome,
-                Ok(Ok(other)) => return Err(unexpected(&other)),
-                Ok(Err(error)) => return Err(refused(error)),
-                Err(_) => return Err(Error::outcome_unknown("timed out waiting for the result")),
+            let outcome = match await_applied(proposal, self.env.timeout).await? {
+                Applied::Queue(outcome) => *outcome,
+                other => return Err(unexpected(&other)),
             };
             match outcome {
                 Outcome::Settled(settled) => {
@@ -364,6 +370,11 @@ impl QueuePartition {
     }
 }
 
+/// Reads a group's replicated state. Returns `None` if the partition has no such group.
+pub(super) fn read_queue<T>(shard: &Shard, group: &GroupId, read: impl FnOnce(&Queue) -> T) -> Option<T> {
+    shard.read(|state| state.partition()?.queues().get(group).map(read))
+}
+
 /// A record whose backoff is counted by the cluster time, when the log time is `ahead` of that.
 pub(super) fn in_cluster_time(record: Record, ahead: i64) -> Record {
     Record { ready_at: record.ready_at.saturating_sub(ahead), ..record }
@@ -379,6 +390,17 @@ fn last_of(settlement: &Settlement) -> u64 {
 
 fn unexpected(outcome: &dyn std::fmt::Debug) -> Error {
     Error::outcome_unknown(format!("unexpected response from the partition's leader: {outcome:?}"))
+}
+
+/// Waits for a proposal to be applied. After `timeout`, its outcome is unknown.
+pub(super) async fn await_applied(
+    proposal: impl Future<Output = Result<Applied, ProposeError>>,
+    timeout: Duration,
+) -> Result<Applied, Error> {
+    match tokio::time::timeout(timeout, proposal).await {
+        Ok(applied) => applied.map_err(refused),
+        Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
+    }
 }
 
 /// A proposal that was not carried out, or may have been.

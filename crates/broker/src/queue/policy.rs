@@ -2,6 +2,7 @@
 
 use super::QueueManager;
 use super::error::Error;
+use super::partition::read_queue;
 use super::routing::PartitionLeader;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::groups::NAME_CHECK_MAX;
@@ -82,7 +83,7 @@ impl QueueManager {
 
     pub(super) async fn policy_here(&self, id: ShardId, group: &GroupId) -> Result<Option<PolicyDto>, Error> {
         let (_, shard) = self.confirmed_place(id).await?;
-        Ok(shard.read(|state| Some(state.partition()?.queues().get(group)?.policy().into())))
+        Ok(read_queue(&shard, group, |queue| PolicyDto::from(queue.policy())))
     }
 
     /// The group's policy in other partitions, for a partition that does not have the group yet; `None` = no partition

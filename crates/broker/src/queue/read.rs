@@ -7,7 +7,7 @@ use super::routing::PartitionLeader;
 use crate::fetch::{self, FetchedBatch, Isolation};
 use crate::forward::{Retry, Wire, declare_request};
 use flotilla_raft::Shard;
-use flotilla_types::{Compression, Offset, ShardId, record};
+use flotilla_types::{Compression, Offset, ShardId};
 use std::sync::Arc;
 
 declare_request! {
@@ -96,10 +96,6 @@ impl QueueManager {
         offset: Offset,
     ) -> Result<Option<LogRecord>, Error> {
         let batch = self.batch_of(shard, recent, offset).await?;
-        Ok(batch.and_then(|batch| {
-            let record = batch.record(offset)?;
-            let delta = record::Parts::read(&record).map_or(0, |parts| parts.timestamp_delta);
-            Some(LogRecord { timestamp: batch.base_timestamp.saturating_add(delta), record })
-        }))
+        Ok(batch.and_then(|batch| batch.log_record(offset)))
     }
 }

@@ -2,11 +2,11 @@
 //! Retention by size and an operator's trim do not, but first return replayed records to the dead letters.
 
 use super::QueueManager;
-use super::batch::LogRecord;
 use super::dead_letters::format;
 use super::error::Error;
 use super::list::ListQueues;
 use super::names::letters_group;
+use super::partition::read_queue;
 use crate::core::{DropCause, ForcedTrim, SaveDeadLetters, of_queues};
 use crate::forward::Component;
 use crate::routes::TopicRoute;
@@ -103,7 +103,7 @@ impl QueueManager {
     /// purged.
     pub(crate) async fn skip_to_first_letter(&self, shard: &Arc<Shard>, end: Offset) -> Result<(), Error> {
         let group = letters_group()?;
-        let start = shard.read(|state| Some(state.partition()?.queues().get(&group)?.start()));
+        let start = read_queue(shard, &group, Queue::start);
         let Some(from) = start.filter(|start| *start < end) else { return Ok(()) };
         let queue = self.queue_partition(shard.id(), &group, false).await?;
         let mut to = from;
@@ -114,7 +114,7 @@ impl QueueManager {
             let first_letter = batches.iter().find_map(|batch| {
                 batch.offsets(to).find(|offset| {
                     let stored_in = (queue.place.topic.clone(), queue.place.partition);
-                    let record = batch.record(*offset).map(|record| LogRecord { timestamp: 0, record });
+                    let record = batch.log_record(*offset);
                     record.and_then(|record| format::read(&record, stored_in, *offset)).is_some()
                 })
             });

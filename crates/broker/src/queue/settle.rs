@@ -104,13 +104,9 @@ impl QueueManager {
         let Some(above) = trace else { return };
         let Some(begun_span) = self.tracer.begin(Some(above), 0.0) else { return };
         let times = (begun, self.clock.monotonic());
-        let span = self
-            .span(format!("ack {}", queue.place.topic), SpanKind::Internal, begun_span.place, times)
-            .with("messaging.destination.name", queue.place.topic.to_string())
-            .with("messaging.destination.partition.id", queue.place.partition.to_string())
-            .with("messaging.consumer.group.name", queue.group.to_string())
-            .with("messaging.flotilla.offset", id.offset.get())
-            .with("messaging.flotilla.outcome", outcome.name());
+        let span =
+            self.span(format!("ack {}", queue.place.topic), SpanKind::Internal, begun_span.place, times);
+        let span = queue.annotate(span, id.offset).with("messaging.flotilla.outcome", outcome.name());
         self.tracer.record(match settled {
             Ok(_) => span,
             Err(error) => span.failed(error.describe().reason.name(), error.to_string()),

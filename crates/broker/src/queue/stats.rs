@@ -2,6 +2,7 @@
 
 use super::QueueManager;
 use super::error::Error;
+use super::partition::read_queue;
 use crate::admin::partitions::Placed;
 use crate::context::Context;
 use crate::forward::{Component, Wire, declare_request};
@@ -148,10 +149,8 @@ impl QueueManager {
         for (id, shard) in &led {
             let progress = shard.progress();
             let end = progress.last_stable.min(progress.high_watermark);
-            let found = shard.read(|state| {
-                let queue = state.partition()?.queues().get(group)?;
-                Some((queue.start(), queue.dead_letters(), queue.dropped()))
-            });
+            let found =
+                read_queue(shard, group, |queue| (queue.start(), queue.dead_letters(), queue.dropped()));
             let (start, dead_letters, dropped) = found.unwrap_or((progress.log_start, 0, 0));
             let held = self.past_retention(shard).into_iter().find(|(holder, _)| holder == group);
             let past_retention = held.map_or(0, |(_, records)| records);

@@ -460,9 +460,8 @@ impl Table {
 
     /// When the first lease ends, or the first doubt.
     pub fn next_due(&self) -> Option<Monotonic> {
-        let lease = self.leases.first().map(|(until, _)| *until);
         let grace = (!self.doubtful.is_empty()).then_some(self.takeover.grace_until);
-        lease.into_iter().chain(grace).min()
+        self.next_end().into_iter().chain(grace).min()
     }
 
     /// When the first lease ends.

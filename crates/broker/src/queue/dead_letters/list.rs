@@ -7,13 +7,13 @@ use super::format::{self, DeadLetter};
 use crate::context::Context;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::queue::QueueManager;
-use crate::queue::batch::LogRecord;
 use crate::queue::error::Error;
 use crate::queue::names::{PARTITION, check_group, letters_group, topic_of};
+use crate::queue::partition::read_queue;
 use crate::queue::routing::PartitionLeader;
 use crate::routes::RouteError;
 use flotilla_machine::queue::{Cause, Policy};
-use flotilla_types::{GroupId, Offset, ShardId, TimestampMs, TopicName, record};
+use flotilla_types::{GroupId, Offset, ShardId, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -170,10 +170,9 @@ impl QueueManager {
         let size = if list.page_size == 0 { PAGE_DEFAULT } else { list.page_size.min(PAGE_MAX) };
         // The first letter that is there, from a place on.
         let next_open = |from: Offset| {
-            shard.read(|state| {
-                let queue = state.partition().and_then(|partition| partition.queues().get(&letters_group));
-                queue.map_or(from, |queue| queue.next_open(from)).max(progress.log_start)
-            })
+            read_queue(&shard, &letters_group, |queue| queue.next_open(from))
+                .unwrap_or(from)
+                .max(progress.log_start)
         };
         let chosen: BTreeSet<Offset> = list.offsets.iter().copied().collect();
         let is_chosen = |offset: Offset| chosen.is_empty() || chosen.contains(&offset);
@@ -186,10 +185,8 @@ impl QueueManager {
             }
             next
         };
-        let total = shard.read(|state| {
-            let queue = state.partition().and_then(|partition| partition.queues().get(&letters_group));
-            queue.map_or(end.get() - progress.log_start.get().min(end.get()), |queue| queue.open(end))
-        });
+        let retained = end.get() - progress.log_start.get().min(end.get());
+        let total = read_queue(&shard, &letters_group, |queue| queue.open(end)).unwrap_or(retained);
         let mut page = LetterPage { total, end, ..LetterPage::default() };
         let (mut next, mut looked, mut bytes) = (next_chosen(list.from), 0, 0);
         while next < below {
@@ -213,10 +210,7 @@ impl QueueManager {
                     if !is_chosen(offset) || next_open(offset) != offset {
                         continue;
                     }
-                    let Some(record) = batch.record(offset) else { continue };
-                    let delta = record::Parts::read(&record).map_or(0, |parts| parts.timestamp_delta);
-                    let original =
-                        LogRecord { timestamp: batch.base_timestamp.saturating_add(delta), record };
+                    let Some(original) = batch.log_record(offset) else { continue };
                     let stored_in = (place.topic.clone(), place.partition);
                     let letter = format::read(&original, stored_in, offset);
                     let is_wanted = |letter: &DeadLetter| {

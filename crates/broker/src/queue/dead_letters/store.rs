@@ -153,17 +153,10 @@ impl QueueManager {
             let Some(begun) = context.and_then(|context| self.tracer.begin(Some(context), 0.0)) else {
                 continue;
             };
-            let span = self
-                .span(
-                    format!("dead-letter {}", queue.place.topic),
-                    SpanKind::Internal,
-                    begun.place,
-                    (now, now),
-                )
-                .with("messaging.destination.name", queue.place.topic.to_string())
-                .with("messaging.destination.partition.id", queue.place.partition.to_string())
-                .with("messaging.consumer.group.name", queue.group.to_string())
-                .with("messaging.flotilla.offset", offset.get())
+            let name = format!("dead-letter {}", queue.place.topic);
+            let span = self.span(name, SpanKind::Internal, begun.place, (now, now));
+            let span = queue
+                .annotate(span, *offset)
                 .with("messaging.flotilla.cause", cause)
                 .with("messaging.flotilla.reason", death.reason.clone())
                 .with("messaging.flotilla.attempt", state.failures);
