@@ -1,13 +1,11 @@
-//! Queue groups: workers share a partition's records, each of which is one worker's until it is settled.
+//! Queue groups: workers share a partition's records, and each record is leased to one worker until it is settled.
 //!
-//! A partition's leader serves its queue groups. Which worker has which record is its memory (`table`); what workers
-//! settled is replicated, many settlements to an entry (`outbox`). The rules of both are told in
-//! [`flotilla_machine::queue`]. After a change of leader, workers name the records that they have, and the rest is handed
-//! out again after a short grace.
+//! A partition's leader serves its queue groups. It keeps the leases in memory and replicates the settlements, many per
+//! log entry. [`flotilla_machine::queue`] describes the rules of both. After a leader change, workers report the records
+//! that they hold, and the other records are redelivered after a short grace period.
 //!
-//! Start with `partition`, one group in one partition, then `hand_out` and `settle`. Workers reach leaders by a stream
-//! (`receive`) or by way of any node (`pull`, `routing`). `dead_letter` stores what failed for good; `letters` lists it and
-//! `replay` sends it again or purges it. `keep` does what time brings, and `retention` protects unsettled records.
+//! Start with `partition`, the state of one group in one partition, then read `delivery` and `settle`. Workers reach
+//! leaders through a stream (`receive`) or through any node (`pull`). `docs/internals/architecture.md` lists all layers.
 
 pub(crate) mod append_once;
 mod batch;

@@ -1,5 +1,4 @@
-//! Batches as single records, and the ones that were looked at lately: most records are handed out soon after the leader
-//! has looked at them.
+//! Decoded batches, and a cache of them. Most records are delivered soon after the leader has scanned their batch.
 
 use super::request::as_text;
 use crate::fetch::FetchedBatch;
@@ -9,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Bytes that are kept of one group's partition. The last batch is kept whatever it has.
-const KEPT_MAX_BYTES: usize = 256 << 10;
+/// The cache size per group and partition. The newest batch is kept even if it is larger.
+const CACHE_MAX_BYTES: usize = 256 << 10;
 
-/// A record as it is in the log.
+/// A serialized record from the log, with its absolute timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LogRecord {
     pub timestamp: TimestampMs,
@@ -20,30 +19,30 @@ pub(crate) struct LogRecord {
     pub record: Bytes,
 }
 
-/// A batch whose records can be taken one by one.
+/// A batch with random access to its records.
 #[derive(Debug)]
-pub(super) struct Records {
+pub(super) struct DecodedBatch {
     pub base_offset: Offset,
-    /// The offset after the last one.
+    /// The offset after the last record.
     pub end: Offset,
-    /// What the records' times are counted from.
+    /// The base of the records' timestamp deltas.
     base_timestamp: TimestampMs,
     /// Log time at which the leader proposed the batch.
     pub append_time: TimestampMs,
     pub schema_id: Option<i32>,
     /// Decompressed.
     body: Bytes,
-    /// Of each record in the body. Empty where it cannot be read.
+    /// The position of each record in the body. Empty if the body is unreadable.
     places: Vec<record::Located>,
 }
 
-impl Records {
+impl DecodedBatch {
     pub fn new(batch: FetchedBatch) -> Self {
         let (base_offset, end) = (batch.base_offset, batch.end_offset());
         let mut plain = Vec::new();
         let body = match batch.header.compression {
             Compression::None => batch.body,
-            // What does not decompress was not taken in the first place.
+            // A batch that fails to decompress would have been rejected when it was produced.
             other => match compression::decompress(other, &batch.body, &mut plain) {
                 Ok(()) => plain.into(),
                 Err(_) => Bytes::new(),
@@ -58,7 +57,7 @@ impl Records {
         Self { base_offset, end, base_timestamp, append_time, schema_id, body, places }
     }
 
-    /// One record, serialised. Shared with the batch, not copied.
+    /// A serialized record. It shares the batch's memory.
     pub fn record(&self, offset: Offset) -> Option<Bytes> {
         Some(self.body.slice(self.find(offset)?.bytes.clone()))
     }
@@ -84,32 +83,32 @@ impl Records {
     }
 }
 
-/// The batches that were looked at last.
+/// The most recently read batches.
 #[derive(Debug, Default)]
-pub(super) struct Recent {
-    batches: VecDeque<Arc<Records>>,
+pub(super) struct BatchCache {
+    batches: VecDeque<Arc<DecodedBatch>>,
     is_used: bool,
 }
 
-impl Recent {
-    pub fn keep(&mut self, batch: Arc<Records>) {
+impl BatchCache {
+    pub fn insert(&mut self, batch: Arc<DecodedBatch>) {
         self.is_used = true;
         self.batches.push_back(batch);
         while self.batches.len() > 1
-            && self.batches.iter().map(|batch| batch.body.len()).sum::<usize>() > KEPT_MAX_BYTES
+            && self.batches.iter().map(|batch| batch.body.len()).sum::<usize>() > CACHE_MAX_BYTES
         {
             self.batches.pop_front();
         }
     }
 
-    pub fn find(&mut self, offset: Offset) -> Option<Arc<Records>> {
+    pub fn find(&mut self, offset: Offset) -> Option<Arc<DecodedBatch>> {
         self.is_used = true;
-        let holds = |batch: &&Arc<Records>| batch.base_offset <= offset && offset < batch.end;
+        let holds = |batch: &&Arc<DecodedBatch>| batch.base_offset <= offset && offset < batch.end;
         self.batches.iter().rev().find(holds).cloned()
     }
 
-    /// Lets go of what was not used since this was called last.
-    pub fn rest(&mut self) {
+    /// Clears the cache unless it was used since the previous call.
+    pub fn evict_if_idle(&mut self) {
         if !std::mem::take(&mut self.is_used) {
             self.batches.clear();
         }

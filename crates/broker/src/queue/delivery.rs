@@ -1,13 +1,13 @@
-//! Records on their way to a worker: the leader looks ahead in the log, picks what is ready, and tells the partition
-//! before it hands out what was never handed out.
+//! Delivers records to a worker. The leader scans ahead in the log, leases the ready records, and replicates an upper
+//! bound of the delivered offsets before it sends a record for the first time.
 
 use super::QueueManager;
-use super::batch::{LogRecord, Recent};
+use super::batch::{BatchCache, LogRecord};
 use super::error::Error;
 use super::partition::{QueuePartition, Version};
 use super::request::{Delivery, StreamOptions};
 use super::scan::dead;
-use super::table::{Acquire, HandOut, Holder, PROBE_WINDOW};
+use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
 use flotilla_machine::queue::{Cause, End, Queue, Settlement};
 use flotilla_types::trace::{SpanKind, TraceContext};
 use flotilla_types::{LogIndex, Offset, TimestampMs};
@@ -15,21 +15,21 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Records that are taken back from workers of an earlier leader in one go.
-const DOUBTS_MAX: usize = 1_000;
+/// The maximum number of records that one proposal reclaims from the workers of an earlier leader.
+const RECLAIM_BATCH_MAX: usize = 1_000;
 
-/// What a worker asks of one partition.
+/// A worker's request for records of one partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AcquireRequest {
     pub holder: Holder,
     pub records: usize,
-    /// Its answer ends with the record that reaches this.
+    /// The size limit of the response. The first record is delivered even if it is larger.
     pub bytes: usize,
-    /// The worker has no other record.
+    /// The worker holds no other record.
     pub is_idle: bool,
-    /// The number of the worker's stream, which asks again by itself. Absent = it is a single call.
+    /// The number of the worker's stream, which repeats the request automatically. `None` for a single pull.
     pub stream: Option<u64>,
-    /// Absent = as the group's policy says.
+    /// The lease duration. Defaults to that of the group's policy.
     pub lease: Option<Duration>,
     pub options: StreamOptions,
 }
@@ -44,7 +44,7 @@ struct Sampled {
     append_time: TimestampMs,
 }
 
-/// Hand-outs that have not left the node. What is still here at the end goes back.
+/// Leased records that have not been sent yet. Dropping the guard returns the remaining ones to the table.
 struct Unsent<'a> {
     queue: &'a QueuePartition,
     offsets: Vec<Offset>,
@@ -63,20 +63,20 @@ impl Drop for Unsent<'_> {
 }
 
 impl QueueManager {
-    /// Hands out what is ready now. Dropped before it ends, it has handed out nothing.
-    pub(super) async fn hand_out(
+    /// Delivers the records that are ready now. Cancel safe: if the future is dropped, no record stays leased.
+    pub(super) async fn deliver(
         &self,
         queue: &Arc<QueuePartition>,
         request: &AcquireRequest,
     ) -> Result<Vec<Delivery>, Error> {
-        let mut recent = queue.turn.lock().await;
+        let mut cache = queue.delivery_lock.lock().await;
         self.check_led(queue)?;
         let is_replaced = |number| !queue.table.lock().is_latest(request.holder, number);
         if request.stream.is_some_and(is_replaced) {
             return Err(Error::Replaced);
         }
         let wanted = if request.options.probe.is_some() { PROBE_WINDOW } else { request.records };
-        let version = self.prepare(queue, &mut recent, wanted).await?;
+        let version = self.prepare(queue, &mut cache, wanted).await?;
         let now = queue.now();
         let (acquire, expires) = self.acquire(queue, request);
         let picked = queue.table.lock().pick(&acquire, now);
@@ -85,12 +85,12 @@ impl QueueManager {
         }
         let offsets = picked.records.iter().map(|record| record.offset).collect();
         let mut unsent = Unsent { queue, offsets };
-        queue.bury_expired(picked.expired).await?;
+        queue.dead_letter_expired(picked.expired).await?;
         if let Some(last) = unsent.offsets.iter().max() {
             queue.reach(*last).await?;
         }
         let (deliveries, sampled) =
-            self.deliveries(queue, &mut recent, (&picked.records, expires), request.bytes).await?;
+            self.deliveries(queue, &mut cache, (&picked.records, expires), request.bytes).await?;
         if deliveries.is_empty() {
             self.check_led(queue)?;
         } else {
@@ -107,25 +107,25 @@ impl QueueManager {
 
     /// Whether a worker would get a record now.
     pub(super) async fn has_records(&self, queue: &Arc<QueuePartition>) -> Result<bool, Error> {
-        let mut recent = queue.turn.lock().await;
+        let mut cache = queue.delivery_lock.lock().await;
         self.check_led(queue)?;
-        let version = self.prepare(queue, &mut recent, 1).await?;
+        let version = self.prepare(queue, &mut cache, 1).await?;
         queue.note_empty(version);
         Ok(queue.table.lock().has_ready())
     }
 
-    /// Looks for so many ready records. Returns the partition's version before that.
+    /// Scans until `wanted` records are ready. Returns the partition's version from before the scan.
     async fn prepare(
         &self,
         queue: &Arc<QueuePartition>,
-        recent: &mut Recent,
+        cache: &mut BatchCache,
         wanted: usize,
     ) -> Result<Version, Error> {
         queue.forget_removed();
-        queue.pass_time();
-        queue.take_back_doubtful().await?;
+        queue.advance_time();
+        queue.reclaim_doubtful().await?;
         let version = queue.version();
-        self.look_ahead(queue, recent, wanted).await?;
+        self.scan_ahead(queue, cache, wanted).await?;
         Ok(version)
     }
 
@@ -138,28 +138,29 @@ impl QueueManager {
         (Acquire { holder, records, is_idle, is_stream: stream.is_some(), lease_until, options }, expires)
     }
 
-    /// The records themselves, as many as fit, and which of them are sampled.
+    /// Loads as many of the assigned records as fit in `max_bytes`, and lists the sampled ones.
     async fn deliveries(
         &self,
         queue: &Arc<QueuePartition>,
-        recent: &mut Recent,
-        (records, lease_expires): (&[HandOut], TimestampMs),
-        most: usize,
+        cache: &mut BatchCache,
+        (records, lease_expires): (&[Assignment], TimestampMs),
+        max_bytes: usize,
     ) -> Result<(Vec<Delivery>, Vec<Sampled>), Error> {
         let mut deliveries = Vec::with_capacity(records.len());
         let mut sampled = Vec::new();
         let mut bytes = 0;
-        for HandOut { offset, since, failures, returns, confirm_start, trace, .. } in records.iter().copied()
+        for Assignment { offset, since, failures, returns, confirm_start, trace, .. } in
+            records.iter().copied()
         {
-            let batch = self.batch_of(&queue.shard, recent, offset).await?;
+            let batch = self.batch_of(&queue.shard, cache, offset).await?;
             let record = batch.as_ref().and_then(|batch| batch.log_record(offset));
             let (Some(batch), Some(LogRecord { timestamp, record })) = (batch, record) else {
-                // Retention has removed it, and the partition knows.
+                // Retention has deleted the record, and the replicated state already reflects that.
                 let now = queue.now();
                 queue.table.lock().settled(offset, now);
                 continue;
             };
-            if !deliveries.is_empty() && bytes + record.len() > most {
+            if !deliveries.is_empty() && bytes + record.len() > max_bytes {
                 break;
             }
             bytes += record.len();
@@ -193,7 +194,7 @@ impl QueueManager {
     /// could start the span before its parent. `queue_ms` is then estimated from the append time.
     fn trace_deliveries(&self, queue: &QueuePartition, sampled: &[Sampled]) {
         for record in sampled {
-            let Some(begun) = self.tracer.begin(Some(record.parent), 0.0) else { continue };
+            let Some(started) = self.tracer.begin(Some(record.parent), 0.0) else { continue };
             let now = self.clock.monotonic();
             let committed = self.reader.deliveries.committed(queue.shard.id(), record.base_offset);
             let waited = match committed {
@@ -201,8 +202,9 @@ impl QueueManager {
                 None => self.clock.wall().saturating_sub(record.append_time).max(0).unsigned_abs(),
             };
             let since = committed.unwrap_or(now);
+            let name = format!("deliver {}", queue.place.topic);
             let span = self
-                .span(format!("deliver {}", queue.place.topic), SpanKind::Internal, begun.place, (since, now))
+                .span(name, SpanKind::Internal, started.place, (since, now))
                 .with("messaging.operation.name", "deliver");
             let span = queue
                 .annotate(span, record.offset)
@@ -214,22 +216,22 @@ impl QueueManager {
 }
 
 impl QueuePartition {
-    /// Records whose time is over become dead letters. Where no more can be, the log is not filled with the tries: the
-    /// leader comes back to them.
-    async fn bury_expired(self: &Arc<Self>, expired: Vec<(Offset, LogIndex)>) -> Result<(), Error> {
+    /// Dead-letters expired records. If the group has reached its limit of pending dead letters, nothing is proposed,
+    /// so that futile attempts do not fill the log. The table offers the records again later.
+    async fn dead_letter_expired(self: &Arc<Self>, expired: Vec<(Offset, LogIndex)>) -> Result<(), Error> {
         if expired.is_empty() {
             return Ok(());
         }
-        if self.look(Queue::has_room_for_dead)? {
+        if self.read_state(Queue::has_room_for_dead)? {
             let expired = expired.into_iter().map(|record| dead(record, Cause::Expired));
             return self.settle_all(expired.collect()).await;
         }
-        // Those behind them may be ready.
+        // Later records may be ready.
         self.notify();
         Ok(())
     }
 
-    /// Records that retention has removed hold up no others.
+    /// Removes records that retention has deleted from the table, so that they do not block others.
     pub(super) fn forget_removed(&self) {
         let (log_start, now) = (self.shard.progress().log_start, self.now());
         let has_forgotten = self.table.lock().trim(log_start, now);
@@ -238,27 +240,27 @@ impl QueuePartition {
         }
     }
 
-    /// Records whose delay is over become ready, and a waiting worker is woken for them.
-    fn pass_time(&self) {
+    /// Marks records whose delay has ended as ready, and wakes a waiting worker.
+    fn advance_time(&self) {
         let now = self.now();
-        let has_ready = self.table.lock().pass_time(now);
+        let has_ready = self.table.lock().advance_time(now);
         if has_ready {
             self.notify();
         }
     }
 
-    /// Takes records back that an earlier leader may have handed out, and that no worker has claimed in time.
-    async fn take_back_doubtful(&self) -> Result<(), Error> {
+    /// Releases the records that an earlier leader may have delivered and that no worker claimed in the grace period.
+    async fn reclaim_doubtful(&self) -> Result<(), Error> {
         let now = self.env.clock.monotonic();
-        let doubtful = self.table.lock().doubtful(now, DOUBTS_MAX);
+        let doubtful = self.table.lock().doubtful(now, RECLAIM_BATCH_MAX);
         if doubtful.is_empty() {
             return Ok(());
         }
-        self.decide(doubtful.into_iter().map(released).collect()).await.map(|_| ())
+        self.propose(doubtful.into_iter().map(released).collect()).await.map(|_| ())
     }
 }
 
-/// The record goes to another worker, and no attempt has failed.
+/// A settlement that makes a record available again without counting a failed attempt.
 pub(super) fn released((offset, since): (Offset, LogIndex)) -> Settlement {
     Settlement::End { offset, since, how: End::Released { delay_ms: 0 } }
 }

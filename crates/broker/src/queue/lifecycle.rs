@@ -12,22 +12,23 @@ use flotilla_types::{GroupId, ShardId};
 use std::sync::Arc;
 
 impl QueueManager {
-    /// A queue group in a partition that this node leads. With `makes`, a group that is not there is made.
+    /// Returns the state of a group in a partition that this node leads, and starts serving it if necessary. With
+    /// `create`, a missing group is created.
     pub(super) async fn queue_partition(
         &self,
         shard: ShardId,
         group: &GroupId,
-        makes: bool,
+        create: bool,
     ) -> Result<Arc<QueuePartition>, Error> {
         let key = (shard, group.clone());
         if let Some(found) = self.local.find(&key).filter(|found| found.is_current()) {
             return Ok(found);
         }
         let (place, led) = self.led_place(shard)?;
-        if makes {
+        if create {
             self.ensure_group(shard, group, false).await?;
         }
-        let _taking_over = self.local.taking_over.lock().await;
+        let _takeover = self.local.takeover_lock.lock().await;
         if let Some(found) = self.local.find(&key) {
             if found.is_current() {
                 return Ok(found);
@@ -36,7 +37,7 @@ impl QueueManager {
         }
         let queue = QueuePartition::new(group.clone(), place, led, self.environment())?;
         self.local.served.lock().insert(key, Arc::clone(&queue));
-        self.local.work.notify_one();
+        self.local.maintenance.notify_one();
         Ok(queue)
     }
 
@@ -55,7 +56,7 @@ impl QueueManager {
         }
         let is_own = group.as_str() == LETTERS_GROUP;
         let policy = if is_own { None } else { self.policy_elsewhere(group).await? };
-        // A policy that was set here meanwhile is the newer one.
+        // If a policy was set here in the meantime, it is newer than the one just read.
         if is_there() {
             return Ok(false);
         }
@@ -71,7 +72,7 @@ impl QueueManager {
         Ok(is_new)
     }
 
-    /// Has a partition make, change or delete a group.
+    /// Proposes a command that creates, updates or deletes a group, and waits for its outcome.
     pub(super) async fn configure_queue(&self, shard: &Shard, command: Command) -> Result<Outcome, Error> {
         let proposal = self.propose_as("configure queue", shard, Entry::Queue(command));
         match await_applied(proposal, self.config.forward_timeout).await? {
@@ -85,9 +86,9 @@ impl QueueManager {
         }
     }
 
-    /// The partition is led elsewhere, or gone, or the group was deleted.
+    /// Stops serving a group, because the leader has changed or the partition or the group was deleted.
     pub(super) async fn forget_queue(&self, queue: &Arc<QueuePartition>) {
-        let _taking_over = self.local.taking_over.lock().await;
+        let _takeover = self.local.takeover_lock.lock().await;
         queue.end().await;
         let key: Key = (queue.id(), queue.group.clone());
         let mut served = self.local.served.lock();
@@ -96,8 +97,8 @@ impl QueueManager {
         }
     }
 
-    /// Before a group is made: ends the service of a deleted one of the same name, whose late settlements are not for
-    /// the new one.
+    /// Stops serving a deleted group before its name is reused, so that its late settlements cannot affect the new
+    /// group.
     pub(super) async fn forget_deleted(&self, key: &Key) {
         if let Some(deleted) = self.local.find(key).filter(|served| !served.is_current()) {
             self.forget_queue(&deleted).await;
@@ -112,7 +113,7 @@ impl QueueManager {
             runtime: self.runtime.clone(),
             timeout: self.config.forward_timeout,
             grace: self.config.queues.reconnect_grace,
-            work: Arc::clone(&self.local.work),
+            maintenance: Arc::clone(&self.local.maintenance),
         }
     }
 }

@@ -1,9 +1,9 @@
-//! What time brings for the queue groups that a node serves: leases end, dead letters are stored, depths are measured.
+//! Periodic maintenance of the queue groups that a node serves: lease expiry, dead-lettering and depth metrics.
 
 use super::delivery::released;
 use super::history::LEASE_EXPIRED;
 use super::names::{LABEL, LETTERS_GROUP};
-use super::partition::{MEASURE_EVERY, QueuePartition};
+use super::partition::{MAINTENANCE_INTERVAL, QueuePartition};
 use super::table::Lease;
 use super::{QueueManager, stats};
 use crate::core::{ForcedTrim, of_queues};
@@ -13,65 +13,67 @@ use flotilla_types::{LogIndex, Offset};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Leases that end together are ended together.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// A lease that could not be ended is looked at again after this.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// Leases that are ended in one go.
-const TOGETHER_MAX: usize = 1_000;
-/// Groups, by partition, that are shown by name.
-const SHOWN_MAX: usize = 1_000;
+/// The shortest interval between rounds, so that leases with similar deadlines expire in one batch.
+const INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// The backoff before a failed attempt to expire a lease is repeated.
+const EXPIRY_BACKOFF: Duration = Duration::from_secs(1);
+/// The maximum number of leases that one round expires per group and partition.
+const EXPIRY_BATCH_MAX: usize = 1_000;
+/// The maximum number of pairs of group and partition that get their own metric series.
+const REPORTED_MAX: usize = 1_000;
 
 impl QueueManager {
-    pub(crate) async fn keep_queues(self: Arc<Self>) {
+    pub(crate) async fn run_maintenance(self: Arc<Self>) {
         let mut measured = None;
         loop {
             for queue in self.local.all() {
                 if queue.is_current() {
-                    self.look_after(&queue);
+                    self.maintain(&queue);
                 } else {
                     self.forget_queue(&queue).await;
                 }
             }
             let now = self.clock.monotonic();
-            if measured.is_none_or(|at| now.since(at) >= MEASURE_EVERY) {
+            if measured.is_none_or(|at| now.since(at) >= MAINTENANCE_INTERVAL) {
                 for queue in self.local.all() {
                     if let Some(missed) = queue.missed() {
-                        self.runtime.spawn(async move { queue.find(missed).await });
+                        self.runtime.spawn(async move { queue.recover_missed(missed).await });
                     }
                 }
-                self.measure_queues().await;
+                self.update_queue_metrics().await;
                 measured = Some(now);
             }
-            let next = self.local.all().iter().filter_map(|queue| queue.table.lock().next_end()).min();
-            let wait = next.map_or(MEASURE_EVERY, |at| at.since(self.clock.monotonic()).min(MEASURE_EVERY));
+            let next = self.local.all().iter().filter_map(|queue| queue.table.lock().next_expiry()).min();
+            let wait = next.map_or(MAINTENANCE_INTERVAL, |at| {
+                at.since(self.clock.monotonic()).min(MAINTENANCE_INTERVAL)
+            });
             tokio::select! {
-                () = self.local.work.notified() => tokio::time::sleep(PAUSE_MIN).await,
-                () = tokio::time::sleep(wait.max(PAUSE_MIN)) => {}
+                () = self.local.maintenance.notified() => tokio::time::sleep(INTERVAL_MIN).await,
+                () = tokio::time::sleep(wait.max(INTERVAL_MIN)) => {}
             }
         }
     }
 
-    fn look_after(self: &Arc<Self>, queue: &Arc<QueuePartition>) {
-        if let Ok(mut recent) = queue.turn.try_lock() {
-            recent.rest();
+    fn maintain(self: &Arc<Self>, queue: &Arc<QueuePartition>) {
+        if let Ok(mut cache) = queue.delivery_lock.try_lock() {
+            cache.evict_if_idle();
         }
         if queue.take_clock_set_back() {
             let queue = Arc::clone(queue);
             self.runtime.spawn(async move { queue.adopt().await });
         }
         queue.forget_removed();
-        if queue.look(|state| state.dead().next().is_some()).unwrap_or(false) {
-            self.store_soon((queue.id(), queue.group.clone()));
+        if queue.read_state(|state| state.dead().next().is_some()).unwrap_or(false) {
+            self.spawn_dead_lettering((queue.id(), queue.group.clone()));
         }
         if queue.group.as_str() == LETTERS_GROUP {
             self.trim_handled(queue);
         }
         let now = self.clock.monotonic();
-        let overdue = queue.table.lock().overdue(now, now.plus(AGAIN_AFTER), TOGETHER_MAX);
+        let overdue = queue.table.lock().overdue(now, now.plus(EXPIRY_BACKOFF), EXPIRY_BATCH_MAX);
         if !overdue.is_empty() {
             let queue = Arc::clone(queue);
-            self.runtime.spawn(async move { queue.end_leases(overdue).await });
+            self.runtime.spawn(async move { queue.expire_leases(overdue).await });
         }
     }
 
@@ -81,13 +83,14 @@ impl QueueManager {
         let routes = self.routes();
         let is_own =
             routes.topics.get(&queue.place.topic).is_some_and(|topic| topic.labels.contains_key(LABEL));
-        if is_own && let Ok(handled) = queue.look(|state| state.start()) {
+        if is_own && let Ok(handled) = queue.read_state(|state| state.start()) {
             self.propose_trim(&queue.shard, handled, ForcedTrim::default(), self.clock.wall());
         }
     }
 
-    /// Shows how deep the queues are, also those that no worker asks, and finds dead letters that an earlier leader left.
-    async fn measure_queues(self: &Arc<Self>) {
+    /// Updates the depth metrics, including those of groups without workers, and resumes the dead-lettering that an
+    /// earlier leader left unfinished.
+    async fn update_queue_metrics(self: &Arc<Self>) {
         let routes = self.routes();
         let (mut depths, mut ages) = (Vec::new(), Vec::new());
         let placed: Vec<_> = routes.partitions().collect();
@@ -95,9 +98,9 @@ impl QueueManager {
             let Some(shard) = self.led(placed.shard) else { continue };
             for (group, has_dead) in of_queues(&shard, |queue| Some(queue.dead().next().is_some())) {
                 if has_dead {
-                    self.store_soon((placed.shard, group.clone()));
+                    self.spawn_dead_lettering((placed.shard, group.clone()));
                 }
-                if ages.len() >= SHOWN_MAX {
+                if ages.len() >= REPORTED_MAX {
                     continue;
                 }
                 let Some(depth) = self.depth_here(&shard, &group).await else { continue };
@@ -120,21 +123,21 @@ impl QueueManager {
 }
 
 impl QueuePartition {
-    /// Lets the leader hand out an open record that it has passed by. The record gets a new delivery id, because a
-    /// worker may still have it.
-    async fn find(self: Arc<Self>, missed: (Offset, LogIndex)) {
+    /// Makes an unsettled record that the scan has passed deliverable again. The record gets a new delivery id, because
+    /// a worker may still hold it.
+    async fn recover_missed(self: Arc<Self>, missed: (Offset, LogIndex)) {
         tracing::debug!(group = %self.group, offset = %missed.0, "an unsettled record was skipped");
         if self.settle_all(vec![released(missed)]).await.is_ok() {
-            self.table.lock().look_again(missed.0);
+            self.table.lock().rescan(missed.0);
             self.notify();
         }
     }
 
-    /// Workers have not settled these in time: the attempts failed, and others get the records at once.
-    async fn end_leases(self: Arc<Self>, overdue: Vec<(Offset, LogIndex, Lease)>) {
+    /// Settles overdue leases as failed attempts. The records are available to other workers without a backoff.
+    async fn expire_leases(self: Arc<Self>, overdue: Vec<(Offset, LogIndex, Lease)>) {
         let end = |(offset, since, lease): &(Offset, LogIndex, Lease)| {
             let how = if lease.is_unconfirmed {
-                // The record only waited at its worker.
+                // The worker had only prefetched the record.
                 self.release((*offset, *since), 0)
             } else {
                 End::Failed {
@@ -145,11 +148,11 @@ impl QueuePartition {
             };
             Settlement::End { offset: *offset, since: *since, how }
         };
-        let answers = self.settle(overdue.iter().map(end).collect()).await;
+        let results = self.settle(overdue.iter().map(end).collect()).await;
         let mut ended = 0;
         let mut table = self.table.lock();
-        for ((offset, since, lease), answer) in overdue.into_iter().zip(answers) {
-            match answer {
+        for ((offset, since, lease), result) in overdue.into_iter().zip(results) {
+            match result {
                 Ok(_) => {
                     ended += 1;
                     table.lose(lease.holder, offset, since);

@@ -15,17 +15,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Notify;
 
-/// A group in a partition.
+/// Identifies a group in a partition.
 pub(super) type Key = (ShardId, GroupId);
 
-/// Serves queue groups in the partitions that this node leads, and passes calls about other partitions on.
+/// Serves queue groups in the partitions that this node leads, and forwards requests for other partitions.
 pub(crate) struct QueueManager {
     pub core: Arc<Core>,
     /// Reads the records.
     pub reader: Arc<Reader>,
-    /// Makes dead-letter topics.
+    /// Creates dead-letter topics.
     pub admin: Arc<Admin>,
-    /// Consumer groups, whose names are taken.
+    /// Consumer groups, which share a namespace with queue groups.
     pub groups: Arc<GroupCoordinator>,
     pub local: Local,
 }
@@ -44,22 +44,22 @@ impl std::fmt::Debug for QueueManager {
     }
 }
 
-/// What a node keeps for the queue groups of the partitions that it leads.
+/// The in-memory state of the queue groups in the partitions that this node leads.
 #[derive(Debug, Default)]
 pub(crate) struct Local {
     pub(super) served: Mutex<BTreeMap<Key, Arc<QueuePartition>>>,
-    /// Held while one is replaced: what served a group before hands out nothing any more when the next one begins.
-    pub(super) taking_over: tokio::sync::Mutex<()>,
+    /// Held while an entry of `served` is replaced, so that the old one stops delivering before the new one starts.
+    pub(super) takeover_lock: tokio::sync::Mutex<()>,
     /// Groups whose dead letters are being stored.
-    pub(super) storing: Mutex<BTreeSet<Key>>,
-    /// Streams and calls for records that there were.
+    pub(super) dead_lettering: Mutex<BTreeSet<Key>>,
+    /// The number of streams and pull requests so far.
     numbers: AtomicU64,
-    /// Something is there for the task behind all queues.
-    pub(super) work: Arc<Notify>,
+    /// Wakes the maintenance task.
+    pub(super) maintenance: Arc<Notify>,
 }
 
 impl Local {
-    /// A number for one stream, or one call for records.
+    /// A unique number for a stream or a pull request.
     pub(super) fn next_number(&self) -> u64 {
         self.numbers.fetch_add(1, Ordering::Relaxed) + 1
     }
@@ -73,7 +73,7 @@ impl Local {
         self.all().into_iter().find(|queue| queue.group == *group && queue.is_current())
     }
 
-    /// Groups whose workers have records.
+    /// The groups that have records in flight.
     pub(super) fn used(&self) -> BTreeSet<GroupId> {
         let is_used = |queue: &Arc<QueuePartition>| queue.table.lock().counts().acquired > 0;
         self.all().into_iter().filter(is_used).map(|queue| queue.group.clone()).collect()
@@ -85,7 +85,7 @@ impl Local {
 }
 
 impl QueueManager {
-    /// A partition that this node leads, by its shard.
+    /// Looks up a partition by its shard. Fails unless this node leads it.
     pub(super) fn led_place(&self, id: ShardId) -> Result<(TopicPartition, Arc<Shard>), Error> {
         let routes = self.routes();
         let Some((topic, partition, _)) = routes.of_shard(id) else {
@@ -96,7 +96,7 @@ impl QueueManager {
         Ok((place, located.shard))
     }
 
-    /// The same, for a response from the partition's state.
+    /// Like `led_place`, but confirms the leadership, as a response from the partition's state requires.
     pub(super) async fn confirmed_place(&self, id: ShardId) -> Result<(TopicPartition, Arc<Shard>), Error> {
         let (place, shard) = self.led_place(id)?;
         shard.confirm_leadership().await.map_err(refused)?;
@@ -110,7 +110,7 @@ impl QueueManager {
         confirmed.map_err(refused)
     }
 
-    /// Fails where this node does not lead a queue's partition any more.
+    /// Fails if this node no longer leads the queue's partition.
     pub(super) fn check_led(&self, queue: &QueuePartition) -> Result<(), Error> {
         if queue.can_serve() {
             return Ok(());
@@ -118,12 +118,12 @@ impl QueueManager {
         let routes = self.routes();
         let TopicPartition { topic, topic_id, partition } = &queue.place;
         self.locate(&routes, topic, *partition, Some(*topic_id))?;
-        // It leads again, or the group was deleted: the next call is served.
+        // This node has been re-elected, or the group was deleted. A retry will be served.
         Err(Error::Moved)
     }
 
-    /// Why a queue is not served here any more. Waits a moment for the next leader, to name it.
-    pub(super) async fn why_moved(&self, queue: &QueuePartition) -> Error {
+    /// The error for a queue that this node no longer serves. Waits briefly for a new leader, to include it as a hint.
+    pub(super) async fn redirect_error(&self, queue: &QueuePartition) -> Error {
         let routes = self.routes();
         let TopicPartition { topic, topic_id, partition } = &queue.place;
         let located = self.locate_soon(&routes, topic, *partition, Some(*topic_id)).await;

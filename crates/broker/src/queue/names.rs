@@ -5,14 +5,15 @@ use flotilla_machine::queue::Policy;
 use flotilla_types::{GroupId, PartitionId, TopicName, limits};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The group whose open records are the dead letters of a dead-letter topic.
+/// The internal group that tracks a dead-letter topic. It has no workers: its unsettled records are the dead letters
+/// that have not been replayed or purged.
 pub(crate) const LETTERS_GROUP: &str = "__dead_letters";
-/// The label of a dead-letter topic that the cluster created.
+/// Marks a dead-letter topic that the cluster created.
 pub(super) const LABEL: &str = "dead-letters-of";
-/// The partition of a dead-letter topic that has the dead letters.
+/// The only partition of a dead-letter topic that is used.
 pub(super) const PARTITION: PartitionId = PartitionId(0);
 
-/// Refuses a group's name that stands for something else.
+/// Rejects the reserved group name.
 pub(super) fn check_group(group: &GroupId) -> Result<(), Error> {
     if group.as_str() == LETTERS_GROUP {
         return Err(Error::invalid(
@@ -28,14 +29,15 @@ pub(super) fn letters_group() -> Result<GroupId, Error> {
     GroupId::new(LETTERS_GROUP).map_err(|error| Error::invalid("group_id", LETTERS_GROUP, error.to_string()))
 }
 
-/// Where a group's dead letters of a topic go. Not to that topic: the group would get them there, again and again.
+/// The dead-letter topic for a group and a source topic. It is never the source topic itself, where the group would
+/// receive its own dead letters in an endless loop.
 pub(super) fn topic_of(policy: &Policy, topic: &TopicName, group: &GroupId) -> TopicName {
     if let Some(named) = policy.dead_letter_topic.as_ref().filter(|named| *named != topic) {
         return named.clone();
     }
     let name = format!("{topic}.{group}.dlq");
     TopicName::new(&name).unwrap_or_else(|_| {
-        // Too long: as much of both as there is room for, and a hash that keeps them apart.
+        // The name is too long. Truncate it, and add a hash to keep it unique.
         let hash = format!(".{:016x}.dlq", xxh3_64(name.as_bytes()));
         let cut = format!("{}{hash}", &name[..limits::NAME_MAX_LEN - hash.len()]);
         TopicName::new(&cut).unwrap_or_else(|_| topic.clone())

@@ -1,4 +1,5 @@
-//! Settlements of many workers in few entries: while the partition decides some, the next ones wait together.
+//! Batches the settlements of many workers into few log entries. While proposals are in flight, the next ones
+//! accumulate.
 
 use super::error::Error;
 use super::partition::QueuePartition;
@@ -10,41 +11,42 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
-/// Settlements in one entry.
-const TOGETHER_MAX: usize = 1_000;
-/// Entries of one group and partition that are decided at once.
-const FLIGHTS_MAX: usize = 4;
-/// Settlements of one group and partition that may wait.
+/// The maximum number of settlements per log entry.
+const BATCH_MAX: usize = 1_000;
+/// The maximum number of proposals in flight per group and partition.
+const IN_FLIGHT_MAX: usize = 4;
+/// The maximum number of queued settlements per group and partition.
 const WAITING_MAX: usize = 50_000;
 
-type Answer = Result<Settled, Error>;
+type SettleResult = Result<Settled, Error>;
 
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
-    waiting: VecDeque<(Settlement, oneshot::Sender<Answer>)>,
-    flights: usize,
+    waiting: VecDeque<(Settlement, oneshot::Sender<SettleResult>)>,
+    in_flight: usize,
 }
 
 impl QueuePartition {
-    /// Has the partition decide, together with what others want decided. One answer per settlement, in order.
-    pub(super) async fn settle(self: &Arc<Self>, settlements: Vec<Settlement>) -> Vec<Answer> {
+    /// Replicates settlements, batched with those of other callers. Returns one result per settlement, in order.
+    pub(super) async fn settle(self: &Arc<Self>, settlements: Vec<Settlement>) -> Vec<SettleResult> {
         let count = settlements.len();
-        let Some(answers) = self.enqueue(settlements) else {
+        let Some(responses) = self.enqueue(settlements) else {
             let full =
                 || Err(Error::Full { what: "pending settlements for the partition", limit: WAITING_MAX });
             return (0..count).map(|_| full()).collect();
         };
         let stopping = |_| Err(Error::outcome_unknown("the node is stopping"));
-        join_all(answers).await.into_iter().map(|answer| answer.unwrap_or_else(stopping)).collect()
+        join_all(responses).await.into_iter().map(|response| response.unwrap_or_else(stopping)).collect()
     }
 
-    /// Has the partition decide, and fails if it could not. Refusals are decisions, made before.
+    /// Like `settle`, but fails if any settlement could not be replicated. A refusal is not a failure: it means that
+    /// the record's outcome was decided earlier.
     pub(super) async fn settle_all(self: &Arc<Self>, settlements: Vec<Settlement>) -> Result<(), Error> {
         if settlements.is_empty() {
             return Ok(());
         }
-        for answer in self.settle(settlements).await {
-            if let Err(error) = answer
+        for response in self.settle(settlements).await {
+            if let Err(error) = response
                 && !matches!(error, Error::Rules(_))
             {
                 return Err(error);
@@ -53,53 +55,58 @@ impl QueuePartition {
         Ok(())
     }
 
-    /// `None` = too many wait.
-    fn enqueue(self: &Arc<Self>, settlements: Vec<Settlement>) -> Option<Vec<oneshot::Receiver<Answer>>> {
-        let mut answers = Vec::with_capacity(settlements.len());
+    /// Returns `None` if the outbox is full.
+    fn enqueue(
+        self: &Arc<Self>,
+        settlements: Vec<Settlement>,
+    ) -> Option<Vec<oneshot::Receiver<SettleResult>>> {
+        let mut responses = Vec::with_capacity(settlements.len());
         let mut outbox = self.outbox.lock();
         if outbox.waiting.len() + settlements.len() > WAITING_MAX {
             return None;
         }
         for settlement in settlements {
-            let (answer, answered) = oneshot::channel();
-            outbox.waiting.push_back((settlement, answer));
-            answers.push(answered);
+            let (response, receiver) = oneshot::channel();
+            outbox.waiting.push_back((settlement, response));
+            responses.push(receiver);
         }
-        let flies = outbox.flights < FLIGHTS_MAX && !outbox.waiting.is_empty();
-        outbox.flights += usize::from(flies);
+        let starts_flush = outbox.in_flight < IN_FLIGHT_MAX && !outbox.waiting.is_empty();
+        outbox.in_flight += usize::from(starts_flush);
         drop(outbox);
-        if flies {
+        if starts_flush {
             let queue = Arc::clone(self);
-            self.env.runtime.spawn(async move { queue.fly().await });
+            self.env.runtime.spawn(async move { queue.flush().await });
         }
-        Some(answers)
+        Some(responses)
     }
 
-    /// Has one entry after the other decided until nothing waits.
-    async fn fly(&self) {
+    /// Proposes one batch after another until the outbox is empty.
+    async fn flush(&self) {
         loop {
-            let (decided, answers) = {
+            let (decided, responses) = {
                 let mut outbox = self.outbox.lock();
                 if self.is_over.load(Ordering::Acquire) {
-                    // The group may have been deleted and made again: these are not for the new one.
-                    outbox.waiting.drain(..).for_each(|(_, answer)| _ = answer.send(Err(Error::Moved)));
+                    // The group may have been deleted and recreated, and these settlements must not affect the new one.
+                    outbox.waiting.drain(..).for_each(|(_, response)| _ = response.send(Err(Error::Moved)));
                 }
                 if outbox.waiting.is_empty() {
-                    outbox.flights -= 1;
+                    outbox.in_flight -= 1;
                     return;
                 }
-                let count = outbox.waiting.len().min(TOGETHER_MAX);
-                let (settlements, answers): (Vec<_>, Vec<_>) = outbox.waiting.drain(..count).unzip();
-                // Proposed under the lock: two settlements of one record are decided in the order they came.
-                (self.decide(settlements), answers)
+                let count = outbox.waiting.len().min(BATCH_MAX);
+                let (settlements, responses): (Vec<_>, Vec<_>) = outbox.waiting.drain(..count).unzip();
+                // Propose under the lock, so that two settlements of one record are applied in arrival order.
+                (self.propose(settlements), responses)
             };
             match decided.await {
                 Ok(settled) => {
-                    for (answer, settled) in answers.into_iter().zip(settled) {
-                        let _ = answer.send(settled.map_err(Error::from));
+                    for (response, settled) in responses.into_iter().zip(settled) {
+                        let _ = response.send(settled.map_err(Error::from));
                     }
                 }
-                Err(error) => answers.into_iter().for_each(|answer| _ = answer.send(Err(error.clone()))),
+                Err(error) => {
+                    responses.into_iter().for_each(|response| _ = response.send(Err(error.clone())));
+                }
             }
         }
     }

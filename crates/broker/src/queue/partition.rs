@@ -1,6 +1,6 @@
-//! One queue group in one partition, as the partition's leader serves it: its memory, and the way to what is replicated.
+//! The leader's state of one queue group in one partition, and the proposals that change the replicated state.
 
-use super::batch::Recent;
+use super::batch::BatchCache;
 use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::history::History;
@@ -26,33 +26,33 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
-/// How far ahead of its hand-outs a leader tells the partition that it will hand out. Of so many records a new leader
-/// cannot know whether a worker has them.
+/// The replicated upper bound of delivered offsets is set this far ahead of the actual deliveries. A new leader cannot
+/// know whether workers hold the records in between.
 const REACH_AHEAD: u64 = 1_024;
-/// Pauses between two rounds over all partitions that this node leads.
-pub(super) const MEASURE_EVERY: Duration = Duration::from_secs(5);
-/// A smaller step back of the clock only lengthens the backoffs that are running.
+/// The longest interval between maintenance rounds, and the interval between updates of the depth metrics.
+pub(super) const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+/// A smaller backward step of the clock is ignored. It only lengthens the current backoffs.
 const SET_BACK_MIN_MS: i64 = 10_000;
 
-/// What the partition says to settlements: one answer for each, or why it decided nothing.
-type Decided = Result<Vec<Result<Settled, Refusal>>, Error>;
+/// The result of each settlement in a proposal, or the error of the whole proposal.
+type ProposalResult = Result<Vec<Result<Settled, Refusal>>, Error>;
 
-/// What serves it.
+/// The node's services and settings that a [`QueuePartition`] uses.
 #[derive(Clone, Debug)]
 pub(super) struct Environment {
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
     pub metrics: Metrics,
     pub runtime: Handle,
-    /// Longest time that a decision may take.
+    /// The timeout of a proposal.
     pub timeout: Duration,
-    /// A new leader waits this long for workers to say what they have, before it hands out what they may have.
+    /// How long a new leader waits for workers to report their records before it redelivers them.
     pub grace: Duration,
-    /// Wakes the task behind all queues.
-    pub work: Arc<Notify>,
+    /// Wakes the maintenance task.
+    pub maintenance: Arc<Notify>,
 }
 
-/// A partition as people and clients name it.
+/// Identifies a partition by its topic and number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct TopicPartition {
     pub topic: TopicName,
@@ -60,20 +60,20 @@ pub(super) struct TopicPartition {
     pub partition: PartitionId,
 }
 
-/// The workers that wait for records of one partition.
+/// The workers that are waiting for records of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
-    /// Held by the worker that the next change wakes. It is fair.
+    /// A fair lock, held by the worker that the next change wakes.
     pub first: Arc<tokio::sync::Mutex<()>>,
-    /// Moves when one worker may get a record.
+    /// Incremented when a record may be available for one worker.
     pub ready: watch::Sender<u64>,
-    /// Moves when every worker has to look at its stream.
+    /// Incremented when every worker must check its stream.
     pub all: watch::Sender<u64>,
-    /// The version at which no worker could get a record.
+    /// The latest version at which no record was available.
     pub empty: Mutex<Option<Version>>,
 }
 
-/// What a partition may have for workers. Each record that becomes ready changes it.
+/// Changes whenever a record becomes ready, so that waiting workers can detect new records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Version {
     /// The offset after the last record that workers may see.
@@ -88,17 +88,17 @@ pub(crate) struct QueuePartition {
     pub(super) place: TopicPartition,
     pub(super) shard: Arc<Shard>,
     pub(super) env: Environment,
-    /// The leadership that it serves.
+    /// The Raft term in which this node took over.
     term: Term,
     pub(super) created: LogIndex,
     pub(super) table: Mutex<Table>,
-    /// Held while records are handed out: by one task at a time, so that no record has two names.
-    pub(super) turn: tokio::sync::Mutex<Recent>,
+    /// Held during a delivery. Only one task delivers at a time, so that no record has two delivery ids.
+    pub(super) delivery_lock: tokio::sync::Mutex<BatchCache>,
     pub(super) outbox: Mutex<Outbox>,
     pub(super) history: Mutex<History>,
-    /// The offset after the last one handed out.
-    handed_to: AtomicU64,
-    /// The partition knows that records below it may be handed out.
+    /// The offset after the highest delivered record.
+    delivered_to: AtomicU64,
+    /// The replicated upper bound of delivered offsets, exclusive.
     reached: AtomicU64,
     /// The highest difference between wall and monotonic time that the table has seen.
     clock_anchor: AtomicI64,
@@ -107,7 +107,7 @@ pub(crate) struct QueuePartition {
 }
 
 impl QueuePartition {
-    /// Takes over what the partition's state says now. The caller has ended whatever served the group before.
+    /// Takes over from the partition's current state. The caller must have ended the group's previous instance.
     pub(super) fn new(
         group: GroupId,
         place: TopicPartition,
@@ -132,10 +132,10 @@ impl QueuePartition {
             term,
             created,
             table: Mutex::new(Table::new(policy, takeover, start)),
-            turn: tokio::sync::Mutex::default(),
+            delivery_lock: tokio::sync::Mutex::default(),
             outbox: Mutex::default(),
             history: Mutex::default(),
-            handed_to: AtomicU64::new(0),
+            delivered_to: AtomicU64::new(0),
             reached: AtomicU64::new(reached.get()),
             clock_anchor: AtomicI64::new(i64::MIN),
             waiters: Waiters::default(),
@@ -147,7 +147,7 @@ impl QueuePartition {
         self.shard.id()
     }
 
-    /// The name of a hand-out, for its worker.
+    /// The id with which a worker settles a delivery.
     pub(super) fn delivery_id(&self, (offset, since): (Offset, LogIndex)) -> DeliveryId {
         let group = DeliveryId::of_group(&self.group);
         DeliveryId { shard: self.id(), group, created: self.created, offset, since }
@@ -161,11 +161,11 @@ impl QueuePartition {
             .with("messaging.flotilla.offset", offset.get())
     }
 
-    /// Whether this node leads the partition as it did when this was made, and the group is still there.
+    /// Whether this node is still the leader in the same term, and the group still exists.
     pub(super) fn is_current(&self) -> bool {
         let leadership = self.shard.leadership();
         let leads = leadership.is_leader && leadership.term == self.term;
-        leads && !self.is_over.load(Ordering::Acquire) && self.look(|_| ()).is_ok()
+        leads && !self.is_over.load(Ordering::Acquire) && self.read_state(|_| ()).is_ok()
     }
 
     /// Whether it is current and the leader is not isolated. An isolated leader keeps its workers' leases, in case the
@@ -174,9 +174,9 @@ impl QueuePartition {
         self.is_current() && !self.shard.watch_leadership().borrow().is_isolated
     }
 
-    /// Waits until no hand-out is under way. From then on this queue hands out nothing and settles nothing.
+    /// Waits for any delivery in progress, then stops all further deliveries and settlements.
     pub(super) async fn end(&self) {
-        let _turn = self.turn.lock().await;
+        let _delivering = self.delivery_lock.lock().await;
         let outbox = self.outbox.lock();
         self.is_over.store(true, Ordering::Release);
         drop(outbox);
@@ -188,7 +188,7 @@ impl QueuePartition {
         self.waiters.ready.send_modify(|number| *number = number.wrapping_add(1));
     }
 
-    /// Wakes all workers: some have lost records, or their stream.
+    /// Wakes all workers, because some have lost a lease or their stream.
     pub(super) fn notify_all(&self) {
         self.waiters.all.send_modify(|number| *number = number.wrapping_add(1));
     }
@@ -198,17 +198,17 @@ impl QueuePartition {
         Version { end, ready: *self.waiters.ready.borrow() }
     }
 
-    /// After a hand-out: if it left nothing, waiting workers need not look until there is more than at `version`.
+    /// Called after a delivery. If no record is left, waiting workers need not wake until the version changes.
     pub(super) fn note_empty(&self, version: Version) {
         if !self.table.lock().may_have_records(version.end) {
             *self.waiters.empty.lock() = Some(version);
         }
     }
 
-    /// A lease begins that may end before the task behind all queues looks at leases again.
+    /// Wakes the maintenance task if a new lease could expire before its next round.
     pub(super) fn wake_for(&self, lease: Duration) {
-        if lease < MEASURE_EVERY {
-            self.env.work.notify_one();
+        if lease < MAINTENANCE_INTERVAL {
+            self.env.maintenance.notify_one();
         }
     }
 
@@ -235,29 +235,30 @@ impl QueuePartition {
         log_time.saturating_sub(now).max(0)
     }
 
-    /// Looks at what is replicated.
-    pub(super) fn look<T>(&self, look: impl FnOnce(&Queue) -> T) -> Result<T, Error> {
+    /// Reads the group's replicated state. Fails if the group has been deleted, even if its name was reused.
+    pub(super) fn read_state<T>(&self, read: impl FnOnce(&Queue) -> T) -> Result<T, Error> {
         let found = read_queue(&self.shard, &self.group, |queue| {
-            (queue.created() == self.created).then(|| look(queue))
+            (queue.created() == self.created).then(|| read(queue))
         });
         found.flatten().ok_or_else(|| Refusal::UnknownGroup(self.group.clone()).into())
     }
 
-    /// The partition knows that records up to this one may be handed out.
+    /// Ensures that the replicated upper bound of delivered offsets covers `last`.
     pub(super) async fn reach(&self, last: Offset) -> Result<(), Error> {
-        self.handed_to.fetch_max(last.get().saturating_add(1), Ordering::AcqRel);
+        self.delivered_to.fetch_max(last.get().saturating_add(1), Ordering::AcqRel);
         if last.get() < self.reached.load(Ordering::Acquire) {
             return Ok(());
         }
-        self.decide(Vec::new()).await.map(|_| ())
+        self.propose(Vec::new()).await.map(|_| ())
     }
 
-    /// Has the partition decide, and brings the leader's memory in line with that. One answer per settlement, in order.
-    /// The partition's order is that of these calls, however long what they return waits to be polled.
-    pub(super) fn decide(&self, settlements: Vec<Settlement>) -> impl Future<Output = Decided> {
+    /// Proposes settlements and applies their results to the table. Returns one result per settlement, in order. The
+    /// log order is the order of the calls, regardless of when the returned futures are polled.
+    pub(super) fn propose(&self, settlements: Vec<Settlement>) -> impl Future<Output = ProposalResult> {
         let last = settlements.iter().map(last_of).max().unwrap_or(0);
-        let handed_to = self.handed_to.load(Ordering::Acquire);
-        let reach = last.max(handed_to.saturating_add(REACH_AHEAD)).max(self.reached.load(Ordering::Acquire));
+        let delivered_to = self.delivered_to.load(Ordering::Acquire);
+        let reach =
+            last.max(delivered_to.saturating_add(REACH_AHEAD)).max(self.reached.load(Ordering::Acquire));
         let command = Command::Settle {
             group: self.group.clone(),
             settlements: settlements.clone(),
@@ -273,7 +274,7 @@ impl QueuePartition {
             match outcome {
                 Outcome::Settled(settled) => {
                     self.reached.fetch_max(reach, Ordering::AcqRel);
-                    self.learn_of(&settlements, &settled);
+                    self.apply_results(&settlements, &settled);
                     Ok(settled)
                 }
                 Outcome::Refused(refusal) => Err(refusal.into()),
@@ -282,7 +283,7 @@ impl QueuePartition {
         }
     }
 
-    fn learn_of(&self, settlements: &[Settlement], settled: &[Result<Settled, Refusal>]) {
+    fn apply_results(&self, settlements: &[Settlement], settled: &[Result<Settled, Refusal>]) {
         if settlements.is_empty() {
             return;
         }
@@ -302,7 +303,7 @@ impl QueuePartition {
                 (Settlement::End { offset, .. }, Ok(Settled::Available(record))) => {
                     table.returned(*offset, &in_cluster_time(record.clone(), ahead), now);
                 }
-                // Not one that was opened again since.
+                // The guard excludes a record that has been reopened since.
                 (
                     Settlement::End { offset, since, .. },
                     Ok(Settled::Done | Settled::Dead) | Err(Refusal::Settled { .. } | Refusal::Dead { .. }),
@@ -314,20 +315,20 @@ impl QueuePartition {
                 {
                     behind.push(*offset);
                 }
-                // It may be open by an earlier try whose outcome did not come in time.
+                // An earlier attempt that timed out may have reopened it.
                 (Settlement::Reopen { offset }, Ok(_) | Err(Refusal::Open { .. })) => {
-                    table.look_again(*offset);
+                    table.rescan(*offset);
                 }
                 _ => {}
             }
         }
         drop(table);
         if settled.contains(&Ok(Settled::Dead)) {
-            self.env.work.notify_one();
+            self.env.maintenance.notify_one();
         }
-        // A decision whose outcome did not come in time.
+        // Catch up with proposals that timed out but were applied.
         for offset in behind {
-            if let Ok(Some(record)) = self.look(|queue| queue.record(offset).cloned()) {
+            if let Ok(Some(record)) = self.read_state(|queue| queue.record(offset).cloned()) {
                 self.table.lock().returned(offset, &in_cluster_time(record, ahead), now);
             }
         }
@@ -336,31 +337,32 @@ impl QueuePartition {
         }
     }
 
-    /// The first open record, if the leader has lost sight of it, because a decision came too late.
+    /// The first unsettled record, if the table lacks it because a proposal was applied after its timeout.
     pub(super) fn missed(&self) -> Option<(Offset, LogIndex)> {
         let table = self.table.lock();
-        let first = self.look(|state| {
+        let first = self.read_state(|state| {
             let record = state.record(state.start()).cloned().unwrap_or_default();
             record.dead.is_none().then_some((state.start(), record.since))
         });
         first.ok().flatten().filter(|(offset, _)| table.misses(*offset))
     }
 
-    /// Goes on with the policy that the partition has now. Workers keep their records.
+    /// Rebuilds the table with the current replicated policy. Workers keep their leases.
     pub(super) async fn adopt(&self) -> Result<(), Error> {
-        let _turn = self.turn.lock().await;
+        let _delivering = self.delivery_lock.lock().await;
         let mut table = self.table.lock();
-        let (policy, start) = self.look(|state| (state.policy().clone(), state.start()))?;
+        let (policy, start) = self.read_state(|state| (state.policy().clone(), state.start()))?;
         *table = table.with_policy(policy, start);
         drop(table);
         self.notify();
         Ok(())
     }
 
-    /// A worker has this record: by its id, as the partition's state confirms, and no other worker has it by now.
+    /// Restores a lease that a worker claims. Returns `false` unless the replicated state confirms the delivery id and
+    /// the record has not been redelivered since.
     pub(super) fn restore(&self, (offset, since): (Offset, LogIndex), lease: Lease) -> Result<bool, Error> {
         let mut table = self.table.lock();
-        let record = self.look(|queue| {
+        let record = self.read_state(|queue| {
             let record = queue.record(offset).cloned().unwrap_or_default();
             let is_held = !queue.is_settled(offset) && record.dead.is_none() && offset < queue.reach();
             (is_held && record.since == since).then_some(record)
@@ -375,12 +377,12 @@ pub(super) fn read_queue<T>(shard: &Shard, group: &GroupId, read: impl FnOnce(&Q
     shard.read(|state| state.partition()?.queues().get(group).map(read))
 }
 
-/// A record whose backoff is counted by the cluster time, when the log time is `ahead` of that.
+/// Converts a record's `ready_at` to cluster time, given that the log time is `ahead` of it.
 pub(super) fn in_cluster_time(record: Record, ahead: i64) -> Record {
     Record { ready_at: record.ready_at.saturating_sub(ahead), ..record }
 }
 
-/// The offset after the last one that a settlement is about.
+/// The upper bound of delivered offsets that a settlement implies.
 fn last_of(settlement: &Settlement) -> u64 {
     match settlement {
         Settlement::End { offset, .. } => offset.get().saturating_add(1),
@@ -403,7 +405,7 @@ pub(super) async fn await_applied(
     }
 }
 
-/// A proposal that was not carried out, or may have been.
+/// Converts the error of a proposal that was rejected or has an unknown outcome.
 pub(super) fn refused(error: ProposeError) -> Error {
     match error {
         ProposeError::NotLeader { .. } => Error::Moved,

@@ -12,7 +12,7 @@ use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, Reason, ShardId, TopicName};
 use serde::{Deserialize, Serialize};
 
-/// A policy between nodes.
+/// The wire format of a policy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct PolicyDto {
     lease_ms: u64,
@@ -72,7 +72,7 @@ declare_request! {
 }
 
 impl QueueManager {
-    /// A group's policy in a partition; `None` if the group is not there.
+    /// Requests a group's policy from a partition's leader. Returns `None` if the partition has no such group.
     pub(super) async fn policy_of(&self, group: &GroupId, shard: ShardId) -> Result<Option<Policy>, Error> {
         match self.call(GetPolicy { group: group.clone(), shard }).await {
             Ok(policy) => Ok(policy.map(Policy::from)),
@@ -86,15 +86,15 @@ impl QueueManager {
         Ok(read_queue(&shard, group, |queue| PolicyDto::from(queue.policy())))
     }
 
-    /// The group's policy in other partitions, for a partition that does not have the group yet; `None` = no partition
-    /// has it. Refuses the name of a consumer group.
+    /// Finds the group's policy in other partitions, for a partition that does not have the group yet. Returns `None`
+    /// if no partition has it. Fails if the name belongs to a consumer group.
     pub(super) async fn policy_elsewhere(&self, group: &GroupId) -> Result<Option<Policy>, Error> {
         if let Some(queue) = self.local.find_any(group) {
-            // Without a leader hint, which would name the leader of another partition than the caller's.
+            // Drop the leader hint: it would refer to a different partition than the caller's.
             let unconfirmed =
                 |error: Error| Error::Unavailable(format!("the group's policy cannot be read: {error}"));
             self.confirm_led(&queue).await.map_err(unconfirmed)?;
-            if let Ok(policy) = queue.look(|state| state.policy().clone()) {
+            if let Ok(policy) = queue.read_state(|state| state.policy().clone()) {
                 return Ok(Some(policy));
             }
         }
@@ -108,7 +108,7 @@ impl QueueManager {
         }
     }
 
-    /// Refuses the name of a consumer group for a new queue group.
+    /// Rejects a new queue group's name if it belongs to a consumer group.
     pub(super) async fn check_name(&self, group: &GroupId) -> Result<(), Error> {
         let get = self.groups.call(GetGroup { group: group.clone() });
         match tokio::time::timeout(NAME_CHECK_MAX, get).await {

@@ -27,14 +27,14 @@ use std::time::Duration;
 
 /// Most records of one answer.
 pub(super) const RECORDS_MAX: usize = 1_000;
-/// Bytes of one answer: gRPC clients take messages of 4 MiB unless they are told otherwise.
-pub(super) const ANSWER_BYTES: usize = 3 << 20;
+/// The size limit of a response. By default, gRPC clients accept messages of up to 4 MiB.
+pub(super) const RESPONSE_BYTES: usize = 3 << 20;
 /// Workers that may wait on a node at once.
 const WAITING_MAX: i64 = 16_384;
 /// Most settlements of one call.
 const SETTLEMENTS_MAX: usize = 10_000;
-/// A pause between tries, while no leader answers.
-const PAUSE: Duration = Duration::from_millis(50);
+/// The backoff between attempts while no leader responds.
+const BACKOFF: Duration = Duration::from_millis(50);
 /// Leaders are asked again this often: a partition may have moved.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -87,7 +87,7 @@ impl QueueManager {
                 }
                 Err(error) if left.is_zero() || !error.is_redirect() => return Err(error),
                 Ok(_) => self.wait_for_any(leaders, &pull.group, left.min(WAIT_MAX)).await,
-                Err(_) => tokio::time::sleep(PAUSE.min(left)).await,
+                Err(_) => tokio::time::sleep(BACKOFF.min(left)).await,
             }
         }
     }
@@ -125,7 +125,7 @@ impl QueueManager {
                 group: pull.group.clone(),
                 shards,
                 records: records as u32,
-                bytes: ANSWER_BYTES,
+                bytes: RESPONSE_BYTES,
                 lease: pull.lease,
             };
             match self.send(*node, take).await {
@@ -146,13 +146,13 @@ impl QueueManager {
                 let limit = most + self.config.forward_timeout;
                 if let Err(error) = self.send_within(node, wait, limit).await {
                     tracing::debug!(%node, %error, "cannot wait for records at a partition leader");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(BACKOFF).await;
                 }
             })
         });
         let asked: Vec<_> = asked.collect();
         if asked.is_empty() {
-            return tokio::time::sleep(PAUSE).await;
+            return tokio::time::sleep(BACKOFF).await;
         }
         select_all(asked).await;
     }
@@ -184,7 +184,7 @@ impl QueueManager {
             let (records, bytes, is_idle) = (records - taken.len(), bytes - size, taken.is_empty());
             let options = StreamOptions::default();
             let request = AcquireRequest { holder, records, bytes, is_idle, stream: None, lease, options };
-            match self.hand_out(&queue, &request).await {
+            match self.deliver(&queue, &request).await {
                 Ok(deliveries) => {
                     served.push(Arc::clone(&queue));
                     taken.extend(deliveries);

@@ -6,7 +6,7 @@ use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::names::check_group;
 use super::partition::QueuePartition;
-use super::pull::{ANSWER_BYTES, RECORDS_MAX};
+use super::pull::{RECORDS_MAX, RESPONSE_BYTES};
 use super::request::{Delivery, Open, StreamOptions};
 use super::table::{Holder, Lease};
 use super::watch::Watch;
@@ -122,7 +122,7 @@ impl Receiver {
     /// that it was given never reached it, and are free. Answers the delivery ids of those that it keeps.
     async fn join(&self, queue: &Arc<QueuePartition>, held: &[Bytes]) -> Result<Vec<Bytes>, Error> {
         // From here on nothing is handed out to the stream before.
-        let _turn = queue.turn.lock().await;
+        let _delivering = queue.delivery_lock.lock().await;
         queue.table.lock().join(self.holder, self.number);
         queue.notify_all();
         let claimed = held.iter().filter_map(|id| Some((self.claim(queue, id)?, id.clone())));
@@ -163,7 +163,7 @@ impl Receiver {
             let read = std::iter::once(Resource::group(self.group.as_str())).chain(topics);
             self.manager.permit(&self.context, read.map(|resource| (Operation::Read, resource)))?;
             if let Some(moved) = self.queues.iter().find(|queue| !queue.can_serve()) {
-                return Err(self.manager.why_moved(moved).await);
+                return Err(self.manager.redirect_error(moved).await);
             }
             let is_latest =
                 |queue: &Arc<QueuePartition>| queue.table.lock().is_latest(self.holder, self.number);
@@ -209,7 +209,7 @@ impl Receiver {
         let request = AcquireRequest {
             holder: self.holder,
             records: room.records.min(RECORDS_MAX),
-            bytes: room.bytes.min(ANSWER_BYTES),
+            bytes: room.bytes.min(RESPONSE_BYTES),
             is_idle: held == 0,
             stream: Some(self.number),
             lease: None,
@@ -235,13 +235,13 @@ impl Receiver {
     ) -> Result<Vec<Delivery>, Error> {
         let (manager, queue) = (Arc::clone(&self.manager), Arc::clone(queue));
         let mut task = JoinSet::new();
-        let hand_out = async move {
-            let deliveries = manager.hand_out(&queue, &request).await?;
+        let deliver = async move {
+            let deliveries = manager.deliver(&queue, &request).await?;
             Ok::<_, Error>(Awaited { queue, deliveries })
         };
-        task.spawn_on(hand_out, &self.manager.runtime);
+        task.spawn_on(deliver, &self.manager.runtime);
         match task.join_next().await {
-            Some(Ok(handed_out)) => handed_out.map(Awaited::arrive),
+            Some(Ok(delivered)) => delivered.map(Awaited::arrive),
             _ => Err(Error::Unavailable("the node is stopping".to_owned())),
         }
     }

@@ -1,7 +1,7 @@
 //! Scans the log ahead of delivery and adds the unsettled records to the lease table.
 
 use super::QueueManager;
-use super::batch::{Recent, Records};
+use super::batch::{BatchCache, DecodedBatch};
 use super::error::Error;
 use super::partition::{QueuePartition, in_cluster_time};
 use super::table::RecordFields;
@@ -12,59 +12,59 @@ use flotilla_types::{LogIndex, Offset, record};
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Bytes of the log that are looked at in one go.
-const LOOK_BYTES: usize = 256 << 10;
-/// Rounds of looking for one answer: a long way of settled or delayed records is not gone at once.
+/// The size of one read from the log.
+const SCAN_BYTES: usize = 256 << 10;
+/// The maximum number of reads per request, so that a long run of settled or delayed records is scanned in steps.
 const ROUNDS_MAX: usize = 16;
 
-/// A record, what it says of itself (`None` = it cannot be read), and what the partition knows of it.
+/// A record's offset, the fields read from it, and its replicated state.
 type Found = (Offset, RecordFields, Record);
 
 impl QueueManager {
-    /// Looks at records until enough of them are ready, or none is left.
-    pub(super) async fn look_ahead(
+    /// Scans until `wanted` records are ready or none are left.
+    pub(super) async fn scan_ahead(
         &self,
         queue: &Arc<QueuePartition>,
-        recent: &mut Recent,
+        cache: &mut BatchCache,
         wanted: usize,
     ) -> Result<(), Error> {
         for _ in 0..ROUNDS_MAX {
-            let cursor = queue.table.lock().look_from(wanted);
+            let cursor = queue.table.lock().scan_from(wanted);
             let Some(cursor) = cursor else { return Ok(()) };
             let progress = queue.shard.progress();
             let bound = Isolation::ReadCommitted.bound(&progress);
-            let (from, pieces) = queue.look(|state| (state.next_open(cursor), state.pieces()))?;
+            let (from, pieces) = queue.read_state(|state| (state.next_open(cursor), state.pieces()))?;
             let from = from.max(progress.log_start);
             if from >= bound {
-                queue.table.lock().looked_to(bound);
+                queue.table.lock().scanned_to(bound);
                 return Ok(());
             }
-            if !queue.table.lock().may_look_at(from, pieces) {
+            if !queue.table.lock().may_scan(from, pieces) {
                 return Ok(());
             }
-            let (batches, end) = self.read_records(&queue.shard, from, LOOK_BYTES).await?;
+            let (batches, end) = self.read_records(&queue.shard, from, SCAN_BYTES).await?;
             if end <= from {
                 return Ok(());
             }
-            // What no worker will get is settled first: once the leader has passed it by, it is not looked at again.
+            // Settle undeliverable records first: once the cursor has passed them, they are not scanned again.
             let (records, left_over) = queue.read_fields((from, end), &batches)?;
             queue.settle_all(left_over).await?;
             queue.learn(records, end)?;
-            batches.into_iter().for_each(|batch| recent.keep(batch));
+            batches.into_iter().for_each(|batch| cache.insert(batch));
         }
-        // There is more to look at: the worker asks again at once.
+        // The scan is incomplete, so make the worker retry immediately.
         queue.notify();
         Ok(())
     }
 }
 
 impl QueuePartition {
-    /// Reads what records say of themselves. Besides, what is left to settle of what lies between `from` and `end`:
-    /// records of aborted transactions, and those that cannot be read.
+    /// Reads the fields of the unsettled records. Also returns settlements for the undeliverable offsets between `from`
+    /// and `end`: gaps, such as records of aborted transactions, and unreadable records.
     fn read_fields(
         &self,
         (from, end): (Offset, Offset),
-        batches: &[Arc<Records>],
+        batches: &[Arc<DecodedBatch>],
     ) -> Result<(Vec<Found>, Vec<Settlement>), Error> {
         let by_key = self.table.lock().policy().order_by_key;
         let mut left_over = Vec::new();
@@ -82,7 +82,7 @@ impl QueuePartition {
         if next < end {
             left_over.push(Settlement::Finish { from: next, to: end });
         }
-        let open = self.look(|state| {
+        let open = self.read_state(|state| {
             let with_state = |(offset, fields)| Some((offset, fields, open_record(state, offset)?));
             read.into_iter().filter_map(with_state).collect::<Vec<_>>()
         })?;
@@ -99,8 +99,8 @@ impl QueuePartition {
     pub(super) fn learn(&self, records: Vec<Found>, end: Offset) -> Result<(), Error> {
         let now = self.now();
         let mut table = self.table.lock();
-        // Workers may have settled some meanwhile. What is decided from here on, the table hears of.
-        let records = self.look(|state| {
+        // Workers may have settled some records since they were read. Later settlements will find them in the table.
+        let records = self.read_state(|state| {
             let as_now = |(offset, fields, _)| Some((offset, fields, open_record(state, offset)?));
             records.into_iter().filter_map(as_now).collect::<Vec<Found>>()
         })?;
@@ -111,12 +111,12 @@ impl QueuePartition {
             }
             table.learn(offset, fields, &in_cluster_time(record, ahead), now);
         }
-        table.looked_to(end);
+        table.scanned_to(end);
         Ok(())
     }
 }
 
-/// What the partition knows of a record; `None` if no worker is to get it.
+/// The replicated state of a record, or `None` if it must not be delivered.
 fn open_record(state: &Queue, offset: Offset) -> Option<Record> {
     let record = state.record(offset).cloned().unwrap_or_default();
     (!state.is_settled(offset) && record.dead.is_none()).then_some(record)
@@ -127,7 +127,7 @@ pub(super) fn dead((offset, since): (Offset, LogIndex), cause: Cause) -> Settlem
     Settlement::End { offset, since, how }
 }
 
-/// What a record says of itself; `None` if it cannot be read.
+/// The fields that affect a record's delivery, or `None` if the record is unreadable.
 fn fields(record: &[u8], by_key: bool) -> Option<RecordFields> {
     let parts = record::Parts::read(record).ok()?;
     let trace = parts.traceparent.and_then(|header| Carried::read(header).context());

@@ -160,7 +160,7 @@ impl QueuePartition {
 
     /// The pause after one more failure of a record.
     fn backoff_ms(&self, id: &DeliveryId) -> u64 {
-        let failures = self.look(|queue| queue.record(id.offset).map_or(0, |record| record.failures));
+        let failures = self.read_state(|queue| queue.record(id.offset).map_or(0, |record| record.failures));
         let backoff = self.table.lock().policy().backoff;
         backoff.delay_ms(failures.unwrap_or(0).saturating_add(1), self.env.random.bits())
     }
@@ -190,7 +190,7 @@ impl QueuePartition {
         if self.restore((offset, since), claimed)? {
             return Ok(());
         }
-        let is_settled = self.look(|queue| queue.is_settled(offset))?;
+        let is_settled = self.read_state(|queue| queue.is_settled(offset))?;
         let refusal = if is_settled { Refusal::Settled { offset } } else { Refusal::Stale { offset } };
         Err(refusal.into())
     }

@@ -1,52 +1,52 @@
-//! What the leader remembers of one group's records in one partition: which ones it has looked at, and which worker has
-//! which. Neither clock nor log, so that its rules are tested without them.
+//! The lease table: the leader's in-memory view of one group's records in one partition, with the scan position and the
+//! holder of each lease. It uses neither a clock nor the log, so its rules are tested without them.
 //!
-//! 1. The leader looks at records in the order of the log ([`Table::learn`]). Each one is ready, or waits: for the end of
-//!    a delay, for an earlier record of its key, or because an earlier leader may have handed it out.
-//! 2. Ready records are handed out ([`Table::pick`]), each with a lease.
-//! 3. What the partition decides about a record comes back as [`Table::settled`] or [`Table::returned`].
+//! 1. The leader scans records in log order ([`Table::learn`]). Each one is ready, delayed, blocked by an earlier
+//!    record of its key, or doubtful because an earlier leader may have delivered it.
+//! 2. Ready records are leased to workers ([`Table::pick`]).
+//! 3. The replicated outcome of a delivery is applied with [`Table::settled`] or [`Table::returned`].
 
 mod leases;
 mod pick;
 
-pub(super) use pick::{Acquire, HandOut, PROBE_WINDOW};
+pub(super) use pick::{Acquire, Assignment, PROBE_WINDOW};
 
 use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A worker that has streams, by a hash of its member id, or one call for records.
+/// Identifies a lease holder: the hash of a worker's member id, or the number of a stream or pull request.
 pub(super) type Holder = u64;
 
-/// Records that are known and not settled. Where there are more, the leader lets go of those that are delayed longest,
-/// and looks at them again in time; where it cannot, it looks at no further ones.
+/// The maximum number of unsettled records in the table. At the limit, the records with the longest delays are evicted
+/// and rescanned when they are due. If none can be evicted, the scan stops.
 const KNOWN_MAX: usize = 100_000;
-/// Where settled records lie in so many pieces, the leader looks at no new ones. What is in work or ready by then can
-/// still be settled.
+/// The scan stops before new records once the settled offsets form this many ranges. The remaining ranges suffice to
+/// settle the records that are in flight or ready by then.
 const PIECES_MAX: usize = RANGES_MAX - 3 * IN_FLIGHT_MAX as usize;
-/// From so many failures on, a record is handed out alone: what it does to its worker hurts no other record.
+/// After this many failures, a record is delivered alone, so that it cannot fail other records by crashing its worker.
 const ALONE_FROM: u32 = 3;
 
-/// What the record itself says.
+/// The fields of a record that affect its delivery.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct RecordFields {
-    /// Hash of its key, where the group wants order by key.
+    /// The hash of its key, if the group orders by key.
     pub key: Option<u64>,
-    /// Not handed out before.
+    /// The earliest delivery time.
     pub deliver_at: Option<TimestampMs>,
-    /// Not handed out afterwards.
+    /// The time at which it expires.
     pub expire_at: Option<TimestampMs>,
-    /// The span that it was created in, if that is sampled.
+    /// The span in which it was produced, if that is sampled.
     pub trace: Option<TraceContext>,
 }
 
-/// A worker has the record.
+/// A worker's exclusive, time-limited hold on a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lease {
     pub holder: Holder,
     pub until: Monotonic,
-    /// When it was handed out, by the leader's clock.
+    /// When the record was delivered, by the leader's clock.
     pub delivered_at: TimestampMs,
     /// The worker has yet to confirm, with an extension, that it starts processing the record.
     pub is_unconfirmed: bool,
@@ -57,7 +57,7 @@ enum State {
     Ready,
     Leased(Lease),
     Delayed(TimestampMs),
-    /// An earlier leader may have handed it out.
+    /// An earlier leader may have delivered it.
     Doubtful,
     /// An earlier record of its key is not settled.
     Blocked,
@@ -65,25 +65,25 @@ enum State {
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    /// As in the partition's state.
+    /// A copy of the replicated state, like the next three fields.
     since: LogIndex,
     failures: u32,
     returns: u32,
     ready_at: TimestampMs,
     fields: RecordFields,
-    /// The leader has looked at the record itself.
+    /// Whether the record has been scanned. If not, `fields` is empty.
     is_seen: bool,
     state: State,
 }
 
-/// Where an earlier leader left off.
+/// The state that an earlier leader left behind.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Takeover {
     /// The last entry that was applied when this leader took over.
     pub at: LogIndex,
-    /// Records at or above this offset were never handed out before.
+    /// Records at or above this offset have never been delivered.
     pub reach: Offset,
-    /// Until then, workers may say which records they have.
+    /// The end of the grace period, in which workers can claim the records that they hold.
     pub grace_until: Monotonic,
 }
 
@@ -91,11 +91,11 @@ pub(super) struct Takeover {
 #[derive(Debug)]
 struct Stream {
     number: u64,
-    /// Leases that ended, until the worker is told.
+    /// Expired leases that have not been reported to the worker yet.
     lost: Vec<(Offset, LogIndex)>,
 }
 
-/// How many records are in which state.
+/// The number of records in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub acquired: usize,
@@ -103,11 +103,11 @@ pub(super) struct Counts {
     pub blocked: usize,
 }
 
-/// Delayed records that there was no room for.
+/// A summary of the delayed records that were evicted from the table.
 #[derive(Clone, Copy, Debug)]
 struct Evicted {
     count: usize,
-    /// The first one of the log.
+    /// The lowest offset.
     from: Offset,
     /// When the first delay ends.
     until: TimestampMs,
@@ -117,19 +117,19 @@ struct Evicted {
 pub(super) struct Table {
     policy: Policy,
     takeover: Takeover,
-    /// Everything below has been looked at.
+    /// All records below this offset have been scanned.
     cursor: Offset,
-    /// The first record that was opened again since the leader began to look.
+    /// The lowest offset that was reopened since the current scan started.
     reopened: Option<Offset>,
-    /// No leader has looked at records from here on.
+    /// No leader has scanned this offset or any later one.
     furthest: Offset,
-    /// Retention had removed the records below when the leader looked last.
+    /// The log start offset at the last call of `trim`.
     trimmed: Offset,
     entries: BTreeMap<Offset, Entry>,
     ready: BTreeSet<Offset>,
-    /// Ready ones that are handed out alone.
+    /// Ready records that must be delivered alone.
     alone: BTreeSet<Offset>,
-    /// The worker that gets the next of these, once it has settled what it has.
+    /// The worker that receives the next record of `alone`, once it has settled its current records.
     reserved: Option<Holder>,
     delayed: BTreeSet<(TimestampMs, Offset)>,
     evicted: Option<Evicted>,
@@ -139,7 +139,7 @@ pub(super) struct Table {
     held: BTreeMap<Holder, BTreeSet<Offset>>,
     /// Records that are not settled, by key.
     keys: BTreeMap<u64, BTreeSet<Offset>>,
-    /// The record of a key that a worker has.
+    /// The leased record of each key.
     out: BTreeMap<u64, Offset>,
     streams: BTreeMap<Holder, Stream>,
     /// Fresh records that were delivered as probes.
@@ -179,7 +179,7 @@ impl Table {
         &self.policy
     }
 
-    /// The same with another policy: workers keep their records, and all others are looked at anew.
+    /// A new table with another policy. Workers keep their leases, and all other records are rescanned.
     pub fn with_policy(&mut self, policy: Policy, start: Offset) -> Self {
         let mut table = Self::new(policy, self.takeover, start);
         table.furthest = self.furthest;
@@ -203,45 +203,45 @@ impl Table {
         table
     }
 
-    /// Where to look for more records; `None` while there are enough.
-    pub fn look_from(&mut self, wanted: usize) -> Option<Offset> {
+    /// The offset at which to continue the scan, or `None` if enough records are ready or a limit is reached.
+    pub fn scan_from(&mut self, wanted: usize) -> Option<Offset> {
         self.reopened = None;
         let has_room = self.entries.len() < KNOWN_MAX && self.has_room();
         (self.ready.len() < wanted && has_room).then_some(self.cursor)
     }
 
-    /// Whether the leader may look at records from here on, where settled ones lie in so many pieces. They are many
-    /// where delayed ones lie in between, and each new one that is settled could make one more.
-    pub fn may_look_at(&self, from: Offset, pieces: usize) -> bool {
+    /// Whether the scan may continue at `from`, given that the settled offsets form `pieces` ranges. Delayed records
+    /// split the ranges, and settling each newly scanned record could add one more.
+    pub fn may_scan(&self, from: Offset, pieces: usize) -> bool {
         pieces < PIECES_MAX || from < self.furthest
     }
 
-    /// Everything below has been looked at, but for what was opened meanwhile.
-    pub fn looked_to(&mut self, offset: Offset) {
+    /// Advances the cursor to `offset`, but not past a record that was reopened during the scan.
+    pub fn scanned_to(&mut self, offset: Offset) {
         self.furthest = self.furthest.max(offset);
         let cursor = self.cursor.max(offset);
         self.cursor = self.reopened.map_or(cursor, |reopened| cursor.min(reopened));
     }
 
-    /// A record that was settled is open again.
-    pub fn look_again(&mut self, offset: Offset) {
+    /// Moves the cursor back to a record that has been reopened.
+    pub fn rescan(&mut self, offset: Offset) {
         self.cursor = self.cursor.min(offset);
         self.reopened = Some(self.reopened.map_or(offset, |reopened| reopened.min(offset)));
     }
 
-    /// Whether a record was passed by that is open. Then a decision about it was never heard of.
+    /// Whether the scan has passed an unsettled record that is not in the table, which means that a result was missed.
     pub fn misses(&self, open: Offset) -> bool {
         let is_evicted = self.evicted.is_some_and(|all| all.from <= open);
         open < self.cursor && !is_evicted && !self.entries.contains_key(&open)
     }
 
-    /// Takes in a record that is not settled, with what the partition knows of it.
+    /// Adds an unsettled record, with its replicated state.
     pub fn learn(&mut self, offset: Offset, fields: RecordFields, record: &Record, now: TimestampMs) {
         if let Some(key) = fields.key {
             self.keys.entry(key).or_default().insert(offset);
         }
         if let Some(entry) = self.entries.get_mut(&offset) {
-            // A worker said that it has the record before the leader came to look at it.
+            // The entry may stem from a worker's claim that preceded the scan.
             (entry.fields, entry.is_seen) = (fields, true);
             if let (State::Leased(_), Some(key)) = (entry.state, fields.key) {
                 self.out.insert(key, offset);
@@ -250,7 +250,7 @@ impl Table {
         }
         self.enter(offset, Some(fields), record);
         self.place(offset, now);
-        // Where the record is one that was settled before, the next one of its key has to wait again.
+        // If this record was reopened, it blocks the next record of its key again.
         let of_key = fields.key.and_then(|key| self.keys.get(&key));
         if let Some(next) = of_key.and_then(|of_key| of_key.range(offset.next()..).next().copied()) {
             self.place_unless_out(next, now);
@@ -260,7 +260,7 @@ impl Table {
         }
     }
 
-    /// Forgets the record that is delayed longest, until it is due.
+    /// Evicts the record with the longest delay until it is due.
     fn evict(&mut self) {
         let Some((until, offset)) = self.delayed.last().copied() else { return };
         self.set(offset, State::Blocked);
@@ -279,11 +279,11 @@ impl Table {
         self.entries.insert(offset, entry);
     }
 
-    /// Gives a record that no worker has the state that follows from the rest.
+    /// Recomputes the state of a record that is not leased.
     fn place(&mut self, offset: Offset, now: TimestampMs) {
         let Some(entry) = self.entries.get(&offset) else { return };
         let until = entry.ready_at.max(entry.fields.deliver_at.unwrap_or(entry.ready_at));
-        // It becomes a dead letter when its time is over, not when its delay is.
+        // A record is dead-lettered when it expires, even if its delay lasts longer.
         let until = until.min(entry.fields.expire_at.unwrap_or(until));
         let state = if self.is_blocked(offset, entry) {
             State::Blocked
@@ -297,7 +297,7 @@ impl Table {
         self.set(offset, state);
     }
 
-    /// Whether another record of its key comes first, or is with a worker.
+    /// Whether another record with the same key precedes it or is leased.
     fn is_blocked(&self, offset: Offset, entry: &Entry) -> bool {
         let Some(key) = entry.fields.key else { return false };
         let first = self.keys.get(&key).and_then(|of_key| of_key.first());
@@ -343,22 +343,22 @@ impl Table {
         }
     }
 
-    /// Records whose delay is over become ready. Says whether there were some.
-    pub fn pass_time(&mut self, now: TimestampMs) -> bool {
+    /// Marks records whose delay has ended as ready. Returns whether there were any.
+    pub fn advance_time(&mut self, now: TimestampMs) -> bool {
         let mut is_over = false;
         while let Some((_, offset)) = self.delayed.first().copied().filter(|(until, _)| *until <= now) {
             self.place(offset, now);
             is_over = true;
         }
         if let Some(due) = self.evicted.take_if(|all| all.until <= now) {
-            self.look_again(due.from);
+            self.rescan(due.from);
             is_over = true;
         }
         is_over
     }
 
-    /// Forgets the records below `log_start`, which retention has removed, but for those that workers have. Says whether
-    /// there were some.
+    /// Removes the records below `log_start`, which retention has deleted, except for leased ones. Returns whether
+    /// there were any.
     pub fn trim(&mut self, log_start: Offset, now: TimestampMs) -> bool {
         if log_start <= self.trimmed {
             return false;
@@ -372,12 +372,12 @@ impl Table {
         !gone.is_empty()
     }
 
-    /// Whether there is a record that may go out.
+    /// Whether a record can be delivered now.
     pub fn has_ready(&self) -> bool {
         self.has_room() && !(self.ready.is_empty() && self.alone.is_empty())
     }
 
-    /// The same, or the leader has not looked at all records below `end`.
+    /// Whether a record can be delivered now, or might be after scanning up to `end`.
     pub fn may_have_records(&self, end: Offset) -> bool {
         self.has_ready() || (self.has_room() && self.cursor < end)
     }
@@ -386,7 +386,7 @@ impl Table {
         self.leases.len() < self.policy.max_in_flight as usize
     }
 
-    /// The worker that has a record, and as of which entry.
+    /// A record's lease and the log index in its delivery id.
     pub fn lease(&self, offset: Offset) -> Option<(Lease, LogIndex)> {
         match self.entries.get(&offset) {
             Some(Entry { state: State::Leased(lease), since, .. }) => Some((*lease, *since)),
@@ -394,31 +394,31 @@ impl Table {
         }
     }
 
-    /// What is known of a record: as of which entry, its failures, its trace.
+    /// The log index in a record's delivery id, its number of failures, and its trace.
     pub fn known(&self, offset: Offset) -> Option<(LogIndex, u32, Option<TraceContext>)> {
         self.entries.get(&offset).map(|entry| (entry.since, entry.failures, entry.fields.trace))
     }
 
-    /// The partition has made a record available again.
+    /// Applies a replicated settlement that made a record available again.
     pub fn returned(&mut self, offset: Offset, record: &Record, now: TimestampMs) {
         let Some(entry) = self.entries.get_mut(&offset) else { return };
-        // Looked at since it came back, it may be with its next worker already.
+        // The record was rescanned after it returned, and may already be leased to the next worker.
         if record.since <= entry.since {
             return;
         }
         if !entry.is_seen {
-            // It comes back when the leader looks at it: its key may hold it back.
+            // Leave it to the scan, because its key may block it.
             return self.settled(offset, now);
         }
         let Record { since, failures, returns, ready_at, .. } = *record;
         (entry.since, entry.failures, entry.returns, entry.ready_at) = (since, failures, returns, ready_at);
-        // Out of its worker's hands, so that it does not count as one of its key that is out.
+        // End the lease first, so that the record no longer counts as the leased one of its key.
         self.set(offset, State::Blocked);
         self.place(offset, now);
         self.unblock(offset, now);
     }
 
-    /// Nothing is left to do with a record, or it becomes a dead letter.
+    /// Removes a record that is settled or is about to be dead-lettered.
     pub fn settled(&mut self, offset: Offset, now: TimestampMs) {
         self.releases.remove(&offset);
         self.set(offset, State::Blocked);
@@ -438,7 +438,7 @@ impl Table {
         }
     }
 
-    /// The first record of this one's key may go now.
+    /// Recomputes the state of the first record with the same key, which may no longer be blocked.
     fn unblock(&mut self, offset: Offset, now: TimestampMs) {
         let key = self.entries.get(&offset).and_then(|entry| entry.fields.key);
         let first = key.and_then(|key| self.keys.get(&key)?.first().copied());
@@ -458,14 +458,14 @@ impl Table {
         Counts { acquired: self.leases.len(), delayed, blocked: self.blocked }
     }
 
-    /// When the first lease ends, or the first doubt.
+    /// When the first lease expires or, if there are doubtful records, the grace period ends.
     pub fn next_due(&self) -> Option<Monotonic> {
         let grace = (!self.doubtful.is_empty()).then_some(self.takeover.grace_until);
-        self.next_end().into_iter().chain(grace).min()
+        self.next_expiry().into_iter().chain(grace).min()
     }
 
-    /// When the first lease ends.
-    pub fn next_end(&self) -> Option<Monotonic> {
+    /// When the first lease expires.
+    pub fn next_expiry(&self) -> Option<Monotonic> {
         self.leases.first().map(|(until, _)| *until)
     }
 
@@ -476,7 +476,7 @@ impl Table {
     }
 }
 
-/// Also a record's last attempt is its own, if others failed.
+/// Whether a record must be delivered alone. This includes the last attempt of a record that has failed before.
 const fn goes_alone(failures: u32, max_deliveries: u32) -> bool {
     failures >= ALONE_FROM || (failures > 0 && failures + 1 >= max_deliveries)
 }

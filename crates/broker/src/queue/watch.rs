@@ -1,7 +1,7 @@
-//! Waiting for something to hand out: new records, records that come back, delays that end, another leader.
+//! Lets a worker wait for new or returned records, the end of a delay, or a leader change.
 //!
-//! One record is for one worker. So the workers that wait for a partition stand in order, and a change wakes the first
-//! one only. The next one is woken when the first has taken what it wants.
+//! A record goes to only one worker, so the workers of a partition wait in a queue and a change wakes only the first.
+//! The next worker is woken once the first has acquired its records.
 
 use super::partition::{QueuePartition, Version};
 use flotilla_raft::Leadership;
@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, watch};
 
-/// Not asked more often than this for something whose time has come.
-const PAUSE_MIN: Duration = Duration::from_millis(1);
+/// The shortest wait for a deadline, even if it has already passed.
+const WAIT_MIN: Duration = Duration::from_millis(1);
 
-/// The worker is the first of a partition's waiters while it holds this.
+/// A worker is at the head of a partition's waiters while it holds this guard.
 pub(super) type First = OwnedMutexGuard<()>;
 
-/// Wakes a waiting worker at the first change since it was made, so it is made before looking at what is there.
+/// Wakes a worker at the first change after its creation. Create it before checking for records.
 pub(super) struct Watch(Vec<Changes>);
 
 struct Changes {
@@ -38,9 +38,9 @@ impl Watch {
         Self(queues.iter().map(changes).collect())
     }
 
-    /// Ends when the worker may get a record, with every change that is not about records, or after `most`. The worker
-    /// keeps what this returns until it has asked for records: then the next one is woken.
-    pub async fn changed(self, most: Duration) -> Option<First> {
+    /// Returns when a record may be available, on any change unrelated to records, or after `timeout`. The worker must
+    /// hold the returned guard until it has requested records. Dropping the guard wakes the next worker.
+    pub async fn changed(self, timeout: Duration) -> Option<First> {
         let any = self.0.into_iter().map(|mut changes| {
             Box::pin(async move {
                 let queue = Arc::clone(&changes.queue);
@@ -50,13 +50,13 @@ impl Watch {
                 }
             })
         });
-        first_of(any, most).await.flatten()
+        first_of(any, timeout).await.flatten()
     }
 
-    /// The same for a worker that takes no records now.
-    pub async fn changed_otherwise(self, most: Duration) {
+    /// Like `changed`, for a worker that cannot accept records now.
+    pub async fn changed_otherwise(self, timeout: Duration) {
         let any = self.0.into_iter().map(|mut changes| Box::pin(async move { changes.other().await }));
-        first_of(any, most).await;
+        first_of(any, timeout).await;
     }
 }
 
@@ -71,17 +71,17 @@ impl Changes {
 
 async fn first_of<F: Future + Unpin>(
     any: impl ExactSizeIterator<Item = F>,
-    most: Duration,
+    timeout: Duration,
 ) -> Option<F::Output> {
     if any.len() == 0 {
-        tokio::time::sleep(most).await;
+        tokio::time::sleep(timeout).await;
         return None;
     }
-    tokio::time::timeout(most, select_all(any)).await.ok().map(|(output, ..)| output)
+    tokio::time::timeout(timeout, select_all(any)).await.ok().map(|(output, ..)| output)
 }
 
 impl QueuePartition {
-    /// Ends when this is the first worker that waits, and there may be a record that was not there at `seen`.
+    /// Returns when this worker is first in line and a record may have become available since `seen`.
     async fn wait_for_records(&self, seen: Version) -> First {
         let first = Arc::clone(&self.waiters.first).lock_owned().await;
         let (mut progress, mut ready) = (self.shard.watch_progress(), self.waiters.ready.subscribe());
@@ -103,15 +103,15 @@ impl QueuePartition {
         }
     }
 
-    /// When time alone brings something: a delay ends, or a lease.
+    /// The next time at which a delay ends or a lease expires.
     fn next_due(&self, now: Monotonic) -> Option<Monotonic> {
         let table = self.table.lock();
         let (due, ready) = (table.next_due(), table.next_ready());
         drop(table);
         let ready = ready.map(|at| {
             let left = at.saturating_sub(self.now()).max(0).unsigned_abs();
-            now.plus(Duration::from_millis(left).max(PAUSE_MIN))
+            now.plus(Duration::from_millis(left).max(WAIT_MIN))
         });
-        due.map(|due| due.max(now.plus(PAUSE_MIN))).into_iter().chain(ready).min()
+        due.map(|due| due.max(now.plus(WAIT_MIN))).into_iter().chain(ready).min()
     }
 }

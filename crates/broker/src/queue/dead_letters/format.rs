@@ -1,4 +1,4 @@
-//! A dead letter: the record that failed, with headers that say what became of it.
+//! The format of a dead letter: the failed record, with headers that describe its origin and its failure.
 
 use crate::queue::batch::LogRecord;
 use crate::queue::request::as_text;
@@ -9,7 +9,7 @@ use flotilla_types::{GroupId, LogIndex, Offset, PartitionId, TimestampMs, TopicI
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
-/// What the headers' names begin with.
+/// The prefix of all dead-letter headers.
 const PREFIX: &str = "dlq.";
 
 /// Names of the headers.
@@ -25,49 +25,49 @@ mod header {
     pub const FIRST_DELIVERY: &str = "dlq.first_delivery_ms";
     pub const AT: &str = "dlq.at_ms";
     pub const TRACE_ID: &str = "dlq.trace_id";
-    /// The record is a copy of the one that failed, not only its place.
+    /// Whether the dead letter contains a copy of the failed record, or only refers to it.
     pub const COPY: &str = "dlq.copy";
 }
 
-/// A record that a group has given up.
+/// A record that a group has dead-lettered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetter {
     /// The record's topic.
     pub topic: TopicName,
-    /// The topic's id: one that was deleted and made again is another.
+    /// The topic's id, which distinguishes it from a recreated topic of the same name.
     pub topic_id: TopicId,
     /// Its partition.
     pub partition: PartitionId,
     /// Its offset.
     pub offset: Offset,
-    /// The group that gave it up.
+    /// The group that dead-lettered it.
     pub group: GroupId,
-    /// Why, as the contract names it: `REJECTED`.
+    /// The cause, as named in the API, such as `REJECTED`.
     pub cause: String,
-    /// The last worker's words.
+    /// The reason that the last worker reported.
     pub reason: String,
-    /// Attempts that failed.
+    /// The number of failed attempts.
     pub attempts: u32,
-    /// When it was handed out for the first of them.
+    /// When the first failed attempt was delivered.
     pub first_delivery: Option<TimestampMs>,
-    /// When it was given up.
+    /// When it was dead-lettered.
     pub at: TimestampMs,
-    /// The trace that it was created in; empty = none.
+    /// The id of the trace in which it was produced, or empty if there is none.
     pub trace_id: String,
-    /// Whether [`DeadLetter::record`] is a copy of the record; else it has headers only.
+    /// Whether [`DeadLetter::record`] is a copy of the record. Otherwise it has only headers.
     pub is_copy: bool,
-    /// A serialised `flotilla.v1.Record`, without the headers that say the rest.
+    /// A serialized `flotilla.v1.Record`, without the dead-letter headers.
     #[serde(with = "as_text")]
     pub record: Bytes,
-    /// The record's time.
+    /// The record's timestamp.
     pub timestamp: TimestampMs,
-    /// Where the dead letter is.
+    /// The topic and partition that store the dead letter.
     pub stored_in: (TopicName, PartitionId),
-    /// Its place there.
+    /// The dead letter's offset in that partition.
     pub stored_offset: Offset,
 }
 
-/// Where a record is from.
+/// The origin of a dead-lettered record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source<'a> {
     pub topic: &'a TopicName,
@@ -78,7 +78,8 @@ pub(super) struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// The same for every try to store this death of this record, which is named by the entry that decided it.
+    /// The deduplication id, which is the same for every attempt to store this dead letter. `death` is the log entry
+    /// that dead-lettered the record, and distinguishes it from a later failure of the same record.
     pub fn id(&self, death: LogIndex) -> u128 {
         let mut hash = Xxh3::new();
         hash.update(self.group.as_str().as_bytes());
@@ -89,19 +90,19 @@ impl Source<'_> {
     }
 }
 
-/// Takes out what was written about an earlier death, and when queues were to hand the record out.
+/// Strips the headers of an earlier dead-lettering, the timestamp delta, and the delivery and expiry times.
 pub(super) fn bare(original: &[u8]) -> Option<Vec<u8>> {
     use record::field::{DELIVER_AT_MS, EXPIRE_AT_MS, HEADER, TIMESTAMP_DELTA};
     let is_dropped = |field, content: &[u8]| match field {
         TIMESTAMP_DELTA | DELIVER_AT_MS | EXPIRE_AT_MS => true,
-        // A header's key comes first, after its field and length.
+        // A header starts with its key, after the key's tag and length.
         HEADER => content.get(2..).is_some_and(|key| key.starts_with(PREFIX.as_bytes())),
         _ => false,
     };
     record::without(original, is_dropped).ok()
 }
 
-/// The record of a dead letter. Without the original, or with `copies` off, it only points to the record.
+/// Encodes a dead letter. If the original is missing or `copies` is false, it only refers to the record.
 pub(super) fn write(
     source: &Source<'_>,
     state: &Record,
@@ -138,14 +139,14 @@ pub(super) fn write(
     letter.into()
 }
 
-/// Reads a dead letter; `None` for a record that is none.
+/// Decodes a dead letter. Returns `None` if the record is not one.
 pub(crate) fn read(
     original: &LogRecord,
     stored_in: (TopicName, PartitionId),
     offset: Offset,
 ) -> Option<DeadLetter> {
     let headers = record::headers(&original.record).ok()?;
-    // Of a record that died twice the last death counts.
+    // If a record was dead-lettered twice, the last headers apply.
     let find = |name: &str| {
         let found = headers.iter().rev().find(|(key, _)| *key == name)?;
         std::str::from_utf8(found.1).ok()
@@ -195,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_letter_tells_all_that_is_known_of_the_record() {
+    fn a_dead_letter_preserves_the_record_and_its_history() {
         let (topic, group) = (TopicName::new("orders").unwrap(), GroupId::new("g").unwrap());
         let (topic_id, partition, offset) = (TopicId(9), PartitionId(2), Offset(41));
         let source = Source { topic: &topic, topic_id, partition, offset, group: &group };

@@ -1,7 +1,7 @@
-//! The dead letters of a group, page by page.
+//! Lists a group's dead letters, with filters and pagination.
 //!
-//! A dead-letter topic is a topic like any other. Which of its letters were replayed or purged is the state of a queue
-//! group of its own there, [`LETTERS_GROUP`], that has no workers: its open records are the letters that there are.
+//! A dead-letter topic is an ordinary topic. An internal queue group on it records which dead letters have been
+//! replayed or purged, so the listing consists of that group's unsettled records.
 
 use super::format::{self, DeadLetter};
 use crate::context::Context;
@@ -19,52 +19,52 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Letters of a page where the request says nothing, and at most.
+/// The default and the maximum number of dead letters per page.
 const PAGE_DEFAULT: usize = 100;
 pub(super) const PAGE_MAX: usize = 1_000;
-/// Bytes of a page.
+/// The size limit of a page.
 const PAGE_BYTES: usize = 2 << 20;
-/// Bytes of the log that are looked at for one page, however few match.
-const LOOK_BYTES: usize = 16 << 20;
-/// Bytes that are looked at in one go.
+/// The maximum number of bytes scanned for one page, however few dead letters match.
+const SCAN_BYTES: usize = 16 << 20;
+/// The size of one read from the log.
 const STEP_BYTES: usize = 1 << 20;
 
-/// Which dead letters are wanted.
+/// A request for a page of dead letters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListLetters {
-    /// Of this group; absent = of any.
+    /// Only those of this group, if set.
     pub group: Option<GroupId>,
-    /// Of this topic; absent = of any.
+    /// Only those of this source topic, if set.
     pub topic: Option<TopicName>,
-    /// `cause=REJECTED reason~timeout age<1h`, with spaces or commas between: all must hold.
+    /// Conditions that must all hold, separated by spaces or commas: `cause=REJECTED reason~timeout age<1h`.
     pub filter: String,
-    /// Only these, by their places in the dead-letter topic; empty = all.
+    /// Only these offsets of the dead-letter topic, unless empty.
     pub offsets: Vec<Offset>,
-    /// At most this many; 0 = 100, never more than 1000.
+    /// The page size. 0 means 100, and the maximum is 1000.
     pub page_size: usize,
-    /// Those from this place on.
+    /// The first offset to consider.
     pub from: Offset,
-    /// Those below this place; absent = all.
+    /// The exclusive upper bound of the offsets, if set.
     pub below: Option<Offset>,
 }
 
-/// Some dead letters.
+/// A page of dead letters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LetterPage {
     /// In the order in which they were stored.
     pub letters: Vec<DeadLetter>,
-    /// Where the next page begins; absent = this was the last.
+    /// The offset at which the next page starts, or `None` on the last page.
     pub next: Option<Offset>,
-    /// All letters of the dead-letter topic, whatever the filter.
+    /// The number of dead letters in the dead-letter topic, regardless of the filter.
     pub total: u64,
-    /// The end of the dead-letter topic.
+    /// The end offset of the dead-letter topic.
     pub end: Offset,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Filter {
     cause: Option<Cause>,
-    /// Part of the reason, in any letter case.
+    /// A substring of the reason, matched case-insensitively.
     reason: Option<String>,
     younger: Option<Duration>,
     older: Option<Duration>,
@@ -75,7 +75,7 @@ impl FromStr for Filter {
 
     fn from_str(text: &str) -> Result<Self, Error> {
         let mut filter = Self::default();
-        // Whether a bound itself belongs to it makes no difference to a time.
+        // For an age, `<=` is equivalent to `<`, and `>=` to `>`.
         let age = |text: &str| flotilla_types::duration::parse(text.strip_prefix('=').unwrap_or(text)).ok();
         for word in text.split([' ', ',']).filter(|word| !word.is_empty()) {
             let is_known = if let Some(name) = word.strip_prefix("cause=") {
@@ -103,12 +103,12 @@ impl FromStr for Filter {
 }
 
 impl Filter {
-    fn passes(&self, letter: &DeadLetter, now: TimestampMs) -> bool {
+    fn matches(&self, letter: &DeadLetter, now: TimestampMs) -> bool {
         let age = Duration::from_millis(now.saturating_sub(letter.at).max(0).unsigned_abs());
         self.cause.is_none_or(|cause| cause.name() == letter.cause)
             && self.reason.as_ref().is_none_or(|part| letter.reason.to_lowercase().contains(part))
-            && self.younger.is_none_or(|most| age < most)
-            && self.older.is_none_or(|least| age > least)
+            && self.younger.is_none_or(|max| age < max)
+            && self.older.is_none_or(|min| age > min)
     }
 }
 
@@ -136,7 +136,7 @@ impl QueueManager {
         self.call(GetLetters { shard, list }).await
     }
 
-    /// The partition that has a group's dead letters of a topic; `None` if there never were any.
+    /// The partition that stores a group's dead letters from a topic, or `None` if there have never been any.
     pub(super) async fn letters_shard(
         &self,
         group: &GroupId,
@@ -146,7 +146,7 @@ impl QueueManager {
         let source = self.routes().topics.get(topic).and_then(|topic| Some(topic.partitions.first()?.shard));
         let policy = match source {
             Some(shard) => self.policy_of(group, shard).await?.unwrap_or_default(),
-            // The topic is gone, and its dead letters may be there.
+            // The topic was deleted, but its dead letters may still exist.
             None => Policy::default(),
         };
         let name = topic_of(&policy, topic, group);
@@ -159,7 +159,7 @@ impl QueueManager {
         }
     }
 
-    /// The dead letters of a partition that this node leads.
+    /// Lists the dead letters in a partition that this node leads.
     pub(crate) async fn letters_here(&self, id: ShardId, list: &ListLetters) -> Result<LetterPage, Error> {
         let filter: Filter = list.filter.parse()?;
         let (place, shard) = self.confirmed_place(id).await?;
@@ -168,7 +168,7 @@ impl QueueManager {
         let end = progress.last_stable.min(progress.high_watermark);
         let below = list.below.unwrap_or(end).min(end);
         let size = if list.page_size == 0 { PAGE_DEFAULT } else { list.page_size.min(PAGE_MAX) };
-        // The first letter that is there, from a place on.
+        // The first offset at or after `from` that has not been replayed or purged.
         let next_open = |from: Offset| {
             read_queue(&shard, &letters_group, |queue| queue.next_open(from))
                 .unwrap_or(from)
@@ -176,7 +176,7 @@ impl QueueManager {
         };
         let chosen: BTreeSet<Offset> = list.offsets.iter().copied().collect();
         let is_chosen = |offset: Offset| chosen.is_empty() || chosen.contains(&offset);
-        // The same without what is not chosen: that need not be read.
+        // Also skips the offsets that were not requested, which need not be read.
         let next_chosen = |from: Offset| {
             let mut next = next_open(from);
             while !is_chosen(next) {
@@ -188,14 +188,14 @@ impl QueueManager {
         let retained = end.get() - progress.log_start.get().min(end.get());
         let total = read_queue(&shard, &letters_group, |queue| queue.open(end)).unwrap_or(retained);
         let mut page = LetterPage { total, end, ..LetterPage::default() };
-        let (mut next, mut looked, mut bytes) = (next_chosen(list.from), 0, 0);
+        let (mut next, mut scanned, mut bytes) = (next_chosen(list.from), 0, 0);
         while next < below {
-            if page.letters.len() >= size || bytes >= PAGE_BYTES || looked >= LOOK_BYTES {
+            if page.letters.len() >= size || bytes >= PAGE_BYTES || scanned >= SCAN_BYTES {
                 page.next = Some(next);
                 break;
             }
             let (batches, read_to) = self.read_records(&shard, next, STEP_BYTES).await?;
-            looked += STEP_BYTES;
+            scanned += STEP_BYTES;
             if read_to <= next {
                 break;
             }
@@ -216,7 +216,7 @@ impl QueueManager {
                     let is_wanted = |letter: &DeadLetter| {
                         list.group.as_ref().is_none_or(|group| *group == letter.group)
                             && list.topic.as_ref().is_none_or(|topic| *topic == letter.topic)
-                            && filter.passes(letter, now)
+                            && filter.matches(letter, now)
                     };
                     if let Some(letter) = letter.filter(is_wanted) {
                         bytes += letter.record.len();

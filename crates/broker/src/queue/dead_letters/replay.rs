@@ -1,7 +1,8 @@
-//! Dead letters are sent again, or purged: page by page, for as long as the caller listens.
+//! Replays or purges dead letters, one page at a time, for as long as the caller polls.
 //!
-//! A letter is handled first and noted as handled afterwards. A run that ends in between handles it again when it is
-//! repeated: records that are appended to their topic are known there by then, those that a group gets again are not.
+//! A dead letter is replayed first and marked as handled afterwards. If a run stops in between, the next run replays it
+//! again. A record that is republished to its topic is then deduplicated, but one that is redelivered to its group is
+//! not.
 
 use super::format::{DeadLetter, bare};
 use super::list::{GetLetters, ListLetters, PAGE_MAX};
@@ -21,75 +22,75 @@ use std::sync::Arc;
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
-/// Letters that are sent again in one go.
-const TOGETHER_MAX: usize = 100;
-/// A pause between two tries to give a group more records than it has room for.
-const ROOM_PAUSE: Duration = Duration::from_secs(1);
-/// Letters that can be chosen one by one.
+/// The maximum number of dead letters that one step replays.
+const BATCH_MAX: usize = 100;
+/// The backoff when a group has no capacity for more replayed records.
+const FULL_BACKOFF: Duration = Duration::from_secs(1);
+/// The maximum number of offsets in a selection.
 const SELECTED_MAX: usize = 10_000;
 /// Distinct causes of failure that a run reports.
 const CAUSES_MAX: usize = 20;
 const NO_COPY: &str = "the record is no longer in the topic, and its dead letter has no copy";
 
-/// Which dead letters are meant.
+/// The dead letters to replay or purge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LetterSelection {
-    /// Of this group.
+    /// The group that dead-lettered them.
     pub group: GroupId,
-    /// Of this topic.
+    /// Their source topic.
     pub topic: TopicName,
     /// As in [`ListLetters::filter`].
     pub filter: String,
-    /// Only these, by their places in the dead-letter topic; empty = all.
+    /// Only these offsets of the dead-letter topic, unless empty.
     pub offsets: Vec<Offset>,
 }
 
-/// Where a dead letter goes.
+/// The destination of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplayTo {
-    /// To the group that gave it up, and to no other.
+    /// Redelivers the record only to the group that dead-lettered it.
     Group,
-    /// To the end of its topic: every group gets it.
+    /// Appends the record to its source topic, so that every group receives it.
     Topic,
 }
 
-/// How far a run is.
+/// The progress of a replay or purge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
-    /// Letters that are meant.
+    /// The number of dead letters that have matched the selection.
     pub matched: u64,
-    /// Sent again, or purged.
+    /// The number that were replayed or purged.
     pub done: u64,
-    /// Left as they were.
+    /// The number that failed and remain dead letters.
     pub failed: u64,
-    /// Nothing is left.
+    /// Whether the run is complete.
     pub is_finished: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Act {
+enum Action {
     Count,
-    /// With so many records a second; 0 = as fast as it goes.
+    /// The rate limit is in records per second, and 0 means unlimited.
     Replay(ReplayTo, u32),
     Purge,
 }
 
-/// A replay or a purge. It goes on with [`LetterRun::next`], and ends when it is dropped.
+/// A replay or purge in progress. [`LetterRun::next`] advances it, and dropping it cancels it.
 #[derive(Debug)]
 pub struct LetterRun {
     manager: Arc<QueueManager>,
-    act: Act,
+    action: Action,
     list: ListLetters,
-    /// Absent = there never was a dead letter.
+    /// `None` if there have never been any dead letters.
     shard: Option<ShardId>,
-    /// Their group has no room for them yet.
+    /// Dead letters whose group has no capacity for them yet.
     waiting: Vec<DeadLetter>,
-    /// No page is left.
+    /// Whether the last page has been read.
     is_listed: bool,
     progress: Progress,
     /// The number of failed letters by cause.
     failures: BTreeMap<String, u64>,
-    begun: Monotonic,
+    started: Monotonic,
 }
 
 impl QueueManager {
@@ -101,8 +102,8 @@ impl QueueManager {
         per_second: u32,
         validate_only: bool,
     ) -> Result<LetterRun, Error> {
-        let act = if validate_only { Act::Count } else { Act::Replay(to, per_second) };
-        self.begin_letter_run(selection, act).await
+        let action = if validate_only { Action::Count } else { Action::Replay(to, per_second) };
+        self.start_letter_run(selection, action).await
     }
 
     pub async fn purge_dead_letters(
@@ -111,24 +112,24 @@ impl QueueManager {
         selection: LetterSelection,
         validate_only: bool,
     ) -> Result<LetterRun, Error> {
-        self.begin_letter_run(selection, if validate_only { Act::Count } else { Act::Purge }).await
+        self.start_letter_run(selection, if validate_only { Action::Count } else { Action::Purge }).await
     }
 
-    async fn begin_letter_run(
+    async fn start_letter_run(
         self: &Arc<Self>,
         selection: LetterSelection,
-        act: Act,
+        action: Action,
     ) -> Result<LetterRun, Error> {
         let LetterSelection { group, topic, filter, offsets } = selection;
         if offsets.len() > SELECTED_MAX {
             return Err(Error::invalid("stored_offsets", offsets.len(), "at most 10000"));
         }
         let shard = self.letters_shard(&group, &topic).await?;
-        let page_size = match act {
+        let page_size = match action {
             // Ten steps a second, so that the rate is even.
-            Act::Replay(_, per_second @ 1..) => (per_second as usize / 10).clamp(1, TOGETHER_MAX),
-            Act::Replay(..) => TOGETHER_MAX,
-            Act::Count | Act::Purge => PAGE_MAX,
+            Action::Replay(_, per_second @ 1..) => (per_second as usize / 10).clamp(1, BATCH_MAX),
+            Action::Replay(..) => BATCH_MAX,
+            Action::Count | Action::Purge => PAGE_MAX,
         };
         let from = offsets.iter().copied().min().unwrap_or(Offset(0));
         let below = offsets.iter().copied().max().map(Offset::next);
@@ -142,27 +143,27 @@ impl QueueManager {
             below: None,
         };
         if let Some(shard) = shard {
-            // What dies while the run goes on is not part of it. A filter that cannot be read is refused here.
-            let look = ListLetters { page_size: 1, ..list.clone() };
-            let end = self.call(GetLetters { shard, list: look }).await?.end;
+            // Exclude records that are dead-lettered during the run. This request also validates the filter.
+            let probe = ListLetters { page_size: 1, ..list.clone() };
+            let end = self.call(GetLetters { shard, list: probe }).await?.end;
             list.below = Some(below.map_or(end, |below| below.min(end)));
         }
         Ok(LetterRun {
             manager: Arc::clone(self),
-            act,
+            action,
             list,
             shard,
             waiting: Vec::new(),
             is_listed: false,
             progress: Progress::default(),
             failures: BTreeMap::new(),
-            begun: self.clock.monotonic(),
+            started: self.clock.monotonic(),
         })
     }
 }
 
 impl LetterRun {
-    /// Goes on by one step. `None` after the last one.
+    /// Runs one step. Returns `None` after the last one.
     pub async fn next(&mut self) -> Option<Result<Progress, Error>> {
         if self.progress.is_finished {
             return None;
@@ -184,7 +185,7 @@ impl LetterRun {
     }
 
     /// Why a letter's record cannot be reopened where it was.
-    fn why_gone(&self, letter: &DeadLetter) -> String {
+    fn missing_record_reason(&self, letter: &DeadLetter) -> String {
         let name = &letter.topic;
         match self.manager.routes().topics.get(name) {
             _ if !letter.is_copy => NO_COPY.to_owned(),
@@ -211,53 +212,54 @@ impl LetterRun {
             }
             letters = page.letters;
         }
-        let (handled, ended) = match self.act {
-            Act::Count => (Vec::new(), Ok(())),
-            Act::Purge => (letters.iter().map(|letter| letter.stored_offset).collect(), Ok(())),
-            Act::Replay(ReplayTo::Group, _) => self.redeliver(letters).await,
-            Act::Replay(ReplayTo::Topic, _) => (self.republish(&letters).await, Ok(())),
+        let (handled, ended) = match self.action {
+            Action::Count => (Vec::new(), Ok(())),
+            Action::Purge => (letters.iter().map(|letter| letter.stored_offset).collect(), Ok(())),
+            Action::Replay(ReplayTo::Group, _) => self.redeliver(letters).await,
+            Action::Replay(ReplayTo::Topic, _) => (self.republish(&letters).await, Ok(())),
         };
         if !handled.is_empty() {
             let done = handled.len() as u64;
             self.manager.call(Finish { group: letters_group()?, shard, offsets: handled }).await?;
             self.progress.done += done;
         } else if !self.waiting.is_empty() {
-            tokio::time::sleep(ROOM_PAUSE).await;
+            tokio::time::sleep(FULL_BACKOFF).await;
         }
         ended?;
-        if self.act != Act::Count {
+        if self.action != Action::Count {
             let waiting = self.waiting.len() as u64;
             self.progress.failed = self.progress.matched - self.progress.done - waiting;
         }
         self.progress.is_finished = self.is_listed && self.waiting.is_empty();
-        self.keep_to_rate().await;
+        self.throttle().await;
         Ok(())
     }
 
-    async fn keep_to_rate(&self) {
-        if let Act::Replay(_, per_second @ 1..) = self.act {
+    async fn throttle(&self) {
+        if let Action::Replay(_, per_second @ 1..) = self.action {
             let due = Duration::from_secs_f64(self.progress.done as f64 / f64::from(per_second));
-            let early = due.saturating_sub(self.manager.clock.monotonic().since(self.begun));
+            let early = due.saturating_sub(self.manager.clock.monotonic().since(self.started));
             tokio::time::sleep(early).await;
         }
     }
 
-    /// The partition that a letter's record is from, unless the topic was deleted.
+    /// The source partition of a dead letter, unless its topic was deleted.
     fn source(&self, letter: &DeadLetter) -> Option<ShardId> {
         let routes = self.manager.routes();
         let found = routes.find(&letter.topic, letter.partition, Some(letter.topic_id));
         found.ok().map(|(_, placed)| placed.shard)
     }
 
-    /// Opens the records again for the group that gave them up. Answers the places of the letters that this was done for,
-    /// and an error if there is no such group any more. Those that it has no room for wait.
+    /// Reopens the records for the group that dead-lettered them. Returns the stored offsets of the dead letters that
+    /// were redelivered, and an error if the group no longer exists. Those that exceed its capacity are added to
+    /// `waiting`.
     async fn redeliver(&mut self, letters: Vec<DeadLetter>) -> (Vec<Offset>, Result<(), Error>) {
         let mut by_source: BTreeMap<(ShardId, GroupId), Vec<DeadLetter>> = BTreeMap::new();
         for letter in letters {
             if let Some(shard) = self.source(&letter) {
                 by_source.entry((shard, letter.group.clone())).or_default().push(letter);
             } else {
-                self.fail(self.why_gone(&letter), 1);
+                self.fail(self.missing_record_reason(&letter), 1);
             }
         }
         let (mut handled, mut ended) = (Vec::new(), Ok(()));
@@ -268,9 +270,9 @@ impl LetterRun {
                     let is_open = |letter: &DeadLetter| open.contains(&letter.offset);
                     let (opened, left): (Vec<_>, Vec<_>) = letters.into_iter().partition(is_open);
                     handled.extend(opened.iter().map(|letter| letter.stored_offset));
-                    // Where some were opened, the next try says what keeps the others.
+                    // If some were reopened, the next attempt reveals why the others were not.
                     if opened.is_empty() {
-                        left.iter().for_each(|letter| self.fail(self.why_gone(letter), 1));
+                        left.iter().for_each(|letter| self.fail(self.missing_record_reason(letter), 1));
                     } else {
                         self.waiting.extend(left);
                     }
@@ -297,14 +299,14 @@ impl LetterRun {
     /// Appends the records to their topic.
     async fn republish(&mut self, letters: &[DeadLetter]) -> Vec<Offset> {
         let mut handled = Vec::new();
-        // Of a page, one letter waits for a partition that does not answer, not each of them.
-        let mut silent: BTreeMap<ShardId, String> = BTreeMap::new();
+        // Wait for an unavailable partition once per page, not once per dead letter.
+        let mut unavailable: BTreeMap<ShardId, String> = BTreeMap::new();
         for letter in letters {
             let Some(shard) = self.destination(letter) else {
-                self.fail(self.why_gone(letter), 1);
+                self.fail(self.missing_record_reason(letter), 1);
                 continue;
             };
-            if let Some(cause) = silent.get(&shard) {
+            if let Some(cause) = unavailable.get(&shard) {
                 self.fail(cause.clone(), 1);
                 continue;
             }
@@ -322,14 +324,14 @@ impl LetterRun {
             };
             tracing::warn!(topic = %letter.topic, %error, "a dead letter cannot be republished");
             if error.is_redirect() || error.describe().outcome_unknown {
-                silent.insert(shard, error.to_string());
+                unavailable.insert(shard, error.to_string());
             }
             self.fail(error.to_string(), 1);
         }
         handled
     }
 
-    /// The record of a letter; `None` where the letter has no copy, and retention has removed the record.
+    /// The original record, or `None` if the dead letter has no copy and retention has deleted the record.
     async fn record_of(&self, letter: &DeadLetter) -> Result<Option<Bytes>, Error> {
         if letter.is_copy {
             return Ok(Some(letter.record.clone()));
@@ -341,12 +343,12 @@ impl LetterRun {
     }
 }
 
-/// Whether there is room once workers have settled some records.
+/// Whether the error means that the group is full until workers settle some records.
 fn is_full(error: &Error) -> bool {
     [Reason::QuotaExceeded, Reason::Overloaded].contains(&error.describe().reason)
 }
 
-/// The same for every try to republish a letter.
+/// The request that republishes a dead letter. Its deduplication id is the same for every attempt.
 fn append(letter: &DeadLetter, shard: ShardId, record: Bytes) -> AppendOnce {
     let mut hash = Xxh3::new();
     hash.update(letter.stored_in.0.as_str().as_bytes());

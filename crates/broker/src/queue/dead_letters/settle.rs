@@ -8,10 +8,10 @@ use flotilla_machine::queue::{Refusal, Settled, Settlement};
 use flotilla_types::{GroupId, Offset, ShardId};
 use std::time::Duration;
 
-/// Longest wait for a partition to note that a dead letter is stored. The record cannot be handed out before.
-const NOTED_WITHIN: Duration = Duration::from_secs(1);
-/// A pause between two tries to hand such a record out.
-const PAUSE: Duration = Duration::from_millis(20);
+/// How long a replay waits for a record to be settled after its dead letter is stored. It cannot be reopened earlier.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The backoff between attempts to reopen such a record.
+const BACKOFF: Duration = Duration::from_millis(20);
 
 declare_request! {
     /// Marks records as settled.
@@ -36,17 +36,17 @@ declare_request! {
 }
 
 impl QueueManager {
-    /// Nothing is left to do with these records of a partition that this node leads.
+    /// Marks records as settled in a partition that this node leads.
     async fn finish_here(&self, shard: ShardId, group: &GroupId, offsets: &[Offset]) -> Result<(), Error> {
         let queue = self.queue_partition(shard, group, true).await?;
         let finish = |offset: &Offset| Settlement::Finish { from: *offset, to: offset.next() };
         queue.settle_all(offsets.iter().map(finish).collect()).await?;
-        self.local.work.notify_one();
+        self.local.maintenance.notify_one();
         Ok(())
     }
 
-    /// Hands settled records of a partition that this node leads out again. Answers those that are open now; an error if
-    /// there is room for none. A group that was deleted is not made again: it would begin with the oldest record.
+    /// Reopens settled records in a partition that this node leads. Returns the offsets that are open now, and fails if
+    /// the group has capacity for none. A deleted group is not recreated, because it would start at the oldest record.
     async fn reopen_here(
         &self,
         shard: ShardId,
@@ -56,19 +56,19 @@ impl QueueManager {
         let queue = self.queue_partition(shard, group, false).await?;
         let _suspended = self.suspend_trims(shard);
         let reopen = |offset: &Offset| Settlement::Reopen { offset: *offset };
-        let begun = self.clock.monotonic();
+        let started = self.clock.monotonic();
         let (mut open, mut left) = (Vec::with_capacity(offsets.len()), offsets.to_vec());
         let mut full = None;
         loop {
-            let answers = queue.settle(left.iter().map(reopen).collect()).await;
+            let results = queue.settle(left.iter().map(reopen).collect()).await;
             let mut dead = Vec::new();
-            for (offset, answer) in left.into_iter().zip(answers) {
-                match answer {
+            for (offset, result) in left.into_iter().zip(results) {
+                match result {
                     Ok(Settled::Available(_)) => open.push(offset),
                     Err(Error::Rules(refusal)) => match *refusal {
-                        // An earlier run has opened it.
+                        // An earlier replay has reopened it.
                         Refusal::Open { .. } => open.push(offset),
-                        // Its letter is stored, and that is noted in a moment.
+                        // Its dead letter is stored, so it is about to be settled.
                         Refusal::Dead { .. } => dead.push(offset),
                         Refusal::Full { what, limit } => full = Some(Refusal::Full { what, limit }),
                         // Retention has removed it.
@@ -78,14 +78,14 @@ impl QueueManager {
                     Err(error) => return Err(error),
                 }
             }
-            if dead.is_empty() || self.clock.monotonic().since(begun) >= NOTED_WITHIN {
+            if dead.is_empty() || self.clock.monotonic().since(started) >= SETTLE_TIMEOUT {
                 return match full {
                     Some(refusal) if open.is_empty() => Err(refusal.into()),
                     _ => Ok(open),
                 };
             }
             left = dead;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(BACKOFF).await;
         }
     }
 }

@@ -1,6 +1,7 @@
-//! Dead letters on their way to their topic. A record that failed for good stays where it is until its dead letter is
-//! stored, and is settled then. A leader that takes over goes on with what is left, and the dead-letter topic takes each
-//! one once.
+//! Appends dead letters to their topic.
+//!
+//! A record that has failed permanently stays unsettled until its dead letter is stored. A new leader resumes the work,
+//! and the dead-letter topic deduplicates repeated appends.
 
 use super::format::{self, Source};
 use super::settle::Finish;
@@ -9,7 +10,7 @@ use crate::context::Context;
 use crate::forward::Component;
 use crate::metrics::CauseLabel;
 use crate::queue::append_once::{AppendOnce, UniqueRecord};
-use crate::queue::batch::Recent;
+use crate::queue::batch::BatchCache;
 use crate::queue::error::Error;
 use crate::queue::manager::{Key, QueueManager};
 use crate::queue::names::{LABEL, letters_group, topic_of};
@@ -23,58 +24,60 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Dead letters that are stored in one go.
-const TOGETHER_MAX: usize = 100;
-/// Bytes of them. The first one goes also if it is larger.
-const TOGETHER_BYTES: usize = 2 << 20;
-/// A larger record is not copied: with what the dead letter says of it, it would not fit into a batch.
+/// The maximum number of dead letters per append.
+const BATCH_RECORDS: usize = 100;
+/// The size limit of an append. The first dead letter is included even if it is larger.
+const BATCH_BYTES: usize = 2 << 20;
+/// A larger record is not copied, because it would not fit into a batch together with the dead-letter headers.
 const COPY_MAX_BYTES: usize = limits::BATCH_MAX_BYTES - (16 << 10);
-/// Pauses between two tries.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The bounds of the exponential backoff between attempts.
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 impl QueueManager {
-    /// Stores the dead letters of a group in a partition, unless that is under way.
-    pub(crate) fn store_soon(self: &Arc<Self>, key: Key) {
-        if !self.local.storing.lock().insert(key.clone()) {
+    /// Spawns a task that stores a group's pending dead letters in a partition, unless one is already running.
+    pub(crate) fn spawn_dead_lettering(self: &Arc<Self>, key: Key) {
+        if !self.local.dead_lettering.lock().insert(key.clone()) {
             return;
         }
         let manager = Arc::clone(self);
         self.runtime.spawn(async move {
             manager.store_dead_letters(&key).await;
-            manager.local.storing.lock().remove(&key);
+            manager.local.dead_lettering.lock().remove(&key);
         });
     }
 
-    /// Ends when there are none, or another node has to do it.
+    /// Runs until no dead letters are pending or this node stops serving the group.
     async fn store_dead_letters(&self, (shard, group): &Key) {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = BACKOFF_MIN;
         while !self.is_draining() {
             let Ok(queue) = self.queue_partition(*shard, group, false).await else { return };
-            // What an earlier try has proposed is decided first: it must not settle a record that a replay opens next.
-            let decided = if pause > PAUSE_MIN { queue.decide(Vec::new()).await } else { Ok(Vec::new()) };
+            // Wait until the proposals of a failed attempt are applied. A late one could otherwise settle a record that
+            // a replay has just reopened.
+            let decided =
+                if backoff > BACKOFF_MIN { queue.propose(Vec::new()).await } else { Ok(Vec::new()) };
             let stored = match decided {
-                Ok(_) => self.store_some(&queue).await,
+                Ok(_) => self.store_batch(&queue).await,
                 Err(error) => Err(error),
             };
             match stored {
                 Ok(0) => return,
-                Ok(_) => pause = PAUSE_MIN,
+                Ok(_) => backoff = BACKOFF_MIN,
                 Err(error) => {
                     self.metrics.queue_dead_letters_failed.inc();
                     tracing::warn!(%group, topic = %queue.place.topic, partition = %queue.place.partition, %error,
                         "dead letters cannot be stored yet");
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(PAUSE_MAX);
+                    tokio::time::sleep(backoff).await;
+                    backoff = (backoff * 2).min(BACKOFF_MAX);
                 }
             }
         }
     }
 
-    /// Answers how many were stored.
-    async fn store_some(&self, queue: &Arc<QueuePartition>) -> Result<usize, Error> {
-        let (dead, policy) = queue.look(|state| {
-            let dead = state.dead().take(TOGETHER_MAX).map(|(offset, record)| (offset, record.clone()));
+    /// Stores one batch of dead letters and returns their number.
+    async fn store_batch(&self, queue: &Arc<QueuePartition>) -> Result<usize, Error> {
+        let (dead, policy) = queue.read_state(|state| {
+            let dead = state.dead().take(BATCH_RECORDS).map(|(offset, record)| (offset, record.clone()));
             (dead.collect::<Vec<(Offset, Record)>>(), state.policy().clone())
         })?;
         if dead.is_empty() {
@@ -83,15 +86,15 @@ impl QueueManager {
         let shard = self.dead_letter_shard(queue, &policy).await?;
         // Creates the group that keeps retention by time from removing the letters.
         self.call(Finish { group: letters_group()?, shard, offsets: Vec::new() }).await?;
-        let mut recent = Recent::default();
+        let mut cache = BatchCache::default();
         let (mut letters, mut bytes) = (Vec::with_capacity(dead.len()), 0);
         for (offset, state) in &dead {
-            let original = self.original(&queue.shard, &mut recent, *offset).await?;
+            let original = self.original(&queue.shard, &mut cache, *offset).await?;
             let source = queue.source(*offset);
             let fits = original.as_ref().is_none_or(|original| original.record.len() <= COPY_MAX_BYTES);
             let record = format::write(&source, state, original.as_ref(), policy.copy_value && fits);
             bytes += record.len();
-            if bytes > TOGETHER_BYTES && !letters.is_empty() {
+            if bytes > BATCH_BYTES && !letters.is_empty() {
                 break;
             }
             let died_at = state.dead.as_ref().map_or(0, |death| death.at);
@@ -106,7 +109,7 @@ impl QueueManager {
         Ok(stored.len())
     }
 
-    /// The partition that takes the dead letters. Its topic is made where it is not there.
+    /// The partition that stores the group's dead letters. Creates the topic if it does not exist.
     async fn dead_letter_shard(&self, queue: &QueuePartition, policy: &Policy) -> Result<ShardId, Error> {
         let name = topic_of(policy, &queue.place.topic, &queue.group);
         let find = || self.routes().topics.get(&name).and_then(|topic| Some(topic.partitions.first()?.shard));
@@ -119,7 +122,7 @@ impl QueueManager {
             name: name.clone(),
             partition_count: 1,
             replication_factor: replicas.map_or(0, |placed| placed.replicas.len() as u32),
-            // They wait for an operator.
+            // Dead letters are kept until an operator replays or purges them.
             config: TopicConfig { retention: Some(Retention::Unlimited), ..TopicConfig::default() },
             labels: BTreeMap::from([(LABEL.to_owned(), queue.place.topic.to_string())]),
             validate_only: false,
@@ -134,7 +137,7 @@ impl QueueManager {
         })
     }
 
-    /// Counts dead letters, and makes their spans: from their death to now.
+    /// Records the metrics, log events and spans of stored dead letters.
     fn record_dead_letters(
         &self,
         queue: &QueuePartition,
@@ -150,11 +153,11 @@ impl QueueManager {
                 %offset, cause, failures = state.failures, "record dead-lettered");
             let parts = record::Parts::read(&letter.record).ok();
             let context = parts.and_then(|parts| Carried::read(parts.traceparent?).context());
-            let Some(begun) = context.and_then(|context| self.tracer.begin(Some(context), 0.0)) else {
+            let Some(started) = context.and_then(|context| self.tracer.begin(Some(context), 0.0)) else {
                 continue;
             };
             let name = format!("dead-letter {}", queue.place.topic);
-            let span = self.span(name, SpanKind::Internal, begun.place, (now, now));
+            let span = self.span(name, SpanKind::Internal, started.place, (now, now));
             let span = queue
                 .annotate(span, *offset)
                 .with("messaging.flotilla.cause", cause)

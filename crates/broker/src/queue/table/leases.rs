@@ -5,21 +5,21 @@ use flotilla_machine::queue::Record;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 
 impl Table {
-    /// A hand-out did not leave the node.
+    /// Cancels the lease of a record that was never sent.
     pub fn put_back(&mut self, offset: Offset, now: TimestampMs) {
         match self.entries.get(&offset) {
             Some(Entry { state: State::Leased(_), is_seen: true, .. }) => {
                 self.set(offset, State::Ready);
                 self.place(offset, now);
             }
-            // It comes back when the leader looks at it.
+            // The scan will add it again.
             Some(Entry { state: State::Leased(_), is_seen: false, .. }) => self.settled(offset, now),
             _ => {}
         }
     }
 
-    /// A worker says that it has a record. The caller has found that the partition agrees. `false` = another worker has
-    /// it by now.
+    /// Restores a lease that a worker claims and that the caller has checked against the replicated state. Returns
+    /// `false` if the record has been made available to another worker since.
     pub fn restore(&mut self, offset: Offset, record: &Record, lease: Lease) -> bool {
         let lease = match self.entries.get(&offset) {
             None => {
@@ -27,7 +27,7 @@ impl Table {
                 lease
             }
             Some(entry) if entry.since != record.since => return false,
-            // This leader has handed it out: the worker has it for as long as it was told, or longer.
+            // This leader granted the lease, so its deadline must not be shortened.
             Some(Entry { state: State::Leased(known), .. }) => {
                 Lease { holder: lease.holder, until: known.until.max(lease.until), ..*known }
             }
@@ -47,7 +47,7 @@ impl Table {
         *releases
     }
 
-    /// A worker wants to hold a record for longer. `false` = it does not have it.
+    /// Extends a lease. Returns `false` if `since` does not identify the record's current lease.
     pub fn extend(&mut self, offset: Offset, since: LogIndex, until: Monotonic) -> bool {
         match self.lease(offset).filter(|(_, of)| *of == since) {
             Some((lease, _)) => {
@@ -58,46 +58,45 @@ impl Table {
         true
     }
 
-    /// Leases that are over, at most so many. They are looked at again after `again_at`, should the partition not decide
-    /// by then.
+    /// Returns up to `max` expired leases. They are returned again after `retry_at` unless they are settled by then.
     pub fn overdue(
         &mut self,
         now: Monotonic,
-        again_at: Monotonic,
-        most: usize,
+        retry_at: Monotonic,
+        max: usize,
     ) -> Vec<(Offset, LogIndex, Lease)> {
         let due: Vec<Offset> = self
             .leases
             .iter()
             .take_while(|(until, _)| *until <= now)
             .map(|(_, offset)| *offset)
-            .take(most)
+            .take(max)
             .collect();
         let mut overdue = Vec::with_capacity(due.len());
         for offset in due {
             if let Some((lease, since)) = self.lease(offset) {
-                self.set(offset, State::Leased(Lease { until: again_at, ..lease }));
+                self.set(offset, State::Leased(Lease { until: retry_at, ..lease }));
                 overdue.push((offset, since, lease));
             }
         }
         overdue
     }
 
-    /// Records that an earlier leader may have handed out, and that no worker has asked for in time, at most so many.
-    pub fn doubtful(&self, now: Monotonic, most: usize) -> Vec<(Offset, LogIndex)> {
+    /// Returns up to `max` records that an earlier leader may have delivered and no worker claimed in the grace period.
+    pub fn doubtful(&self, now: Monotonic, max: usize) -> Vec<(Offset, LogIndex)> {
         if now < self.takeover.grace_until {
             return Vec::new();
         }
         let since = |offset: &Offset| Some((*offset, self.entries.get(offset)?.since));
-        self.doubtful.iter().filter_map(since).take(most).collect()
+        self.doubtful.iter().filter_map(since).take(max).collect()
     }
 
-    /// A worker's stream begins, in place of the one before it.
+    /// Registers a worker's stream, which replaces its previous one.
     pub fn join(&mut self, holder: Holder, number: u64) {
         self.streams.insert(holder, Stream { number, lost: Vec::new() });
     }
 
-    /// A worker's stream is over. Its leases go on.
+    /// Unregisters a worker's stream. Its leases remain valid.
     pub fn leave(&mut self, holder: Holder, number: u64) {
         if self.is_latest(holder, number) {
             self.streams.remove(&holder);
@@ -105,30 +104,30 @@ impl Table {
         }
     }
 
-    /// Whether a worker has opened no other stream since this one.
+    /// Whether this is the worker's most recent stream.
     pub fn is_latest(&self, holder: Holder, number: u64) -> bool {
         self.streams.get(&holder).is_some_and(|stream| stream.number == number)
     }
 
-    /// Workers that have a stream.
+    /// The number of workers with a stream.
     pub fn workers(&self) -> usize {
         self.streams.len()
     }
 
-    /// The records that a worker has.
+    /// The records that a worker holds.
     pub fn held_by(&self, holder: Holder) -> Vec<(Offset, LogIndex)> {
         let held = self.held.get(&holder).into_iter().flatten();
         held.filter_map(|offset| Some((*offset, self.entries.get(offset)?.since))).collect()
     }
 
-    /// A worker's lease ended without its doing. One without a stream cannot be told.
+    /// Queues a notification that a worker's lease has expired. A worker without a stream cannot be notified.
     pub fn lose(&mut self, holder: Holder, offset: Offset, since: LogIndex) {
         if let Some(stream) = self.streams.get_mut(&holder) {
             stream.lost.push((offset, since));
         }
     }
 
-    /// What a worker has lost since it was told last.
+    /// Takes a worker's pending notifications of expired leases.
     pub fn take_lost(&mut self, holder: Holder) -> Vec<(Offset, LogIndex)> {
         self.streams.get_mut(&holder).map(|stream| std::mem::take(&mut stream.lost)).unwrap_or_default()
     }

@@ -5,30 +5,29 @@ use crate::queue::request::{Probe, StreamOptions};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 
-/// Records that are picked at once, with those whose time is over.
+/// The maximum number of records that one call picks, including expired ones.
 const PICKED_MAX: usize = 2_000;
-/// A record whose time is over, and that the partition has not taken as a dead letter, is tried again after this, in
-/// milliseconds.
-pub(super) const EXPIRED_AGAIN_MS: i64 = 1_000;
-/// Ready records among which a probe is chosen.
+/// The backoff before an expired record is picked again, in case it could not be dead-lettered.
+pub(super) const EXPIRED_BACKOFF_MS: i64 = 1_000;
+/// The number of ready records among which a probe is chosen.
 pub(in crate::queue) const PROBE_WINDOW: usize = 10_000;
 
-/// What a worker wants.
+/// A worker's request for records.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queue) struct Acquire {
     pub holder: Holder,
     pub records: usize,
-    /// It has no other record.
+    /// The worker holds no other record.
     pub is_idle: bool,
-    /// It asks again, so that it can settle first what it has.
+    /// The worker repeats its request, so it can be made to settle its current records first.
     pub is_stream: bool,
     pub lease_until: Monotonic,
     pub options: StreamOptions,
 }
 
-/// A record that is handed out.
+/// A record that has been leased for delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::queue) struct HandOut {
+pub(in crate::queue) struct Assignment {
     pub offset: Offset,
     pub since: LogIndex,
     pub failures: u32,
@@ -39,13 +38,13 @@ pub(in crate::queue) struct HandOut {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::queue) struct Picked {
-    pub records: Vec<HandOut>,
-    /// Their time was over before a worker had them.
+    pub records: Vec<Assignment>,
+    /// Records that expired before they were delivered.
     pub expired: Vec<(Offset, LogIndex)>,
 }
 
 impl Table {
-    /// Hands out what the worker wants, as far as it is ready.
+    /// Leases as many ready records as the request and the policy allow.
     pub fn pick(&mut self, acquire: &Acquire, now: TimestampMs) -> Picked {
         let mut picked = Picked::default();
         let has_one_attempt = self.policy.max_deliveries == 1;
@@ -70,7 +69,7 @@ impl Table {
                 // A record that only waited at this worker would be dead-lettered if the worker died.
                 places = places.min(usize::from(acquire.is_idle));
             }
-            // Those whose time is over are picked too, and take no place.
+            // Expired records are picked too, but do not count toward the limit.
             let is_picked = |offset: &Offset| {
                 let expire_at = self.entries.get(offset).and_then(|entry| entry.fields.expire_at);
                 let is_over = expire_at.is_some_and(|at| at <= now);
@@ -86,8 +85,9 @@ impl Table {
                 continue;
             };
             if fields.expire_at.is_some_and(|at| at <= now) {
-                // Out of the others' way: while no dead letters can be stored, the partition may not take it.
-                self.set(offset, State::Delayed(now.saturating_add(EXPIRED_AGAIN_MS)));
+                // Delay it so that it does not block others: while dead letters cannot be stored, its settlement may be
+                // refused.
+                self.set(offset, State::Delayed(now.saturating_add(EXPIRED_BACKOFF_MS)));
                 picked.expired.push((offset, since));
                 continue;
             }
@@ -100,7 +100,7 @@ impl Table {
                 is_unconfirmed: confirm_start,
             };
             self.set(offset, State::Leased(lease));
-            picked.records.push(HandOut {
+            picked.records.push(Assignment {
                 offset,
                 since,
                 failures,
@@ -125,13 +125,13 @@ impl Table {
         Some(offset)
     }
 
-    /// Whether a worker that has records must settle them before it gets more, because its next one is to be its only
-    /// one. Of all workers it is one at a time.
+    /// Whether a worker must settle its records before it receives more, because its next record is delivered alone.
+    /// Only one worker at a time is reserved for that.
     pub fn must_drain(&mut self, holder: Holder) -> bool {
         !self.alone.is_empty() && *self.reserved.get_or_insert(holder) == holder
     }
 
-    /// How many records a worker has, and whether one of them is to be its only one.
+    /// The number of records that a worker holds, and whether one of them was delivered alone.
     pub fn holdings(&self, holder: Holder) -> (usize, bool) {
         let Some(held) = self.held.get(&holder) else { return (0, false) };
         let is_alone = |offset: &Offset| {

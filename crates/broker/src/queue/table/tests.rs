@@ -1,6 +1,6 @@
 //! The leader's memory, step by step, and against chance.
 
-use super::pick::EXPIRED_AGAIN_MS;
+use super::pick::EXPIRED_BACKOFF_MS;
 use super::*;
 use crate::queue::request::{Probe, StreamOptions};
 use flotilla_types::Random;
@@ -51,11 +51,11 @@ fn records_go_out_in_order_and_delayed_ones_take_no_room() {
     (50..54).for_each(|offset| table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW));
     assert_eq!(take(&mut table, acquire(1, 10, true)), [50, 51]);
     assert_eq!(take(&mut table, acquire(2, 10, true)), [0_u64; 0], "two are in work");
-    assert_eq!(table.look_from(10), None);
+    assert_eq!(table.scan_from(10), None);
     table.settled(Offset(50), NOW);
     assert_eq!(take(&mut table, acquire(2, 10, true)), [52]);
     assert_eq!(table.next_ready(), Some(NOW + 50));
-    table.pass_time(NOW + 50);
+    table.advance_time(NOW + 50);
     table.settled(Offset(52), NOW + 50);
     assert_eq!(take(&mut table, acquire(2, 10, true)), [0], "the oldest first");
 }
@@ -67,46 +67,46 @@ fn records_delayed_longest_are_let_go_and_looked_at_again_in_time() {
         |offset: u64| RecordFields { deliver_at: Some(NOW + 1 + offset as i64), ..RecordFields::default() };
     let count = KNOWN_MAX as u64 + 5;
     (0..count).for_each(|offset| table.learn(Offset(offset), delayed(offset), &Record::default(), NOW));
-    table.looked_to(Offset(count));
+    table.scanned_to(Offset(count));
     table.learn(Offset(count), RecordFields::default(), &Record::default(), NOW);
     assert_eq!(take(&mut table, acquire(1, 10, true)), [count], "they hold up no record that is ready");
     assert!(table.entries.len() < KNOWN_MAX);
     assert_eq!(table.counts().delayed as u64, count);
     let due = NOW + 1 + (KNOWN_MAX as i64 - 2);
-    assert_eq!(table.look_from(usize::MAX), Some(Offset(count)));
-    table.pass_time(due);
-    assert!(table.look_from(usize::MAX).is_some_and(|from| from < Offset(KNOWN_MAX as u64)));
+    assert_eq!(table.scan_from(usize::MAX), Some(Offset(count)));
+    table.advance_time(due);
+    assert!(table.scan_from(usize::MAX).is_some_and(|from| from < Offset(KNOWN_MAX as u64)));
     table.check();
 }
 
 #[test]
 fn a_record_that_is_opened_while_the_leader_looks_is_looked_at_next() {
     let mut table = table(Policy::default());
-    table.looked_to(Offset(10));
-    assert_eq!(table.look_from(1), Some(Offset(10)));
-    table.look_again(Offset(12));
-    table.look_again(Offset(3));
-    table.looked_to(Offset(20));
-    assert_eq!(table.look_from(1), Some(Offset(3)));
-    table.looked_to(Offset(15));
-    assert_eq!(table.look_from(1), Some(Offset(15)));
+    table.scanned_to(Offset(10));
+    assert_eq!(table.scan_from(1), Some(Offset(10)));
+    table.rescan(Offset(12));
+    table.rescan(Offset(3));
+    table.scanned_to(Offset(20));
+    assert_eq!(table.scan_from(1), Some(Offset(3)));
+    table.scanned_to(Offset(15));
+    assert_eq!(table.scan_from(1), Some(Offset(15)));
     // What it has passed was read before.
-    table.look_again(Offset(16));
-    table.looked_to(Offset(20));
-    assert_eq!(table.look_from(1), Some(Offset(16)));
+    table.rescan(Offset(16));
+    table.scanned_to(Offset(20));
+    assert_eq!(table.scan_from(1), Some(Offset(16)));
 }
 
 #[test]
 fn no_new_records_are_looked_at_where_their_settlements_might_find_no_room() {
     let takeover = Takeover { reach: Offset(10), ..Takeover::default() };
     let mut table = Table::new(Policy::default(), takeover, Offset(0));
-    let is_looked_at = |table: &Table, from| table.may_look_at(Offset(from), PIECES_MAX);
-    assert!(table.may_look_at(Offset(10), PIECES_MAX - 1));
-    assert!(is_looked_at(&table, 9) && !is_looked_at(&table, 10), "what was handed out comes to its end");
-    table.looked_to(Offset(20));
-    table.look_again(Offset(3));
+    let is_scanned = |table: &Table, from| table.may_scan(Offset(from), PIECES_MAX);
+    assert!(table.may_scan(Offset(10), PIECES_MAX - 1));
+    assert!(is_scanned(&table, 9) && !is_scanned(&table, 10), "what was handed out comes to its end");
+    table.scanned_to(Offset(20));
+    table.rescan(Offset(3));
     let table = table.with_policy(Policy::default(), Offset(0));
-    assert!(is_looked_at(&table, 19) && !is_looked_at(&table, 20));
+    assert!(is_scanned(&table, 19) && !is_scanned(&table, 20));
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_key_goes_on_once_its_first_record_is_settled() {
     assert_eq!(table.counts().blocked, 2);
     table.returned(Offset(0), &failed(5, 1, NOW + 10), NOW);
     assert_eq!(take(&mut table, acquire(2, 10, true)), [0_u64; 0], "its delay holds the others back");
-    table.pass_time(NOW + 10);
+    table.advance_time(NOW + 10);
     let again = table.pick(&acquire(2, 10, true), NOW + 10).records;
     assert_eq!((again.len(), again[0].offset, again[0].failures), (1, Offset(0), 1));
     table.settled(Offset(0), NOW);
@@ -208,7 +208,7 @@ fn delays_outlive_their_leader() {
     table.learn(Offset(1), later, &Record::default(), NOW);
     assert!(table.doubtful(at(3), 10).is_empty(), "no worker has what waits: it is not taken back");
     assert_eq!((table.counts().delayed, table.next_ready()), (2, Some(NOW + 50)));
-    table.pass_time(NOW + 50);
+    table.advance_time(NOW + 50);
     assert_eq!(table.doubtful(at(3), 10), [(Offset(0), LogIndex(7)), (Offset(1), LogIndex(0))]);
 }
 
@@ -251,7 +251,7 @@ fn another_policy_leaves_workers_their_records() {
     let mut table = plain(3);
     assert_eq!(take(&mut table, acquire(1, 1, true)), [0]);
     let mut table = table.with_policy(Policy { max_in_flight: 2, ..Policy::default() }, Offset(0));
-    assert_eq!((table.holdings(1), table.look_from(1)), ((1, false), Some(Offset(0))));
+    assert_eq!((table.holdings(1), table.scan_from(1)), ((1, false), Some(Offset(0))));
     (0..3).for_each(|offset| table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW));
     assert_eq!(take(&mut table, acquire(2, 10, true)), [1]);
     table.check();
@@ -305,13 +305,13 @@ fn a_record_whose_time_is_over_holds_up_no_other_one() {
     table.learn(Offset(0), fields, &failed(7, 3, NOW), NOW);
     table.learn(Offset(1), RecordFields::default(), &Record::default(), NOW);
     assert_eq!(table.next_ready(), Some(NOW + 1), "it does not wait to be dead");
-    table.pass_time(NOW + 1);
+    table.advance_time(NOW + 1);
     let expired = |table: &mut Table, now| table.pick(&acquire(1, 1, true), now).expired.len();
     assert_eq!(expired(&mut table, NOW + 1), 1);
     // The partition refuses it: too many dead letters wait to be stored.
     assert_eq!(take(&mut table, acquire(1, 1, true)), [1]);
-    table.pass_time(NOW + 1 + EXPIRED_AGAIN_MS);
-    assert_eq!(expired(&mut table, NOW + 1 + EXPIRED_AGAIN_MS), 1, "until it is taken");
+    table.advance_time(NOW + 1 + EXPIRED_BACKOFF_MS);
+    assert_eq!(expired(&mut table, NOW + 1 + EXPIRED_BACKOFF_MS), 1, "until it is taken");
     table.check();
 }
 
@@ -354,7 +354,7 @@ fn chance_breaks_no_order_and_forgets_no_record() {
         let mut done: BTreeSet<u64> = BTreeSet::new();
         for _ in 0..600 {
             now += random.below(3) as i64;
-            table.pass_time(now);
+            table.advance_time(now);
             match random.below(4) {
                 0 if known < 40 => {
                     let fields = RecordFields { key: Some(key(known)), ..RecordFields::default() };
@@ -363,7 +363,7 @@ fn chance_breaks_no_order_and_forgets_no_record() {
                 }
                 0 | 1 => {
                     let acquire = acquire(random.below(3), random.below(4) as usize, random.below(2) == 0);
-                    for HandOut { offset, .. } in table.pick(&acquire, now).records {
+                    for Assignment { offset, .. } in table.pick(&acquire, now).records {
                         let mut earlier = (0..offset.get()).filter(|other| key(*other) == key(offset.get()));
                         assert!(earlier.all(|other| done.contains(&other)), "seed {seed}");
                     }
@@ -388,7 +388,7 @@ fn chance_breaks_no_order_and_forgets_no_record() {
         }
         while !table.entries.is_empty() {
             now += 10;
-            table.pass_time(now);
+            table.advance_time(now);
             let picked = table.pick(&acquire(9, 10, true), now).records;
             let out: Vec<Offset> = table.leases.iter().map(|(_, offset)| *offset).collect();
             assert!(!picked.is_empty() || !out.is_empty(), "seed {seed}: what is left can go out");
