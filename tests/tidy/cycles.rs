@@ -5,7 +5,12 @@ use crate::repository::Repository;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The directories that are checked, each a crate's `src` or a module in it.
-const SCOPES: &[(&str, Unit)] = &[("crates/broker/src", Unit::Modules), ("crates/server/src", Unit::Files)];
+const SCOPES: &[(&str, Unit)] = &[
+    ("crates/broker/src", Unit::Modules),
+    ("crates/broker/src/queue", Unit::Files),
+    ("crates/cli/src", Unit::Files),
+    ("crates/server/src", Unit::Files),
+];
 /// Two files or modules may import each other.
 const MAX_CYCLE: usize = 2;
 
