@@ -118,7 +118,7 @@ impl Broker {
             tasks.spawn_on(once_compared(clock(), broker.groups.clone().keep_coordinators_informed()), on);
             tasks.spawn_on(broker.groups.clone().run_housekeeping(), on);
             tasks.spawn_on(once_compared(clock(), broker.transactions.clone().keep_transactions()), on);
-            tasks.spawn_on(broker.queues.clone().keep_queues(), on);
+            tasks.spawn_on(broker.queues.clone().run_maintenance(), on);
         } else {
             core.metrics.quarantined.set(1);
             core.publish_initial_routes();

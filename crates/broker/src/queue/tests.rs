@@ -18,9 +18,14 @@ use super::*;
 use crate::Broker;
 use crate::groups::{CommitOffsets, OffsetCommit};
 use crate::testing::{Node, batch, batch_of, body, config, context};
+use flotilla_machine::Command as Entry;
+use flotilla_machine::queue::Command;
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicConfig;
-use flotilla_types::{Compression, MemberId, Offset, PartitionId, Reason, TopicName, record};
+use flotilla_types::{Compression, GroupId, MemberId, Offset, PartitionId, Reason, TopicName, record};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(120);

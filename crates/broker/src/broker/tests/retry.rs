@@ -189,13 +189,13 @@ async fn every_request_follows_its_retry_rule() {
     let queues = &*broker.queues;
     table.row(queues, sample::<queue::settle::Settle>(), &QUEUE).await;
     table.row(queues, sample::<queue::groups::Configure>(), &QUEUE).await;
-    table.row(queues, sample::<queue::groups::GetPolicy>(), &QUEUE).await;
+    table.row(queues, sample::<queue::policy::GetPolicy>(), &QUEUE).await;
     table.row(queues, sample::<queue::groups::DeleteQueue>(), &QUEUE).await;
     table.row(queues, sample::<queue::append_once::AppendOnce>(), &QUEUE).await;
-    table.row(queues, sample::<queue::append_once::ReadRecords>(), &QUEUE).await;
-    table.row(queues, sample::<queue::letters::GetLetters>(), &QUEUE).await;
-    table.row(queues, sample::<queue::replay::Finish>(), &QUEUE).await;
-    table.row(queues, sample::<queue::replay::Reopen>(), &QUEUE).await;
+    table.row(queues, sample::<queue::read::ReadRecords>(), &QUEUE).await;
+    table.row(queues, sample::<queue::dead_letters::list::GetLetters>(), &QUEUE).await;
+    table.row(queues, sample::<queue::dead_letters::settle::Finish>(), &QUEUE).await;
+    table.row(queues, sample::<queue::dead_letters::settle::Reopen>(), &QUEUE).await;
     table.one_node::<queue::pull::Take>(queues).await;
     table.one_node::<queue::pull::Wait>(queues).await;
     table.one_node::<queue::stats::GetStats>(queues).await;

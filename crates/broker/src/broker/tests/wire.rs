@@ -199,8 +199,12 @@ impl Samples {
     }
 
     fn queues(&mut self) {
-        use queue::groups::{Configure, DeleteQueue, GetPolicy};
-        use queue::{append_once, letters, list, pull, replay, settle, stats};
+        use queue::dead_letters::list::GetLetters;
+        use queue::dead_letters::settle::{Finish, Reopen};
+        use queue::groups::{Configure, DeleteQueue};
+        use queue::policy::GetPolicy;
+        use queue::read::ReadRecords;
+        use queue::{append_once, list, pull, settle, stats};
         let (group, shard) = (|| of("g"), of(1024));
         let take =
             pull::Take { group: group(), shards: vec![shard], records: 10, bytes: 4096, lease: of(secs(30)) };
@@ -223,15 +227,15 @@ impl Samples {
         let record = json!({"id": 77, "timestamp": 1001, "record": "AQID"});
         self.add("Queue.Append", append_once::AppendOnce { shard, records: of([record]) }, ());
         let read = [None, Some(json!({"timestamp": 1001, "record": "AQID"}))];
-        self.add("Queue.Read", append_once::ReadRecords { shard, offsets: of([3, 4]) }, read);
+        self.add("Queue.Read", ReadRecords { shard, offsets: of([3, 4]) }, read);
         let list = json!({
             "group": "g", "topic": "orders", "filter": "cause=REJECTED", "offsets": [4], "page_size": 10,
             "from": 2, "below": 9,
         });
         let page = json!({"letters": [dead_letter()], "next": 5, "total": 2, "end": 9});
-        self.add("Queue.Letters", letters::GetLetters { shard, list: of(list) }, page);
-        self.add("Queue.Finish", replay::Finish { group: group(), shard, offsets: of([3, 4]) }, ());
-        self.add("Queue.Reopen", replay::Reopen { group: group(), shard, offsets: of([3, 4]) }, [4]);
+        self.add("Queue.Letters", GetLetters { shard, list: of(list) }, page);
+        self.add("Queue.Finish", Finish { group: group(), shard, offsets: of([3, 4]) }, ());
+        self.add("Queue.Reopen", Reopen { group: group(), shard, offsets: of([3, 4]) }, [4]);
     }
 
     fn events(&mut self) {

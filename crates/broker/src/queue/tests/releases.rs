@@ -1,7 +1,8 @@
 //! Every way in which a worker returns a record without a failed attempt is bounded.
 
 use super::*;
-use crate::queue::release::{IMMEDIATE_MAX, RELEASES_MAX, TOO_MANY_RELEASES};
+use crate::queue::history::TOO_MANY_RELEASES;
+use crate::queue::release::{IMMEDIATE_MAX, RELEASES_MAX};
 
 #[derive(Clone, Copy, Debug)]
 enum Way {
