@@ -4,7 +4,7 @@ use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::output::{Column, Output, Shape, helped, print, print_one};
 use crate::session::Session;
-use crate::token::warn_of;
+use crate::warnings;
 use clap::Subcommand;
 use flotilla_client::admin::AccessRule;
 use flotilla_types::{Operation, Operations, ResourcePattern};
@@ -129,7 +129,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             print_one(output, &RULE, row(&admin.grant(&rule).await?))
         }
         Command::Revoke { principal, operations, resource } => {
-            warn_of(&admin.revoke(&AccessRule { principal, resource, operations }).await?);
+            warnings::of_unreachable(&admin.revoke(&AccessRule { principal, resource, operations }).await?);
             Ok(())
         }
         Command::List { principal, .. } => {

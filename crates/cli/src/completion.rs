@@ -1,57 +1,15 @@
-//! `flotilla completion`: the script that makes a shell ask this command what comes next. Names of topics
-//! and groups come from the cluster that the environment or the current profile names.
+//! Completion candidates for topic and group names, from the cluster of the environment or the current profile.
 
-use crate::args::{Cli, Global};
+use crate::args::Global;
 use crate::environment::Environment;
-use crate::exit::Failed;
 use crate::session::Session;
-use clap::{Args, CommandFactory, ValueEnum};
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
-use clap_complete::env::{CompleteEnv, Shells};
 use flotilla_client::Admin;
 use flotilla_client::groups::admin::GroupType;
 use std::time::Duration;
 
-/// `flotilla completion`.
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:
-  # Enable completion in the current bash session
-  source <(flotilla completion bash)")]
-pub struct Arguments {
-    /// Shell to generate the script for
-    #[arg(value_enum, ignore_case = true)]
-    shell: Shell,
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Shell {
-    Bash,
-    Zsh,
-    Fish,
-}
-
-const VARIABLE: &str = "COMPLETE";
 /// Longest wait for suggestions.
 const PATIENCE: Duration = Duration::from_millis(800);
-
-/// Answers and ends the process if the shell is asking.
-pub fn answer_shell() {
-    CompleteEnv::with_factory(Cli::command).var(VARIABLE).complete();
-}
-
-/// Prints the script.
-pub fn run(arguments: &Arguments) -> Result<(), Failed> {
-    let name = match arguments.shell {
-        Shell::Bash => "bash",
-        Shell::Zsh => "zsh",
-        Shell::Fish => "fish",
-    };
-    let shells = Shells::builtins();
-    let shell = shells
-        .completer(name)
-        .ok_or_else(|| Failed::Other(format!("completion is not supported for {name}")))?;
-    Ok(shell.write_registration(VARIABLE, "flotilla", "flotilla", "flotilla", &mut std::io::stdout())?)
-}
 
 /// The topics there are.
 pub fn topics() -> ArgValueCandidates {

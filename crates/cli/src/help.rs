@@ -1,7 +1,7 @@
 //! The layout of `--help`. `flotilla --help` describes the global options. A subcommand's help describes its own options
 //! and only names the global ones.
 
-use crate::args::Cli;
+use crate::commands::Cli;
 use clap::{Arg, Command, CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 

@@ -3,7 +3,8 @@
 
 use crate::exit::Failed;
 use clap::ValueEnum;
-use serde_json::Value;
+use flotilla_types::TimestampMs;
+use serde_json::{Value, json};
 use std::io::Write;
 
 /// How an answer is printed.
@@ -158,6 +159,11 @@ pub(crate) fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
+/// Formats a timestamp as RFC 3339. Null if it is absent or out of range.
+pub(crate) fn timestamp(ms: Option<TimestampMs>) -> Value {
+    ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()).map_or(Value::Null, |t| json!(t.to_string()))
+}
+
 fn csv(shape: &Shape, items: &[Value]) -> String {
     let quote = |text: String| {
         if text.contains([',', '"', '\n', '\r']) {
@@ -180,7 +186,6 @@ fn csv(shape: &Shape, items: &[Value]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     const SHAPE: Shape = Shape {
         what: "a thing",

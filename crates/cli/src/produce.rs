@@ -1,10 +1,11 @@
 //! `flotilla produce`: a record per line of stdin, or as a format says; in transactions, if there is an id.
 
-use crate::args::{OutputArgument, duration, pair, path, size};
+use crate::args::{CompressionName, OutputArgument, duration, pair, path, size};
 use crate::exit::Failed;
 use crate::input::{InputFormat, Records};
 use crate::output::{Column, Shape, helped, print_one};
 use crate::progress::Progress;
+use crate::send_target::SendTarget;
 use crate::session::Session;
 use crate::signals::Signals;
 use bytes::{Bytes, BytesMut};
@@ -13,11 +14,11 @@ use flotilla_client::partitioner::Partitioner;
 use flotilla_client::transactions::{Ended, Transaction};
 use flotilla_client::{
     Client, Delivered, Delivery, Error, Header, Producer, ProducerOptions, Record, TimedRecord,
-    TransactionError, TransactionOptions,
+    TransactionOptions,
 };
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::trace::TraceId;
-use flotilla_types::{Clock, Compression, PartitionId, Reason};
+use flotilla_types::{Clock, PartitionId, Reason};
 use futures::FutureExt;
 use serde_json::json;
 use std::collections::{BTreeMap, VecDeque};
@@ -113,18 +114,6 @@ pub struct Arguments {
     pub output: OutputArgument,
 }
 
-/// A compression on the command line.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum CompressionName {
-    /// No compression
-    None,
-    /// LZ4, optimized for speed
-    #[default]
-    Lz4,
-    /// Zstandard, optimized for size
-    Zstd,
-}
-
 /// A partitioner on the command line.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum PartitionerName {
@@ -140,16 +129,6 @@ impl From<PartitionerName> for Partitioner {
         match name {
             PartitionerName::Murmur2 => Self::Murmur2,
             PartitionerName::Crc32 => Self::Crc32,
-        }
-    }
-}
-
-impl From<CompressionName> for Compression {
-    fn from(name: CompressionName) -> Self {
-        match name {
-            CompressionName::None => Self::None,
-            CompressionName::Lz4 => Self::Lz4,
-            CompressionName::Zstd => Self::Zstd,
         }
     }
 }
@@ -308,33 +287,6 @@ struct Sending {
     progress: Progress,
 }
 
-/// Where records go.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Outlet<'a> {
-    Plain(&'a Producer),
-    In(&'a Transaction<'a>),
-}
-
-impl Outlet<'_> {
-    pub(crate) async fn send(
-        self,
-        topic: &str,
-        to: Option<PartitionId>,
-        record: impl Into<TimedRecord>,
-    ) -> Result<Delivery, Error> {
-        match (self, to) {
-            (Self::Plain(producer), Some(partition)) => producer.send_to(topic, partition, record).await,
-            (Self::Plain(producer), None) => producer.send(topic, record).await,
-            (Self::In(transaction), Some(partition)) => {
-                transaction.send_to(topic, partition, record).await.map_err(TransactionError::into_error)
-            }
-            (Self::In(transaction), None) => {
-                transaction.send(topic, record).await.map_err(TransactionError::into_error)
-            }
-        }
-    }
-}
-
 impl Sending {
     /// Sends the whole input. Whatever ends it, what was sent before is waited for, so that the count is what is stored.
     async fn all(&mut self, producer: &Producer) -> Result<(), Failed> {
@@ -375,7 +327,7 @@ impl Sending {
                 () = signals.any() => return Err(Failed::Interrupted),
             };
             tokio::select! {
-                taken = self.take(Outlet::Plain(producer), read == 0) => taken?,
+                taken = self.take(SendTarget::Producer(producer), read == 0) => taken?,
                 () = signals.any() => return Err(Failed::Interrupted),
             }
             if read == 0 {
@@ -447,7 +399,7 @@ impl Sending {
                 read = self.input.read_buf(&mut self.buffer) => read?,
                 () = &mut due => return Ok(false),
             };
-            self.take(Outlet::In(transaction), read == 0).await?;
+            self.take(SendTarget::Transaction(transaction), read == 0).await?;
             if read == 0 {
                 return Ok(true);
             }
@@ -458,12 +410,12 @@ impl Sending {
     }
 
     /// Sends what was read.
-    async fn take(&mut self, outlet: Outlet<'_>, last: bool) -> Result<(), Failed> {
+    async fn take(&mut self, target: SendTarget<'_>, last: bool) -> Result<(), Failed> {
         while let Some(record) = self.records.next(&mut self.buffer, last).map_err(Failed::Input)? {
             if let Some(what) = self.records.left_out().filter(|_| self.progress.is_shown()) {
                 eprintln!("removing {what} from the input; use --raw to keep the input unchanged");
             }
-            self.send(outlet, record).await?;
+            self.send(target, record).await?;
         }
         Ok(())
     }
@@ -476,7 +428,7 @@ impl Sending {
         Ok(())
     }
 
-    async fn send(&mut self, outlet: Outlet<'_>, mut record: Record) -> Result<(), Failed> {
+    async fn send(&mut self, target: SendTarget<'_>, mut record: Record) -> Result<(), Failed> {
         if let Some(key) = &self.arguments.key {
             record.key = Some(Bytes::copy_from_slice(key.as_bytes()));
         }
@@ -490,18 +442,19 @@ impl Sending {
         };
         let (deliver_at, expire_at) = (at(self.arguments.deliver_after), at(self.arguments.expire_after));
         let record = TimedRecord { record, deliver_at, expire_at };
-        let sent = outlet.send(&self.arguments.topic, self.partition, record).await;
+        let sent = target.send(&self.arguments.topic, self.partition, record).await;
         self.progress.count(bytes);
         let number = self.progress.records;
         let delivery = sent.map_err(|error| {
             // A transaction refuses further records with the error of the first record that failed.
-            let earlier = if matches!(outlet, Outlet::In(_)) { self.first_failed() } else { None };
+            let earlier =
+                if matches!(target, SendTarget::Transaction(_)) { self.first_failed() } else { None };
             self.fail(earlier.unwrap_or(number), error)
         })?;
         self.waiting.push_back((bytes, delivery));
         if number.is_multiple_of(1_024) {
             self.progress.tick();
-            if matches!(outlet, Outlet::Plain(_)) {
+            if matches!(target, SendTarget::Producer(_)) {
                 self.settle_some().await?;
             }
         }

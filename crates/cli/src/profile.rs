@@ -1,29 +1,16 @@
-//! Clusters by name, in `~/.config/flotilla/config.toml`:
-//!
-//! ```toml
-//! current = "local"
-//!
-//! [profiles.local]
-//! endpoints = ["127.0.0.1:7401", "127.0.0.1:7402"]
-//! jaeger = "http://127.0.0.1:16686"
-//! otlp = "http://127.0.0.1:4317"
-//! trace_ratio = 0.1
-//! token_file = "/etc/flotilla/billing.token"
-//! cafile = "/etc/flotilla/ca.crt"
-//! ```
+//! `flotilla profile`: manages the profiles in the configuration file.
 
-use crate::args::{OutputArgument, list};
+use crate::args::OutputArgument;
+use crate::config_file::{Profile, Profiles};
 use crate::exit::Failed;
+use crate::jaeger::Jaeger;
 use crate::output::{Column, Output, Shape, print};
 use crate::session::Session;
-use crate::trace::jaeger::Jaeger;
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use flotilla_client::Token;
-use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// `flotilla profile`.
 #[derive(Debug, Subcommand)]
@@ -68,116 +55,6 @@ impl Command {
         match self {
             Self::List { output } | Self::Current { output } => output.output,
             Self::Use { .. } | Self::Create { .. } => Output::Table,
-        }
-    }
-}
-
-/// The whole file.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Profiles {
-    /// Used if no other is named.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub current: Option<String>,
-    /// By name.
-    #[serde(default)]
-    pub profiles: BTreeMap<String, Profile>,
-}
-
-/// One cluster.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Profile {
-    /// Nodes to begin with, `host:port`.
-    #[serde(default, deserialize_with = "endpoints")]
-    pub endpoints: Vec<String>,
-    /// The file with the token that says who calls.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub token_file: Option<String>,
-    /// The authorities that a node's certificate may be of.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub cafile: Option<String>,
-    /// This client's certificate.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub cert: Option<String>,
-    /// Its private key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub cert_key: Option<String>,
-    /// Jaeger's query API, `http://host:port`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub jaeger: Option<String>,
-    /// Where spans of commands are sent, `http://host:4317`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub otlp: Option<String>,
-    /// Share of batches and calls that are traced, 0 to 1.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub trace_ratio: Option<f64>,
-}
-
-/// A list, or text as the flag takes it: `"a:7401,b:7401"`.
-fn endpoints<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged, expecting = "endpoints must be a list of host:port")]
-    enum Typed {
-        Text(String),
-        List(Vec<String>),
-    }
-    Ok(match Typed::deserialize(deserializer)? {
-        Typed::Text(text) => list(&text),
-        Typed::List(texts) => texts.iter().flat_map(|text| list(text)).collect(),
-    })
-}
-
-impl Profiles {
-    fn path() -> Result<PathBuf, Failed> {
-        let directory = std::env::var_os("XDG_CONFIG_HOME").filter(|d| !d.is_empty()).map(PathBuf::from);
-        let directory = directory.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".config")));
-        let directory = directory.ok_or_else(|| {
-            Failed::Other(
-                "cannot locate the profile file: neither XDG_CONFIG_HOME nor HOME is set".to_owned(),
-            )
-        })?;
-        Ok(directory.join("flotilla").join("config.toml"))
-    }
-
-    /// Reads the file; no file is no profiles.
-    pub fn read() -> Result<Self, Failed> {
-        match Self::path() {
-            Ok(path) => Self::read_from(&path),
-            Err(_) => Ok(Self::default()),
-        }
-    }
-
-    fn read_from(path: &Path) -> Result<Self, Failed> {
-        match std::fs::read(path) {
-            Ok(bytes) => {
-                let text = flotilla_types::text::decode(&bytes);
-                let read = text.and_then(|text| toml::from_str(&text).map_err(|error| error.to_string()));
-                read.map_err(|why| Failed::Usage(format!("{}: {why}", path.display())))
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(error) => Err(Failed::Other(format!("{}: {error}", path.display()))),
-        }
-    }
-
-    fn write(&self) -> Result<(), Failed> {
-        let path = Self::path()?;
-        let text = toml::to_string_pretty(self).map_err(|error| Failed::Other(error.to_string()))?;
-        if let Some(directory) = path.parent() {
-            std::fs::create_dir_all(directory)?;
-        }
-        // Whole or not at all: another run may be reading.
-        let beside = path.with_extension("toml.new");
-        std::fs::write(&beside, text)?;
-        Ok(std::fs::rename(&beside, &path)?)
-    }
-
-    /// The profile of that name, or else the current one, if there is any.
-    pub fn chosen(&self, name: Option<&str>) -> Result<Option<Profile>, Failed> {
-        let Some(name) = name.or(self.current.as_deref()) else { return Ok(None) };
-        match self.profiles.get(name) {
-            Some(profile) => Ok(Some(profile.clone())),
-            None => Err(Failed::NotFound(format!("profile {name:?} does not exist"))),
         }
     }
 }
@@ -271,37 +148,8 @@ fn whole(path: Option<PathBuf>) -> Result<Option<String>, Failed> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::Cli;
+    use crate::commands::Cli;
     use clap::Parser;
-
-    #[test]
-    fn the_file_reads_as_it_was_written() {
-        let text = "current = \"local\"\n\n[profiles.local]\nendpoints = [\"a:1\", \"b:2\"]\n";
-        let profiles: Profiles = toml::from_str(text).unwrap();
-        assert_eq!(profiles.chosen(None).unwrap().unwrap().endpoints, ["a:1", "b:2"]);
-        let traced = text.to_owned() + "jaeger = \"http://a:16686\"\n";
-        let traced: Profiles = toml::from_str(&traced).unwrap();
-        assert_eq!(traced.chosen(None).unwrap().unwrap().jaeger.as_deref(), Some("http://a:16686"));
-        assert_eq!(toml::from_str::<Profiles>(&toml::to_string(&profiles).unwrap()).unwrap(), profiles);
-        let traced = "[profiles.local]\nendpoints = []\notlp = \"http://c:4317\"\ntrace_ratio = 0.5\n";
-        let profile = toml::from_str::<Profiles>(traced).unwrap().chosen(Some("local")).unwrap().unwrap();
-        assert_eq!((profile.otlp.as_deref(), profile.trace_ratio), (Some("http://c:4317"), Some(0.5)));
-        assert_eq!(profiles.chosen(Some("other")).unwrap_err().code(), 3);
-        assert!(toml::from_str::<Profiles>("curent = \"x\"").is_err(), "a slip is not ignored");
-        assert_eq!(Profiles::default().chosen(None).unwrap(), None);
-    }
-
-    #[test]
-    fn endpoints_are_read_as_people_write_them() {
-        for typed in ["[\"a:1\", \" b:2 \"]", "\"a:1, b:2\"", "[\"a:1,b:2\"]"] {
-            let profile: Profile = toml::from_str(&format!("endpoints = {typed}")).unwrap();
-            assert_eq!(profile.endpoints, ["a:1", "b:2"], "{typed}");
-        }
-        let profile: Profile = toml::from_str("cafile = \"ca.crt\"").unwrap();
-        assert_eq!(profile.endpoints, Vec::<String>::new());
-        let refused = toml::from_str::<Profile>("endpoints = 7401").unwrap_err().to_string();
-        assert!(refused.contains("must be a list of host:port"), "{refused}");
-    }
 
     #[test]
     fn a_changed_profile_keeps_the_rest_and_takes_nothing_of_another_cluster() {

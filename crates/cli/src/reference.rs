@@ -2,7 +2,7 @@
 //!
 //! The page is built from clap's unwrapped help texts, so it does not depend on the terminal or the environment.
 
-use crate::args::Cli;
+use crate::commands::Cli;
 use crate::help::{EXIT_CODES, PRECEDENCE, VARIABLES};
 use crate::output::{Output, Shape};
 use clap::builder::PossibleValue;
@@ -19,7 +19,7 @@ const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Topic", &crate::topics::TOPIC, &["topic list", "topic describe", "topic create", "topic update"]),
     (
         "Partition",
-        &crate::topics::PARTITION,
+        &crate::partitions::PARTITION,
         &["topic describe --partitions", "cluster partitions", "cluster transfer-leader"],
     ),
     ("Partition offsets", &crate::topics::OFFSETS, &["topic offsets"]),
@@ -45,8 +45,8 @@ const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Span", &crate::trace::SPAN, &["trace"]),
     ("Health check", &crate::cluster::HEALTH, &["cluster health"]),
     ("Node", &crate::cluster::NODE, &["cluster nodes"]),
-    ("Upgrade status", &crate::upgrade::NODE, &["cluster upgrade"]),
-    ("Time reset", &crate::reset_time::LOG, &["cluster reset-time"]),
+    ("Upgrade status", &crate::cluster::upgrade::NODE, &["cluster upgrade"]),
+    ("Time reset", &crate::cluster::reset_time::LOG, &["cluster reset-time"]),
     ("Token", &crate::token::TOKEN, &["token list"]),
     ("New token", &crate::token::NEW, &["token create", "token rotate"]),
     ("ACL", &crate::access::RULE, &["access grant", "access list", "access check"]),

@@ -1,9 +1,9 @@
 //! What every command uses: settings, a clock, and a client on request.
 
 use crate::args::{Global, duration, list, pair, path};
+use crate::config_file::{Profile, Profiles};
 use crate::environment::Environment;
 use crate::exit::Failed;
-use crate::profile::{Profile, Profiles};
 use crate::progress::Progress;
 use flotilla_client::traces::{Exporter, Origin, Span, SpanSink, Traces};
 use flotilla_client::{Client, Options, Tls, Token};

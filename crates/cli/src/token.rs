@@ -3,12 +3,12 @@
 use crate::args::{OutputArgument, duration};
 use crate::confirm::confirm;
 use crate::exit::Failed;
-use crate::groups::time;
-use crate::output::{Column, Output, Shape, helped, print, print_one};
+use crate::output::{Column, Output, Shape, helped, print, print_one, timestamp};
 use crate::session::Session;
+use crate::warnings;
 use clap::Subcommand;
 use flotilla_client::admin::{NewToken, TokenInfo};
-use flotilla_types::{NodeId, Token, TokenId};
+use flotilla_types::{Token, TokenId};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::time::Duration;
@@ -102,9 +102,9 @@ fn row(token: &TokenInfo) -> Value {
     json!({
         "token_id": token.token_id,
         "principal": token.principal,
-        "create_time": time(Some(token.create_time)),
-        "expire_time": time(token.expire_time),
-        "revoke_time": time(token.revoke_time),
+        "create_time": timestamp(Some(token.create_time)),
+        "expire_time": timestamp(token.expire_time),
+        "revoke_time": timestamp(token.revoke_time),
     })
 }
 
@@ -133,13 +133,6 @@ fn print_secret(secret: &str) -> Result<(), Failed> {
     Ok(writeln!(std::io::stdout().lock(), "{secret}")?)
 }
 
-/// Says which nodes do not know of a change that takes something away.
-pub(crate) fn warn_of(unreached: &[NodeId]) {
-    for node in unreached {
-        eprintln!("warning: node {node} is unreachable and applies the old access rules until it reconnects");
-    }
-}
-
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     let output = command.output();
@@ -164,7 +157,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let token_id = id(&token_id)?;
             confirm(&format!("revoke token {token_id} immediately"), yes)?;
             let (_, unreached) = session.client().await?.admin().revoke_token(&token_id).await?;
-            warn_of(&unreached);
+            warnings::of_unreachable(&unreached);
             Ok(())
         }
         Command::Generate => print_secret(Token::random().reveal()),

@@ -3,8 +3,8 @@
 use crate::args::OutputArgument;
 use crate::confirm::confirm;
 use crate::exit::Failed;
-use crate::groups::lag::Time;
-use crate::output::{Column, Output, Shape, helped, print, print_one};
+use crate::filter::{self, DurationCondition};
+use crate::output::{Column, Output, Shape, helped, print, print_one, timestamp};
 use crate::session::Session;
 use clap::Subcommand;
 use flotilla_client::transactions::admin::TransactionStatus;
@@ -25,8 +25,8 @@ pub enum Command {
         #[arg(long, add = crate::completion::topics())]
         topic: Option<String>,
         /// List only open transactions whose age matches a condition, such as '>5m'
-        #[arg(long, value_parser = Time::parse, value_name = "'>TIME'")]
-        age: Option<Time>,
+        #[arg(long, value_parser = DurationCondition::parse, value_name = "'>TIME'")]
+        age: Option<DurationCondition>,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
@@ -100,7 +100,8 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     let row = |status: &TransactionStatus| row(status, session.clock.wall());
     match command {
         Command::List { state, topic, age, .. } => {
-            let found = admin.transactions(&filter(state.as_deref(), topic.as_deref(), age)).await?;
+            let filter = filter::expression(state.as_deref(), topic.as_deref(), "age", age);
+            let found = admin.transactions(&filter).await?;
             let now = session.clock.wall();
             let old = |status: &&TransactionStatus| {
                 age.is_none_or(|bound| status.age(now).is_some_and(|age| bound.holds(age)))
@@ -117,16 +118,6 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     }
 }
 
-/// The contract's filter.
-fn filter(state: Option<&str>, topic: Option<&str>, age: Option<Time>) -> String {
-    let parts = [
-        state.map(|state| format!("state={}", state.to_uppercase())),
-        topic.map(|topic| format!("topic={topic}")),
-        age.map(|age| format!("age{age}")),
-    ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
-}
-
 fn row(status: &TransactionStatus, now: TimestampMs) -> Value {
     let partitions = status.partitions.iter().map(|(topic, partition)| format!("{topic}/{partition}"));
     json!({
@@ -135,7 +126,7 @@ fn row(status: &TransactionStatus, now: TimestampMs) -> Value {
         "age": status.age(now).map(durations::format),
         "partitions": partitions.collect::<Vec<_>>(),
         "group_ids": status.groups,
-        "start_time": crate::groups::time(status.started_at),
+        "start_time": timestamp(status.started_at),
         "timeout": status.timeout.map(durations::format),
         "producer_id": status.producer_id.to_string(),
         "producer_epoch": status.producer_epoch,
@@ -148,16 +139,6 @@ mod tests {
     use super::*;
     use flotilla_client::transactions::admin::TransactionState;
     use std::time::Duration;
-
-    #[test]
-    fn the_filter_is_the_contracts() {
-        assert_eq!(filter(None, None, None), "");
-        let age = Time::parse(">5m").unwrap();
-        assert_eq!(
-            filter(Some("ongoing"), Some("orders"), Some(age)),
-            "state=ONGOING topic=orders age>300000ms"
-        );
-    }
 
     #[test]
     fn only_what_is_open_has_an_age() {

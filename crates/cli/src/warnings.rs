@@ -4,7 +4,7 @@
 use crate::output::printable;
 use flotilla_client::admin::Topic;
 use flotilla_client::{Admin, Class, Error};
-use flotilla_types::{Reason, duration};
+use flotilla_types::{NodeId, Reason, duration};
 use std::time::Duration;
 
 /// Longest time that the requests for warnings may delay a command.
@@ -131,6 +131,13 @@ pub(crate) async fn of_dropped(admin: &Admin, group: &str, topics: &[String]) {
         failed.map_or(Ok(()), Err)
     })
     .await;
+}
+
+/// After access was revoked: the nodes that have not applied the change.
+pub(crate) fn of_unreachable(nodes: &[NodeId]) {
+    for node in nodes {
+        warn(&format!("node {node} is unreachable and applies the old access rules until it reconnects"));
+    }
 }
 
 #[cfg(test)]

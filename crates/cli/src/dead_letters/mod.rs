@@ -5,9 +5,8 @@ pub(crate) mod changes;
 
 use crate::args::OutputArgument;
 use crate::exit::Failed;
-use crate::groups::lag::Time;
-use crate::groups::time;
-use crate::output::{Column, Output, Shape, helped, print, print_one};
+use crate::filter::DurationCondition;
+use crate::output::{Column, Output, Shape, helped, print, print_one, timestamp};
 use crate::session::Session;
 use clap::{Args, Subcommand, ValueEnum};
 use flotilla_client::queue::admin::DeadLetter;
@@ -98,8 +97,8 @@ pub struct Filter {
     #[arg(long, value_name = "WORD", value_parser = word)]
     reason: Option<String>,
     /// Select by the time since the record was dead-lettered, such as '<1h' or '>7d'
-    #[arg(long, value_parser = Time::parse, value_name = "'<TIME'")]
-    age: Option<Time>,
+    #[arg(long, value_parser = DurationCondition::parse, value_name = "'<TIME'")]
+    age: Option<DurationCondition>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -221,8 +220,8 @@ fn row(letter: &DeadLetter) -> Value {
         "cause": letter.cause.name(),
         "reason": letter.reason,
         "delivery_count": letter.delivery_count,
-        "first_delivery": time(letter.first_delivery),
-        "dead_lettered": time(letter.dead_lettered),
+        "first_delivery": timestamp(letter.first_delivery),
+        "dead_lettered": timestamp(letter.dead_lettered),
         "trace_id": letter.trace_id,
         "record": record,
         "stored_in": letter.stored_in.as_ref().map(|(topic, partition)| format!("{topic}/{partition}")),
@@ -242,7 +241,7 @@ mod tests {
         let filter = Filter {
             cause: Some(Cause::Rejected),
             reason: Some(word("timeout").unwrap()),
-            age: Some(Time::parse("<1h").unwrap()),
+            age: Some(DurationCondition::parse("<1h").unwrap()),
         };
         assert_eq!(filter.to_wire(), "cause=REJECTED reason~timeout age<3600000ms");
         assert!(word("two words").is_err() && word("").is_err());

@@ -5,16 +5,15 @@
 
 use crate::args::OutputArgument;
 use crate::exit::Failed;
+use crate::filter::{CountCondition, DurationCondition};
 use crate::output::{Column, Shape, helped, print};
 use crate::session::Session;
 use clap::{Args, ValueEnum};
 use flotilla_client::groups::admin::{Group, Position};
-use flotilla_types::comparison::Comparison;
 use flotilla_types::duration as durations;
 use futures::StreamExt;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 /// Groups that are asked for at a time.
@@ -30,11 +29,11 @@ pub struct Arguments {
     #[arg(long, value_enum, ignore_case = true)]
     by: Option<By>,
     /// Show only rows whose lag in records matches a condition, such as '>1000', '>=1' or '=0'
-    #[arg(long, value_parser = Records::parse, value_name = "'>N'")]
-    lag: Option<Records>,
+    #[arg(long, value_parser = CountCondition::parse, value_name = "'>N'")]
+    lag: Option<CountCondition>,
     /// Show only rows whose time lag matches a condition, such as '>30s'
-    #[arg(long, value_parser = Time::parse, value_name = "'>TIME'")]
-    time_lag: Option<Time>,
+    #[arg(long, value_parser = DurationCondition::parse, value_name = "'>TIME'")]
+    time_lag: Option<DurationCondition>,
     #[command(flatten)]
     pub(super) output: OutputArgument,
 }
@@ -46,48 +45,6 @@ enum By {
     Topic,
     Member,
     Group,
-}
-
-/// A condition on records, `>1000`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Records(Comparison, u64);
-
-impl Records {
-    /// Reads `>N`, `>=N`, `<N`, `<=N`, `=N`.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let (sign, bound) = Comparison::split(text)?;
-        let bound = bound.parse().map_err(|_| format!("{bound:?} is not a number of records"))?;
-        Ok(Self(sign, bound))
-    }
-}
-
-impl fmt::Display for Records {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.0, self.1)
-    }
-}
-
-impl fmt::Display for Time {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}ms", self.0, self.1.as_millis())
-    }
-}
-
-/// A condition on time, `>30s`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Time(Comparison, Duration);
-
-impl Time {
-    /// Reads `>30s` and so on.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let (sign, bound) = Comparison::split(text)?;
-        Ok(Self(sign, durations::parse(bound)?))
-    }
-
-    /// Whether it holds for a time.
-    pub(crate) fn holds(self, time: Duration) -> bool {
-        self.0.holds(&time, &self.1)
-    }
 }
 
 pub(crate) const PARTITION: Shape = Shape {
@@ -187,10 +144,10 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
             group => group?,
         };
         let lines = lines(&group, by).into_iter().filter(|line| {
-            arguments.lag.is_none_or(|Records(sign, bound)| sign.may_hold(line.lag.as_ref(), &bound))
-                && arguments
-                    .time_lag
-                    .is_none_or(|Time(sign, bound)| sign.may_hold(line.time_lag.as_ref(), &bound))
+            arguments.lag.is_none_or(|CountCondition(sign, bound)| sign.may_hold(line.lag.as_ref(), &bound))
+                && arguments.time_lag.is_none_or(|DurationCondition(sign, bound)| {
+                    sign.may_hold(line.time_lag.as_ref(), &bound)
+                })
         });
         rows.extend(lines.map(|line| line.row));
     }
@@ -270,6 +227,7 @@ fn lines(group: &Group, by: By) -> Vec<Line> {
 mod tests {
     use super::*;
     use flotilla_client::groups::admin::{GroupState, GroupType};
+    use flotilla_types::comparison::Comparison;
     use flotilla_types::{Offset, PartitionId};
 
     fn group() -> Group {
@@ -335,26 +293,5 @@ mod tests {
         let empty = Group { positions: Vec::new(), ..group() };
         assert_eq!(lines(&empty, By::Group).len(), 1, "a group without offsets is a line too");
         assert_eq!(lines(&empty, By::Topic).len(), 0);
-    }
-
-    #[test]
-    fn conditions_read_as_the_page_says() {
-        for (text, value, holds) in [
-            (">1000", 1001, true),
-            (">1000", 1000, false),
-            (">=1000", 1000, true),
-            ("<5", 4, true),
-            ("<=5", 6, false),
-            ("= 0", 0, true),
-        ] {
-            let Records(sign, bound) = Records::parse(text).unwrap();
-            assert_eq!(sign.holds(&value, &bound), holds, "{value} {text}");
-        }
-        assert!(Records::parse("1000").is_err() && Records::parse(">x").is_err());
-        let Time(sign, bound) = Time::parse(">30s").unwrap();
-        assert!(
-            sign.holds(&Duration::from_secs(31), &bound) && !sign.holds(&Duration::from_secs(30), &bound)
-        );
-        assert_eq!(Records::parse(">= 7").unwrap().to_string(), ">=7");
     }
 }

@@ -1,6 +1,5 @@
 //! `flotilla group`.
 
-pub(crate) mod idle;
 pub(crate) mod lag;
 mod offsets_file;
 pub(crate) mod seek;
@@ -8,11 +7,12 @@ pub(crate) mod seek;
 use crate::args::{OutputArgument, duration};
 use crate::confirm::confirm;
 use crate::exit::Failed;
-use crate::output::{Column, Output, Shape, helped, print, print_one};
+use crate::filter::{self, CountCondition};
+use crate::output::{Column, Output, Shape, helped, print, print_one, timestamp};
 use crate::session::Session;
 use clap::{Subcommand, ValueEnum};
+use flotilla_client::groups::TopicPartition;
 use flotilla_client::groups::admin::{Finding, Group, GroupType, Member};
-use flotilla_client::groups::{State, TopicPartition};
 use flotilla_types::{PartitionId, Reason, TimestampMs, duration as durations};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -32,8 +32,8 @@ pub enum Command {
         #[arg(long, add = crate::completion::topics())]
         topic: Option<String>,
         /// List only groups whose lag in records matches a condition, such as '>1000', '>=1' or '=0'
-        #[arg(long, value_parser = lag::Records::parse, value_name = "'>N'")]
-        lag: Option<lag::Records>,
+        #[arg(long, value_parser = CountCondition::parse, value_name = "'>N'")]
+        lag: Option<CountCondition>,
         #[command(flatten)]
         #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
@@ -199,7 +199,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             if helped(output, &GROUP)? {
                 return Ok(());
             }
-            let filter = filter(state.as_deref(), topic.as_deref(), lag);
+            let filter = filter::expression(state.as_deref(), topic.as_deref(), "lag", lag);
             let groups = session.client().await?.admin().groups(&filter).await?;
             let is_wanted =
                 |group: &&Group| group_type.is_none_or(|of| group.group_type == GroupType::from(of));
@@ -273,21 +273,6 @@ fn in_use(error: flotilla_client::Error) -> Failed {
     )
 }
 
-/// The contract's filter.
-fn filter(state: Option<&str>, topic: Option<&str>, lag: Option<lag::Records>) -> String {
-    let parts = [
-        state.map(|state| format!("state={}", state.to_uppercase())),
-        topic.map(|topic| format!("topic={topic}")),
-        lag.map(|lag| format!("lag{lag}")),
-    ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
-}
-
-/// A time as every answer prints it.
-pub(crate) fn time(ms: Option<TimestampMs>) -> Value {
-    ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()).map_or(Value::Null, |t| json!(t.to_string()))
-}
-
 fn named(partitions: &[TopicPartition]) -> Vec<String> {
     partitions.iter().map(ToString::to_string).collect()
 }
@@ -309,7 +294,7 @@ fn group_row(group: &Group) -> Value {
         "assignment_epoch": group.assignment_epoch,
         "assignor": group.assignor,
         "coordinator_node_id": group.coordinator,
-        "paused_until": time(group.paused_until),
+        "paused_until": timestamp(group.paused_until),
     })
 }
 
@@ -325,7 +310,7 @@ fn member_row(member: &Member) -> Value {
         "assigned": named(&member.assigned),
         "target": named(&member.target),
         "topics": member.topics,
-        "last_heartbeat": time(member.last_heartbeat),
+        "last_heartbeat": timestamp(member.last_heartbeat),
     })
 }
 
@@ -335,32 +320,6 @@ fn finding_row(finding: &Finding) -> Value {
         "partition": finding.partition,
         "cause": finding.cause,
         "detail": finding.detail,
-        "since": time(finding.since),
+        "since": timestamp(finding.since),
     })
-}
-
-/// A member's own state, as it is printed.
-pub(crate) const fn state_name(state: State) -> &'static str {
-    match state {
-        State::Unsubscribed => "not a member",
-        State::Joining => "joining",
-        State::Reconciling | State::Acknowledging => "reconciling",
-        State::Stable => "stable",
-        State::Fenced => "fenced",
-        State::PreparingToLeave | State::Leaving => "leaving",
-        State::Stale => "stale",
-        State::Fatal => "rejected",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_filter_is_the_contracts() {
-        assert_eq!(filter(None, None, None), "");
-        let lag = lag::Records::parse(">1000").unwrap();
-        assert_eq!(filter(Some("stable"), Some("orders"), Some(lag)), "state=STABLE topic=orders lag>1000");
-    }
 }

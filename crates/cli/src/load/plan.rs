@@ -1,8 +1,7 @@
 //! What a load run does, from its command line.
 
-use crate::args::{OutputArgument, duration, size};
+use crate::args::{CompressionName, OutputArgument, duration, size};
 use crate::exit::Failed;
-use crate::produce::CompressionName;
 use clap::Args;
 use flotilla_client::{Client, NewTopic, ProducerOptions};
 use flotilla_types::bytesize::ByteSize;

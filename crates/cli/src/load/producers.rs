@@ -5,7 +5,7 @@ use super::mark::{Lane, Mark};
 use super::measure::Measure;
 use super::plan::{Plan, WINDOW_MAX};
 use crate::exit::Failed;
-use crate::produce::Outlet;
+use crate::send_target::SendTarget;
 use crate::session::Session;
 use flotilla_client::{Client, Delivery, Record, TransactionOptions};
 use flotilla_types::PartitionId;
@@ -96,12 +96,12 @@ struct Sender<'a> {
     lane: Lane,
     sequence: u64,
     window: Arc<Semaphore>,
-    outlet: mpsc::Sender<Waiting>,
+    target: mpsc::Sender<Waiting>,
 }
 
 impl Sender<'_> {
     /// Sends a record that was due then (now, if nothing says when), once the window has room.
-    async fn send(&mut self, to: Outlet<'_>, due: Option<Duration>) -> Result<(), Failed> {
+    async fn send(&mut self, to: SendTarget<'_>, due: Option<Duration>) -> Result<(), Failed> {
         let place = Arc::clone(&self.window).acquire_owned().await;
         let place = place.expect("the window is never closed");
         let due = due.unwrap_or_else(|| self.measure.elapsed());
@@ -113,7 +113,7 @@ impl Sender<'_> {
         let record = Record::new(mark.value(self.plan.size));
         match to.send(&self.plan.topic, Some(PartitionId(self.lane.partition)), record).await {
             Ok(delivery) => {
-                let _ = self.outlet.send(Waiting { due, sequence, delivery, place }).await;
+                let _ = self.target.send(Waiting { due, sequence, delivery, place }).await;
             }
             Err(error) => {
                 self.checks.failed(self.lane, sequence, error.is_outcome_unknown());
@@ -148,14 +148,14 @@ async fn one(
 ) -> Result<(), Failed> {
     let (mut lanes, mut answers) = (Vec::new(), Vec::new());
     for partition in 0..plan.partitions {
-        let (outlet, inlet) = mpsc::channel(WINDOW_MAX as usize);
+        let (target, inlet) = mpsc::channel(WINDOW_MAX as usize);
         let lane = Lane { run: plan.run, producer: number, partition };
         let window = match ends {
             Ends::Worked(Windows(windows)) => windows.get(&lane).cloned(),
             Ends::Stored | Ends::Read => None,
         };
         let window = window.unwrap_or_else(|| self::window(plan));
-        lanes.push(Sender { plan, measure, checks, lane, sequence: 0, window, outlet });
+        lanes.push(Sender { plan, measure, checks, lane, sequence: 0, window, target });
         answers.push(hear(inlet, lane, plan.size, measure, checks, ends));
     }
     let senders = Senders { plan, measure, lanes, begun: measure.elapsed(), sent: 0 };
@@ -171,7 +171,7 @@ async fn one(
 
 async fn plainly(client: &Client, plan: &Plan, mut senders: Senders<'_>) -> Result<(), Failed> {
     let producer = client.producer(plan.options.clone());
-    let sent = senders.until(Outlet::Plain(&producer), Duration::MAX).await;
+    let sent = senders.until(SendTarget::Producer(&producer), Duration::MAX).await;
     producer.flush().await;
     drop(senders);
     producer.close().await;
@@ -191,7 +191,7 @@ async fn in_transactions(
     let mut producer = client.transactional_producer(id).options(options).start().await?;
     loop {
         let transaction = producer.begin().await?;
-        let ended = senders.until(Outlet::In(&transaction), measure.elapsed() + every).await?;
+        let ended = senders.until(SendTarget::Transaction(&transaction), measure.elapsed() + every).await?;
         let asked = measure.elapsed();
         transaction.commit().await?;
         measure.committed(asked);
@@ -203,7 +203,7 @@ async fn in_transactions(
 
 impl Senders<'_> {
     /// Sends until then; says whether that was all that is planned.
-    async fn until(&mut self, to: Outlet<'_>, then: Duration) -> Result<bool, Failed> {
+    async fn until(&mut self, to: SendTarget<'_>, then: Duration) -> Result<bool, Failed> {
         if self.plan.is_paced() {
             return self.paced(to, then).await;
         }
@@ -216,7 +216,7 @@ impl Senders<'_> {
     }
 
     /// Each record when it is due, whatever became of those before; partitions in turn.
-    async fn paced(&mut self, to: Outlet<'_>, then: Duration) -> Result<bool, Failed> {
+    async fn paced(&mut self, to: SendTarget<'_>, then: Duration) -> Result<bool, Failed> {
         let (plan, measure, begun) = (self.plan, self.measure, self.begun);
         loop {
             let elapsed = measure.elapsed().saturating_sub(begun);
@@ -246,7 +246,7 @@ impl Senders<'_> {
 /// One record after the other, as fast as the window lets them.
 async fn flat_out(
     sender: &mut Sender<'_>,
-    to: Outlet<'_>,
+    to: SendTarget<'_>,
     records: u64,
     until: Duration,
 ) -> Result<(), Failed> {

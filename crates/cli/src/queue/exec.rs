@@ -10,11 +10,12 @@
 //!
 //! The first signal lets running commands end, a second one kills them.
 
-use super::receive::{
-    Arguments, CLOSE_TIMEOUT, Hints, LOOK_EVERY, has_failed, print_notices, start, unconfirmed, write,
+use super::receive::Arguments;
+use super::worker::{
+    CLOSE_TIMEOUT, Hints, POLL_INTERVAL, has_failed, print_notices, start, unconfirmed, write,
 };
-use crate::consume::Writer;
 use crate::exit::Failed;
+use crate::record_writer::Writer;
 use crate::session::Session;
 use crate::signals::Signals;
 use flotilla_client::queue::{HandlerError, LeasedRecord, QueueHandle, SettlementCounts};
@@ -152,7 +153,7 @@ impl Work {
                     return;
                 }
             }
-            let _ = tokio::time::timeout(LOOK_EVERY / 10, self.begun_enough.notified()).await;
+            let _ = tokio::time::timeout(POLL_INTERVAL / 10, self.begun_enough.notified()).await;
         }
     }
 
@@ -251,9 +252,9 @@ async fn say_why_idle(
     admin: &Admin,
     work: &Work,
 ) {
-    let mut hints = Hints::new(session, arguments);
+    let mut hints = Hints::new(session, &arguments.group, &arguments.topics);
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         print_notices(worker);
         let is_idle = work.counts().running == 0;
         if is_idle {

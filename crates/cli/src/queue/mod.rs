@@ -5,6 +5,7 @@ pub(crate) mod policy;
 mod preview;
 mod receive;
 pub(crate) mod stats;
+mod worker;
 
 use crate::exit::Failed;
 use crate::output::Output;

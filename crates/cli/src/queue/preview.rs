@@ -1,9 +1,9 @@
 //! `flotilla queue receive` without a settlement flag, for topics that the group does not exist in. A worker would create
 //! the group there, so the records are read as a consumer reads them.
 
-use super::receive::{Arguments, print, write_record};
-use crate::consume::Writer;
+use super::worker::write_record;
 use crate::exit::Failed;
+use crate::record_writer::{Writer, print};
 use crate::session::Session;
 use flotilla_client::{Admin, ConsumerOptions, Position};
 use flotilla_types::Reason;
@@ -13,19 +13,19 @@ use std::time::Duration;
 /// topics.
 pub(super) async fn run(
     session: &Session,
-    arguments: &Arguments,
+    group: &str,
+    topics: &[String],
     writer: &Writer,
     (most, idle): (u64, Duration),
 ) -> Result<(u64, Vec<String>), Failed> {
     let client = session.client().await?;
-    let (known, unknown) = split_topics(&client.admin(), arguments).await?;
+    let (known, unknown) = split_topics(&client.admin(), group, topics).await?;
     if unknown.is_empty() {
         return Ok((0, known));
     }
     if session.shows_progress() {
         eprintln!(
-            "queue group {} does not exist in {}: showing the oldest records without creating it",
-            arguments.group,
+            "queue group {group} does not exist in {}: showing the oldest records without creating it",
             unknown.join(", ")
         );
     }
@@ -48,19 +48,23 @@ pub(super) async fn run(
 }
 
 /// The topics that the group exists in, and the others.
-async fn split_topics(admin: &Admin, arguments: &Arguments) -> Result<(Vec<String>, Vec<String>), Failed> {
-    let existing = match admin.queue_group(&arguments.group).await {
-        Ok(group) => group.topics,
+async fn split_topics(
+    admin: &Admin,
+    group: &str,
+    topics: &[String],
+) -> Result<(Vec<String>, Vec<String>), Failed> {
+    let existing = match admin.queue_group(group).await {
+        Ok(found) => found.topics,
         Err(error) if error.reason() == Some(Reason::NotFound) => Vec::new(),
         Err(error) => return Err(error.into()),
     };
     let (known, mut unknown): (Vec<String>, Vec<String>) =
-        arguments.topics.iter().cloned().partition(|topic| existing.contains(topic));
+        topics.iter().cloned().partition(|topic| existing.contains(topic));
     unknown.sort();
     unknown.dedup();
     for topic in &unknown {
         // A partition without a leader may have the group.
-        for partition in admin.queue_stats(&arguments.group, Some(topic)).await? {
+        for partition in admin.queue_stats(group, Some(topic)).await? {
             partition.depth?;
         }
     }

@@ -9,17 +9,17 @@
 //!
 //! SIGINT and SIGTERM end it in order: what was not begun goes to other workers at once.
 
-use super::{exec, preview, stats};
-use crate::consume::{Printing, Writer};
+use super::worker::{
+    CLOSE_TIMEOUT, Hints, POLL_INTERVAL, has_failed, print_notices, start, unconfirmed, write,
+};
+use super::{exec, preview};
 use crate::exit::Failed;
-use crate::json::to_json;
+use crate::record_writer::{Printing, Writer, print};
 use crate::session::Session;
 use crate::signals::Signals;
 use clap::Args;
-use flotilla_client::queue::{LeasedRecord, QueueConsumer, QueueHandle, SettlementCounts};
-use flotilla_client::{Admin, ConsumedRecord, QueueOptions};
-use serde_json::{Value, json};
-use std::io::Write;
+use flotilla_client::queue::{LeasedRecord, QueueConsumer};
+use flotilla_client::{Admin, QueueOptions};
 use std::time::Duration;
 
 const EXAMPLES: &str = "Without --ack, --reject or --exec, the command previews records: it prints them and \
@@ -84,12 +84,6 @@ const LOOK_RECORDS_MAX: u64 = 10_000;
 const LOOK_IDLE: Duration = Duration::from_secs(2);
 /// Records written between two flushes.
 const MOST_AT_ONCE: usize = 1_000;
-/// How often a worker without records looks whether it should say so.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Without a record for this long after the start it is said why.
-const HINT_FIRST: Duration = Duration::from_secs(1);
-/// The cluster has so long to hear of the last settlements.
-pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The end of the summary if records stay in the queue.
 const GIVEN_BACK: &str = " and left them in the queue (use --ack to acknowledge them)";
@@ -136,7 +130,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         (Ending::GiveBack, Some(most)) => {
             let idle = arguments.idle_timeout.unwrap_or(LOOK_IDLE);
             tokio::select! {
-                previewed = preview::run(session, arguments, &writer, (most, idle)) => previewed?,
+                previewed = preview::run(session, &arguments.group, &arguments.topics, &writer, (most, idle)) => previewed?,
                 () = signals.any() => return Err(Failed::Interrupted),
             }
         }
@@ -182,43 +176,6 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     ended.and(closed.map_err(Failed::from))
 }
 
-/// The part of a summary about settlements that the cluster did not confirm; empty if there are none.
-pub(super) fn unconfirmed(counts: &SettlementCounts) -> String {
-    let parts = [
-        (counts.refused, "not accepted by the cluster"),
-        (counts.unknown, "with unknown outcome (possibly settled by another worker)"),
-    ];
-    let mut text = String::new();
-    for (count, what) in parts.into_iter().filter(|(count, _)| *count > 0) {
-        text.push_str(&format!(", {count} {what}"));
-    }
-    text
-}
-
-/// Whether the command failed. An interruption is no failure.
-pub(super) fn has_failed(ended: &Result<(), Failed>) -> bool {
-    ended.as_ref().is_err_and(|failed| !matches!(failed, Failed::Interrupted))
-}
-
-/// A worker of the group.
-pub(super) async fn start(
-    session: &Session,
-    group: &str,
-    topics: &[String],
-    options: QueueOptions,
-) -> Result<(QueueConsumer, Admin), Failed> {
-    let client = session.client().await?;
-    let consumer = client.queue(group).topics(topics).options(options).start()?;
-    Ok((consumer, client.admin()))
-}
-
-/// Prints the worker's new notices to stderr. They are warnings, so `--no-progress` does not hide them.
-pub(super) fn print_notices(worker: &QueueHandle) {
-    for notice in worker.take_notices() {
-        eprintln!("queue group {}: {notice}", worker.group_id());
-    }
-}
-
 /// What was received so far.
 struct Received {
     writer: Writer,
@@ -242,10 +199,10 @@ async fn follow(
         _ => arguments.idle_timeout,
     };
     let mut last_record = session.clock.monotonic();
-    let mut hints = Hints::new(session, arguments);
+    let mut hints = Hints::new(session, &arguments.group, &arguments.topics);
     while received.left != Some(0) {
         let most = received.left.map_or(MOST_AT_ONCE, |left| left.min(MOST_AT_ONCE as u64) as usize);
-        let records = consumer.receive_up_to(most, idle.unwrap_or(LOOK_EVERY).min(LOOK_EVERY)).await?;
+        let records = consumer.receive_up_to(most, idle.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL)).await?;
         print_notices(consumer);
         let now = session.clock.monotonic();
         if records.is_empty() {
@@ -290,74 +247,5 @@ impl Received {
             return Err(error.into());
         }
         Ok(())
-    }
-}
-
-pub(super) fn print(out: &[u8]) -> std::io::Result<()> {
-    let mut stdout = std::io::stdout().lock();
-    stdout.write_all(out)?;
-    stdout.flush()
-}
-
-/// Writes a record into `out`, as `consume` does.
-pub(super) fn write(writer: &Writer, record: &LeasedRecord, out: &mut Vec<u8>) {
-    write_record(writer, record, (record.attempt(), record.hand_outs()), out);
-}
-
-/// The same for any record, with its attempt and delivery numbers.
-pub(super) fn write_record(
-    writer: &Writer,
-    record: &ConsumedRecord,
-    (attempt, deliveries): (u32, u32),
-    out: &mut Vec<u8>,
-) {
-    match writer {
-        Writer::Format(_) => crate::consume::write(writer, record, out),
-        Writer::Json => {
-            let mut line = to_json(record);
-            line["leader_epoch"] = Value::Null;
-            line["delivery_count"] = json!(attempt);
-            line["acquire_count"] = json!(deliveries);
-            let _ = writeln!(out, "{line}");
-        }
-    }
-}
-
-/// Says why nothing comes: at most every five seconds, and only if it is something else than before.
-pub(super) struct Hints {
-    group: String,
-    topics: Vec<String>,
-    next: flotilla_types::Monotonic,
-    told: Vec<String>,
-}
-
-impl Hints {
-    pub(super) fn new(session: &Session, arguments: &Arguments) -> Self {
-        let next = session.clock.monotonic().plus(HINT_FIRST);
-        Self { group: arguments.group.clone(), topics: arguments.topics.clone(), next, told: Vec::new() }
-    }
-
-    pub(super) async fn tell(&mut self, session: &Session, worker: &QueueHandle, admin: &Admin) {
-        let now = session.clock.monotonic();
-        if !session.shows_progress() || now < self.next {
-            return;
-        }
-        self.next = now.plus(crate::progress::EVERY);
-        let trouble = worker.trouble().into_iter().take(3);
-        let mut hints: Vec<String> = trouble
-            .map(|(topic, partition, error)| format!("waiting for {topic}/{partition}: {error}"))
-            .collect();
-        let asked = if hints.is_empty() { self.topics.len().min(3) } else { 0 };
-        for topic in &self.topics[..asked] {
-            let asked =
-                tokio::time::timeout(LOOK_EVERY, admin.queue_stats_with_retention(&self.group, Some(topic)))
-                    .await;
-            let idle = asked.ok().and_then(Result::ok).and_then(|stats| stats::why_idle(&stats));
-            hints.extend(idle.map(|why| format!("no records available in {topic}: {why}")));
-        }
-        if hints != self.told {
-            hints.iter().for_each(|hint| eprintln!("{hint}"));
-            self.told = hints;
-        }
     }
 }

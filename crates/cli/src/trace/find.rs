@@ -1,8 +1,8 @@
 //! Finds a trace: at the nodes, or at Jaeger; by its id, or by a record of it.
 
-use super::jaeger::Jaeger;
 use super::target::{RecordPosition, Target};
 use crate::exit::Failed;
+use crate::jaeger::Jaeger;
 use crate::session::Session;
 use flotilla_client::admin::{KeptTrace, NodeTrace, TraceSpan};
 use flotilla_client::{Client, ConsumerOptions, Isolation, OffsetQuery, OutOfRange, Position};

@@ -4,21 +4,20 @@
 
 pub mod draw;
 pub mod find;
-pub mod jaeger;
 pub mod target;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 pub mod tree;
 
 use crate::args::OutputArgument;
 use crate::exit::Failed;
-use crate::output::{Column, Output, Shape, helped, print, print_one};
+use crate::jaeger::Jaeger;
+use crate::output::{Column, Output, Shape, helped, print, print_one, timestamp};
 use crate::session::Session;
 use clap::Args;
 use draw::{Canvas, WIDTH, draw};
 use find::{Found, find};
 use flotilla_client::admin::TraceSpan;
-use jaeger::Jaeger;
 use serde_json::{Value, json};
 use std::io::{BufWriter, IsTerminal, Write};
 use target::Target;
@@ -127,7 +126,7 @@ fn whole(found: &Found, notes: &[String]) -> Value {
             "node_id": node.node,
             "endpoint": node.endpoint,
             "spans": kept.map(|kept| kept.spans),
-            "kept_since": crate::groups::time(kept.and_then(|kept| kept.since)),
+            "kept_since": timestamp(kept.and_then(|kept| kept.since)),
             "error": node.answer.as_ref().err().map(|error| error.message()),
         })
     });

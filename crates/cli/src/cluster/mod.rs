@@ -1,10 +1,13 @@
 //! `flotilla cluster`.
 
+pub(crate) mod reset_time;
+pub(crate) mod upgrade;
+
 use crate::args::{OutputArgument, duration};
 use crate::exit::Failed;
 use crate::output::{Column, Output, Shape, helped, print, print_one};
+use crate::partitions::{PARTITION, partition_row};
 use crate::session::Session;
-use crate::topics::{PARTITION, partition_row};
 use clap::{Args, Subcommand};
 use flotilla_client::admin::{Health, HealthStatus};
 use flotilla_client::{Client, PartitionFilter};
@@ -53,9 +56,9 @@ pub enum Command {
         output: OutputArgument,
     },
     /// Show, hold or finalize the feature level during a rolling upgrade
-    Upgrade(crate::upgrade::Arguments),
+    Upgrade(upgrade::Arguments),
     /// Reset log time to the cluster time after an incorrect clock has advanced it
-    ResetTime(crate::reset_time::Arguments),
+    ResetTime(reset_time::Arguments),
 }
 
 /// `flotilla cluster health`.
@@ -120,8 +123,8 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     let output = command.output();
     match command {
         Command::Health(arguments) => health(session, &arguments).await,
-        Command::ResetTime(arguments) => crate::reset_time::run(session, &arguments).await,
-        Command::Upgrade(arguments) => crate::upgrade::run(session, arguments).await,
+        Command::ResetTime(arguments) => reset_time::run(session, &arguments).await,
+        Command::Upgrade(arguments) => upgrade::run(session, arguments).await,
         Command::Nodes { .. } => {
             if helped(output, &NODE)? {
                 return Ok(());

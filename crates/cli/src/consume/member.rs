@@ -3,15 +3,14 @@
 //!
 //! SIGINT and SIGTERM leave the group in order: what was written is committed, and other members take over at once.
 
-use crate::consume::{Arguments, Writer, write};
+use super::{Arguments, idle};
 use crate::exit::Failed;
-use crate::groups::idle;
+use crate::record_writer::{self, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
-use flotilla_client::groups::{Event, OffsetReset};
+use flotilla_client::groups::{Event, OffsetReset, State};
 use flotilla_client::{Admin, GroupConsumer, GroupOptions};
 use futures::StreamExt;
-use std::io::Write;
 use std::time::Duration;
 
 /// What holds for members only.
@@ -61,7 +60,7 @@ const HINT_FIRST: Duration = Duration::from_secs(1);
 
 /// Runs `consume -g`.
 pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Result<(), Failed> {
-    let writer = arguments.reading.writer()?;
+    let writer = arguments.reading.printing.writer()?;
     if arguments.until_end || !arguments.reading.partitions.is_empty() {
         let message = "--until-end and --partition cannot be used with --group, because the group assigns the partitions";
         return Err(Failed::Usage(message.to_owned()));
@@ -150,10 +149,8 @@ async fn follow(
         }
         last_record = now;
         let processing: Vec<_> = records.iter().map(|record| record.process()).collect();
-        records.iter().for_each(|record| write(writer, record, &mut out));
-        let mut stdout = std::io::stdout().lock();
-        stdout.write_all(&out)?;
-        stdout.flush()?;
+        records.iter().for_each(|record| writer.write(record, &mut out));
+        record_writer::print(&out)?;
         out.clear();
         drop(processing); // what is shown is processed
         if let Some(left) = &mut left {
@@ -186,7 +183,7 @@ async fn hints(session: &Session, consumer: &GroupConsumer, admin: &Admin, topic
         hints.extend(idle::reasons(&group, consumer.member_id(), session.clock.wall()));
     }
     if hints.is_empty() && owned.is_empty() {
-        let state = crate::groups::state_name(consumer.state());
+        let state = state_name(consumer.state());
         hints
             .push(format!("no partitions assigned: this member of group {} is {state}", consumer.group_id()));
     }
@@ -207,6 +204,20 @@ async fn tell(group: String, events: impl futures::Stream<Item = Event>) {
         }
     }
     std::future::pending::<()>().await;
+}
+
+/// The state of this member, as shown in hints.
+const fn state_name(state: State) -> &'static str {
+    match state {
+        State::Unsubscribed => "not a member",
+        State::Joining => "joining",
+        State::Reconciling | State::Acknowledging => "reconciling",
+        State::Stable => "stable",
+        State::Fenced => "fenced",
+        State::PreparingToLeave | State::Leaving => "leaving",
+        State::Stale => "stale",
+        State::Fatal => "rejected",
+    }
 }
 
 #[cfg(test)]

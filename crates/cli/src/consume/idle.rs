@@ -1,11 +1,12 @@
-//! Why a member of a group gets no records, as stderr says it.
+//! Explains why a group member receives no records.
 
+use crate::output::timestamp;
 use flotilla_client::groups::admin::{Group, Member};
 use flotilla_types::TimestampMs;
 use std::collections::BTreeMap;
 
-/// What keeps topics and partitions from a member, as its group's description shows it; empty = nothing does.
-pub(crate) fn reasons(group: &Group, member_id: &str, now: TimestampMs) -> Vec<String> {
+/// The reasons why a member lacks topics or partitions, derived from its group's description. Empty if there are none.
+pub(super) fn reasons(group: &Group, member_id: &str, now: TimestampMs) -> Vec<String> {
     let id = &group.group_id;
     let Some(own) = group.members.iter().find(|member| member.member_id == member_id) else {
         return Vec::new();
@@ -21,7 +22,7 @@ pub(crate) fn reasons(group: &Group, member_id: &str, now: TimestampMs) -> Vec<S
         );
     }
     if let Some(until) = group.paused_until.filter(|until| *until > now) {
-        let until = super::time(Some(until));
+        let until = timestamp(Some(until));
         let until = until.as_str().unwrap_or_default();
         reasons.push(format!(
             "group {id} is paused until {until}; resume it with `flotilla group update {id} --resume`"

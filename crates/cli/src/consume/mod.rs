@@ -1,10 +1,12 @@
 //! `flotilla consume` and `flotilla tail`.
 
+mod idle;
+mod member;
+
 use crate::exit::Failed;
-use crate::format::Format;
-use crate::json::to_json;
 use crate::offset::{Point, Span, resolve};
 use crate::output::Output;
+use crate::record_writer::{self, Printing, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
 use clap::{Args, ValueEnum};
@@ -41,26 +43,26 @@ added later are read from their start, unless an end offset or --partition is se
 pub struct Arguments {
     /// Topics to consume
     #[arg(required = true, add = crate::completion::topics())]
-    pub(crate) topics: Vec<String>,
+    topics: Vec<String>,
     /// Start offset or offset range; see Offsets below. With --group, where to start if the group has no committed
     /// offset: start, end or fail. With end, partitions that are added later are read from their start
     #[arg(short = 'o', long, default_value = "start", allow_hyphen_values = true)]
-    pub(crate) offset: String,
+    offset: String,
     /// Stop after this many records
     #[arg(short = 'n', long, value_name = "COUNT")]
-    pub(crate) num: Option<u64>,
+    num: Option<u64>,
     /// Stop at the end offsets that the partitions had when the command started
     #[arg(long)]
-    pub(crate) until_end: bool,
+    until_end: bool,
     /// Stop if no record arrives for this long
     #[arg(long, value_parser = crate::args::duration, value_name = "TIME")]
-    pub(crate) idle_timeout: Option<Duration>,
+    idle_timeout: Option<Duration>,
     #[command(flatten)]
     #[expect(missing_docs, reason = "said there")]
     pub reading: Reading,
     #[command(flatten)]
     #[expect(missing_docs, reason = "said there")]
-    pub membership: crate::member::Membership,
+    pub membership: member::Membership,
 }
 
 /// `flotilla tail`.
@@ -86,7 +88,7 @@ pub struct Reading {
     pub printing: Printing,
     /// Read only these partitions (comma-separated)
     #[arg(short = 'p', long = "partition", value_delimiter = ',', value_name = "N")]
-    pub(crate) partitions: Vec<u32>,
+    partitions: Vec<u32>,
     /// Include records of open and aborted transactions
     #[arg(long)]
     read_uncommitted: bool,
@@ -95,88 +97,8 @@ pub struct Reading {
     skip_removed: bool,
 }
 
-/// How records are printed.
-#[derive(Debug, Args)]
-pub struct Printing {
-    /// Format string for each record, such as '%k %v\n'; see `flotilla consume --help` for the placeholders
-    #[arg(short = 'f', long, value_name = "FORMAT", allow_hyphen_values = true, conflicts_with_all = ["print_key", "print_offset", "print_partition", "print_timestamp", "print_headers"])]
-    format: Option<String>,
-    /// Print the partition before each value
-    #[arg(long)]
-    print_partition: bool,
-    /// Print the offset before each value
-    #[arg(long)]
-    print_offset: bool,
-    /// Print the producer timestamp before each value
-    #[arg(long)]
-    print_timestamp: bool,
-    /// Print the headers before each value
-    #[arg(long)]
-    print_headers: bool,
-    /// Print the key before each value
-    #[arg(long)]
-    print_key: bool,
-    /// Print the metadata, key and headers of each record, but not its value
-    #[arg(long)]
-    meta_only: bool,
-    /// Output format. json and jsonl print one JSON object per record, and table prints text as set by --format. The
-    /// other formats are not supported for records
-    #[arg(long, value_enum, ignore_case = true, default_value_t, value_name = "FORMAT")]
-    pub output: Output,
-}
-
-const META: &str = "%t %p %o %d{rfc3339} %k %h %V\\n";
-
-/// How records are written.
-#[derive(Debug)]
-pub(crate) enum Writer {
-    Json,
-    Format(Format),
-}
-
-impl Printing {
-    /// Each record in a line of its own, unless the format says otherwise.
-    pub(crate) fn writer(&self) -> Result<Writer, Failed> {
-        self.writer_with("\\n")
-    }
-
-    /// The same with another end of a record, for what is no line.
-    pub(crate) fn writer_with(&self, end: &str) -> Result<Writer, Failed> {
-        match self.output {
-            Output::Json | Output::Jsonl => return Ok(Writer::Json),
-            Output::Table => {}
-            _ => {
-                return Err(Failed::Usage(
-                    "--output supports only json and jsonl for records; use --format for other layouts"
-                        .to_owned(),
-                ));
-            }
-        }
-        let mut letters = String::new();
-        for (asked, letter) in [
-            (self.print_partition, "%p\\t"),
-            (self.print_offset, "%o\\t"),
-            (self.print_timestamp, "%d\\t"),
-            (self.print_headers, "%h\\t"),
-            (self.print_key, "%k\\t"),
-        ] {
-            letters.push_str(if asked { letter } else { "" });
-        }
-        let format = match &self.format {
-            Some(format) => format.clone(),
-            None if self.meta_only => META.to_owned(),
-            None => letters + "%v" + end,
-        };
-        Format::parse(&format).map(Writer::Format).map_err(Failed::Usage)
-    }
-}
-
 impl Reading {
-    pub(crate) fn writer(&self) -> Result<Writer, Failed> {
-        self.printing.writer()
-    }
-
-    pub(crate) fn options(&self) -> ConsumerOptions {
+    fn options(&self) -> ConsumerOptions {
         ConsumerOptions {
             isolation: if self.read_uncommitted {
                 Isolation::ReadUncommitted
@@ -201,7 +123,7 @@ struct Stop {
 /// Runs `consume`.
 pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> {
     if let Some(group) = &arguments.membership.group {
-        return crate::member::run(session, group, &arguments).await;
+        return member::run(session, group, &arguments).await;
     }
     let mut span = Span::parse(&arguments.offset, session.clock.wall()).map_err(|why| {
         let meant = Output::from_str(&arguments.offset, true).is_ok();
@@ -229,7 +151,7 @@ async fn read(
     mut stop: Stop,
     reading: &Reading,
 ) -> Result<(), Failed> {
-    let writer = reading.writer()?;
+    let writer = reading.printing.writer()?;
     let client = session.client().await?;
     let mut signals = Signals::new()?;
     let mut consumer = client.consumer(reading.options());
@@ -244,8 +166,7 @@ async fn read(
         ended = follow(session, &mut consumer, &writer, &mut stop, &mut progress, &mut out) => ended,
         () = signals.any() => Err(Failed::Interrupted),
     };
-    std::io::stdout().write_all(&out)?;
-    std::io::stdout().flush()?;
+    record_writer::print(&out)?;
     match &ended {
         Err(Failed::Interrupted) => progress.finish(", then interrupted"),
         _ if bounded => progress.finish(""),
@@ -332,7 +253,7 @@ async fn follow(
             let wanted = take(stop, record);
             if wanted {
                 processing.push(record.process());
-                write(writer, record, out);
+                writer.write(record, out);
                 progress.count(record.value.as_ref().map_or(0, bytes::Bytes::len));
             }
         }
@@ -380,14 +301,4 @@ fn finish_partitions(consumer: &mut Consumer, stop: &mut Stop) {
         }
         !read
     });
-}
-
-/// Writes a record into `out`.
-pub(crate) fn write(writer: &Writer, record: &ConsumedRecord, out: &mut Vec<u8>) {
-    match writer {
-        Writer::Format(format) => format.print(record, out),
-        Writer::Json => {
-            let _ = writeln!(out, "{}", to_json(record));
-        }
-    }
 }

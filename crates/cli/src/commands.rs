@@ -1,0 +1,166 @@
+//! The command tree, and the dispatch of a parsed command line to its command.
+
+use crate::args::Global;
+use crate::environment::Environment;
+use crate::exit::Failed;
+use crate::output::Output;
+use crate::session::Session;
+use crate::{
+    access, cert, cluster, completion_script, consume, dead_letters, groups, load, produce, profile, queue,
+    quota, retries, token, topics, trace, transactions,
+};
+use clap::error::{ContextKind, ContextValue};
+use clap::{CommandFactory, Parser, Subcommand};
+use clap_complete::env::CompleteEnv;
+use std::error::Error as _;
+use std::num::{IntErrorKind, ParseIntError};
+
+/// Produce and consume records, and manage a Flotilla cluster.
+#[derive(Debug, Parser)]
+#[command(name = "flotilla", version, max_term_width = 100, infer_subcommands = false)]
+pub struct Cli {
+    /// What holds for every command.
+    #[command(flatten)]
+    pub global: Global,
+    /// What to do.
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+/// What to do.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Create, list, update and delete topics
+    #[command(subcommand)]
+    Topic(topics::Command),
+    /// Produce records from stdin or a file
+    Produce(produce::Arguments),
+    /// Consume records and print them to stdout
+    Consume(consume::Arguments),
+    /// Print the latest records of a topic and follow new ones
+    Tail(consume::TailArguments),
+    /// Inspect groups and their lag, and manage committed offsets
+    #[command(subcommand)]
+    Group(groups::Command),
+    /// Receive records from work queues and manage queue groups
+    #[command(subcommand)]
+    Queue(queue::Command),
+    /// List, replay and purge the dead letters of a queue group
+    #[command(subcommand, visible_alias = "dlq")]
+    DeadLetter(dead_letters::Command),
+    /// List, describe and abort transactions
+    #[command(subcommand)]
+    Txn(transactions::Command),
+    /// Show the trace of a request or record across all nodes
+    Trace(trace::Arguments),
+    /// Check cluster health and manage partition leaders and upgrades
+    #[command(subcommand)]
+    Cluster(cluster::Command),
+    /// Create, list, rotate and revoke authentication tokens
+    #[command(subcommand)]
+    Token(token::Command),
+    /// Grant, revoke, list and check ACLs
+    #[command(subcommand)]
+    Access(access::Command),
+    /// Set, list and remove rate quotas for principals
+    #[command(subcommand)]
+    Quota(quota::Command),
+    /// Run benchmarks that also check for lost, duplicate and reordered records
+    #[command(subcommand)]
+    Bench(load::Command),
+    /// Create a CA and certificates for nodes and clients
+    #[command(subcommand)]
+    Cert(cert::Command),
+    /// Manage profiles, which store the connection settings of a cluster
+    #[command(subcommand)]
+    Profile(profile::Command),
+    /// Print a shell completion script
+    Completion(completion_script::Arguments),
+}
+
+impl Command {
+    /// Whether stderr has nothing but an error in JSON. Long-running commands print their progress there in any case.
+    pub(crate) fn answers_in_json(&self) -> bool {
+        let runs_for_long = match self {
+            Self::Produce(_) | Self::Consume(_) | Self::Tail(_) | Self::Bench(_) => true,
+            Self::Queue(command) => command.runs_for_long(),
+            _ => false,
+        };
+        !runs_for_long && matches!(self.output(), Output::Json | Output::Jsonl)
+    }
+
+    /// How the answer, or the error, is printed.
+    pub fn output(&self) -> Output {
+        match self {
+            Self::Topic(command) => command.output(),
+            Self::Produce(arguments) => arguments.output.output,
+            Self::Consume(arguments) => arguments.reading.printing.output,
+            Self::Tail(arguments) => arguments.reading.printing.output,
+            Self::Group(command) => command.output(),
+            Self::Queue(command) => command.output(),
+            Self::DeadLetter(command) => command.output(),
+            Self::Txn(command) => command.output(),
+            Self::Trace(arguments) => arguments.output.output,
+            Self::Cluster(command) => command.output(),
+            Self::Token(command) => command.output(),
+            Self::Access(command) => command.output(),
+            Self::Quota(command) => command.output(),
+            Self::Bench(command) => command.output(),
+            Self::Cert(command) => command.output(),
+            Self::Profile(command) => command.output(),
+            Self::Completion(_) => Output::Table,
+        }
+    }
+}
+
+/// Runs a parsed command line.
+pub(crate) async fn run(cli: Cli) -> Result<(), Failed> {
+    let is_json = cli.command.answers_in_json();
+    let session = Session::new(cli.global, Environment::of_process()).terse(is_json);
+    if session.shows_progress() && !is_json {
+        retries::show(std::sync::Arc::clone(&session.clock));
+    }
+    let ended = dispatch(&session, cli.command).await;
+    session.flush().await;
+    ended
+}
+
+async fn dispatch(session: &Session, command: Command) -> Result<(), Failed> {
+    match command {
+        Command::Topic(command) => topics::run(session, command).await,
+        Command::Produce(arguments) => produce::run(session, arguments).await,
+        Command::Consume(arguments) => consume::run(session, arguments).await,
+        Command::Tail(arguments) => consume::tail(session, arguments).await,
+        Command::Group(command) => groups::run(session, command).await,
+        Command::Queue(command) => queue::run(session, command).await,
+        Command::DeadLetter(command) => dead_letters::run(session, command).await,
+        Command::Txn(command) => transactions::run(session, command).await,
+        Command::Trace(arguments) => trace::run(session, arguments).await,
+        Command::Cluster(command) => cluster::run(session, command).await,
+        Command::Token(command) => token::run(session, command).await,
+        Command::Access(command) => access::run(session, command).await,
+        Command::Quota(command) => quota::run(session, command).await,
+        Command::Bench(command) => load::run(session, command).await,
+        Command::Cert(command) => cert::run(session, command),
+        Command::Profile(command) => profile::run(session, command),
+        Command::Completion(arguments) => completion_script::run(&arguments),
+    }
+}
+
+/// Prints the candidates and exits if a shell's completion script started this process.
+pub(crate) fn complete() {
+    CompleteEnv::with_factory(Cli::command).var(completion_script::VARIABLE).complete();
+}
+
+/// Adds a tip on the expected format to an "invalid digit" error.
+pub(crate) fn with_number_tip(mut error: clap::Error) -> clap::Error {
+    let number = error.source().and_then(|source| source.downcast_ref::<ParseIntError>());
+    if number.is_some_and(|number| *number.kind() == IntErrorKind::InvalidDigit) {
+        let tip = "use a whole number without units or separators, such as 5000";
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
+}
+
+#[cfg(test)]
+mod tests;

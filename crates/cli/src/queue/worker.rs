@@ -1,0 +1,121 @@
+//! What the modes of `flotilla queue receive` share: starting a worker, formatting its records and reporting its state.
+
+use super::stats;
+use crate::exit::Failed;
+use crate::json::to_json;
+use crate::record_writer::Writer;
+use crate::session::Session;
+use flotilla_client::queue::{LeasedRecord, QueueConsumer, QueueHandle, SettlementCounts};
+use flotilla_client::{Admin, ConsumedRecord, QueueOptions};
+use serde_json::{Value, json};
+use std::io::Write;
+use std::time::Duration;
+
+/// Interval at which an idle worker checks for notices, hints and its idle timeout.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Time limit for sending the last settlements when the worker closes.
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Without a record for this long after the start it is said why.
+const HINT_FIRST: Duration = Duration::from_secs(1);
+
+/// The part of a summary about settlements that the cluster did not confirm; empty if there are none.
+pub(super) fn unconfirmed(counts: &SettlementCounts) -> String {
+    let parts = [
+        (counts.refused, "not accepted by the cluster"),
+        (counts.unknown, "with unknown outcome (possibly settled by another worker)"),
+    ];
+    let mut text = String::new();
+    for (count, what) in parts.into_iter().filter(|(count, _)| *count > 0) {
+        text.push_str(&format!(", {count} {what}"));
+    }
+    text
+}
+
+/// Whether the command failed for a reason other than an interruption.
+pub(super) fn has_failed(ended: &Result<(), Failed>) -> bool {
+    ended.as_ref().is_err_and(|failed| !matches!(failed, Failed::Interrupted))
+}
+
+/// Connects and starts a worker in the group.
+pub(super) async fn start(
+    session: &Session,
+    group: &str,
+    topics: &[String],
+    options: QueueOptions,
+) -> Result<(QueueConsumer, Admin), Failed> {
+    let client = session.client().await?;
+    let consumer = client.queue(group).topics(topics).options(options).start()?;
+    Ok((consumer, client.admin()))
+}
+
+/// Prints the worker's new notices to stderr. They are warnings, so `--no-progress` does not hide them.
+pub(super) fn print_notices(worker: &QueueHandle) {
+    for notice in worker.take_notices() {
+        eprintln!("queue group {}: {notice}", worker.group_id());
+    }
+}
+
+/// Appends a leased record to `out`.
+pub(super) fn write(writer: &Writer, record: &LeasedRecord, out: &mut Vec<u8>) {
+    write_record(writer, record, (record.attempt(), record.hand_outs()), out);
+}
+
+/// Appends a record to `out`. JSON output includes the attempt and delivery counts.
+pub(super) fn write_record(
+    writer: &Writer,
+    record: &ConsumedRecord,
+    (attempt, deliveries): (u32, u32),
+    out: &mut Vec<u8>,
+) {
+    match writer {
+        Writer::Format(_) => writer.write(record, out),
+        Writer::Json => {
+            let mut line = to_json(record);
+            line["leader_epoch"] = Value::Null;
+            line["delivery_count"] = json!(attempt);
+            line["acquire_count"] = json!(deliveries);
+            let _ = writeln!(out, "{line}");
+        }
+    }
+}
+
+/// Says why nothing comes: at most every five seconds, and only if it is something else than before.
+pub(super) struct Hints {
+    group: String,
+    topics: Vec<String>,
+    next: flotilla_types::Monotonic,
+    told: Vec<String>,
+}
+
+impl Hints {
+    pub(super) fn new(session: &Session, group: &str, topics: &[String]) -> Self {
+        let next = session.clock.monotonic().plus(HINT_FIRST);
+        Self { group: group.to_owned(), topics: topics.to_vec(), next, told: Vec::new() }
+    }
+
+    pub(super) async fn tell(&mut self, session: &Session, worker: &QueueHandle, admin: &Admin) {
+        let now = session.clock.monotonic();
+        if !session.shows_progress() || now < self.next {
+            return;
+        }
+        self.next = now.plus(crate::progress::EVERY);
+        let trouble = worker.trouble().into_iter().take(3);
+        let mut hints: Vec<String> = trouble
+            .map(|(topic, partition, error)| format!("waiting for {topic}/{partition}: {error}"))
+            .collect();
+        let asked = if hints.is_empty() { self.topics.len().min(3) } else { 0 };
+        for topic in &self.topics[..asked] {
+            let asked = tokio::time::timeout(
+                POLL_INTERVAL,
+                admin.queue_stats_with_retention(&self.group, Some(topic)),
+            )
+            .await;
+            let idle = asked.ok().and_then(Result::ok).and_then(|stats| stats::why_idle(&stats));
+            hints.extend(idle.map(|why| format!("no records available in {topic}: {why}")));
+        }
+        if hints != self.told {
+            hints.iter().for_each(|hint| eprintln!("{hint}"));
+            self.told = hints;
+        }
+    }
+}
