@@ -2,7 +2,7 @@
 
 use crate::args::OutputArgument;
 use crate::exit::Failed;
-use crate::output::{Column, Output, Shape, helped, print, print_one};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::warnings;
 use clap::Subcommand;
@@ -71,18 +71,6 @@ const GRANT_EXAMPLES: &str = "Examples:
   # Allow every operation on every resource
   flotilla access grant operations admin cluster";
 
-impl Command {
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
-        match self {
-            Self::Grant { output, .. } | Self::List { output, .. } | Self::Check { output, .. } => {
-                output.output
-            }
-            Self::Revoke { .. } => Output::Table,
-        }
-    }
-}
-
 fn operation(text: &str) -> Result<Operation, String> {
     text.parse()
 }
@@ -118,27 +106,29 @@ fn row(rule: &AccessRule) -> Value {
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
-    let output = command.output();
-    if helped(output, &RULE)? {
-        return Ok(());
-    }
-    let admin = session.client().await?.admin();
     match command {
-        Command::Grant { principal, operations, resource, .. } => {
+        Command::Grant { principal, operations, resource, output } => {
+            let printer = output.printer(&RULE)?;
+            let admin = session.client().await?.admin();
             let rule = AccessRule { principal, resource, operations };
-            print_one(output, &RULE, row(&admin.grant(&rule).await?))
+            printer.one(row(&admin.grant(&rule).await?))
         }
         Command::Revoke { principal, operations, resource } => {
+            let admin = session.client().await?.admin();
             warnings::of_unreachable(&admin.revoke(&AccessRule { principal, resource, operations }).await?);
             Ok(())
         }
-        Command::List { principal, .. } => {
+        Command::List { principal, output } => {
+            let printer = output.printer(&RULE)?;
+            let admin = session.client().await?.admin();
             let rules = admin.access_rules(principal.as_deref()).await?;
-            print(output, &RULE, rules.iter().map(row).collect())
+            printer.list(rules.iter().map(row).collect())
         }
-        Command::Check { principal, operation, resource, .. } => {
+        Command::Check { principal, operation, resource, output } => {
+            let printer = output.printer(&RULE)?;
+            let admin = session.client().await?.admin();
             match admin.check_access(&principal, operation, &resource).await? {
-                Some(rule) => print_one(output, &RULE, row(&rule)),
+                Some(rule) => printer.one(row(&rule)),
                 None => Err(Failed::NotAllowed(format!(
                     "{principal} is not authorized to {operation} {resource}"
                 ))),

@@ -1,6 +1,7 @@
 //! Options and value parsers that commands share.
 
-use crate::output::Output;
+use crate::exit::Failed;
+use crate::output::{Output, Printer, Shape};
 use clap::{Args, ValueEnum, ValueHint};
 use flotilla_types::Compression;
 use std::ffi::OsStr;
@@ -59,7 +60,14 @@ pub struct OutputArgument {
         default_value_t,
         value_name = "FORMAT"
     )]
-    pub output: Output,
+    output: Output,
+}
+
+impl OutputArgument {
+    /// See [`Printer::new`].
+    pub fn printer(self, shape: &'static Shape) -> Result<Printer, Failed> {
+        Printer::new(self.output, shape)
+    }
 }
 
 /// A compression on the command line.

@@ -2,7 +2,7 @@
 
 use crate::args::{OutputArgument, path};
 use crate::exit::Failed;
-use crate::output::{Column, Output, Shape, helped, print_one};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use flotilla_tls::issue::{Authority, Issued, days};
@@ -74,11 +74,6 @@ impl Command {
             Self::Ca { place, .. } | Self::Node { place, .. } | Self::Client { place, .. } => place,
         }
     }
-
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
-        self.place().output.output
-    }
 }
 
 pub(crate) const SHAPE: Shape = Shape {
@@ -92,9 +87,7 @@ pub(crate) const SHAPE: Shape = Shape {
 
 /// Runs the command.
 pub fn run(session: &Session, command: Command) -> Result<(), Failed> {
-    if helped(command.output(), &SHAPE)? {
-        return Ok(());
-    }
+    let printer = command.place().output.printer(&SHAPE)?;
     let place = Place { dir: path(&command.place().dir), ..command.place().clone() };
     if let Command::Node { name, .. } | Command::Client { name, .. } = &command {
         check_name(name)?;
@@ -116,7 +109,7 @@ pub fn run(session: &Session, command: Command) -> Result<(), Failed> {
     };
     let [certificate, key] = save(&place, &name, &issued)?.map(|path| path.display().to_string());
     let saved = json!({ "certificate": certificate, "key": key, "days": lasts });
-    print_one(place.output.output, &SHAPE, saved)
+    printer.one(saved)
 }
 
 /// The one in the directory.

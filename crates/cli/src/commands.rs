@@ -10,7 +10,7 @@ use crate::{
     quota, retries, token, topics, trace, transactions,
 };
 use clap::error::{ContextKind, ContextValue};
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, Parser, Subcommand};
 use clap_complete::env::CompleteEnv;
 use std::error::Error as _;
 use std::num::{IntErrorKind, ParseIntError};
@@ -79,45 +79,32 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether stderr has nothing but an error in JSON. Long-running commands print their progress there in any case.
-    pub(crate) fn answers_in_json(&self) -> bool {
-        let runs_for_long = match self {
-            Self::Produce(_) | Self::Consume(_) | Self::Tail(_) | Self::Bench(_) => true,
-            Self::Queue(command) => command.runs_for_long(),
-            _ => false,
-        };
-        !runs_for_long && matches!(self.output(), Output::Json | Output::Jsonl)
+    /// Long-running commands print progress and warnings to stderr even if their output is JSON.
+    fn is_long_running(&self) -> bool {
+        matches!(
+            self,
+            Self::Produce(_)
+                | Self::Consume(_)
+                | Self::Tail(_)
+                | Self::Bench(_)
+                | Self::Queue(queue::Command::Receive(_))
+        )
     }
+}
 
-    /// How the answer, or the error, is printed.
-    pub fn output(&self) -> Output {
-        match self {
-            Self::Topic(command) => command.output(),
-            Self::Produce(arguments) => arguments.output.output,
-            Self::Consume(arguments) => arguments.reading.printing.output,
-            Self::Tail(arguments) => arguments.reading.printing.output,
-            Self::Group(command) => command.output(),
-            Self::Queue(command) => command.output(),
-            Self::DeadLetter(command) => command.output(),
-            Self::Txn(command) => command.output(),
-            Self::Trace(arguments) => arguments.output.output,
-            Self::Cluster(command) => command.output(),
-            Self::Token(command) => command.output(),
-            Self::Access(command) => command.output(),
-            Self::Quota(command) => command.output(),
-            Self::Bench(command) => command.output(),
-            Self::Cert(command) => command.output(),
-            Self::Profile(command) => command.output(),
-            Self::Completion(_) => Output::Table,
-        }
+/// The `--output` option of the innermost subcommand, or the default format if it has no such option.
+pub(crate) fn output_format(matches: &ArgMatches) -> Output {
+    match matches.subcommand() {
+        Some((_, nested)) => output_format(nested),
+        None => matches.try_get_one::<Output>("output").ok().flatten().copied().unwrap_or_default(),
     }
 }
 
 /// Runs a parsed command line.
-pub(crate) async fn run(cli: Cli) -> Result<(), Failed> {
-    let is_json = cli.command.answers_in_json();
-    let session = Session::new(cli.global, Environment::of_process()).terse(is_json);
-    if session.shows_progress() && !is_json {
+pub(crate) async fn run(cli: Cli, output: Output) -> Result<(), Failed> {
+    let is_terse = output.is_json() && !cli.command.is_long_running();
+    let session = Session::new(cli.global, Environment::of_process()).terse(is_terse);
+    if session.shows_progress() && !is_terse {
         retries::show(std::sync::Arc::clone(&session.clock));
     }
     let ended = dispatch(&session, cli.command).await;

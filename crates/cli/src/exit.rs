@@ -13,7 +13,6 @@
 //! | 10 | unhealthy |
 //! | 130 | interrupted |
 
-use crate::output::Output;
 use flotilla_client::Error;
 use flotilla_types::Reason;
 use flotilla_types::trace::{TRACE_ID, TraceId};
@@ -55,6 +54,9 @@ pub enum Failed {
     /// SIGINT or SIGTERM; the command has finished or aborted its work.
     #[error("interrupted")]
     Interrupted,
+    /// `-o help` has described the output instead of running the command. The exit code is 0.
+    #[error("help was printed")]
+    HelpPrinted,
     /// The input from a file or a pipe is invalid.
     #[error("{0}")]
     Input(String),
@@ -77,6 +79,7 @@ impl Failed {
     pub fn code(&self) -> u8 {
         match self {
             Self::Cluster(error) => error.reason().map_or(1, code_of),
+            Self::HelpPrinted => 0,
             Self::Usage(_) => 2,
             Self::NotFound(_) => 3,
             Self::NotAllowed(_) => 4,
@@ -89,16 +92,16 @@ impl Failed {
         }
     }
 
-    /// Prints it on stderr, as JSON where the output is JSON, and gives the exit code. A closed pipe is how
-    /// `head` says that it has seen enough, so it is no failure.
-    pub fn report(&self, output: Output) -> ExitCode {
+    /// Prints the error to stderr and returns the exit code. A broken pipe is not a failure, because readers such as
+    /// `head` close their input early.
+    pub fn report(&self, as_json: bool) -> ExitCode {
         if matches!(self, Self::Io(error) if error.kind() == std::io::ErrorKind::BrokenPipe) {
             return ExitCode::SUCCESS;
         }
-        if matches!(self, Self::Interrupted) {
+        if matches!(self, Self::Interrupted | Self::HelpPrinted) {
             return ExitCode::from(self.code());
         }
-        if matches!(output, Output::Json | Output::Jsonl) {
+        if as_json {
             eprintln!("{}", self.to_json());
         } else {
             eprintln!("error: {self}");

@@ -1,7 +1,8 @@
 //! The layout of `--help`. `flotilla --help` describes the global options. A subcommand's help describes its own options
 //! and only names the global ones.
 
-use crate::commands::Cli;
+use crate::commands::{Cli, output_format};
+use crate::output::Output;
 use clap::{Arg, Command, CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 
@@ -43,13 +44,16 @@ pub(crate) const EXIT_CODES: &[(&str, &str)] = &[
 
 const FOOTER: &str = "Global options (see `flotilla --help`):";
 
-/// Parses a command line, including the program name. A request for help is returned as an error, as in clap.
+/// Parses a command line, including the program name, and returns it with its output format. A request for help is
+/// returned as an error, as in clap.
 pub(crate) fn parse<T: Into<OsString> + Clone>(
     words: impl IntoIterator<Item = T>,
-) -> Result<Cli, clap::Error> {
+) -> Result<(Cli, Output), clap::Error> {
     let mut root = command();
     let mut matches = root.try_get_matches_from_mut(words)?;
-    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut root))
+    let output = output_format(&matches);
+    let cli = Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut root))?;
+    Ok((cli, output))
 }
 
 /// The command tree for parsing and help. Shell completion uses `Cli::command` instead, because clap does not offer hidden

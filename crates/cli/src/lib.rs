@@ -78,18 +78,17 @@ fn end_on_panic() {
 pub fn main() -> ExitCode {
     end_on_panic();
     commands::complete();
-    let cli =
+    let (cli, output) =
         help::parse(std::env::args_os()).unwrap_or_else(|error| commands::with_number_tip(error).exit());
-    let output = cli.command.output();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return Failed::from(error).report(output),
+        Err(error) => return Failed::from(error).report(output.is_json()),
     };
-    let ended = runtime.block_on(commands::run(cli));
+    let ended = runtime.block_on(commands::run(cli, output));
     // Nothing that was promised waits any more; a blocked read of stdin must not keep the process.
     runtime.shutdown_background();
     match ended {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failed) => failed.report(output),
+        Err(failed) => failed.report(output.is_json()),
     }
 }

@@ -27,6 +27,13 @@ pub enum Output {
     Help,
 }
 
+impl Output {
+    /// Whether the format is `json` or `jsonl`. Errors are then printed as JSON too.
+    pub fn is_json(self) -> bool {
+        matches!(self, Self::Json | Self::Jsonl)
+    }
+}
+
 /// What an answer's items look like.
 #[derive(Debug)]
 pub struct Shape {
@@ -59,25 +66,51 @@ impl Column {
     }
 }
 
-/// Whether `-o help` was asked for; prints the shape if so. Ask before talking to a cluster.
-pub fn helped(output: Output, shape: &Shape) -> Result<bool, Failed> {
-    if output != Output::Help {
-        return Ok(false);
+/// Prints a command's result to stdout.
+#[derive(Clone, Copy, Debug)]
+pub struct Printer {
+    pub format: Output,
+    shape: &'static Shape,
+}
+
+impl Printer {
+    /// With `-o help`, describes the fields and ends the command with [`Failed::HelpPrinted`]. A command therefore
+    /// creates its printer before it does anything else.
+    pub fn new(format: Output, shape: &'static Shape) -> Result<Self, Failed> {
+        let printer = Self { format, shape };
+        if format == Output::Help {
+            printer.list(Vec::new())?;
+            return Err(Failed::HelpPrinted);
+        }
+        Ok(printer)
     }
-    std::io::stdout().lock().write_all(render(output, shape, &[], true)?.as_bytes())?;
-    Ok(true)
-}
 
-/// Prints a list.
-pub fn print(output: Output, shape: &Shape, items: Vec<Value>) -> Result<(), Failed> {
-    std::io::stdout().lock().write_all(render(output, shape, &items, true)?.as_bytes())?;
-    Ok(())
-}
+    pub fn list(self, items: Vec<Value>) -> Result<(), Failed> {
+        Ok(std::io::stdout().write_all(render(self.format, self.shape, &items, true)?.as_bytes())?)
+    }
 
-/// Prints one item.
-pub fn print_one(output: Output, shape: &Shape, item: Value) -> Result<(), Failed> {
-    std::io::stdout().lock().write_all(render(output, shape, &[item], false)?.as_bytes())?;
-    Ok(())
+    pub fn one(self, item: Value) -> Result<(), Failed> {
+        Ok(std::io::stdout().write_all(render(self.format, self.shape, &[item], false)?.as_bytes())?)
+    }
+
+    /// Prints a status with a list of items. JSON and YAML show the `status` object with the items in its field `key`.
+    /// Tables show `heading` above the items, and CSV shows only the items.
+    pub fn status(
+        self,
+        heading: &str,
+        mut status: Value,
+        key: &str,
+        items: Vec<Value>,
+    ) -> Result<(), Failed> {
+        if self.format.is_json() || self.format == Output::Yaml {
+            status[key] = Value::Array(items);
+            return self.one(status);
+        }
+        if self.format != Output::Csv {
+            writeln!(std::io::stdout(), "{}", printable(heading))?;
+        }
+        self.list(items)
+    }
 }
 
 fn render(output: Output, shape: &Shape, items: &[Value], list: bool) -> Result<String, Failed> {

@@ -3,7 +3,7 @@
 use crate::args::{CompressionName, OutputArgument, duration, pair, path, size};
 use crate::exit::Failed;
 use crate::input::{InputFormat, Records};
-use crate::output::{Column, Shape, helped, print_one};
+use crate::output::{Column, Output, Shape};
 use crate::progress::Progress;
 use crate::send_target::SendTarget;
 use crate::session::Session;
@@ -155,10 +155,7 @@ const INTERRUPTED_WAIT: Duration = Duration::from_secs(5);
 
 /// Runs the command.
 pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> {
-    let output = arguments.output.output;
-    if helped(output, &SUMMARY)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&SUMMARY)?;
     let format = arguments.format.as_deref().map(InputFormat::parse).transpose().map_err(Failed::Usage)?;
     let records = Records::new(format.unwrap_or_default(), arguments.raw);
     let input: Box<dyn AsyncRead + Unpin + Send> = match arguments.input.as_ref().map(path) {
@@ -210,9 +207,9 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
     });
     sending.progress.records = sending.summary.records;
     sending.progress.finish(&detail);
-    if output != crate::output::Output::Table {
+    if printer.format != Output::Table {
         let elapsed = sending.progress.elapsed();
-        print_one(output, &SUMMARY, sending.summary.to_json(&sending.arguments.topic, elapsed))?;
+        printer.one(sending.summary.to_json(&sending.arguments.topic, elapsed))?;
     }
     ended
 }

@@ -4,7 +4,7 @@ use crate::args::OutputArgument;
 use crate::config_file::{Profile, Profiles};
 use crate::exit::Failed;
 use crate::jaeger::Jaeger;
-use crate::output::{Column, Output, Shape, print};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
@@ -49,16 +49,6 @@ pub enum Command {
     },
 }
 
-impl Command {
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
-        match self {
-            Self::List { output } | Self::Current { output } => output.output,
-            Self::Use { .. } | Self::Create { .. } => Output::Table,
-        }
-    }
-}
-
 pub(crate) const SHAPE: Shape = Shape {
     what: "a profile",
     columns: &[
@@ -86,16 +76,14 @@ pub fn run(session: &Session, command: Command) -> Result<(), Failed> {
         })
     };
     match command {
-        Command::List { output } => print(
-            output.output,
-            &SHAPE,
-            all.profiles.iter().map(|(name, profile)| row(&all, name, profile)).collect(),
-        ),
+        Command::List { output } => output
+            .printer(&SHAPE)?
+            .list(all.profiles.iter().map(|(name, profile)| row(&all, name, profile)).collect()),
         Command::Current { output } => {
             let name = session.profile_name().map(str::to_owned).or(all.current.clone());
             let name = name.ok_or_else(|| Failed::NotFound("no profile is active".to_owned()))?;
             let profile = all.chosen(Some(&name))?.unwrap_or_default();
-            crate::output::print_one(output.output, &SHAPE, row(&all, &name, &profile))
+            output.printer(&SHAPE)?.one(row(&all, &name, &profile))
         }
         Command::Use { name } => {
             all.chosen(Some(&name))?;

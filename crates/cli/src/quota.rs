@@ -2,7 +2,7 @@
 
 use crate::args::OutputArgument;
 use crate::exit::Failed;
-use crate::output::{Column, Output, Shape, helped, print, print_one};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use flotilla_types::Quota;
@@ -76,16 +76,6 @@ fn size(text: &str) -> Result<ByteSize, String> {
     }
 }
 
-impl Command {
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
-        match self {
-            Self::Set { output, .. } | Self::List { output } => output.output,
-            Self::Remove { .. } => Output::Table,
-        }
-    }
-}
-
 pub(crate) const QUOTA: Shape = Shape {
     what: "a principal's quota, which applies per node",
     columns: &[
@@ -111,21 +101,21 @@ fn row(principal: &str, quota: Quota) -> Value {
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
-    let output = command.output();
-    if helped(output, &QUOTA)? {
-        return Ok(());
-    }
-    let admin = session.client().await?.admin();
     match command {
-        Command::Set { principal, limits, .. } => {
+        Command::Set { principal, limits, output } => {
+            let printer = output.printer(&QUOTA)?;
+            let admin = session.client().await?.admin();
             admin.set_quota(&principal, limits.quota()).await?;
-            print_one(output, &QUOTA, row(&principal, limits.quota()))
+            printer.one(row(&principal, limits.quota()))
         }
-        Command::List { .. } => {
+        Command::List { output } => {
+            let printer = output.printer(&QUOTA)?;
+            let admin = session.client().await?.admin();
             let quotas = admin.quotas().await?;
-            print(output, &QUOTA, quotas.iter().map(|(principal, quota)| row(principal, *quota)).collect())
+            printer.list(quotas.iter().map(|(principal, quota)| row(principal, *quota)).collect())
         }
         Command::Remove { principal } => {
+            let admin = session.client().await?.admin();
             if !admin.quotas().await?.iter().any(|(name, _)| *name == principal) {
                 return Err(Failed::NotFound(format!("no quota is set for principal {principal}")));
             }

@@ -35,7 +35,7 @@ pub struct Printing {
     /// Output format. json and jsonl print one JSON object per record, and table prints text as set by --format. The
     /// other formats are not supported for records
     #[arg(long, value_enum, ignore_case = true, default_value_t, value_name = "FORMAT")]
-    pub output: Output,
+    output: Output,
 }
 
 const META: &str = "%t %p %o %d{rfc3339} %k %h %V\\n";

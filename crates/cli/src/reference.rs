@@ -76,7 +76,7 @@ fn cli_reference() {
 #[test]
 fn every_command_with_an_output_option_has_documented_fields() {
     let root = built();
-    let all = commands(&root);
+    let all = subcommands(&root);
     for (path, command) in all.iter().filter(|(path, _)| !RECORD_COMMANDS.contains(&path.as_str())) {
         assert_eq!(has_output(command), outputs_of(path, command).next().is_some(), "{path}: update OUTPUTS");
     }
@@ -107,19 +107,19 @@ fn built() -> Command {
 }
 
 /// All subcommands at any depth except clap's `help`, each with its path below `parent`.
-fn commands(parent: &Command) -> Vec<(String, &Command)> {
+pub(crate) fn subcommands(parent: &Command) -> Vec<(String, &Command)> {
     let mut all = Vec::new();
     for command in parent.get_subcommands().filter(|command| command.get_name() != "help") {
         let name = command.get_name();
         all.push((name.to_owned(), command));
-        all.extend(commands(command).into_iter().map(|(path, nested)| (format!("{name} {path}"), nested)));
+        all.extend(subcommands(command).into_iter().map(|(path, nested)| (format!("{name} {path}"), nested)));
     }
     all
 }
 
 fn page() -> String {
     let root = built();
-    let all = commands(&root);
+    let all = subcommands(&root);
     let mut page = vec![
         "# CLI reference".to_owned(),
         format!("<!-- Generated from crates/cli. Do not edit; regenerate it with:\n{REGENERATE}\n-->"),

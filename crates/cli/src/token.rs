@@ -3,7 +3,7 @@
 use crate::args::{OutputArgument, duration};
 use crate::confirm::confirm;
 use crate::exit::Failed;
-use crate::output::{Column, Output, Shape, helped, print, print_one, timestamp};
+use crate::output::{Column, Output, Printer, Shape, timestamp};
 use crate::session::Session;
 use crate::warnings;
 use clap::Subcommand;
@@ -73,18 +73,6 @@ const CREATE_EXAMPLES: &str = "Examples:
   # Authenticate with the token
   flotilla topic list --token-file billing.token";
 
-impl Command {
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
-        match self {
-            Self::Create { output, .. } | Self::List { output, .. } | Self::Rotate { output, .. } => {
-                output.output
-            }
-            Self::Revoke { .. } | Self::Generate => Output::Table,
-        }
-    }
-}
-
 const ID: Column = Column::new("token_id", "token id, which is the public part of the token");
 const PRINCIPAL: Column = Column::new("principal", "principal that the token authenticates");
 const CREATED: Column = Column::new("create_time", "creation time");
@@ -120,13 +108,13 @@ fn id(typed: &str) -> Result<String, Failed> {
 }
 
 /// The narrow table is the token alone, for a file or a variable.
-fn print_new(output: Output, made: &NewToken) -> Result<(), Failed> {
-    if output == Output::Table {
+fn print_new(printer: Printer, made: &NewToken) -> Result<(), Failed> {
+    if printer.format == Output::Table {
         return print_secret(&made.secret);
     }
     let mut row = row(&made.token);
     row["secret"] = json!(made.secret);
-    print_one(output, &NEW, row)
+    printer.one(row)
 }
 
 fn print_secret(secret: &str) -> Result<(), Failed> {
@@ -135,23 +123,22 @@ fn print_secret(secret: &str) -> Result<(), Failed> {
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
-    let output = command.output();
-    if helped(output, if matches!(command, Command::List { .. }) { &TOKEN } else { &NEW })? {
-        return Ok(());
-    }
     match command {
-        Command::Create { principal, lifetime, .. } => {
+        Command::Create { principal, lifetime, output } => {
+            let printer = output.printer(&NEW)?;
             let admin = session.client().await?.admin();
-            print_new(output, &admin.create_token(&principal, lifetime).await?)
+            print_new(printer, &admin.create_token(&principal, lifetime).await?)
         }
-        Command::List { principal, .. } => {
+        Command::List { principal, output } => {
+            let printer = output.printer(&TOKEN)?;
             let tokens = session.client().await?.admin().tokens(principal.as_deref()).await?;
-            print(output, &TOKEN, tokens.iter().map(row).collect())
+            printer.list(tokens.iter().map(row).collect())
         }
-        Command::Rotate { token_id, overlap, lifetime, .. } => {
+        Command::Rotate { token_id, overlap, lifetime, output } => {
+            let printer = output.printer(&NEW)?;
             let token_id = id(&token_id)?;
             let admin = session.client().await?.admin();
-            print_new(output, &admin.rotate_token(&token_id, overlap, lifetime).await?)
+            print_new(printer, &admin.rotate_token(&token_id, overlap, lifetime).await?)
         }
         Command::Revoke { token_id, yes } => {
             let token_id = id(&token_id)?;

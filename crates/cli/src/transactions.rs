@@ -4,7 +4,7 @@ use crate::args::OutputArgument;
 use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::filter::{self, DurationCondition};
-use crate::output::{Column, Output, Shape, helped, print, print_one, timestamp};
+use crate::output::{Column, Shape, timestamp};
 use crate::session::Session;
 use clap::Subcommand;
 use flotilla_client::transactions::admin::TransactionStatus;
@@ -60,17 +60,6 @@ const LIST_EXAMPLES: &str = "Examples:
   # List all open transactions
   flotilla txn list --state ongoing -o json";
 
-impl Command {
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
-        match self {
-            Self::List { output, .. } | Self::Describe { output, .. } | Self::Abort { output, .. } => {
-                output.output
-            }
-        }
-    }
-}
-
 pub(crate) const TRANSACTION: Shape = Shape {
     what: "a transactional id with its current or last transaction",
     columns: &[
@@ -92,10 +81,9 @@ pub(crate) const TRANSACTION: Shape = Shape {
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
-    let output = command.output();
-    if helped(output, &TRANSACTION)? {
-        return Ok(());
-    }
+    let (Command::List { output, .. } | Command::Describe { output, .. } | Command::Abort { output, .. }) =
+        &command;
+    let printer = output.printer(&TRANSACTION)?;
     let admin = session.client().await?.admin();
     let row = |status: &TransactionStatus| row(status, session.clock.wall());
     match command {
@@ -106,14 +94,14 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let old = |status: &&TransactionStatus| {
                 age.is_none_or(|bound| status.age(now).is_some_and(|age| bound.holds(age)))
             };
-            print(output, &TRANSACTION, found.iter().filter(old).map(row).collect())
+            printer.list(found.iter().filter(old).map(row).collect())
         }
         Command::Describe { transactional_id, .. } => {
-            print_one(output, &TRANSACTION, row(&admin.transaction(&transactional_id).await?))
+            printer.one(row(&admin.transaction(&transactional_id).await?))
         }
         Command::Abort { transactional_id, yes, .. } => {
             confirm(&format!("abort the open transaction of {transactional_id}"), yes)?;
-            print_one(output, &TRANSACTION, row(&admin.abort_transaction(&transactional_id).await?))
+            printer.one(row(&admin.abort_transaction(&transactional_id).await?))
         }
     }
 }

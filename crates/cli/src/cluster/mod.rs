@@ -5,14 +5,14 @@ pub(crate) mod upgrade;
 
 use crate::args::{OutputArgument, duration};
 use crate::exit::Failed;
-use crate::output::{Column, Output, Shape, helped, print, print_one};
+use crate::output::{Column, Printer, Shape};
 use crate::partitions::{PARTITION, partition_row};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use flotilla_client::admin::{Health, HealthStatus};
 use flotilla_client::{Client, PartitionFilter};
 use flotilla_types::{NodeId, PartitionId};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::Duration;
 
 /// `flotilla cluster`.
@@ -77,20 +77,6 @@ pub struct HealthArguments {
     output: OutputArgument,
 }
 
-impl Command {
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
-        match self {
-            Self::Health(arguments) => arguments.output.output,
-            Self::ResetTime(arguments) => arguments.output.output,
-            Self::Upgrade(arguments) => arguments.output,
-            Self::Nodes { output }
-            | Self::Partitions { output, .. }
-            | Self::TransferLeader { output, .. } => output.output,
-        }
-    }
-}
-
 pub(crate) const HEALTH: Shape = Shape {
     what: "a health check (JSON contains the cluster status and its checks)",
     columns: &[
@@ -120,15 +106,12 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
-    let output = command.output();
     match command {
         Command::Health(arguments) => health(session, &arguments).await,
         Command::ResetTime(arguments) => reset_time::run(session, &arguments).await,
         Command::Upgrade(arguments) => upgrade::run(session, arguments).await,
-        Command::Nodes { .. } => {
-            if helped(output, &NODE)? {
-                return Ok(());
-            }
+        Command::Nodes { output } => {
+            let printer = output.printer(&NODE)?;
             let cluster = session.client().await?.admin().cluster().await?;
             let rows = cluster.nodes.iter().map(|node| {
                 json!({
@@ -137,12 +120,10 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
                     "controller": cluster.controller == Some(node.node), "cluster_id": cluster.cluster_id,
                 })
             });
-            print(output, &NODE, rows.collect())
+            printer.list(rows.collect())
         }
-        Command::Partitions { leaderless, under_replicated, node, .. } => {
-            if helped(output, &PARTITION)? {
-                return Ok(());
-            }
+        Command::Partitions { leaderless, under_replicated, node, output } => {
+            let printer = output.printer(&PARTITION)?;
             let filter = match node {
                 Some(node) => PartitionFilter::OnNode(NodeId(node)),
                 None if leaderless => PartitionFilter::Leaderless,
@@ -150,24 +131,19 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
                 None => PartitionFilter::All,
             };
             let partitions = session.client().await?.admin().partitions(filter).await?;
-            print(output, &PARTITION, partitions.iter().map(partition_row).collect())
+            printer.list(partitions.iter().map(partition_row).collect())
         }
-        Command::TransferLeader { topic, partition, to, .. } => {
-            if helped(output, &PARTITION)? {
-                return Ok(());
-            }
+        Command::TransferLeader { topic, partition, to, output } => {
+            let printer = output.printer(&PARTITION)?;
             let admin = session.client().await?.admin();
             let state = admin.transfer_leadership(&topic, PartitionId(partition), to.map(NodeId)).await?;
-            print_one(output, &PARTITION, partition_row(&state))
+            printer.one(partition_row(&state))
         }
     }
 }
 
 async fn health(session: &Session, arguments: &HealthArguments) -> Result<(), Failed> {
-    let output = arguments.output.output;
-    if helped(output, &HEALTH)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&HEALTH)?;
     let begun = session.clock.monotonic();
     let again = arguments.watch || arguments.exit_when_healthy;
     let timeout = arguments.timeout;
@@ -198,7 +174,7 @@ async fn health(session: &Session, arguments: &HealthArguments) -> Result<(), Fa
         let healthy = health.status == HealthStatus::Healthy;
         let done = !again || late || (arguments.exit_when_healthy && healthy);
         if done || arguments.watch {
-            show(output, &health)?;
+            show(printer, &health)?;
         }
         if done {
             let fine =
@@ -221,27 +197,14 @@ async fn look(session: &Session, client: &mut Option<Client>) -> Result<Health, 
     Ok(client.insert(known).admin().health().await?)
 }
 
-fn show(output: Output, health: &Health) -> Result<(), Failed> {
-    let checks: Vec<Value> = health
-        .checks
-        .iter()
-        .map(|check| {
-            let partitions = check.partitions.iter().map(|(t, p)| json!({ "topic": t, "partition": p }));
-            json!({
-                "name": check.name, "status": check.status.name(), "detail": check.detail,
-                "partitions": partitions.collect::<Vec<_>>(),
-            })
+fn show(printer: Printer, health: &Health) -> Result<(), Failed> {
+    let checks = health.checks.iter().map(|check| {
+        let partitions = check.partitions.iter().map(|(t, p)| json!({ "topic": t, "partition": p }));
+        json!({
+            "name": check.name, "status": check.status.name(), "detail": check.detail,
+            "partitions": partitions.collect::<Vec<_>>(),
         })
-        .collect();
-    match output {
-        Output::Json | Output::Jsonl | Output::Yaml => {
-            print_one(output, &HEALTH, json!({ "status": health.status.name(), "checks": checks }))
-        }
-        _ => {
-            if output == Output::Table || output == Output::Wide {
-                println!("{}", health.status.name());
-            }
-            print(output, &HEALTH, checks)
-        }
-    }
+    });
+    let status = health.status.name();
+    printer.status(status, json!({ "status": status }), "checks", checks.collect())
 }

@@ -3,7 +3,7 @@
 use crate::args::OutputArgument;
 use crate::confirm::confirm;
 use crate::exit::Failed;
-use crate::output::{Column, Shape, helped, print};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::Args;
 use flotilla_types::duration;
@@ -20,7 +20,7 @@ pub struct Arguments {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    pub(crate) output: OutputArgument,
+    output: OutputArgument,
 }
 
 pub(crate) const LOG: Shape = Shape {
@@ -33,10 +33,7 @@ pub(crate) const LOG: Shape = Shape {
 
 /// Runs the command.
 pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
-    let output = arguments.output.output;
-    if helped(output, &LOG)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&LOG)?;
     let admin = session.client().await?.admin();
     let mut reset = admin.reset_log_time(true).await?;
     if reset.logs.is_empty() {
@@ -53,5 +50,5 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     let rows = reset.logs.iter().map(
         |(log, ahead)| json!({ "log": log, "ahead": duration::format(Duration::from_secs(ahead.as_secs())) }),
     );
-    print(output, &LOG, rows.collect())
+    printer.list(rows.collect())
 }

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use flotilla_client::Error;
 use flotilla_client::admin::Features;
 use flotilla_types::{NodeId, Reason};
-use serde_json::{Value, json};
+use serde_json::json;
 
 /// `flotilla cluster upgrade`.
 #[derive(Debug, Args)]
@@ -24,7 +24,7 @@ pub struct Arguments {
         default_value_t,
         value_name = "FORMAT"
     )]
-    pub output: Output,
+    output: Output,
 }
 
 #[derive(Debug, Subcommand)]
@@ -55,9 +55,7 @@ pub(crate) const NODE: Shape = Shape {
 
 /// Runs the command.
 pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> {
-    if helped(arguments.output, &NODE)? {
-        return Ok(());
-    }
+    let printer = Printer::new(arguments.output, &NODE)?;
     let admin = session.client().await?.admin();
     let features = match arguments.command.unwrap_or(Command::Status) {
         Command::Status => admin.features().await,
@@ -66,13 +64,13 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
             admin.finalize_upgrade(&without.into_iter().map(NodeId).collect::<Vec<_>>()).await
         }
     };
-    show(arguments.output, &features.map_err(|error| with_hint(error, arguments.output))?)
+    show(printer, &features.map_err(|error| with_hint(error, arguments.output))?)
 }
 
 fn with_hint(error: Error, output: Output) -> Failed {
     let hint = match error.reason() {
         // A hinted error has no reason and metadata in JSON.
-        _ if matches!(output, Output::Json | Output::Jsonl) => return error.into(),
+        _ if output.is_json() => return error.into(),
         Some(Reason::NotFound) => "`flotilla cluster nodes` lists the nodes",
         Some(Reason::UnsupportedVersion) if error.metadata().is_empty() => {
             "all nodes run a build from before feature levels, so the cluster is at level 0; upgrade one node first"
@@ -82,7 +80,7 @@ fn with_hint(error: Error, output: Output) -> Failed {
     Failed::from(error).hinted(hint.to_owned())
 }
 
-fn show(output: Output, features: &Features) -> Result<(), Failed> {
+fn show(printer: Printer, features: &Features) -> Result<(), Failed> {
     let (level, state) = (features.level, features.state.name());
     let nodes = features.nodes.iter().map(|node| {
         json!({
@@ -90,17 +88,9 @@ fn show(output: Output, features: &Features) -> Result<(), Failed> {
             "max_level": node.levels.map(|levels| levels.max), "level": level, "state": state,
         })
     });
-    let nodes: Vec<Value> = nodes.collect();
-    if matches!(output, Output::Json | Output::Jsonl | Output::Yaml) {
-        let whole = json!({
-            "level": level, "target_level": features.target_level, "state": state, "detail": features.detail,
-            "finalize_in_ms": features.finalize_in.map(|left| left.as_millis() as u64), "nodes": nodes,
-        });
-        return print_one(output, &NODE, whole);
-    }
-    if output != Output::Csv {
-        use std::io::Write as _;
-        writeln!(std::io::stdout(), "{state}: {}", printable(&features.detail))?;
-    }
-    print(output, &NODE, nodes)
+    let status = json!({
+        "level": level, "target_level": features.target_level, "state": state, "detail": features.detail,
+        "finalize_in_ms": features.finalize_in.map(|left| left.as_millis() as u64),
+    });
+    printer.status(&format!("{state}: {}", features.detail), status, "nodes", nodes.collect())
 }

@@ -4,7 +4,7 @@ use super::{Filter, Of, tells_more};
 use crate::args::OutputArgument;
 use crate::confirm::confirm;
 use crate::exit::Failed;
-use crate::output::{Column, Shape, helped, print_one};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::signals::Signals;
 use clap::Args;
@@ -42,7 +42,7 @@ pub struct ReplayArguments {
     #[arg(long, value_name = "RATE", value_parser = rate)]
     rate: Option<u32>,
     #[command(flatten)]
-    pub(super) output: OutputArgument,
+    output: OutputArgument,
 }
 
 /// `flotilla dead-letter purge`.
@@ -54,7 +54,7 @@ pub struct PurgeArguments {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    pub(super) output: OutputArgument,
+    output: OutputArgument,
 }
 
 pub(crate) const PROGRESS: Shape = Shape {
@@ -99,18 +99,16 @@ impl Which {
 
 /// Sends dead letters again.
 pub(super) async fn replay(session: &Session, arguments: &ReplayArguments) -> Result<(), Failed> {
-    let (output, which) = (arguments.output.output, &arguments.which);
-    if helped(output, &PROGRESS)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&PROGRESS)?;
+    let which = &arguments.which;
     let to = if arguments.republish { ReplayTo::Topic } else { ReplayTo::Group };
     let rate = arguments.rate.unwrap_or(0);
     let (group, topic) = (&which.of.group, &which.of.topic);
     let admin = session.client().await?.admin();
     let mut run = admin.replay_dead_letters(group, topic, &which.chosen(), to, rate, which.dry_run).await?;
-    let progress = follow(session, &mut run, tells_more(session, output), "replayed").await?;
+    let progress = follow(session, &mut run, tells_more(session, printer.format), "replayed").await?;
     which.check_matched(&admin, progress).await?;
-    print_one(output, &PROGRESS, row(progress))?;
+    printer.one(row(progress))?;
     let hint = "use --republish to append the copies stored in the dead letters to the topic";
     verdict(progress, "replayed", run.failures())
         .map_err(|failed| if arguments.republish { failed } else { failed.hinted(hint.to_owned()) })
@@ -118,10 +116,8 @@ pub(super) async fn replay(session: &Session, arguments: &ReplayArguments) -> Re
 
 /// Deletes dead letters.
 pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Result<(), Failed> {
-    let (output, which) = (arguments.output.output, &arguments.which);
-    if helped(output, &PROGRESS)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&PROGRESS)?;
+    let which = &arguments.which;
     let (group, topic, chosen) = (&which.of.group, &which.of.topic, which.chosen());
     let admin = session.client().await?.admin();
     let begun = session.clock.monotonic();
@@ -140,9 +136,9 @@ pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Resu
             chosen => chosen,
         };
         let mut run = admin.purge_dead_letters(group, topic, &chosen, false).await?;
-        progress = follow(session, &mut run, tells_more(session, output), "deleted").await?;
+        progress = follow(session, &mut run, tells_more(session, printer.format), "deleted").await?;
     }
-    print_one(output, &PROGRESS, row(progress))?;
+    printer.one(row(progress))?;
     verdict(progress, "deleted", &[])
 }
 

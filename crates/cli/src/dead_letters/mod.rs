@@ -6,7 +6,7 @@ pub(crate) mod changes;
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::filter::DurationCondition;
-use crate::output::{Column, Output, Shape, helped, print, print_one, timestamp};
+use crate::output::{Column, Output, Shape, timestamp};
 use crate::session::Session;
 use clap::{Args, Subcommand, ValueEnum};
 use flotilla_client::queue::admin::DeadLetter;
@@ -64,17 +64,6 @@ const REPLAY_EXAMPLES: &str = "Examples:
   flotilla dead-letter replay orders 17 18 -g billing
   # Append a record to the topic again, for all groups
   flotilla dead-letter replay orders 17 -g billing --republish";
-
-impl Command {
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
-        match self {
-            Self::List { output, .. } | Self::Show { output, .. } => output.output,
-            Self::Replay(arguments) => arguments.output.output,
-            Self::Purge(arguments) => arguments.output.output,
-        }
-    }
-}
 
 /// Whose dead letters.
 #[derive(Debug, Args)]
@@ -161,12 +150,9 @@ pub(crate) const DEAD_LETTER: Shape = Shape {
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
-    let output = command.output();
     match command {
-        Command::List { of, filter, num, .. } => {
-            if helped(output, &DEAD_LETTER)? {
-                return Ok(());
-            }
+        Command::List { of, filter, num, output } => {
+            let printer = output.printer(&DEAD_LETTER)?;
             let admin = session.client().await?.admin();
             let found = admin.dead_letters(&of.group, &of.topic, &filter.to_wire(), num).await?;
             let shown = found.dead_letters.len();
@@ -174,8 +160,8 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
                 // The group may be misspelt.
                 admin.queue_group(&of.group).await?;
             }
-            print(output, &DEAD_LETTER, found.dead_letters.iter().map(row).collect())?;
-            if shown >= num && found.total_count > shown as u64 && tells_more(session, output) {
+            printer.list(found.dead_letters.iter().map(row).collect())?;
+            if shown >= num && found.total_count > shown as u64 && tells_more(session, printer.format) {
                 eprintln!(
                     "showing {shown} of {} dead letters; increase --num to see more",
                     found.total_count
@@ -183,15 +169,15 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             }
             Ok(())
         }
-        Command::Show { of, stored_offset, .. } => {
-            if helped(output, &DEAD_LETTER)? {
-                return Ok(());
-            }
+        Command::Show { of, stored_offset, output } => {
+            let mut printer = output.printer(&DEAD_LETTER)?;
             let admin = session.client().await?.admin();
             let letter = admin.dead_letter(&of.group, &of.topic, Offset(stored_offset)).await?;
-            // One is asked for to be seen whole.
-            let output = if output == Output::Table { Output::Wide } else { output };
-            print_one(output, &DEAD_LETTER, row(&letter))
+            // A single dead letter is shown with all of its columns.
+            if printer.format == Output::Table {
+                printer.format = Output::Wide;
+            }
+            printer.one(row(&letter))
         }
         Command::Replay(arguments) => changes::replay(session, &arguments).await,
         Command::Purge(arguments) => changes::purge(session, &arguments).await,
@@ -200,7 +186,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
 
 /// Whether stderr may have more than an error: beside JSON a program may read it.
 fn tells_more(session: &Session, output: Output) -> bool {
-    session.shows_progress() && !matches!(output, Output::Json | Output::Jsonl)
+    session.shows_progress() && !output.is_json()
 }
 
 fn row(letter: &DeadLetter) -> Value {

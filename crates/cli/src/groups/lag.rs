@@ -6,7 +6,7 @@
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::filter::{CountCondition, DurationCondition};
-use crate::output::{Column, Shape, helped, print};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::{Args, ValueEnum};
 use flotilla_client::groups::admin::{Group, Position};
@@ -35,7 +35,7 @@ pub struct Arguments {
     #[arg(long, value_parser = DurationCondition::parse, value_name = "'>TIME'")]
     time_lag: Option<DurationCondition>,
     #[command(flatten)]
-    pub(super) output: OutputArgument,
+    output: OutputArgument,
 }
 
 /// What a line stands for.
@@ -119,10 +119,7 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
         By::Member => &MEMBER,
         By::Group => &GROUP,
     };
-    let output = arguments.output.output;
-    if helped(output, shape)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(shape)?;
     let admin = session.client().await?.admin();
     let mut names = arguments.groups.clone();
     if names.is_empty() {
@@ -151,7 +148,7 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
         });
         rows.extend(lines.map(|line| line.row));
     }
-    print(output, shape, rows)
+    printer.list(rows)
 }
 
 /// A position as every command prints it.

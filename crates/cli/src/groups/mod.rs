@@ -8,7 +8,7 @@ use crate::args::{OutputArgument, duration};
 use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::filter::{self, CountCondition};
-use crate::output::{Column, Output, Shape, helped, print, print_one, timestamp};
+use crate::output::{Column, Shape, timestamp};
 use crate::session::Session;
 use clap::{Subcommand, ValueEnum};
 use flotilla_client::groups::TopicPartition;
@@ -129,21 +129,6 @@ impl From<Type> for GroupType {
     }
 }
 
-impl Command {
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
-        match self {
-            Self::List { output, .. }
-            | Self::Describe { output, .. }
-            | Self::Update { output, .. }
-            | Self::Explain { output, .. } => output.output,
-            Self::Lag(arguments) => arguments.output.output,
-            Self::Seek(arguments) => arguments.output.output,
-            Self::Delete { .. } | Self::DeleteOffsets { .. } => Output::Table,
-        }
-    }
-}
-
 pub(crate) const GROUP: Shape = Shape {
     what: "a group",
     columns: &[
@@ -193,41 +178,34 @@ pub(crate) const FINDING: Shape = Shape {
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
-    let output = command.output();
     match command {
-        Command::List { group_type, state, topic, lag, .. } => {
-            if helped(output, &GROUP)? {
-                return Ok(());
-            }
+        Command::List { group_type, state, topic, lag, output } => {
+            let printer = output.printer(&GROUP)?;
             let filter = filter::expression(state.as_deref(), topic.as_deref(), "lag", lag);
             let groups = session.client().await?.admin().groups(&filter).await?;
             let is_wanted =
                 |group: &&Group| group_type.is_none_or(|of| group.group_type == GroupType::from(of));
-            print(output, &GROUP, groups.iter().filter(is_wanted).map(group_row).collect())
+            printer.list(groups.iter().filter(is_wanted).map(group_row).collect())
         }
-        Command::Describe { group, members, .. } => {
-            if helped(output, if members { &MEMBER } else { &GROUP })? {
-                return Ok(());
-            }
+        Command::Describe { group, members, output } => {
+            let printer = output.printer(if members { &MEMBER } else { &GROUP })?;
             let group = session.client().await?.admin().group(&group).await?;
             if members {
-                return print(output, &MEMBER, group.members.iter().map(member_row).collect());
+                return printer.list(group.members.iter().map(member_row).collect());
             }
             let mut row = group_row(&group);
             row["members"] = group.members.iter().map(member_row).collect();
             row["positions"] =
                 group.positions.iter().map(|p| lag::position_row(&group.group_id, p)).collect();
-            print_one(output, &GROUP, row)
+            printer.one(row)
         }
         Command::Lag(arguments) => lag::run(session, &arguments).await,
         Command::Seek(arguments) => seek::run(session, &arguments).await,
-        Command::Update { group, pause, .. } => {
-            if helped(output, &GROUP)? {
-                return Ok(());
-            }
+        Command::Update { group, pause, output, .. } => {
+            let printer = output.printer(&GROUP)?;
             let until = pause.map(|pause| session.clock.wall() + pause.as_millis() as TimestampMs);
             let group = session.client().await?.admin().pause_group(&group, until).await?;
-            print_one(output, &GROUP, group_row(&group))
+            printer.one(group_row(&group))
         }
         Command::Delete { group, force, yes, if_exists } => {
             confirm(&format!("delete group {group} and all of its committed offsets or queue state"), yes)?;
@@ -248,15 +226,13 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             }
             Ok(())
         }
-        Command::Explain { group, .. } => {
-            if helped(output, &FINDING)? {
-                return Ok(());
-            }
+        Command::Explain { group, output } => {
+            let printer = output.printer(&FINDING)?;
             let findings = session.client().await?.admin().explain_group(&group).await?;
             if findings.is_empty() && session.shows_progress() {
                 eprintln!("group {group}: no problems found");
             }
-            print(output, &FINDING, findings.iter().map(finding_row).collect())
+            printer.list(findings.iter().map(finding_row).collect())
         }
     }
 }

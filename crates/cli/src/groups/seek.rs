@@ -12,7 +12,7 @@
 use crate::args::OutputArgument;
 use crate::confirm::confirm;
 use crate::exit::Failed;
-use crate::output::{Column, Shape, helped, print};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::Args;
 use flotilla_client::Admin;
@@ -45,7 +45,7 @@ pub struct Arguments {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
-    pub(super) output: OutputArgument,
+    output: OutputArgument,
 }
 
 pub(crate) const MOVE: Shape = Shape {
@@ -99,10 +99,7 @@ impl Destination {
 
 /// Runs the command.
 pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
-    let output = arguments.output.output;
-    if helped(output, &MOVE)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&MOVE)?;
     let destination = Destination::parse(&arguments.to, session.clock.wall())
         .map_err(|why| Failed::Usage(format!("--to: {why}")))?;
     let listed = match &destination {
@@ -153,7 +150,7 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     rows.extend(plan.errors.iter().map(|(topic, partition, error)| {
         json!({ "topic": topic, "partition": partition, "error": error.to_string() })
     }));
-    print(output, &MOVE, rows)?;
+    printer.list(rows)?;
     match plan.errors.into_iter().next() {
         Some((.., error)) => Err(error.into()),
         None => Ok(()),

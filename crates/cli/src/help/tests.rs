@@ -1,6 +1,7 @@
 //! Every subcommand has help, shows its own options first, and accepts the global options.
 
 use super::*;
+use crate::reference::subcommands;
 use clap::error::ErrorKind;
 
 /// Every command without subcommands, and its required arguments.
@@ -75,19 +76,6 @@ const COMMANDS: &[(&str, &str)] = &[
 const GLOBALS: &str = "--endpoints a:1 --profile p -X call_timeout=1s --token-file t --cafile ca --cert c --cert-key k \
     --no-progress --otlp o --trace-ratio 1 --verbose";
 
-/// All subcommands at any depth, each with its path below `parent`.
-fn subcommands(parent: &Command) -> Vec<(String, Command)> {
-    let mut all = Vec::new();
-    for subcommand in parent.get_subcommands() {
-        let name = subcommand.get_name();
-        all.push((name.to_owned(), subcommand.clone()));
-        all.extend(
-            subcommands(subcommand).into_iter().map(|(path, nested)| (format!("{name} {path}"), nested)),
-        );
-    }
-    all
-}
-
 /// Undoes line wrapping, which depends on the terminal.
 fn unwrapped(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -106,7 +94,8 @@ fn description(argument: &Arg) -> String {
 #[test]
 fn the_table_lists_every_command() {
     command().debug_assert();
-    let all = subcommands(&Cli::command());
+    let root = Cli::command();
+    let all = subcommands(&root);
     let leaves = all.iter().filter(|(_, subcommand)| !subcommand.has_subcommands());
     let paths: Vec<&str> = leaves.map(|(path, _)| path.as_str()).collect();
     assert_eq!(paths, COMMANDS.iter().map(|(path, _)| *path).collect::<Vec<_>>());
@@ -114,8 +103,9 @@ fn the_table_lists_every_command() {
 
 #[test]
 fn every_command_and_argument_has_help() {
-    let mut all = subcommands(&Cli::command());
-    all.push(("flotilla".to_owned(), Cli::command()));
+    let root = Cli::command();
+    let mut all = subcommands(&root);
+    all.push(("flotilla".to_owned(), &root));
     for (path, subcommand) in all {
         let about = subcommand.get_about().map(ToString::to_string).unwrap_or_default();
         // Without a summary of its own, a subcommand inherits its type's rustdoc, which starts with a backtick.
@@ -178,8 +168,8 @@ fn global_options_are_parsed_before_and_after_every_command() {
         for line in
             [format!("flotilla {GLOBALS} {path} {required}"), format!("flotilla {path} {required} {GLOBALS}")]
         {
-            let global =
-                parse(line.split_whitespace()).unwrap_or_else(|error| panic!("{line}: {error}")).global;
+            let (Cli { global, .. }, _) =
+                parse(line.split_whitespace()).unwrap_or_else(|error| panic!("{line}: {error}"));
             let values = [
                 global.endpoints,
                 global.profile,
@@ -198,6 +188,26 @@ fn global_options_are_parsed_before_and_after_every_command() {
             assert_eq!(global.set, ["call_timeout=1s"], "{line}");
             assert!(global.no_progress && global.verbose, "{line}");
         }
+    }
+}
+
+#[test]
+fn the_output_format_of_every_command_is_found() {
+    let output =
+        |line: &str| parse(line.split_whitespace()).unwrap_or_else(|error| panic!("{line}: {error}")).1;
+    let mut root = Cli::command();
+    root.build();
+    let all = subcommands(&root);
+    for (path, required) in COMMANDS {
+        let line = format!("flotilla {path} {required}");
+        assert_eq!(output(&line), Output::Table, "{line}");
+        let (_, subcommand) = all.iter().find(|(name, _)| name == path).unwrap();
+        if subcommand.get_arguments().any(|argument| argument.get_long() == Some("output")) {
+            assert_eq!(output(&format!("{line} --output json")), Output::Json, "{line}");
+        }
+    }
+    for line in ["flotilla cluster upgrade -o json", "flotilla cluster upgrade -o json hold"] {
+        assert_eq!(output(line), Output::Json, "{line}");
     }
 }
 

@@ -15,8 +15,8 @@ pub mod producers;
 pub mod report;
 pub mod workers;
 
+use crate::args::OutputArgument;
 use crate::exit::Failed;
-use crate::output::{Output, helped, print_one};
 use crate::session::Session;
 use crate::signals::Signals;
 use check::Checks;
@@ -84,13 +84,13 @@ const QUEUE_EXAMPLES: &str = "Examples:
   flotilla bench queue load --rate 0 --window 1000 --workers 50 -o json";
 
 impl Command {
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
+    fn output(&self) -> OutputArgument {
         match self {
-            Self::Produce(arguments) | Self::E2e(arguments) => arguments.output.output,
-            Self::Consume(arguments) => arguments.output.output,
-            Self::Failover(arguments) => arguments.load.output.output,
-            Self::Queue(arguments) => arguments.load.output.output,
+            Self::Produce(load)
+            | Self::E2e(load)
+            | Self::Failover(FailoverArguments { load, .. })
+            | Self::Queue(QueueArguments { load, .. }) => load.output,
+            Self::Consume(arguments) => arguments.output,
         }
     }
 }
@@ -100,10 +100,7 @@ const LAST_RECORDS_WAIT: Duration = Duration::from_secs(10);
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
-    let output = command.output();
-    if helped(output, &REPORT)? {
-        return Ok(());
-    }
+    let printer = command.output().printer(&REPORT)?;
     let mut max_gap = None;
     let mut signals = Signals::new()?;
     let (report, ended) = match command {
@@ -124,7 +121,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             queue(session, &arguments, &mut signals).await?
         }
     };
-    print_one(output, &REPORT, report.to_json())?;
+    printer.one(report.to_json())?;
     if ended == Ended::Interrupted {
         return Err(Failed::Interrupted);
     }

@@ -8,7 +8,6 @@ pub(crate) mod stats;
 mod worker;
 
 use crate::exit::Failed;
-use crate::output::Output;
 use crate::session::Session;
 use clap::Subcommand;
 
@@ -27,24 +26,6 @@ pub enum Command {
     Create(policy::CreateArguments),
     /// Update a queue group's policy or add topics to it
     Update(policy::UpdateArguments),
-}
-
-impl Command {
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
-        match self {
-            Self::Receive(arguments) => arguments.printing.output,
-            Self::Stats(arguments) => arguments.output.output,
-            Self::Describe(arguments) => arguments.output.output,
-            Self::Create(arguments) => arguments.output.output,
-            Self::Update(arguments) => arguments.output.output,
-        }
-    }
-
-    /// Whether it may run for as long as there are records.
-    pub(crate) fn runs_for_long(&self) -> bool {
-        matches!(self, Self::Receive(_))
-    }
 }
 
 /// Runs the command.

@@ -2,7 +2,7 @@
 
 use crate::args::{OutputArgument, duration};
 use crate::exit::Failed;
-use crate::output::{Column, Shape, helped, print_one};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::warnings;
 use clap::{Args, ValueEnum};
@@ -18,7 +18,7 @@ pub struct DescribeArguments {
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
     group: String,
     #[command(flatten)]
-    pub(super) output: OutputArgument,
+    output: OutputArgument,
 }
 
 /// `flotilla queue create`.
@@ -38,7 +38,7 @@ pub struct CreateArguments {
     #[arg(long)]
     if_not_exists: bool,
     #[command(flatten)]
-    pub(super) output: OutputArgument,
+    output: OutputArgument,
 }
 
 /// `flotilla queue update`.
@@ -60,7 +60,7 @@ pub struct UpdateArguments {
     #[arg(long, value_enum, ignore_case = true, value_delimiter = ',', value_name = "SETTING")]
     unset: Vec<Setting>,
     #[command(flatten)]
-    pub(super) output: OutputArgument,
+    output: OutputArgument,
 }
 
 /// A policy on the command line.
@@ -220,22 +220,16 @@ impl Setting {
 
 /// Shows a group's policy.
 pub(super) async fn describe(session: &Session, arguments: &DescribeArguments) -> Result<(), Failed> {
-    let output = arguments.output.output;
-    if helped(output, &POLICY)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&POLICY)?;
     let admin = session.client().await?.admin();
     let group = admin.queue_group(&arguments.group).await?;
     warnings::of_queue_group(&admin, &group.group_id).await;
-    print_one(output, &POLICY, row(&group))
+    printer.one(row(&group))
 }
 
 /// Makes a group.
 pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Result<(), Failed> {
-    let output = arguments.output.output;
-    if helped(output, &POLICY)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&POLICY)?;
     let policy = arguments.settings.over(QueuePolicy::default())?;
     let admin = session.client().await?.admin();
     let made = match admin.create_queue_group(&arguments.group, &arguments.topics, &policy).await {
@@ -245,15 +239,12 @@ pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Re
         made => made?,
     };
     warnings::of_queue_group(&admin, &made.group_id).await;
-    print_one(output, &POLICY, row(&made))
+    printer.one(row(&made))
 }
 
 /// Changes a group's policy, or gives it more topics.
 pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Result<(), Failed> {
-    let output = arguments.output.output;
-    if helped(output, &POLICY)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&POLICY)?;
     let UpdateArguments { topics, group, settings, unset, .. } = arguments;
     let is_plain = settings.over(QueuePolicy::default())? == QueuePolicy::default();
     if is_plain && unset.is_empty() && topics.is_empty() {
@@ -266,7 +257,7 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     unset.iter().for_each(|setting| setting.unset(&mut policy));
     let updated = admin.update_queue_group(group, topics, &settings.over(policy)?).await?;
     warnings::of_queue_group(&admin, group).await;
-    print_one(output, &POLICY, row(&updated))
+    printer.one(row(&updated))
 }
 
 fn row(group: &QueueGroup) -> Value {

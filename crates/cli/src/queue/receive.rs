@@ -73,7 +73,7 @@ pub struct Arguments {
     #[arg(long, value_parser = crate::args::duration, value_name = "TIME")]
     pub(super) idle_timeout: Option<Duration>,
     #[command(flatten)]
-    pub(super) printing: Printing,
+    printing: Printing,
 }
 
 /// Records that are shown and given back, unless told otherwise.

@@ -3,7 +3,7 @@
 
 use crate::args::OutputArgument;
 use crate::exit::Failed;
-use crate::output::{Column, Shape, helped, print};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::{Args, ValueEnum};
 use flotilla_client::queue::admin::{Depth, QueueRetention, QueueStats};
@@ -24,7 +24,7 @@ pub struct Arguments {
     #[arg(long, value_enum, ignore_case = true, default_value = "topic")]
     by: By,
     #[command(flatten)]
-    pub(super) output: OutputArgument,
+    output: OutputArgument,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -57,17 +57,14 @@ pub(crate) const STATS: Shape = Shape {
 
 /// Runs the command.
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
-    let output = arguments.output.output;
-    if helped(output, &STATS)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&STATS)?;
     let admin = session.client().await?.admin();
     let stats = admin.queue_stats_with_retention(&arguments.group, arguments.topic.as_deref()).await?;
     if stats.is_empty() {
         // Fails if there is no such group, as other commands do.
         admin.queue_group(&arguments.group).await?;
     }
-    print(output, &STATS, rows(&arguments.group, &stats, arguments.by))
+    printer.list(rows(&arguments.group, &stats, arguments.by))
 }
 
 /// The statistics of a partition.

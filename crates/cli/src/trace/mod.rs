@@ -12,7 +12,7 @@ pub mod tree;
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::jaeger::Jaeger;
-use crate::output::{Column, Output, Shape, helped, print, print_one, timestamp};
+use crate::output::{Column, Output, Shape, timestamp};
 use crate::session::Session;
 use clap::Args;
 use draw::{Canvas, WIDTH, draw};
@@ -80,14 +80,11 @@ pub(crate) const SPAN: Shape = Shape {
 
 /// Runs the command.
 pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> {
-    let output = arguments.output.output;
-    if helped(output, &SPAN)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&SPAN)?;
     let jaeger = session.jaeger(arguments.jaeger.as_deref())?.map(|url| Jaeger::parse(&url)).transpose()?;
     let found = find(session, &arguments.target, jaeger).await?;
     let notes = found.notes();
-    match output {
+    match printer.format {
         Output::Table => {
             let mut out = BufWriter::new(std::io::stdout().lock());
             draw(found.trace, &found.spans, canvas(arguments.verbose), &mut out)?;
@@ -96,9 +93,9 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
             }
             return Ok(out.flush()?);
         }
-        Output::Json | Output::Yaml => print_one(output, &SPAN, whole(&found, &notes))?,
+        Output::Json | Output::Yaml => printer.one(whole(&found, &notes))?,
         _ => {
-            print(output, &SPAN, rows(&found.spans))?;
+            printer.list(rows(&found.spans))?;
             for note in &notes {
                 eprintln!("note: {}", crate::output::printable(note));
             }
