@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// What holds for every command.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct Global {
     /// Comma-separated bootstrap nodes as host:port, or https://host:port for TLS [default: 127.0.0.1:7401]
     #[arg(long, global = true, value_name = "LIST", help_heading = "Connection options")]

@@ -45,20 +45,8 @@ fn names(ask: impl AsyncFnOnce(Admin) -> flotilla_client::Result<Vec<String>>) -
         return Vec::new();
     };
     let asked = async {
-        let global = Global {
-            endpoints: None,
-            profile: None,
-            set: Vec::new(),
-            token_file: None,
-            cafile: None,
-            cert: None,
-            cert_key: None,
-            no_progress: true,
-            // A look for names is not traced, whatever the profile says.
-            otlp: Some(String::new()),
-            trace_ratio: None,
-            verbose: false,
-        };
+        // Completion requests are never traced, regardless of the profile.
+        let global = Global { no_progress: true, otlp: Some(String::new()), ..Global::default() };
         let session = Session::new(global, Environment::of_process()).terse(true);
         let client = session.client().await.ok()?;
         ask(client.admin()).await.ok()

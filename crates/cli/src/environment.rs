@@ -5,6 +5,21 @@ use crate::exit::Failed;
 use std::collections::BTreeMap;
 use std::fmt;
 
+/// Every environment variable that the command documents, with its description in `flotilla --help`.
+pub(crate) const VARIABLES: &[(&str, &str)] = &[
+    ("FLOTILLA_ENDPOINTS", "Default for --endpoints"),
+    ("FLOTILLA_PROFILE", "Profile to use instead of the current profile"),
+    ("FLOTILLA_TOKEN", "Bearer token (the token itself, not a file name)"),
+    ("FLOTILLA_CAFILE", "Default for --cafile"),
+    ("FLOTILLA_CERT", "Default for --cert"),
+    ("FLOTILLA_CERT_KEY", "Default for --cert-key"),
+    ("FLOTILLA_OTLP", "Default for --otlp"),
+    ("FLOTILLA_TRACE_RATIO", "Default for --trace-ratio"),
+    ("FLOTILLA_JAEGER", "Default for the --jaeger option of `flotilla trace`"),
+    ("XDG_CONFIG_HOME", "Profiles are stored in flotilla/config.toml under it (default: ~/.config)"),
+    ("NO_COLOR", "Disables colored output"),
+];
+
 /// The variables of this run.
 #[derive(Clone, Default)]
 pub struct Environment(BTreeMap<String, String>);
@@ -25,6 +40,7 @@ impl Environment {
 
     /// A variable's value, if it has one.
     pub fn get(&self, name: &str) -> Option<&str> {
+        assert!(VARIABLES.iter().any(|(known, _)| *known == name), "{name} must be listed in VARIABLES");
         self.0.get(name).map(String::as_str)
     }
 

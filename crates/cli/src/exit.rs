@@ -1,23 +1,45 @@
 //! Errors of a command: an exit code for scripts, text or JSON on stderr.
-//!
-//! | Code | Means |
-//! | --- | --- |
-//! | 1 | error |
-//! | 2 | wrong usage |
-//! | 3 | not found |
-//! | 4 | permission |
-//! | 5 | conflict or fenced |
-//! | 6 | timeout |
-//! | 7 | unavailable |
-//! | 8 | throttled |
-//! | 10 | unhealthy |
-//! | 130 | interrupted |
 
+use clap::ValueEnum;
 use flotilla_client::Error;
 use flotilla_types::Reason;
 use flotilla_types::trace::{TRACE_ID, TraceId};
 use serde_json::{Value, json};
 use std::process::ExitCode;
+
+/// The exit codes. Their doc comments are the descriptions in `flotilla --help`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Code {
+    /// Success
+    Success = 0,
+    /// Any error without a more specific code
+    Error = 1,
+    /// Invalid usage
+    Usage = 2,
+    /// Not found
+    NotFound = 3,
+    /// Not authenticated, or permission denied
+    Denied = 4,
+    /// Conflict, or fenced
+    Conflict = 5,
+    /// Timeout
+    Timeout = 6,
+    /// Unavailable
+    Unavailable = 7,
+    /// Throttled, overloaded or out of capacity
+    Throttled = 8,
+    /// The cluster is unhealthy
+    Unhealthy = 10,
+    /// Interrupted by SIGINT or SIGTERM
+    Interrupted = 130,
+}
+
+/// Each exit code with its description.
+pub(crate) fn codes() -> Vec<(String, String)> {
+    let row =
+        |code: &Code| Some(((*code as u8).to_string(), code.to_possible_value()?.get_help()?.to_string()));
+    Code::value_variants().iter().filter_map(row).collect()
+}
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -75,21 +97,22 @@ impl From<flotilla_client::TransactionError> for Failed {
 }
 
 impl Failed {
-    /// See the table above.
+    /// The exit code.
     pub fn code(&self) -> u8 {
-        match self {
-            Self::Cluster(error) => error.reason().map_or(1, code_of),
-            Self::HelpPrinted => 0,
-            Self::Usage(_) => 2,
-            Self::NotFound(_) => 3,
-            Self::NotAllowed(_) => 4,
-            Self::Timeout(_) => 6,
-            Self::Unavailable(_) => 7,
-            Self::Hinted { failed, .. } => failed.code(),
-            Self::Unhealthy(_) => 10,
-            Self::Interrupted => 130,
-            Self::Input(_) | Self::Other(_) | Self::Io(_) => 1,
-        }
+        let code = match self {
+            Self::Cluster(error) => error.reason().map_or(Code::Error, code_of),
+            Self::HelpPrinted => Code::Success,
+            Self::Usage(_) => Code::Usage,
+            Self::NotFound(_) => Code::NotFound,
+            Self::NotAllowed(_) => Code::Denied,
+            Self::Timeout(_) => Code::Timeout,
+            Self::Unavailable(_) => Code::Unavailable,
+            Self::Hinted { failed, .. } => return failed.code(),
+            Self::Unhealthy(_) => Code::Unhealthy,
+            Self::Interrupted => Code::Interrupted,
+            Self::Input(_) | Self::Other(_) | Self::Io(_) => Code::Error,
+        };
+        code as u8
     }
 
     /// Prints the error to stderr and returns the exit code. A broken pipe is not a failure, because readers such as
@@ -240,10 +263,15 @@ fn of_tls(cause: &str) -> Option<&'static str> {
     }
 }
 
-fn code_of(reason: Reason) -> u8 {
+/// Whether the cluster reported that a resource does not exist.
+pub(crate) fn is_not_found(error: &Error) -> bool {
+    error.reason().map(code_of) == Some(Code::NotFound)
+}
+
+fn code_of(reason: Reason) -> Code {
     match reason {
-        Reason::NotFound | Reason::UnknownTopicOrPartition => 3,
-        Reason::PermissionDenied | Reason::Unauthenticated => 4,
+        Reason::NotFound | Reason::UnknownTopicOrPartition => Code::NotFound,
+        Reason::PermissionDenied | Reason::Unauthenticated => Code::Denied,
         Reason::AlreadyExists
         | Reason::OffsetConflict
         | Reason::ProducerFenced
@@ -259,17 +287,19 @@ fn code_of(reason: Reason) -> u8 {
         | Reason::NonEmptyGroup
         | Reason::GroupTypeMismatch
         | Reason::LeaseExpired
-        | Reason::InvalidRecordState => 5,
-        Reason::RequestTimedOut | Reason::TransactionTimedOut => 6,
+        | Reason::InvalidRecordState => Code::Conflict,
+        Reason::RequestTimedOut | Reason::TransactionTimedOut => Code::Timeout,
         Reason::LeaderNotAvailable
         | Reason::NotLeader
         | Reason::UnknownLeaderEpoch
         | Reason::NotCoordinator
         | Reason::CoordinatorLoading
         | Reason::NotEnoughReplicas
-        | Reason::StorageFailure => 7,
-        Reason::QuotaExceeded | Reason::Overloaded | Reason::DiskFull | Reason::GroupMaxSizeReached => 8,
-        _ => 1,
+        | Reason::StorageFailure => Code::Unavailable,
+        Reason::QuotaExceeded | Reason::Overloaded | Reason::DiskFull | Reason::GroupMaxSizeReached => {
+            Code::Throttled
+        }
+        _ => Code::Error,
     }
 }
 

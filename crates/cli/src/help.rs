@@ -2,6 +2,8 @@
 //! and only names the global ones.
 
 use crate::commands::{Cli, output_format};
+use crate::environment::VARIABLES;
+use crate::exit;
 use crate::output::Output;
 use clap::{Arg, Command, CommandFactory, FromArgMatches};
 use std::ffi::OsString;
@@ -11,36 +13,6 @@ pub(crate) const PRECEDENCE: &str = "Global options are accepted before and afte
     including the token, comes from the first source that sets it: -X, the setting's own option, the profile named by \
     --profile, the setting's environment variable, and finally the profile named by FLOTILLA_PROFILE or the current \
     profile.";
-
-/// Environment variables and their descriptions.
-pub(crate) const VARIABLES: &[(&str, &str)] = &[
-    ("FLOTILLA_ENDPOINTS", "Default for --endpoints"),
-    ("FLOTILLA_PROFILE", "Profile to use instead of the current profile"),
-    ("FLOTILLA_TOKEN", "Bearer token (the token itself, not a file name)"),
-    ("FLOTILLA_CAFILE", "Default for --cafile"),
-    ("FLOTILLA_CERT", "Default for --cert"),
-    ("FLOTILLA_CERT_KEY", "Default for --cert-key"),
-    ("FLOTILLA_OTLP", "Default for --otlp"),
-    ("FLOTILLA_TRACE_RATIO", "Default for --trace-ratio"),
-    ("FLOTILLA_JAEGER", "Default for the --jaeger option of `flotilla trace`"),
-    ("XDG_CONFIG_HOME", "Profiles are stored in flotilla/config.toml under it (default: ~/.config)"),
-    ("NO_COLOR", "Disables colored output"),
-];
-
-/// The values of [`crate::exit::Failed::code`], and 0.
-pub(crate) const EXIT_CODES: &[(&str, &str)] = &[
-    ("0", "Success"),
-    ("1", "Any error without a more specific code"),
-    ("2", "Invalid usage"),
-    ("3", "Not found"),
-    ("4", "Not authenticated, or permission denied"),
-    ("5", "Conflict, or fenced"),
-    ("6", "Timeout"),
-    ("7", "Unavailable"),
-    ("8", "Throttled, overloaded or out of capacity"),
-    ("10", "The cluster is unhealthy"),
-    ("130", "Interrupted by SIGINT or SIGTERM"),
-];
 
 const FOOTER: &str = "Global options (see `flotilla --help`):";
 
@@ -64,7 +36,7 @@ fn command() -> Command {
     let after_help = format!(
         "{PRECEDENCE}\n\nEnvironment variables:\n{}\n\nExit codes:\n{}",
         columns(VARIABLES),
-        columns(EXIT_CODES)
+        columns(&exit::codes())
     );
     root.after_help(after_help).mut_subcommands(|subcommand| hide_globals(subcommand, &globals))
 }
@@ -93,9 +65,10 @@ fn flag(argument: &Arg) -> Option<String> {
     long.or_else(|| argument.get_short().map(|short| format!("-{short}")))
 }
 
-fn columns(rows: &[(&str, &str)]) -> String {
-    let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-    let lines: Vec<String> = rows.iter().map(|(name, text)| format!("  {name:width$}  {text}")).collect();
+fn columns<T: AsRef<str>>(rows: &[(T, T)]) -> String {
+    let width = rows.iter().map(|(name, _)| name.as_ref().len()).max().unwrap_or(0);
+    let lines: Vec<String> =
+        rows.iter().map(|(name, text)| format!("  {:width$}  {}", name.as_ref(), text.as_ref())).collect();
     lines.join("\n")
 }
 

@@ -174,7 +174,7 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
         delivery_timeout: arguments.delivery_timeout,
         ..ProducerOptions::default()
     };
-    let client = session.quiet_client().await?;
+    let client = session.connect(false).await?;
     if let Some(delay) = arguments.deliver_after {
         crate::warnings::of_delay(&client.admin(), &arguments.topic, delay, arguments.expire_after).await;
     }

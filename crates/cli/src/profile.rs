@@ -111,7 +111,7 @@ fn changed(session: &Session, name: &str, known: Profile, jaeger: Option<String>
         Some(Token::Text(_)) => known.token_file,
         None => None,
     };
-    let (otlp, trace_ratio) = session.traces()?;
+    let traces = session.traces()?;
     let jaeger = jaeger.or(known.jaeger).filter(|url| !url.is_empty());
     jaeger.as_deref().map(Jaeger::parse).transpose()?;
     let tls = options.tls.unwrap_or_default();
@@ -122,8 +122,8 @@ fn changed(session: &Session, name: &str, known: Profile, jaeger: Option<String>
         cert: whole(tls.certificate)?,
         cert_key: whole(tls.key)?,
         jaeger,
-        otlp,
-        trace_ratio,
+        otlp: traces.otlp,
+        trace_ratio: traces.ratio,
     })
 }
 

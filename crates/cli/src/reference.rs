@@ -3,7 +3,9 @@
 //! The page is built from clap's unwrapped help texts, so it does not depend on the terminal or the environment.
 
 use crate::commands::Cli;
-use crate::help::{EXIT_CODES, PRECEDENCE, VARIABLES};
+use crate::environment::VARIABLES;
+use crate::exit;
+use crate::help::PRECEDENCE;
 use crate::output::{Output, Shape};
 use clap::builder::PossibleValue;
 use clap::{Arg, Command, CommandFactory, ValueEnum};
@@ -140,7 +142,7 @@ fn page() -> String {
         "## Environment variables".to_owned(),
         table(&["Variable", "Description"], VARIABLES.iter().map(|(name, text)| vec![code(name), inline(text)])),
         "## Exit codes".to_owned(),
-        table(&["Code", "Meaning"], EXIT_CODES.iter().map(|(number, text)| vec![code(number), inline(text)])),
+        table(&["Code", "Meaning"], exit::codes().iter().map(|(number, text)| vec![code(number), inline(text)])),
         "## Output formats".to_owned(),
         "Select a format with `-o` or `--output`. `consume` and `tail` accept only `--output`.".to_owned(),
         table(

@@ -30,6 +30,17 @@ pub struct Session {
     changed: Option<Profile>,
 }
 
+/// The tracing settings of a command.
+#[derive(Debug)]
+pub struct TraceSettings {
+    /// The collector that receives the spans.
+    pub otlp: Option<String>,
+    /// Fraction of batches and requests to trace.
+    pub ratio: Option<f64>,
+    /// Whether a collector or a positive ratio is set. `--otlp ''` overrides the ratio of a profile or the environment.
+    is_enabled: bool,
+}
+
 /// `service.name` of this command's spans.
 const SERVICE: &str = "flotilla-cli";
 /// What `-X` takes.
@@ -161,15 +172,16 @@ impl Session {
         Ok((tls != Tls::default()).then_some(tls))
     }
 
-    /// The collector of this command's spans and the share that is traced, as far as anything says so.
-    pub fn traces(&self) -> Result<(Option<String>, Option<f64>), Failed> {
+    /// Resolves the tracing settings.
+    pub fn traces(&self) -> Result<TraceSettings, Failed> {
         let share = |text: &str| match text.trim().parse::<f64>() {
             Ok(share) if (0.0..=1.0).contains(&share) => Ok(share),
             _ => Err(format!("{text:?} is not a valid ratio, expected 0 to 1")),
         };
         let typed = self.set("otlp")?.or_else(|| self.global.otlp.clone());
+        let is_otlp_cleared = typed.as_deref() == Some("");
         let variable = self.environment.get("FLOTILLA_OTLP").map(str::to_owned);
-        let otlp = self.setting(typed, variable, |profile| profile.otlp)?;
+        let otlp = self.setting(typed, variable, |profile| profile.otlp)?.filter(|otlp| !otlp.is_empty());
         let typed = self.set("trace_ratio")?.or_else(|| self.global.trace_ratio.clone());
         let typed = typed.as_deref().map(share).transpose();
         let typed = typed.map_err(|why| Failed::Usage(format!("trace ratio {why}")))?;
@@ -178,7 +190,9 @@ impl Session {
         if let Some(odd) = ratio.filter(|ratio| !(0.0..=1.0).contains(ratio)) {
             return Err(Failed::Usage(format!("trace ratio {odd} is not a valid ratio, expected 0 to 1")));
         }
-        Ok((otlp.filter(|endpoint| !endpoint.is_empty()), ratio))
+        let ratio_applies = typed.is_some() || !is_otlp_cleared;
+        let is_enabled = otlp.is_some() || (ratio_applies && ratio.is_some_and(|ratio| ratio > 0.0));
+        Ok(TraceSettings { otlp, ratio, is_enabled })
     }
 
     /// Where Jaeger's query API is. `None`: not set, or set to nothing.
@@ -194,31 +208,19 @@ impl Session {
         self.connect(self.is_verbose()).await
     }
 
-    /// Like [`Session::client`], for commands that have their own output for `--verbose`.
-    pub(crate) async fn quiet_client(&self) -> Result<Client, Failed> {
-        self.connect(false).await
-    }
-
-    async fn connect(&self, prints_ids: bool) -> Result<Client, Failed> {
+    /// Connects. Commands with their own `--verbose` output disable `prints_ids`.
+    pub(crate) async fn connect(&self, prints_ids: bool) -> Result<Client, Failed> {
         let (endpoints, mut options) = self.settings()?;
         if options.token.is_some() && options.tls.is_none() && !self.is_terse {
             warn_of_plain_text(&endpoints);
         }
-        let (collector, ratio) = self.traces()?;
-        let exporter =
-            collector.map(|collector| self.exporter(&collector).map(Exporter::sink)).transpose()?;
-        if exporter.is_some() || (ratio.is_some_and(|ratio| ratio > 0.0) && !self.disables_tracing()?) {
+        let TraceSettings { otlp, ratio, is_enabled } = self.traces()?;
+        if is_enabled {
+            let exporter = otlp.map(|otlp| self.exporter(&otlp).map(Exporter::sink)).transpose()?;
             let sink = Arc::new(Sink { exporter, prints_ids });
             options.traces = Traces::to(sink).ratio(ratio.unwrap_or(1.0)).client_id("flotilla");
         }
         Ok(Client::connect(endpoints, options).await?)
-    }
-
-    /// Whether the command line has `--otlp ''` and no ratio, which overrides the ratio of a profile or the environment.
-    fn disables_tracing(&self) -> Result<bool, Failed> {
-        let otlp = self.set("otlp")?.or_else(|| self.global.otlp.clone());
-        let has_ratio = self.set("trace_ratio")?.is_some() || self.global.trace_ratio.is_some();
-        Ok(otlp.is_some_and(|otlp| otlp.is_empty()) && !has_ratio)
     }
 
     /// The exporter that all clients of this command share.
@@ -295,5 +297,54 @@ fn warn_of_plain_text(endpoints: &[String]) {
         ONCE.call_once(|| {
             eprintln!("warning: the token is sent without TLS and can be intercepted");
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::environment::VARIABLES;
+
+    /// A session with one environment variable. It does not read the configuration file.
+    fn session(global: Global, name: &str, value: &str) -> Session {
+        let environment = [(name.to_owned(), value.to_owned())].into_iter().collect();
+        Session::new(global, environment).changing("test", Profile::default())
+    }
+
+    #[test]
+    fn every_documented_variable_changes_a_setting() {
+        let resolved = |name: &str, value: &str| {
+            let session = session(Global::default(), name, value);
+            let (endpoints, options) = session.settings().unwrap();
+            let TraceSettings { otlp, ratio, .. } = session.traces().unwrap();
+            let (profile, jaeger) =
+                (session.profile_name().map(str::to_owned), session.jaeger(None).unwrap());
+            (endpoints, options.token.is_some(), options.tls.is_some(), otlp, ratio, profile, jaeger)
+        };
+        for &(name, _) in VARIABLES.iter().filter(|(name, _)| name.starts_with("FLOTILLA_")) {
+            let value = if name == "FLOTILLA_TRACE_RATIO" { "0.5" } else { "a:1" };
+            assert_ne!(resolved(name, value), resolved(name, ""), "{name}");
+        }
+    }
+
+    #[test]
+    fn an_empty_otlp_option_overrides_only_an_inherited_ratio() {
+        for (otlp, ratio, inherited, is_enabled) in [
+            (None, None, "", false),
+            (None, None, "0", false),
+            (None, None, "1", true),
+            (Some(""), None, "1", false),
+            (Some(""), Some("1"), "", true),
+            (Some("http://a:4317"), None, "", true),
+            (Some("http://a:4317"), Some("0"), "", true),
+        ] {
+            let global = Global {
+                otlp: otlp.map(str::to_owned),
+                trace_ratio: ratio.map(str::to_owned),
+                ..Global::default()
+            };
+            let traces = session(global, "FLOTILLA_TRACE_RATIO", inherited).traces().unwrap();
+            assert_eq!(traces.is_enabled, is_enabled, "{otlp:?} {ratio:?} {inherited:?}");
+        }
     }
 }

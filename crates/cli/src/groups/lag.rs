@@ -4,7 +4,7 @@
 //! such lines too: they may be that far behind.
 
 use crate::args::OutputArgument;
-use crate::exit::Failed;
+use crate::exit::{Failed, is_not_found};
 use crate::filter::{CountCondition, DurationCondition};
 use crate::output::{Column, Shape};
 use crate::session::Session;
@@ -137,7 +137,7 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     while let Some(group) = groups.next().await {
         let group = match group {
             // It was deleted since the list was read.
-            Err(error) if arguments.groups.is_empty() && Failed::from(error.clone()).code() == 3 => continue,
+            Err(error) if arguments.groups.is_empty() && is_not_found(&error) => continue,
             group => group?,
         };
         let lines = lines(&group, by).into_iter().filter(|line| {

@@ -6,7 +6,7 @@ pub(crate) mod seek;
 
 use crate::args::{OutputArgument, duration};
 use crate::confirm::confirm;
-use crate::exit::Failed;
+use crate::exit::{Failed, is_not_found};
 use crate::filter::{self, CountCondition};
 use crate::output::{Column, Shape, timestamp};
 use crate::session::Session;
@@ -210,7 +210,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Delete { group, force, yes, if_exists } => {
             confirm(&format!("delete group {group} and all of its committed offsets or queue state"), yes)?;
             match session.client().await?.admin().delete_group(&group, force).await {
-                Err(error) if if_exists && Failed::from(error.clone()).code() == 3 => Ok(()),
+                Err(error) if if_exists && is_not_found(&error) => Ok(()),
                 ended => Ok(ended?),
             }
         }

@@ -33,11 +33,11 @@ pub async fn find(session: &Session, target: &Target, jaeger: Option<Jaeger>) ->
         // Jaeger alone is asked: the cluster may be gone.
         (Target::Trace(trace), Some(jaeger)) => at_jaeger(session, *trace, jaeger).await,
         (Target::Trace(trace), None) => {
-            let kept = session.quiet_client().await?.admin().trace(*trace).await?;
+            let kept = session.connect(false).await?.admin().trace(*trace).await?;
             at_nodes(*trace, kept)
         }
         (Target::Record(place), jaeger) => {
-            let client = session.quiet_client().await?;
+            let client = session.connect(false).await?;
             let admin = client.admin();
             let of_append =
                 admin.trace_of_record(place.topic.as_str(), place.partition, place.offset).await?;
