@@ -37,6 +37,7 @@ pub mod filter;
 pub mod format;
 pub mod groups;
 mod help;
+mod hints;
 pub mod input;
 pub mod jaeger;
 pub mod json;

@@ -5,6 +5,7 @@
 
 use super::{Arguments, idle};
 use crate::exit::Failed;
+use crate::hints::{Hints, partition_hints};
 use crate::record_writer::{self, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
@@ -55,8 +56,6 @@ fn reset(text: &str) -> Result<OffsetReset, Failed> {
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a poll waits, so that hints and timeouts are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Without a record for this long after the start it is said why.
-const HINT_FIRST: Duration = Duration::from_secs(1);
 
 /// Runs `consume -g`.
 pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Result<(), Failed> {
@@ -123,8 +122,7 @@ async fn follow(
 ) -> Result<(), Failed> {
     let mut left = arguments.num;
     let mut last_record = session.clock.monotonic();
-    let mut next_hint = last_record.plus(HINT_FIRST);
-    let mut told = Vec::new();
+    let mut hints = Hints::new(session);
     let mut out = Vec::with_capacity(1 << 16);
     while left != Some(0) {
         let most = left.map_or(MOST_AT_ONCE, |left| left.min(MOST_AT_ONCE as u64) as usize);
@@ -136,14 +134,9 @@ async fn follow(
             if arguments.idle_timeout.is_some_and(|idle| now.since(last_record) >= idle) {
                 return Ok(());
             }
-            if session.shows_progress() && now >= next_hint {
-                next_hint = now.plus(crate::progress::EVERY);
+            if hints.is_due(session) {
                 let by_name: &[String] = if arguments.membership.regex { &[] } else { &arguments.topics };
-                let hints = hints(session, consumer, admin, by_name).await;
-                if hints != told {
-                    hints.iter().for_each(|hint| eprintln!("{hint}"));
-                    told = hints;
-                }
+                hints.print_if_changed(idle_hints(session, consumer, admin, by_name).await);
             }
             continue;
         }
@@ -165,14 +158,16 @@ const MOST_AT_ONCE: usize = 1_000;
 
 /// Why no records arrive, as far as it can be found out; the same for as long as nothing changes. `topics` are those
 /// that were asked for by name.
-async fn hints(session: &Session, consumer: &GroupConsumer, admin: &Admin, topics: &[String]) -> Vec<String> {
+async fn idle_hints(
+    session: &Session,
+    consumer: &GroupConsumer,
+    admin: &Admin,
+    topics: &[String],
+) -> Vec<String> {
     if let Some(error) = consumer.heartbeat_error() {
         return vec![format!("waiting for group {}: {error}", consumer.group_id())];
     }
-    let trouble = consumer.trouble().into_iter().take(3);
-    let mut hints: Vec<String> = trouble
-        .map(|(topic, partition, error)| format!("waiting for {topic}/{partition}: {error}"))
-        .collect();
+    let mut hints = partition_hints(consumer.trouble());
     let owned = consumer.assignment();
     let is_read = |topic: &String| owned.iter().any(|partition| partition.topic.as_str() == topic);
     if !owned.is_empty() && topics.iter().all(is_read) {

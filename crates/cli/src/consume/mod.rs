@@ -4,6 +4,7 @@ mod idle;
 mod member;
 
 use crate::exit::Failed;
+use crate::hints::{Hints, partition_hints};
 use crate::offset::{Point, Span, resolve};
 use crate::output::Output;
 use crate::record_writer::{self, Printing, Writer};
@@ -228,7 +229,7 @@ async fn follow(
     out: &mut Vec<u8>,
 ) -> Result<(), Failed> {
     let mut last_record = session.clock.monotonic();
-    let mut next_hint = last_record.plus(LOOK_EVERY);
+    let mut hints = Hints::new(session);
     let mut processing = Vec::new();
     loop {
         if stop.ends.as_ref().is_some_and(BTreeMap::is_empty) || stop.records == Some(0) {
@@ -240,11 +241,8 @@ async fn follow(
             if stop.idle.is_some_and(|idle| now.since(last_record) >= idle) {
                 return Ok(());
             }
-            if session.shows_progress() && now >= next_hint {
-                next_hint = now.plus(crate::progress::EVERY);
-                for (topic, partition, error) in consumer.trouble().into_iter().take(3) {
-                    eprintln!("waiting for {topic}/{partition}: {error}");
-                }
+            if hints.is_due(session) {
+                partition_hints(consumer.trouble()).iter().for_each(|hint| eprintln!("{hint}"));
             }
         } else {
             last_record = now;

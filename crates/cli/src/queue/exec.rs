@@ -12,9 +12,10 @@
 
 use super::receive::Arguments;
 use super::worker::{
-    CLOSE_TIMEOUT, Hints, POLL_INTERVAL, has_failed, print_notices, start, unconfirmed, write,
+    CLOSE_TIMEOUT, POLL_INTERVAL, has_failed, print_hints, print_notices, start, unconfirmed, write,
 };
 use crate::exit::Failed;
+use crate::hints::Hints;
 use crate::record_writer::Writer;
 use crate::session::Session;
 use crate::signals::Signals;
@@ -252,13 +253,13 @@ async fn say_why_idle(
     admin: &Admin,
     work: &Work,
 ) {
-    let mut hints = Hints::new(session, &arguments.group, &arguments.topics);
+    let mut hints = Hints::new(session);
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         print_notices(worker);
         let is_idle = work.counts().running == 0;
         if is_idle {
-            hints.tell(session, worker, admin).await;
+            print_hints(&mut hints, session, worker, admin, &arguments.topics).await;
         }
     }
 }

@@ -10,10 +10,11 @@
 //! SIGINT and SIGTERM end it in order: what was not begun goes to other workers at once.
 
 use super::worker::{
-    CLOSE_TIMEOUT, Hints, POLL_INTERVAL, has_failed, print_notices, start, unconfirmed, write,
+    CLOSE_TIMEOUT, POLL_INTERVAL, has_failed, print_hints, print_notices, start, unconfirmed, write,
 };
 use super::{exec, preview};
 use crate::exit::Failed;
+use crate::hints::Hints;
 use crate::record_writer::{Printing, Writer, print};
 use crate::session::Session;
 use crate::signals::Signals;
@@ -199,7 +200,7 @@ async fn follow(
         _ => arguments.idle_timeout,
     };
     let mut last_record = session.clock.monotonic();
-    let mut hints = Hints::new(session, &arguments.group, &arguments.topics);
+    let mut hints = Hints::new(session);
     while received.left != Some(0) {
         let most = received.left.map_or(MOST_AT_ONCE, |left| left.min(MOST_AT_ONCE as u64) as usize);
         let records = consumer.receive_up_to(most, idle.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL)).await?;
@@ -209,7 +210,7 @@ async fn follow(
             if idle.is_some_and(|idle| now.since(last_record) >= idle) {
                 return Ok(());
             }
-            hints.tell(session, consumer, admin).await;
+            print_hints(&mut hints, session, consumer, admin, &arguments.topics).await;
             continue;
         }
         last_record = now;

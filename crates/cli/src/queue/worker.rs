@@ -2,6 +2,7 @@
 
 use super::stats;
 use crate::exit::Failed;
+use crate::hints::{Hints, partition_hints};
 use crate::json::to_json;
 use crate::record_writer::Writer;
 use crate::session::Session;
@@ -15,8 +16,6 @@ use std::time::Duration;
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time limit for sending the last settlements when the worker closes.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Without a record for this long after the start it is said why.
-const HINT_FIRST: Duration = Duration::from_secs(1);
 
 /// The part of a summary about settlements that the cluster did not confirm; empty if there are none.
 pub(super) fn unconfirmed(counts: &SettlementCounts) -> String {
@@ -79,43 +78,25 @@ pub(super) fn write_record(
     }
 }
 
-/// Says why nothing comes: at most every five seconds, and only if it is something else than before.
-pub(super) struct Hints {
-    group: String,
-    topics: Vec<String>,
-    next: flotilla_types::Monotonic,
-    told: Vec<String>,
-}
-
-impl Hints {
-    pub(super) fn new(session: &Session, group: &str, topics: &[String]) -> Self {
-        let next = session.clock.monotonic().plus(HINT_FIRST);
-        Self { group: group.to_owned(), topics: topics.to_vec(), next, told: Vec::new() }
+/// Explains why the worker receives no records, if a hint is due.
+pub(super) async fn print_hints(
+    hints: &mut Hints,
+    session: &Session,
+    worker: &QueueHandle,
+    admin: &Admin,
+    topics: &[String],
+) {
+    if !hints.is_due(session) {
+        return;
     }
-
-    pub(super) async fn tell(&mut self, session: &Session, worker: &QueueHandle, admin: &Admin) {
-        let now = session.clock.monotonic();
-        if !session.shows_progress() || now < self.next {
-            return;
-        }
-        self.next = now.plus(crate::progress::EVERY);
-        let trouble = worker.trouble().into_iter().take(3);
-        let mut hints: Vec<String> = trouble
-            .map(|(topic, partition, error)| format!("waiting for {topic}/{partition}: {error}"))
-            .collect();
-        let asked = if hints.is_empty() { self.topics.len().min(3) } else { 0 };
-        for topic in &self.topics[..asked] {
-            let asked = tokio::time::timeout(
-                POLL_INTERVAL,
-                admin.queue_stats_with_retention(&self.group, Some(topic)),
-            )
-            .await;
-            let idle = asked.ok().and_then(Result::ok).and_then(|stats| stats::why_idle(&stats));
-            hints.extend(idle.map(|why| format!("no records available in {topic}: {why}")));
-        }
-        if hints != self.told {
-            hints.iter().for_each(|hint| eprintln!("{hint}"));
-            self.told = hints;
+    let mut lines = partition_hints(worker.trouble());
+    if lines.is_empty() {
+        for topic in topics.iter().take(3) {
+            let request = admin.queue_stats_with_retention(worker.group_id(), Some(topic));
+            let response = tokio::time::timeout(POLL_INTERVAL, request).await;
+            let idle = response.ok().and_then(Result::ok).and_then(|stats| stats::why_idle(&stats));
+            lines.extend(idle.map(|why| format!("no records available in {topic}: {why}")));
         }
     }
+    hints.print_if_changed(lines);
 }
