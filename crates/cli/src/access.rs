@@ -25,7 +25,6 @@ pub enum Command {
         #[arg(value_parser = resource)]
         resource: ResourcePattern,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Revoke a principal's operations on a resource
@@ -45,7 +44,6 @@ pub enum Command {
         #[arg(long, value_name = "NAME")]
         principal: Option<String>,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Check whether an operation is allowed and print the matching ACL (exit code 4 if denied)
@@ -59,7 +57,6 @@ pub enum Command {
         #[arg(value_parser = resource)]
         resource: ResourcePattern,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
 }

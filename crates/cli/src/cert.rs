@@ -21,7 +21,6 @@ pub enum Command {
         #[arg(long, value_name = "DAYS", default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=DAYS_MAX))]
         days: u32,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         place: Place,
     },
     /// Create a node certificate (NAME.crt and NAME.key), signed by the CA in --dir
@@ -36,7 +35,6 @@ pub enum Command {
         #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=DAYS_MAX))]
         days: u32,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         place: Place,
     },
     /// Create a client certificate (NAME.crt and NAME.key), signed by the CA in --dir
@@ -47,7 +45,6 @@ pub enum Command {
         #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=DAYS_MAX))]
         days: u32,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         place: Place,
     },
 }

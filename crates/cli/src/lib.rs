@@ -19,6 +19,8 @@
 //! - A picture of a trace has every span once, whatever its parents say (`trace::tree::tests`).
 //! - A load test fails when an acknowledged record is lost, repeated or out of order (`load::check::tests`).
 
+#![allow(missing_docs, reason = "an internal crate: clap turns doc comments into help text")]
+
 pub mod access;
 pub mod args;
 pub mod cert;

@@ -110,7 +110,6 @@ pub struct Arguments {
     #[arg(long)]
     print_deliveries: bool,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "said there")]
     pub output: OutputArgument,
 }
 

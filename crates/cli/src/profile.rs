@@ -18,7 +18,6 @@ pub enum Command {
     /// List profiles
     List {
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Switch the current profile
@@ -44,7 +43,6 @@ pub enum Command {
     /// Show the active profile
     Current {
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
 }

@@ -18,16 +18,13 @@ pub enum Command {
         /// Principal of a token or certificate, or '*' for every principal without its own quota
         principal: String,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         limits: Limits,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// List quotas
     List {
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Remove a principal's quota

@@ -27,7 +27,6 @@ pub enum Command {
         #[arg(long, value_parser = duration, value_name = "TIME")]
         lifetime: Option<Duration>,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// List tokens without their secrets
@@ -38,7 +37,6 @@ pub enum Command {
         #[arg(long, value_name = "NAME")]
         principal: Option<String>,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Replace a token with a new one and print the new token
@@ -52,7 +50,6 @@ pub enum Command {
         #[arg(long, value_parser = duration, value_name = "TIME")]
         lifetime: Option<Duration>,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Revoke a token immediately

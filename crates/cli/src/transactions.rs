@@ -28,7 +28,6 @@ pub enum Command {
         #[arg(long, value_parser = DurationCondition::parse, value_name = "'>TIME'")]
         age: Option<DurationCondition>,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Describe a transactional id and its current or last transaction
@@ -36,7 +35,6 @@ pub enum Command {
         /// Transactional id
         transactional_id: String,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Abort an open transaction
@@ -49,7 +47,6 @@ pub enum Command {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
 }

@@ -23,7 +23,6 @@ pub enum Command {
     /// List the nodes of the cluster
     Nodes {
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// List partitions with their leaders and replicas
@@ -38,7 +37,6 @@ pub enum Command {
         #[arg(long, value_name = "N")]
         node: Option<u32>,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Transfer the leadership of a partition to another replica
@@ -52,7 +50,6 @@ pub enum Command {
         #[arg(long, value_name = "NODE")]
         to: Option<u32>,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Show, hold or finalize the feature level during a rolling upgrade

@@ -59,10 +59,8 @@ pub struct Arguments {
     #[arg(long, value_parser = crate::args::duration, value_name = "TIME")]
     idle_timeout: Option<Duration>,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "said there")]
     pub reading: Reading,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "said there")]
     pub membership: member::Membership,
 }
 
@@ -77,7 +75,6 @@ pub struct TailArguments {
     #[arg(short = 'n', long, default_value_t = 10, value_name = "COUNT")]
     num: u64,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "said there")]
     pub reading: Reading,
 }
 
@@ -85,7 +82,6 @@ pub struct TailArguments {
 #[derive(Debug, Args)]
 pub struct Reading {
     #[command(flatten)]
-    #[expect(missing_docs, reason = "said there")]
     pub printing: Printing,
     /// Read only these partitions (comma-separated)
     #[arg(short = 'p', long = "partition", value_delimiter = ',', value_name = "N")]

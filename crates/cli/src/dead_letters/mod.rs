@@ -20,28 +20,23 @@ pub enum Command {
     #[command(after_help = LIST_EXAMPLES)]
     List {
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         of: Of,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         filter: Filter,
         /// Maximum number of dead letters to list
         #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
         num: usize,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Show a dead letter and its record
     Show {
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         of: Of,
         /// The stored_offset of the dead letter, as shown by `flotilla dead-letter list`
         #[arg(value_name = "STORED_OFFSET")]
         stored_offset: u64,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Replay dead letters, so that workers receive them again

@@ -35,7 +35,6 @@ pub enum Command {
         #[arg(long, value_parser = CountCondition::parse, value_name = "'>N'")]
         lag: Option<CountCondition>,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Describe a group
@@ -47,7 +46,6 @@ pub enum Command {
         #[arg(short = 'm', long)]
         members: bool,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Show the lag of groups in records and in time
@@ -66,7 +64,6 @@ pub enum Command {
         #[arg(long, conflicts_with = "pause")]
         resume: bool,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Delete a group and its committed offsets or queue state
@@ -106,7 +103,6 @@ pub enum Command {
         #[arg(add = crate::completion::consumer_groups())]
         group: String,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
 }

@@ -83,7 +83,6 @@ pub struct ProduceArguments {
     #[arg(long, value_parser = duration, default_value = "120s", value_name = "TIME")]
     pub delivery_timeout: Duration,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "said there")]
     pub output: OutputArgument,
 }
 
@@ -127,7 +126,6 @@ fn bounded(text: &str, what: &str, most: u64) -> Result<u64, String> {
 #[derive(Debug, Args)]
 pub struct FailoverArguments {
     #[command(flatten)]
-    #[expect(missing_docs, reason = "said there")]
     pub load: ProduceArguments,
     /// Shell command that kills, stops or isolates a node
     #[arg(long, value_name = "COMMAND")]
@@ -153,7 +151,6 @@ pub struct FailoverArguments {
 #[derive(Debug, Args)]
 pub struct QueueArguments {
     #[command(flatten)]
-    #[expect(missing_docs, reason = "said there")]
     pub load: ProduceArguments,
     /// Number of workers, each with its own connections
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000))]
@@ -182,7 +179,6 @@ pub struct ConsumeArguments {
     #[arg(short = 'd', long, value_parser = duration, value_name = "TIME")]
     pub duration: Option<Duration>,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "said there")]
     pub output: OutputArgument,
 }
 

@@ -54,7 +54,6 @@ pub struct Arguments {
     #[arg(long, value_name = "URL")]
     jaeger: Option<String>,
     #[command(flatten)]
-    #[expect(missing_docs, reason = "said there")]
     pub output: OutputArgument,
 }
 
