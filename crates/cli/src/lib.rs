@@ -14,8 +14,8 @@
 //!
 //! - A list without items prints as `[]` in JSON, never as `null` (`output::tests`).
 //! - What deletes asks first on a terminal, and refuses elsewhere without `--yes` (`confirm`).
-//! - A record is committed for a group after its line is written and flushed (`consume::member`); a queue's is acknowledged then
-//!   (`queue::receive`).
+//! - A record is committed for a group after its line is written and flushed (`consume::member`), and a queue's
+//!   record is acknowledged at the same point (`queue::receive`).
 //! - A picture of a trace has every span once, whatever its parents say (`trace::tree::tests`).
 //! - A load test fails when an acknowledged record is lost, repeated or out of order (`load::check::tests`).
 

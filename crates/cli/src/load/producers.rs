@@ -96,7 +96,7 @@ struct Sender<'a> {
     lane: Lane,
     sequence: u64,
     window: Arc<Semaphore>,
-    target: mpsc::Sender<Waiting>,
+    outlet: mpsc::Sender<Waiting>,
 }
 
 impl Sender<'_> {
@@ -113,7 +113,7 @@ impl Sender<'_> {
         let record = Record::new(mark.value(self.plan.size));
         match to.send(&self.plan.topic, Some(PartitionId(self.lane.partition)), record).await {
             Ok(delivery) => {
-                let _ = self.target.send(Waiting { due, sequence, delivery, place }).await;
+                let _ = self.outlet.send(Waiting { due, sequence, delivery, place }).await;
             }
             Err(error) => {
                 self.checks.failed(self.lane, sequence, error.is_outcome_unknown());
@@ -148,14 +148,14 @@ async fn one(
 ) -> Result<(), Failed> {
     let (mut lanes, mut answers) = (Vec::new(), Vec::new());
     for partition in 0..plan.partitions {
-        let (target, inlet) = mpsc::channel(WINDOW_MAX as usize);
+        let (outlet, inlet) = mpsc::channel(WINDOW_MAX as usize);
         let lane = Lane { run: plan.run, producer: number, partition };
         let window = match ends {
             Ends::Worked(Windows(windows)) => windows.get(&lane).cloned(),
             Ends::Stored | Ends::Read => None,
         };
         let window = window.unwrap_or_else(|| self::window(plan));
-        lanes.push(Sender { plan, measure, checks, lane, sequence: 0, window, target });
+        lanes.push(Sender { plan, measure, checks, lane, sequence: 0, window, outlet });
         answers.push(hear(inlet, lane, plan.size, measure, checks, ends));
     }
     let senders = Senders { plan, measure, lanes, begun: measure.elapsed(), sent: 0 };
