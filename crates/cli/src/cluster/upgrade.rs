@@ -1,7 +1,7 @@
 //! `flotilla cluster upgrade`.
 
 use crate::exit::Failed;
-use crate::output::{Column, Output, Shape, helped, print, print_one, printable};
+use crate::output::{Column, Output, Printer, Shape};
 use crate::session::Session;
 use clap::{Args, Subcommand};
 use flotilla_client::Error;
