@@ -4,13 +4,14 @@ mod settings;
 
 use crate::args::{OutputArgument, pair};
 use crate::confirm::confirm;
-use crate::exit::Failed;
+use crate::exit::{Failed, is_not_found};
 use crate::offset::Point;
-use crate::output::{Column, Output, Shape, helped, print, print_one};
+use crate::output::{Column, Printer, Shape};
+use crate::partitions::{PARTITION, partition_row};
 use crate::session::Session;
 use crate::warnings;
 use clap::{Args, Subcommand};
-use flotilla_client::admin::{PartitionState, Topic};
+use flotilla_client::admin::Topic;
 use flotilla_client::{Admin, Isolation, NewTopic, OffsetQuery, TopicUpdate};
 use flotilla_types::topic::SETTINGS;
 use flotilla_types::{Offset, PartitionId};
@@ -23,7 +24,6 @@ pub enum Command {
     /// List topics
     List {
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Describe a topic
@@ -35,7 +35,6 @@ pub enum Command {
         #[arg(short = 'p', long)]
         partitions: bool,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Create a topic
@@ -63,7 +62,6 @@ pub enum Command {
         #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
         at: Option<String>,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
     /// Delete the records before an offset
@@ -84,7 +82,6 @@ pub enum Command {
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
-        #[expect(missing_docs, reason = "said there")]
         output: OutputArgument,
     },
 }
@@ -138,21 +135,6 @@ pub struct UpdateArguments {
     output: OutputArgument,
 }
 
-impl Command {
-    /// How the answer is printed.
-    pub fn output(&self) -> Output {
-        match self {
-            Self::List { output }
-            | Self::Describe { output, .. }
-            | Self::Offsets { output, .. }
-            | Self::Trim { output, .. } => output.output,
-            Self::Create(arguments) => arguments.output.output,
-            Self::Update(arguments) => arguments.output.output,
-            Self::Delete { .. } => Output::Table,
-        }
-    }
-}
-
 pub(crate) const TOPIC: Shape = Shape { what: "a topic", columns: &TOPIC_COLUMNS };
 
 /// Further settings follow the released columns, so that those keep their positions in CSV output.
@@ -173,24 +155,6 @@ const TOPIC_COLUMNS: [Column; 6 + SETTINGS.len()] = {
         index += 1;
     }
     columns
-};
-
-/// Also what `cluster partitions` prints.
-pub(crate) const PARTITION: Shape = Shape {
-    what: "a partition",
-    columns: &[
-        Column::new("topic", "topic name"),
-        Column::new("partition", "partition number"),
-        Column::new("leader_node_id", "node id of the leader; 0 if there is no leader"),
-        Column::new("leader_epoch", "Raft term of the current leader"),
-        Column::new("replica_node_ids", "nodes that host a replica"),
-        Column::new("offline_node_ids", "nodes whose replica is unreachable"),
-        Column::new("log_start_offset", "earliest retained offset"),
-        Column::new("high_watermark", "end offset of the records that consumers can read"),
-        Column::wide("last_stable_offset", "end offset for read-committed consumers"),
-        Column::wide("log_end_offset", "end offset of the leader's log"),
-        Column::wide("size_bytes", "size of the retained records"),
-    ],
 };
 
 pub(crate) const OFFSETS: Shape = Shape {
@@ -237,91 +201,49 @@ fn time(ms: i64) -> Value {
     }
 }
 
-/// A partition as every command prints it.
-pub(crate) fn partition_row(partition: &PartitionState) -> Value {
-    let replicas: Vec<Value> = partition
-        .replicas
-        .iter()
-        .map(|r| {
-            json!({
-                "node_id": r.node, "role": r.role.name(), "match_index": r.match_index,
-                "lag_ms": r.lag.map(|lag| lag.as_millis() as u64), "online": r.online,
-            })
-        })
-        .collect();
-    let nodes = |keep: fn(bool) -> bool| -> Vec<u32> {
-        partition.replicas.iter().filter(|r| keep(r.online)).map(|r| r.node.get()).collect()
-    };
-    json!({
-        "topic": partition.topic,
-        "partition": partition.partition,
-        "leader_node_id": partition.leader.map_or(0, |node| node.get()),
-        "leader_epoch": partition.leader_epoch,
-        "replicas": replicas,
-        "replica_node_ids": nodes(|_| true),
-        "offline_node_ids": nodes(|online| !online),
-        "log_start_offset": partition.log_start_offset,
-        "last_stable_offset": partition.last_stable_offset,
-        "high_watermark": partition.high_watermark,
-        "log_end_offset": partition.log_end_offset,
-        "size_bytes": partition.size_bytes,
-    })
-}
-
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
-    let output = command.output();
     match command {
-        Command::List { .. } => {
-            if helped(output, &TOPIC)? {
-                return Ok(());
-            }
+        Command::List { output } => {
+            let printer = output.printer(&TOPIC)?;
             let topics = session.client().await?.admin().topics().await?;
-            print(output, &TOPIC, topics.iter().map(topic_row).collect())
+            printer.list(topics.iter().map(topic_row).collect())
         }
-        Command::Describe { topic, partitions, .. } => {
-            let shape = if partitions { &PARTITION } else { &TOPIC };
-            if helped(output, shape)? {
-                return Ok(());
-            }
+        Command::Describe { topic, partitions, output } => {
+            let printer = output.printer(if partitions { &PARTITION } else { &TOPIC })?;
             let topic = session.client().await?.admin().topic(&topic).await?;
             if partitions {
-                return print(output, shape, topic.partitions.iter().map(partition_row).collect());
+                return printer.list(topic.partitions.iter().map(partition_row).collect());
             }
             let mut row = topic_row(&topic);
             row["partitions"] = topic.partitions.iter().map(partition_row).collect();
-            print_one(output, shape, row)
+            printer.one(row)
         }
         Command::Create(arguments) => create(session, arguments).await,
         Command::Update(arguments) => update(session, arguments).await,
         Command::Delete { topic, yes, if_exists } => {
             confirm(&format!("delete topic {topic} and all of its records"), yes)?;
             match session.client().await?.admin().delete_topic(&topic).await {
-                Err(error) if if_exists && Failed::from(error.clone()).code() == 3 => Ok(()),
+                Err(error) if if_exists && is_not_found(&error) => Ok(()),
                 ended => Ok(ended?),
             }
         }
-        Command::Offsets { topic, at, .. } => offsets(session, output, &topic, at.as_deref()).await,
-        Command::Trim { topic, before, partitions, yes, dry_run, .. } => {
-            if helped(output, &TRIMMED)? {
-                return Ok(());
-            }
+        Command::Offsets { topic, at, output } => offsets(session, output, &topic, at.as_deref()).await,
+        Command::Trim { topic, before, partitions, yes, dry_run, output } => {
+            let printer = output.printer(&TRIMMED)?;
             let admin = session.client().await?.admin();
             let trims = trims(session, &admin, &topic, &before, &partitions).await?;
             warnings::of_trim(&admin, &topic).await;
             if !dry_run {
                 confirm(&format!("delete the records of {topic} before {before}"), yes)?;
             }
-            trim(&admin, output, &topic, &trims, dry_run).await
+            trim(&admin, printer, &topic, &trims, dry_run).await
         }
     }
 }
 
 async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Failed> {
-    let output = arguments.output.output;
-    if helped(output, &TOPIC)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&TOPIC)?;
     let new = NewTopic {
         config: arguments.settings.config(),
         labels: arguments.labels.into_iter().collect(),
@@ -335,14 +257,11 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
         made => made?,
     };
     warnings::of_topic(&admin, &made, arguments.dry_run).await;
-    print_one(output, &TOPIC, topic_row(&made))
+    printer.one(topic_row(&made))
 }
 
 async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Failed> {
-    let output = arguments.output.output;
-    if helped(output, &TOPIC)? {
-        return Ok(());
-    }
+    let printer = arguments.output.printer(&TOPIC)?;
     let mut mask = arguments.settings.mask();
     mask.extend(arguments.unset.iter().map(|name| format!("config.{}", name.replace('-', "_"))));
     mask.extend(arguments.partitions.map(|_| "partition_count".to_owned()));
@@ -363,13 +282,16 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
     let admin = session.client().await?.admin();
     let updated = admin.update_topic(&arguments.topic, &update, arguments.dry_run).await?;
     warnings::of_topic(&admin, &updated, arguments.dry_run).await;
-    print_one(output, &TOPIC, topic_row(&updated))
+    printer.one(topic_row(&updated))
 }
 
-async fn offsets(session: &Session, output: Output, topic: &str, at: Option<&str>) -> Result<(), Failed> {
-    if helped(output, &OFFSETS)? {
-        return Ok(());
-    }
+async fn offsets(
+    session: &Session,
+    output: OutputArgument,
+    topic: &str,
+    at: Option<&str>,
+) -> Result<(), Failed> {
+    let printer = output.printer(&OFFSETS)?;
     let time = at
         .map(|text| crate::offset::time(text, session.clock.wall()))
         .transpose()
@@ -392,7 +314,7 @@ async fn offsets(session: &Session, output: Output, topic: &str, at: Option<&str
             "offset_at": then.as_ref().and_then(|then| then.get(place)).filter(|at| at.found).map(|at| at.offset),
         })
     });
-    print(output, &OFFSETS, rows.collect())
+    printer.list(rows.collect())
 }
 
 async fn trims(
@@ -413,7 +335,7 @@ async fn trims(
 
 async fn trim(
     admin: &Admin,
-    output: Output,
+    printer: Printer,
     topic: &str,
     trims: &[(PartitionId, Offset)],
     dry_run: bool,
@@ -423,7 +345,7 @@ async fn trim(
         let error = failed.iter().find(|(p, _)| p == partition).map(|(_, error)| error.to_string());
         json!({ "topic": topic, "partition": partition, "before_offset": before, "error": error })
     });
-    print(output, &TRIMMED, rows.collect())?;
+    printer.list(rows.collect())?;
     match failed.into_iter().next() {
         Some((_, error)) => Err(error.into()),
         None => Ok(()),
