@@ -58,8 +58,6 @@ pub struct Api {
     pub spans: Arc<crate::telemetry::traces::Collected>,
     /// What the spans' service is called.
     pub service_name: Arc<str>,
-    /// `None` if `auth.mode` is `off`.
-    pub authenticator: Option<Authenticator>,
 }
 
 impl Api {
@@ -77,10 +75,14 @@ impl Api {
     }
 }
 
-/// Everything the client listener answers: our services, health, reflection, and a word on the rest.
-pub fn routes(api: Api, health: HealthReporter) -> Result<Routes, tonic_reflection::server::Error> {
+/// The services of the client port, including health and reflection. `authenticator` is `None` if `auth.mode` is `off`.
+pub fn routes(
+    api: Api,
+    authenticator: Option<Authenticator>,
+    health: HealthReporter,
+) -> Result<Routes, tonic_reflection::server::Error> {
     let decode = api.limits.decode_bytes();
-    let (authenticator, broker) = (api.authenticator.clone(), Arc::clone(&api.broker));
+    let broker = Arc::clone(&api.broker);
     let cluster: Arc<str> = api.broker.cluster().to_string().into();
     let reflection = || {
         tonic_reflection::server::Builder::configure()

@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
 
 /// The state that all connections of a listener share.
 pub(super) struct Handler<P> {
@@ -37,7 +38,8 @@ impl<P: Protocol> Handler<P> {
         let _open = GaugeGuard::new(self.metrics.connections.get_or_create_owned(&label));
         // Nagle's algorithm would delay small responses.
         stream.set_nodelay(true).ok();
-        let handshake = handshake::run(stream, &self.protocol, settings).await;
+        let handshake = handshake::run(stream, &self.protocol, settings);
+        let handshake = timeout(settings.handshake_timeout, handshake).await.unwrap_or(Handshake::Incomplete);
         if !matches!(handshake, Handshake::Admitted(..)) {
             self.metrics.handshakes_failed.get_or_create(&label).inc();
         }
@@ -56,7 +58,7 @@ impl<P: Protocol> Handler<P> {
             }
             Handshake::Refused(io, error) => {
                 handshake::log_refusal(settings, remote, &error.message);
-                tokio::time::timeout(settings.handshake_timeout, self.protocol.reject(io, error)).await.ok();
+                timeout(settings.handshake_timeout, self.protocol.reject(io, error)).await.ok();
             }
             Handshake::Failed(why) => handshake::log_refusal(settings, remote, &why),
             Handshake::Incomplete => {}

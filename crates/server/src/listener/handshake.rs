@@ -39,17 +39,12 @@ impl Security {
     }
 }
 
-/// Performs both handshakes within the handshake timeout.
+/// Performs both handshakes. The caller applies the timeout.
 pub(super) async fn run<P: Protocol>(
     stream: TcpStream,
     protocol: &P,
     settings: &Settings,
 ) -> Handshake<P::Io> {
-    let handshake = negotiate(stream, protocol, settings);
-    tokio::time::timeout(settings.handshake_timeout, handshake).await.unwrap_or(Handshake::Incomplete)
-}
-
-async fn negotiate<P: Protocol>(stream: TcpStream, protocol: &P, settings: &Settings) -> Handshake<P::Io> {
     let accepted = match &settings.tls {
         None => Ok(Accepted::Admitted(Stream::Plain(stream))),
         Some(acceptor) => acceptor.accept(stream).await,

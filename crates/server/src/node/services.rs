@@ -93,9 +93,8 @@ pub(super) async fn serve_clients(
         metrics: metrics.clone(),
         spans: Arc::clone(&context.spans),
         service_name: config.telemetry.traces.service_name(config.node_id.get()).into(),
-        authenticator,
     };
-    let routes = grpc::routes(api, health.clone()).map_err(StartError::system)?;
+    let routes = grpc::routes(api, authenticator, health.clone()).map_err(StartError::system)?;
     let mut settings = grpc::transport::Settings::client(&config.limits);
     settings.listener.tls = context.acceptor(Port::Client);
     settings.listener.ends_with_certificate = ports::authenticates_clients(config);
