@@ -436,6 +436,6 @@ impl FetchedPartition {
 }
 
 #[cfg(test)]
-mod gap_tests;
+pub(crate) mod gap_tests;
 #[cfg(test)]
 mod tests;

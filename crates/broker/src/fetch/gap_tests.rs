@@ -14,11 +14,11 @@ use flotilla_types::{
 };
 
 /// Three batches of four records were appended.
-const END: u64 = 12;
+pub(crate) const END: u64 = 12;
 const ISOLATIONS: [Isolation; 2] = [Isolation::ReadCommitted, Isolation::ReadUncommitted];
 
 /// Each gap shape, with the offsets that remain.
-const SHAPES: [(&str, &[u64]); 9] = [
+pub(crate) const SHAPES: [(&str, &[u64]); 9] = [
     ("no gap", &[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]),
     ("inside a batch", &[0, 1, 2, 3, 4, 7, 8, 9, 10, 11]),
     ("start of a batch", &[0, 1, 2, 3, 6, 7, 8, 9, 10, 11]),
@@ -48,7 +48,7 @@ fn topic() -> TopicName {
     TopicName::new("orders").unwrap()
 }
 
-async fn node() -> Node {
+pub(crate) async fn node() -> Node {
     let node = Node::start(config()).await;
     node.topic("orders", 1, TopicConfig::default()).await;
     for _ in 0..END / 4 {
@@ -57,7 +57,7 @@ async fn node() -> Node {
     node
 }
 
-fn shard(node: &Node) -> Arc<Shard> {
+pub(crate) fn shard(node: &Node) -> Arc<Shard> {
     let id = node.broker.routes().partitions().next().unwrap().2.shard;
     node.broker.core.shard(id).unwrap()
 }
@@ -67,8 +67,13 @@ fn parent(offset: u64) -> TraceContext {
     TraceContext { trace: TraceId::new(1).unwrap(), span: SpanId::new(offset + 1).unwrap(), sampled: true }
 }
 
+/// Whether `record` is the serialized record that was appended at `offset`.
+pub(crate) fn is_record_at(record: &[u8], offset: u64) -> bool {
+    record::Parts::read(record).unwrap().traceparent == Some(parent(offset).to_string().as_bytes())
+}
+
 /// What remains of the three batches if only `offsets` are kept.
-fn thinned(offsets: &[u64], value_bytes: usize) -> Vec<FetchedBatch> {
+pub(crate) fn thinned(offsets: &[u64], value_bytes: usize) -> Vec<FetchedBatch> {
     let thin = |kept: &[u64]| {
         let base = kept[0] / 4 * 4;
         let last = (kept[kept.len() - 1] - base) as u32;
@@ -100,7 +105,7 @@ fn thinned(offsets: &[u64], value_bytes: usize) -> Vec<FetchedBatch> {
 }
 
 /// A reader of the node that has an empty tail cache and reads `batches`.
-fn reader(node: &Node, batches: Vec<FetchedBatch>, sparse_end: u64) -> Reader {
+pub(crate) fn reader(node: &Node, batches: Vec<FetchedBatch>, sparse_end: u64) -> Reader {
     let tail = Arc::new(Tail::new(0, metrics::Metrics::default()));
     let source: Arc<dyn BatchSource> = Arc::new(Thinned { batches, sparse_end: Offset(sparse_end) });
     Reader { source, ..Reader::new(node.broker.reader.core.clone(), tail, Arc::default()) }
@@ -118,12 +123,9 @@ fn decode(batches: &[FetchedBatch], from: u64, sparse: bool) -> Vec<u64> {
             record::walk(&plain, batch.header.record_count, &mut |_, _: &[u8]| ()).unwrap();
         }
         for located in record::locate(&plain, batch.base_offset, batch.last_offset_delta).unwrap() {
-            let expected = parent(located.offset.get()).to_string();
-            assert_eq!(
-                record::Parts::read(&plain[located.bytes]).unwrap().traceparent,
-                Some(expected.as_bytes())
-            );
-            offsets.push(located.offset.get());
+            let offset = located.offset.get();
+            assert!(is_record_at(&plain[located.bytes], offset), "offset {offset}");
+            offsets.push(offset);
         }
     }
     offsets.retain(|offset| *offset >= from);
@@ -272,4 +274,36 @@ async fn a_trim_into_a_batch_with_gaps_keeps_its_later_records() {
         BatchHeader { transactional: true, ..batches[0].header }.with_checksum(&batches[0].body);
     let reader = reader(&node, batches, END);
     assert_eq!(consume(&reader, request(6, Isolation::ReadCommitted, true)).await, (vec![7], END, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_during_a_read_is_not_corruption_and_a_fetch_does_not_skip_it() {
+    for (isolation, sparse) in ISOLATIONS.into_iter().flat_map(|level| [(level, false), (level, true)]) {
+        let node = node().await;
+        let (shard, batches) = (shard(&node), thinned(&[8, 9, 10, 11], 1));
+        let reader = reader(&node, batches.clone(), 0);
+        // A pending read-ahead suspends the fetch after it has checked the log start.
+        let sender = reader.ahead.begin(shard.id(), Offset(0)).unwrap();
+        let purge = async {
+            // Succeeds once the fetch has taken the pending read.
+            while reader.ahead.begin(shard.id(), Offset(0)).is_none() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            let trim = Trim { topic: topic(), partition: PartitionId(0), before: Some(Offset(8)) };
+            assert!(node.broker.trim(&context(), vec![trim]).await.unwrap().is_empty());
+            sender.send(Stored { batches, ..Stored::default() }).unwrap();
+        };
+        let ((read, position, error), ()) =
+            tokio::join!(consume(&reader, request(0, isolation, sparse)), purge);
+        assert_eq!(
+            (read, position, error.map(|failure| failure.reason)),
+            (vec![], 0, Some(Reason::OffsetOutOfRange)),
+            "{isolation:?}, sparse {sparse}"
+        );
+
+        // Queue groups and dead-letter scans continue at the log start.
+        let (read, end) = reader.read_committed(&shard, Offset(0), Offset(END), 1 << 20).await.unwrap();
+        assert_eq!((decode(&read, 0, true), end), (vec![8, 9, 10, 11], Offset(END)));
+        assert_eq!(node.broker.core.metrics.corrupt_reads.get(), 0);
+    }
 }

@@ -4,6 +4,7 @@ mod attempts;
 mod creation;
 mod dead_letters;
 mod deposed;
+mod gaps;
 mod input;
 mod leaders;
 mod leases;
