@@ -65,7 +65,6 @@ pub(crate) const SHAPE: Shape = Shape {
 
 /// Runs the command.
 pub fn run(session: &Session, command: Command) -> Result<(), Failed> {
-    let mut all = Profiles::read()?;
     let row = |all: &Profiles, name: &String, profile: &Profile| {
         json!({
             "name": name, "current": all.current.as_ref() == Some(name),
@@ -74,21 +73,27 @@ pub fn run(session: &Session, command: Command) -> Result<(), Failed> {
         })
     };
     match command {
-        Command::List { output } => output
-            .printer(&SHAPE)?
-            .list(all.profiles.iter().map(|(name, profile)| row(&all, name, profile)).collect()),
+        Command::List { output } => {
+            let printer = output.printer(&SHAPE)?;
+            let all = Profiles::read()?;
+            printer.list(all.profiles.iter().map(|(name, profile)| row(&all, name, profile)).collect())
+        }
         Command::Current { output } => {
+            let printer = output.printer(&SHAPE)?;
+            let all = Profiles::read()?;
             let name = session.profile_name().map(str::to_owned).or(all.current.clone());
             let name = name.ok_or_else(|| Failed::NotFound("no profile is active".to_owned()))?;
             let profile = all.chosen(Some(&name))?.unwrap_or_default();
-            output.printer(&SHAPE)?.one(row(&all, &name, &profile))
+            printer.one(row(&all, &name, &profile))
         }
         Command::Use { name } => {
+            let mut all = Profiles::read()?;
             all.chosen(Some(&name))?;
             all.current = Some(name);
             all.write()
         }
         Command::Create { name, jaeger, r#use } => {
+            let mut all = Profiles::read()?;
             let known = all.profiles.get(&name).cloned().unwrap_or_default();
             all.profiles.insert(name.clone(), changed(session, &name, known, jaeger)?);
             if r#use || all.current.is_none() {

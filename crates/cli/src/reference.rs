@@ -59,7 +59,7 @@ const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
 ];
 
 /// These commands print records, which have no `-o help`.
-const RECORD_COMMANDS: &[&str] = &["consume", "tail", "queue receive"];
+pub(crate) const RECORD_COMMANDS: &[&str] = &["consume", "tail", "queue receive"];
 
 #[test]
 fn cli_reference() {

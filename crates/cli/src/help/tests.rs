@@ -1,7 +1,8 @@
 //! Every subcommand has help, shows its own options first, and accepts the global options.
 
 use super::*;
-use crate::reference::subcommands;
+use crate::exit::Failed;
+use crate::reference::{RECORD_COMMANDS, subcommands};
 use clap::error::ErrorKind;
 
 /// Every command without subcommands, and its required arguments.
@@ -208,6 +209,24 @@ fn the_output_format_of_every_command_is_found() {
     }
     for line in ["flotilla cluster upgrade -o json", "flotilla cluster upgrade -o json hold"] {
         assert_eq!(output(line), Output::Json, "{line}");
+    }
+}
+
+/// The profile does not exist, so a command that resolves its settings first fails without connecting.
+#[tokio::test]
+async fn output_help_needs_no_profile_and_no_cluster() {
+    let mut root = Cli::command();
+    root.build();
+    let all = subcommands(&root);
+    for (path, required) in COMMANDS.iter().filter(|(path, _)| !RECORD_COMMANDS.contains(path)) {
+        let (_, subcommand) = all.iter().find(|(name, _)| name == path).unwrap();
+        if subcommand.get_arguments().any(|argument| argument.get_long() == Some("output")) {
+            let line =
+                format!("flotilla --no-progress --profile no-such-profile {path} {required} --output help");
+            let (cli, output) = parse(line.split_whitespace()).unwrap();
+            let result = Box::pin(crate::commands::run(cli, output)).await;
+            assert!(matches!(result, Err(Failed::HelpPrinted)), "{line}: {result:?}");
+        }
     }
 }
 
