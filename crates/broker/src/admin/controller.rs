@@ -11,7 +11,9 @@ use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{Proposal, ProposeError, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicConfig;
-use flotilla_types::{LogIndex, NodeId, Offset, ProducerId, Reason, ShardId, StoreId, TopicId, TopicName};
+use flotilla_types::{
+    Failure, LogIndex, NodeId, Offset, ProducerId, Reason, ShardId, StoreId, TopicId, TopicName,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -269,7 +271,7 @@ impl Admin {
 
     async fn trim_here(&self, id: ShardId, before: Option<Offset>) -> Result<Trimmed, Error> {
         let shard = self.confirmed_shard(id).await;
-        let shard = shard.ok_or_else(|| Error::NoLeader("leadership moved".to_owned()))?;
+        let shard = shard.ok_or_else(|| Error::shard_unavailable(id, "leadership moved"))?;
         let end = shard.progress().high_watermark;
         let log_start = before.unwrap_or(end);
         if log_start > end {
@@ -287,7 +289,7 @@ impl Admin {
             }
             tokio::time::sleep(REPLAY_POLL).await;
         };
-        match self.outcome_of(proposal).await? {
+        match self.outcome_of(id, proposal).await? {
             Applied::Trimmed { log_start } => {
                 self.report_dropped(&shard, &trim, DropCause::Trim);
                 Ok(Trimmed { log_start })
@@ -304,7 +306,7 @@ impl Admin {
     /// Hands over the leadership of a shard that this node leads.
     async fn transfer_here(&self, id: ShardId, to: Option<NodeId>) -> Result<Version, Error> {
         let shard = self.confirmed_shard(id).await;
-        let shard = shard.ok_or_else(|| Error::NoLeader("leadership moved".to_owned()))?;
+        let shard = shard.ok_or_else(|| Error::shard_unavailable(id, "leadership moved"))?;
         let own = self.info.id;
         if to == Some(own) {
             return Ok(self.done());
@@ -356,7 +358,7 @@ impl Admin {
                 let version = look(&controller, Controller::version)?;
                 Ok(Version { version })
             }
-            Ok(Err(error)) => Err(self.away(error)),
+            Ok(Err(error)) => Err(self.propose_error(ShardId::CONTROLLER, error)),
             Err(_) => {
                 Err(Error::ControllerAway("a majority of its replicas did not respond in time".to_owned()))
             }
@@ -377,24 +379,31 @@ impl Admin {
 
     /// Proposes and waits for the outcome, within the time of a control call.
     pub(crate) async fn outcome(&self, shard: &Shard, command: Entry) -> Result<Applied, Error> {
-        self.outcome_of(shard.propose(command, bytes::Bytes::new())).await
+        self.outcome_of(shard.id(), shard.propose(command, bytes::Bytes::new())).await
     }
 
-    async fn outcome_of(&self, proposal: Proposal) -> Result<Applied, Error> {
+    async fn outcome_of(&self, shard: ShardId, proposal: Proposal) -> Result<Applied, Error> {
         match tokio::time::timeout(self.config.forward_timeout, proposal).await {
             Ok(Ok(outcome)) => Ok(outcome),
-            Ok(Err(error)) => Err(self.away(error)),
+            Ok(Err(error)) => Err(self.propose_error(shard, error)),
             Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
         }
     }
 
-    fn away(&self, error: ProposeError) -> Error {
+    fn propose_error(&self, shard: ShardId, error: ProposeError) -> Error {
         match error {
-            ProposeError::NotLeader { leader } => Error::NotController(self.routes().hint(leader)),
+            ProposeError::NotLeader { leader } if shard == ShardId::CONTROLLER => {
+                Error::NotController(self.routes().hint(leader))
+            }
+            ProposeError::NotLeader { leader } => {
+                let failure =
+                    Failure::new(Reason::NotLeader, format!("shard {shard} is led by another node"));
+                Error::remote(failure.leader(self.routes().hint(leader)))
+            }
             error @ ProposeError::OutcomeUnknown { .. } => Error::outcome_unknown(error.to_string()),
             ProposeError::Broken { why } => Error::Refused(why),
             ProposeError::LevelTooLow(error) => Error::remote(error.describe()),
-            error => Error::ControllerAway(error.to_string()),
+            error => Error::shard_unavailable(shard, error.to_string()),
         }
     }
 
@@ -408,7 +417,10 @@ impl Admin {
 
     /// For requests that may be refused, validated or found to change nothing by the controller's state alone.
     pub(super) async fn confirmed_controller(&self) -> Result<Arc<Shard>, Error> {
-        self.controller()?.confirm_leadership().await.map_err(|error| self.away(error))?;
+        self.controller()?
+            .confirm_leadership()
+            .await
+            .map_err(|error| self.propose_error(ShardId::CONTROLLER, error))?;
         self.controller()
     }
 

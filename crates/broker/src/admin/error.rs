@@ -4,7 +4,7 @@ use crate::access::Denied;
 use crate::forward::{self, PeerError, RequestError};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::InvalidConfig;
-use flotilla_types::{Failure, LeaderHint, Reason};
+use flotilla_types::{Failure, LeaderHint, Reason, ShardId};
 use std::time::Duration;
 
 /// Why an administrator's call failed.
@@ -60,6 +60,9 @@ pub enum Error {
     /// The controller has no leader, or it cannot be reached. Nothing was done.
     #[error("controller cannot be reached: {0}")]
     ControllerAway(String),
+    /// A node or a coordinator is unavailable. Nothing was applied.
+    #[error("{0}")]
+    Unavailable(String),
     /// The controller's leader moved on the way. Nothing was done.
     #[error("controller is led by another node")]
     NotController(Option<LeaderHint>),
@@ -100,6 +103,18 @@ impl Error {
     pub fn invalid(field: &'static str, value: impl std::fmt::Debug, expected: impl Into<String>) -> Self {
         forward::Error::Invalid { field, value: format!("{value:?}"), expected: expected.into() }.into()
     }
+
+    /// The error for a shard of any kind that cannot serve a request now.
+    pub(super) fn shard_unavailable(shard: ShardId, why: impl Into<String>) -> Self {
+        let why = why.into();
+        if shard == ShardId::CONTROLLER {
+            Self::ControllerAway(why)
+        } else if shard < ShardId::FIRST_PARTITION {
+            Self::Unavailable(format!("coordinator {shard} is unavailable: {why}"))
+        } else {
+            Self::NoLeader(why)
+        }
+    }
 }
 
 impl RequestError for Error {
@@ -107,16 +122,9 @@ impl RequestError for Error {
 
     fn from_peer(error: PeerError) -> Self {
         match error {
-            PeerError::Unreachable(why) => Self::ControllerAway(why),
-            PeerError::Failed(forward::Error::Remote(failure)) if failure.reason == Reason::NotLeader => {
-                Self::NotController(failure.leader)
-            }
+            PeerError::Unreachable(why) => Self::Unavailable(why),
             PeerError::Failed(error) => error.into(),
         }
-    }
-
-    fn is_outcome_unknown(&self) -> bool {
-        matches!(self, Self::Request(forward::Error::OutcomeUnknown(_)))
     }
 }
 
@@ -139,7 +147,7 @@ impl Describe for Error {
                 Failure::new(Reason::NotEnoughReplicas, message).retry_after(Duration::from_secs(1))
             }
             Self::DiskFull(_) => Failure::new(Reason::DiskFull, message).retry_after(Duration::from_secs(5)),
-            Self::NoLeader(_) | Self::ControllerAway(_) | Self::Replaying => {
+            Self::NoLeader(_) | Self::ControllerAway(_) | Self::Unavailable(_) | Self::Replaying => {
                 Failure::new(Reason::LeaderNotAvailable, message).retry_after(Duration::from_millis(200))
             }
             Self::Lagging { entries, .. } => Failure::new(Reason::LeaderNotAvailable, message)

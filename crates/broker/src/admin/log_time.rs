@@ -81,7 +81,7 @@ impl Admin {
     }
 
     async fn reset_shard(&self, id: ShardId, ahead_ms: i64) -> Result<(), Error> {
-        let shard = self.led(id).ok_or_else(|| Error::NoLeader("leadership moved".to_owned()))?;
+        let shard = self.led(id).ok_or_else(|| Error::shard_unavailable(id, "leadership moved"))?;
         self.outcome(&shard, Command::ResetTime { now: self.clock.wall() }).await?;
         tracing::info!(shard = %id, ahead_ms, "log time reset");
         Ok(())

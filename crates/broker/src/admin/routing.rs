@@ -1,7 +1,7 @@
 //! Where admin requests go: to the controller's leader, or to the leader of a partition.
 
 use super::{Admin, Error};
-use crate::forward::{self, Component, Leader, Peers, RequestError};
+use crate::forward::{Component, Leader, Peers, RequestError};
 use flotilla_types::{NodeId, ShardId};
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ impl Leader<Admin> for ControllerLeader {
 
     fn final_error(&self, last: Error, unknown: Option<Error>) -> Error {
         match (unknown, last) {
-            (None, Error::Request(forward::Error::Remote(failure))) => Error::ControllerAway(failure.message),
+            (None, Error::Unavailable(why)) => Error::ControllerAway(why),
             (Some(error), _) | (None, error) => error,
         }
     }
@@ -51,9 +51,10 @@ impl Leader<Admin> for PartitionLeader {
         Error::NoLeader("a leader election is in progress".to_owned())
     }
 
-    /// Not by reason: `Error::Replaying` is `LEADER_NOT_AVAILABLE` too, and the leader has already waited for it.
+    /// `Error::Replaying` is not retried, because the leader has already waited for the replay. From another node, it
+    /// differs from an unavailable leader only by its message.
     fn is_redirect(&self, error: &Error) -> bool {
-        matches!(error, Error::NoLeader(_) | Error::NotController(_) | Error::ControllerAway(_))
+        error.is_redirect() && error.to_string() != Error::Replaying.to_string()
     }
 
     fn final_error(&self, last: Error, unknown: Option<Error>) -> Error {

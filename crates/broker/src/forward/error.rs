@@ -58,7 +58,13 @@ pub(crate) trait RequestError: Describe + From<Error> + Clone + Send + Sync + 's
     /// The reasons with which the component reports that its leader is another node, or unavailable.
     const REDIRECTS: [Reason; 2];
 
-    fn from_peer(error: PeerError) -> Self;
+    /// An unreachable node is reported like an unavailable leader.
+    fn from_peer(error: PeerError) -> Self {
+        match error {
+            PeerError::Unreachable(why) => Self::remote(Failure::new(Self::REDIRECTS[1], why)),
+            PeerError::Failed(error) => Self::from(error),
+        }
+    }
 
     /// Whether nothing was applied, and another node or a later attempt may succeed.
     fn is_redirect(&self) -> bool {

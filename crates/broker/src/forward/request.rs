@@ -1,6 +1,6 @@
 //! A request between nodes, and the component that handles it.
 
-use super::{Attempt, Leader, Peers, RequestError, Retry, Wire, retry};
+use super::{Attempt, Leader, PeerError, Peers, RequestError, Retry, Wire, retry};
 use crate::context::Context;
 use flotilla_types::NodeId;
 use futures::future::BoxFuture;
@@ -25,6 +25,11 @@ pub(crate) trait Request: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Overrides the name of the receiver's span, which is otherwise derived from the wire name.
     fn span_name(&self, _component: &Self::Component) -> Option<String> {
         None
+    }
+
+    /// Overridden by a request that goes to another kind of leader than the other requests of its component.
+    fn peer_error(error: PeerError) -> <Self::Component as Component>::Error {
+        RequestError::from_peer(error)
     }
 }
 
@@ -96,7 +101,7 @@ pub(crate) trait Component: Sized + Send + Sync + 'static {
         if node == peers.node {
             return request.handle(self, timeout);
         }
-        Box::pin(async move { peers.send(node, &request, timeout).await.map_err(Self::Error::from_peer) })
+        Box::pin(async move { peers.send(node, &request, timeout).await.map_err(R::peer_error) })
     }
 }
 

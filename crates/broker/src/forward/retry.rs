@@ -84,7 +84,7 @@ impl<R: LeaderRequest> Attempt<'_, R> {
         let may_retry = request.retry() != Retry::Never;
         peers.metrics.forwarded.inc();
         tokio::select! {
-            result = peers.exchange(node, &request, timeout, time_left) => result.map_err(RequestError::from_peer),
+            result = peers.exchange(node, &request, timeout, time_left) => result.map_err(R::peer_error),
             error = leader.deposed(component, node), if may_retry => Err(error),
         }
     }

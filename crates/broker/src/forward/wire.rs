@@ -124,7 +124,9 @@ pub(crate) fn decode_response<R: Request>(bytes: &[u8]) -> Result<R::Response, P
     let error = match decode_result::<R::Response>(R::WIRE, bytes) {
         Ok(Ok(response)) => return Ok(response),
         Ok(Err(failure)) if failure.reason == Reason::RequestTimedOut && failure.outcome_unknown => {
-            Error::OutcomeUnknown(failure.message)
+            // The error adds this prefix again.
+            let why = failure.message.strip_prefix("outcome unknown: ").unwrap_or(&failure.message);
+            Error::OutcomeUnknown(why.to_owned())
         }
         Ok(Err(failure)) => Error::Remote(failure),
         Err(why) => Error::OutcomeUnknown(format!("the response cannot be decoded: {why}")),

@@ -1,7 +1,7 @@
 //! Why a call about a group failed.
 
 use crate::access::Denied;
-use crate::forward::{self, PeerError, RequestError};
+use crate::forward::{self, RequestError};
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, GroupId, LeaderHint, Reason};
 use std::time::Duration;
@@ -58,13 +58,6 @@ impl Error {
 
 impl RequestError for Error {
     const REDIRECTS: [Reason; 2] = [Reason::NotCoordinator, Reason::CoordinatorLoading];
-
-    fn from_peer(error: PeerError) -> Self {
-        match error {
-            PeerError::Unreachable(why) => Self::remote(Failure::new(Reason::CoordinatorLoading, why)),
-            PeerError::Failed(error) => error.into(),
-        }
-    }
 }
 
 impl Describe for Error {

@@ -4,12 +4,11 @@
 //! What there is to do follows from the replicated state, so that a new leader does what an old one left. A
 //! marker that is written twice is written once.
 
-use super::TransactionCoordinator;
 use super::lead::look;
 use super::mark::{AT_ONCE, Mark, WriteMarkers};
-use crate::admin;
+use super::{Error, TransactionCoordinator};
 use crate::context::{Traced, current, traced};
-use crate::forward::{Component, RequestError};
+use crate::forward::Component;
 use crate::groups;
 use crate::metrics::CauseLabel;
 use flotilla_machine::transactions::{Answer as Decided, Change, Command, Decision, State};
@@ -253,16 +252,16 @@ impl TransactionCoordinator {
     }
 
     /// Asks one node to write ends; a span, if the call that ended the transaction is sampled.
-    async fn tell_marks(&self, node: NodeId, marks: Vec<Mark>) -> Result<Vec<ShardId>, admin::Error> {
+    async fn tell_marks(&self, node: NodeId, marks: Vec<Mark>) -> Result<Vec<ShardId>, Error> {
         let above = current();
         let place = above.as_ref().and_then(|call| self.tracer.child(call.context()));
         let Some((above, place)) = above.zip(place) else {
-            return self.mark_at(node, marks).await;
+            return self.send(node, WriteMarkers { marks }).await;
         };
         let begun = self.clock.monotonic();
         let name = self.marker_name(marks.iter().map(|mark| mark.shard));
         let call = Traced::new(Begun { place, origin: above.begun.origin });
-        let answer = traced(Some(call), self.mark_at(node, marks)).await;
+        let answer = traced(Some(call), self.send(node, WriteMarkers { marks })).await;
         let span = self
             .span(name, SpanKind::Client, place, (begun, self.clock.monotonic()))
             .with("messaging.flotilla.peer", node.get());
@@ -271,14 +270,6 @@ impl TransactionCoordinator {
             Err(error) => span.failed(error.describe().reason.name(), error.to_string()),
         });
         answer
-    }
-
-    async fn mark_at(&self, node: NodeId, marks: Vec<Mark>) -> Result<Vec<ShardId>, admin::Error> {
-        if node == self.info.id {
-            return Ok(self.mark_here(marks).await);
-        }
-        let request = WriteMarkers { marks };
-        self.peers.send(node, &request, self.config.forward_timeout).await.map_err(admin::Error::from_peer)
     }
 
     async fn tell_groups(&self, decision: Decision, groups: Vec<GroupId>) -> BTreeSet<GroupId> {

@@ -2,7 +2,7 @@
 
 use crate::access::Denied;
 use crate::admin;
-use crate::forward::{self, PeerError, RequestError};
+use crate::forward::{self, RequestError};
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, LeaderHint, Reason, TransactionalId};
 use std::time::Duration;
@@ -64,13 +64,6 @@ impl Error {
 
 impl RequestError for Error {
     const REDIRECTS: [Reason; 2] = [Reason::NotCoordinator, Reason::CoordinatorLoading];
-
-    fn from_peer(error: PeerError) -> Self {
-        match error {
-            PeerError::Unreachable(why) => Self::remote(Failure::new(Reason::CoordinatorLoading, why)),
-            PeerError::Failed(error) => error.into(),
-        }
-    }
 }
 
 impl From<admin::Error> for Error {

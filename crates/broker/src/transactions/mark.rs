@@ -1,7 +1,8 @@
 //! What a partition's leader does for transactions that others coordinate: it writes their ends.
 
-use super::TransactionCoordinator;
-use crate::forward::{Request, ResultOf, Wire};
+use super::{Error, TransactionCoordinator};
+use crate::admin;
+use crate::forward::{PeerError, Request, RequestError, ResultOf, Wire};
 use flotilla_machine::partitions::Marker;
 use flotilla_machine::{Command, Outcome};
 use flotilla_types::{ProducerEpoch, ProducerId, ShardId};
@@ -40,11 +41,16 @@ impl Request for WriteMarkers {
     fn span_name(&self, transactions: &TransactionCoordinator) -> Option<String> {
         Some(transactions.marker_name(self.marks.iter().map(|mark| mark.shard)))
     }
+
+    /// The peer leads partitions, so it is not reported as an unavailable coordinator.
+    fn peer_error(error: PeerError) -> Error {
+        admin::Error::from_peer(error).into()
+    }
 }
 
 impl TransactionCoordinator {
     /// Writes ends of transactions to partitions that are led here; answers where that was done.
-    pub(crate) async fn mark_here(&self, marks: Vec<Mark>) -> Vec<ShardId> {
+    async fn mark_here(&self, marks: Vec<Mark>) -> Vec<ShardId> {
         let now = self.clock.wall();
         let written = marks.into_iter().take(AT_ONCE).filter_map(|mark| {
             let shard = self.led(mark.shard)?;

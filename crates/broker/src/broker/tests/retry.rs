@@ -5,14 +5,14 @@ use super::super::events::PollEvents;
 use super::{GOLDEN, assert_covers_all_requests};
 use crate::admin::{self, CreateTopic, controller};
 use crate::forward::wire::encode_failure;
-use crate::forward::{Component, LeaderRequest, Message, Request, Wire};
+use crate::forward::{Component, LeaderRequest, Message, Request, RequestError, Wire};
 use crate::testing::{Cluster, Script, context, create};
 use crate::transactions::{self, InitProducer, lead};
 use crate::{Config, ForwardError, groups, queue};
 use bytes::Bytes;
 use flotilla_types::Reason::{CoordinatorLoading, LeaderNotAvailable, NotCoordinator, NotFound, NotLeader};
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, NodeId, Reason, Term};
+use flotilla_types::{Failure, NodeId, Offset, Reason, ShardId, Term};
 use std::time::Duration;
 
 const CALLER: NodeId = NodeId(2);
@@ -25,6 +25,8 @@ enum Reply {
     /// The leader returns `NOT_FOUND`.
     Refusal,
     Redirect,
+    /// The node has lost its leadership, or cannot use it, and names no other leader.
+    Unavailable,
     /// The request is not sent.
     Unreachable,
     /// The connection breaks after the request was sent.
@@ -36,7 +38,7 @@ enum Reply {
 }
 
 /// The columns of the table: the replies to successive attempts. The last reply repeats.
-const SCENARIOS: [&[Reply]; 9] = [
+const SCENARIOS: [&[Reply]; 10] = [
     &[Reply::Lost, Reply::Success],
     &[Reply::Lost, Reply::Refusal],
     &[Reply::Lost, Reply::Redirect],
@@ -46,6 +48,7 @@ const SCENARIOS: [&[Reply]; 9] = [
     &[Reply::Unreachable],
     &[Reply::Silence],
     &[Reply::Deposed, Reply::Success],
+    &[Reply::Unavailable, Reply::Success],
 ];
 
 /// The number of attempts and, for a failure, its reason and whether its outcome is unknown.
@@ -73,56 +76,77 @@ const fn not_applied(attempts: usize, reason: Reason) -> Expected {
 }
 
 /// The backoff in milliseconds, the reason of a redirect, and the result of each scenario.
-struct Rule(usize, Reason, [Expected; 9]);
+struct Rule(usize, Reason, [Expected; 10]);
 
 const CONTROLLER_READ: Rule = Rule(
     50,
     NotLeader,
-    [RETRIED, REFUSED, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN],
+    [RETRIED, REFUSED, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN, RETRIED],
 );
 const CONTROLLER_WRITE: Rule = Rule(
     50,
     NotLeader,
-    [RETRIED, IN_DOUBT, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN],
+    [RETRIED, IN_DOUBT, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN, RETRIED],
 );
 const DELETE_BY_ID: Rule = Rule(
     50,
     NotLeader,
-    [RETRIED, RETRIED, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN],
+    [RETRIED, RETRIED, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN, RETRIED],
 );
-const DELETE_BY_NAME: Rule =
-    Rule(50, NotLeader, [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN]);
+const DELETE_BY_NAME: Rule = Rule(
+    50,
+    NotLeader,
+    [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN, RETRIED],
+);
 const TRIM: Rule = Rule(
     50,
     NotLeader,
-    [RETRIED, IN_DOUBT, unknown(MANY, NotLeader), TIMED_OUT, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN],
+    [
+        RETRIED,
+        IN_DOUBT,
+        unknown(MANY, NotLeader),
+        TIMED_OUT,
+        RETRIED,
+        REFUSED,
+        NO_LEADER,
+        UNKNOWN,
+        UNKNOWN,
+        RETRIED,
+    ],
 );
 const COORDINATOR_ONCE: Rule = Rule(
     20,
     NotCoordinator,
-    [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, RETRIED, REFUSED, LOADING, UNKNOWN, UNKNOWN],
+    [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, RETRIED, REFUSED, LOADING, UNKNOWN, UNKNOWN, RETRIED],
 );
 const GROUP_IDEMPOTENT: Rule = Rule(
     20,
     NotCoordinator,
-    [RETRIED, REFUSED, MOVED, LOADING, RETRIED, REFUSED, LOADING, LOADING_AT_ONCE, RETRIED],
+    [RETRIED, REFUSED, MOVED, LOADING, RETRIED, REFUSED, LOADING, LOADING_AT_ONCE, RETRIED, RETRIED],
 );
 const GROUP_POLL: Rule = {
     let (loading, moved) = (LOADING_AT_ONCE, MOVED_AT_ONCE);
-    Rule(20, NotCoordinator, [loading, loading, loading, loading, moved, moved, loading, loading, moved])
+    Rule(
+        20,
+        NotCoordinator,
+        [loading, loading, loading, loading, moved, moved, loading, loading, moved, loading],
+    )
 };
 const TRANSACTION_IDEMPOTENT: Rule = Rule(
     20,
     NotCoordinator,
-    [RETRIED, REFUSED, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, LOADING, UNKNOWN, RETRIED],
+    [RETRIED, REFUSED, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, LOADING, UNKNOWN, RETRIED, RETRIED],
 );
 const TRANSACTION_END: Rule = Rule(
     20,
     NotCoordinator,
-    [RETRIED, IN_DOUBT, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, LOADING, UNKNOWN, RETRIED],
+    [RETRIED, IN_DOUBT, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, LOADING, UNKNOWN, RETRIED, RETRIED],
 );
-const QUEUE: Rule =
-    Rule(20, NotLeader, [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN]);
+const QUEUE: Rule = Rule(
+    20,
+    NotLeader,
+    [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN, RETRIED],
+);
 
 #[tokio::test(start_paused = true)]
 async fn every_request_follows_its_retry_rule() {
@@ -207,6 +231,48 @@ async fn every_request_follows_its_retry_rule() {
     assert_covers_all_requests(&table.covered);
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_error_names_the_peer_that_failed() {
+    use admin::Error::{ControllerAway, Replaying};
+    use admin::log_time::ResetLogTime;
+    use controller::{GetVersion, TransferLeadership, TrimPartition};
+    use transactions::mark::WriteMarkers;
+
+    let table = Table::start().await;
+    let (broker, node) = (table.cluster.broker(CALLER).clone(), table.leader);
+    let (admin, transactions) = (&*broker.admin, &*broker.transactions);
+    let down = || Err(ForwardError::Unreachable { node, why: "scripted".to_owned() });
+    let unreachable = "node 1 cannot be reached: scripted";
+    let trim = || admin.call(sample::<TrimPartition>());
+    let transfer = admin.send(node, sample::<TransferLeadership>());
+    let reset = admin.send(node, sample::<ResetLogTime>());
+    let markers = transactions.send(node, sample::<WriteMarkers>());
+    for (_, failure) in [
+        table.failure(TrimPartition::WIRE, down(), trim()).await,
+        table.failure(TransferLeadership::WIRE, down(), transfer).await,
+        table.failure(ResetLogTime::WIRE, down(), reset).await,
+        table.failure(WriteMarkers::WIRE, down(), markers).await,
+    ] {
+        assert_eq!((failure.reason, failure.message.as_str()), (LeaderNotAvailable, unreachable));
+    }
+    let (_, failure) = table.failure(GetVersion::WIRE, down(), admin.call(GetVersion)).await;
+    assert_eq!(failure, ControllerAway(unreachable.to_owned()).describe());
+
+    // An error from another node is the same as on the own node.
+    for error in [ControllerAway("x".to_owned()), admin::Error::outcome_unknown("x")] {
+        let reply = Ok(encode_failure(&error.describe()));
+        assert_eq!(table.failure(GetVersion::WIRE, reply, admin.call(GetVersion)).await.1, error.describe());
+    }
+    let reply = Ok(encode_failure(&Replaying.describe()));
+    assert_eq!(table.failure(TrimPartition::WIRE, reply, trim()).await, (1, Replaying.describe()));
+
+    let partition = ShardId::FIRST_PARTITION;
+    table.cluster.until("a replica on the caller", |_| admin.shard(partition).is_some()).await;
+    let command = flotilla_machine::Command::Trim { log_start: Offset(0), now: 0 };
+    let failure = admin.outcome(&admin.shard(partition).unwrap(), command).await.unwrap_err().describe();
+    assert_eq!((failure.reason, failure.message.as_str()), (NotLeader, "shard 1024 is led by another node"));
+}
+
 struct Table {
     cluster: Cluster,
     /// The leader of all shards.
@@ -260,10 +326,12 @@ impl Table {
 
     fn script<R: Request>(&mut self, replies: &[Reply], redirect: Reason) {
         let node = self.leader;
+        let unavailable = if redirect == NotLeader { LeaderNotAvailable } else { CoordinatorLoading };
         let reply = |reply: &Reply| match reply {
             Reply::Success => Some(Ok(golden(R::WIRE, "response"))),
             Reply::Refusal => Some(Ok(encode_failure(&Failure::new(NotFound, "refused")))),
             Reply::Redirect => Some(Ok(encode_failure(&Failure::new(redirect, "redirected")))),
+            Reply::Unavailable => Some(Ok(encode_failure(&Failure::new(unavailable, "leadership moved")))),
             Reply::Unreachable => Some(Err(ForwardError::Unreachable { node, why: "scripted".to_owned() })),
             Reply::Lost => Some(Err(ForwardError::NoAnswer { node, why: "scripted".to_owned() })),
             Reply::Silence | Reply::Deposed => None,
@@ -271,6 +339,19 @@ impl Table {
         let (name, replies) = (R::WIRE.name.to_string(), replies.iter().map(reply).collect());
         self.cluster.replace_script(Some(Script { from: CALLER, name, replies, attempts: 0 }));
         self.covered.push(R::WIRE);
+    }
+
+    /// The number of attempts and the failure of a call whose attempts all get `reply`.
+    async fn failure<T, E: Describe>(
+        &self,
+        wire: Wire,
+        reply: Result<Bytes, ForwardError>,
+        call: impl Future<Output = Result<T, E>>,
+    ) -> (usize, Failure) {
+        let (name, replies) = (wire.name.to_string(), vec![Some(reply)]);
+        self.cluster.replace_script(Some(Script { from: CALLER, name, replies, attempts: 0 }));
+        let Err(error) = call.await else { panic!("{} succeeded", wire.name) };
+        (self.cluster.replace_script(None).unwrap().attempts, error.describe())
     }
 
     /// Ends the script.
