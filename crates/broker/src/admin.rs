@@ -244,7 +244,10 @@ impl Admin {
         self.serving().map_err(Error::quarantined)?;
         let version = match tokio::time::timeout(FRESH_WAIT, self.call(GetVersion)).await {
             Ok(response) => response?.version,
-            Err(_) => return Err(Error::ControllerAway(format!("no response within {FRESH_WAIT:?}"))),
+            Err(_) => {
+                let timeout = flotilla_types::duration::format(FRESH_WAIT);
+                return Err(Error::ControllerAway(format!("no response within {timeout}")));
+            }
         };
         if self.await_version(version, FRESH_WAIT).await {
             self.has_caught_up.store(true, Ordering::Relaxed);

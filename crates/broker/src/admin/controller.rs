@@ -136,7 +136,7 @@ declare_request! {
     handle: |request, admin: &Admin| -> ProducerIds {
         match admin.command(Command::AllocateProducerIds { count: request.count }).await? {
             Outcome::ProducerIds { first, count } => Ok(ProducerIds { first, count }),
-            other => Err(unexpected(&other)),
+            _ => Err(Error::unexpected("allocating producer ids")),
         }
     }
 }
@@ -214,7 +214,7 @@ impl Admin {
                     topic.id = id;
                     topic.partition_count = shards.len() as u32;
                 }
-                other => return Err(unexpected(&other)),
+                _ => return Err(Error::unexpected("creating a topic")),
             }
         }
         Ok(TopicResponse { topic, version: self.version() })
@@ -297,9 +297,7 @@ impl Admin {
             Applied::TrimRefused { next_offset } => {
                 Err(Error::OffsetOutOfRange { asked: log_start.get(), end: next_offset.get() })
             }
-            other => Err(Error::outcome_unknown(format!(
-                "unexpected response from the partition to a trim: {other:?}"
-            ))),
+            _ => Err(Error::unexpected("a trim")),
         }
     }
 
@@ -371,9 +369,7 @@ impl Admin {
         match self.outcome(&controller, Entry::Controller(command)).await? {
             Applied::Controller(Outcome::Refused(refusal)) => Err(refused(refusal)),
             Applied::Controller(outcome) => Ok(outcome),
-            other => {
-                Err(Error::outcome_unknown(format!("unexpected response from the controller: {other:?}")))
-            }
+            _ => Err(Error::unexpected("a controller command")),
         }
     }
 
@@ -525,8 +521,4 @@ fn refused(refusal: Refusal) -> Error {
         Refusal::NotBootstrapped => Error::ControllerAway(refusal.to_string()),
         other => Error::Rules(Box::new(other)),
     }
-}
-
-fn unexpected(outcome: &Outcome) -> Error {
-    Error::outcome_unknown(format!("unexpected response from the controller: {outcome:?}"))
 }

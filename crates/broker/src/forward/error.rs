@@ -86,6 +86,11 @@ pub(crate) trait RequestError: Describe + From<Error> + Clone + Send + Sync + 's
         Self::from(Error::OutcomeUnknown(why.into()))
     }
 
+    /// The state machine applied a command and returned a result of another kind, which is a bug.
+    fn unexpected(operation: &str) -> Self {
+        Self::outcome_unknown(format!("unexpected result of {operation}"))
+    }
+
     fn quarantined(why: String) -> Self {
         Self::from(Error::Quarantined(why))
     }

@@ -107,11 +107,7 @@ impl GroupCoordinator {
                         failures.extend(asked.map(|asked| failed(asked, failure)));
                     }
                 }
-                Ok(other) => {
-                    return Err(Error::outcome_unknown(format!(
-                        "unexpected response from the coordinator to a commit: {other:?}"
-                    )));
-                }
+                Ok(_) => return Err(Error::unexpected("an offset commit")),
                 Err(refusal) => return Err(Error::Rules(Box::new(refusal))),
             }
             self.metrics.group_commits.inc_by((commit.offsets.len() - failures.len()) as u64);
@@ -131,9 +127,7 @@ impl GroupCoordinator {
         let command = Command::EndTransaction { group: group.clone(), producer, epoch, commit, now };
         match self.decide(&group, &shard, command).await?.answer {
             Ok(Decided::TransactionEnded { .. }) => Ok(()),
-            Ok(other) => Err(Error::outcome_unknown(format!(
-                "unexpected response from the coordinator when ending a transaction: {other:?}"
-            ))),
+            Ok(_) => Err(Error::unexpected("ending a transaction")),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
     }

@@ -66,9 +66,7 @@ impl GroupCoordinator {
         let command = Command::DeleteOffsets { group: group.clone(), topic: id, partitions, now };
         match self.decide(&group, &shard, command).await?.answer {
             Ok(Decided::OffsetsDeleted { offsets }) => Ok(offsets),
-            Ok(other) => Err(Error::outcome_unknown(format!(
-                "unexpected response from the coordinator to a deletion: {other:?}"
-            ))),
+            Ok(_) => Err(Error::unexpected("deleting offsets")),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
     }

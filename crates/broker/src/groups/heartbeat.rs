@@ -120,9 +120,7 @@ impl GroupCoordinator {
         let outcome = self.decide(&key.group, shard, Command::Join(Box::new(join))).await?;
         match outcome.answer {
             Ok(Decided::Member(assignment)) => self.tell(shard, key, *assignment),
-            Ok(other) => Err(Error::outcome_unknown(format!(
-                "unexpected response from the coordinator to a join: {other:?}"
-            ))),
+            Ok(_) => Err(Error::unexpected("a join")),
             Err(refusal) => {
                 let is_member = look(shard, |groups| {
                     groups.get(&key.group).is_some_and(|group| group.members().contains_key(&key.member))
@@ -241,9 +239,7 @@ impl GroupCoordinator {
                 }
                 self.tell(shard, key, *assignment)
             }
-            Ok(other) => Err(Error::outcome_unknown(format!(
-                "unexpected response from the coordinator to a heartbeat: {other:?}"
-            ))),
+            Ok(_) => Err(Error::unexpected("a heartbeat")),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
     }

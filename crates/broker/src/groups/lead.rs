@@ -65,9 +65,7 @@ impl GroupCoordinator {
         let proposal = self.propose_as("decide", shard, Entry::Group(command));
         match tokio::time::timeout(self.config.forward_timeout, proposal).await {
             Ok(Ok(Applied::Group(outcome))) => Ok(*outcome),
-            Ok(Ok(other)) => {
-                Err(Error::outcome_unknown(format!("unexpected response from the coordinator: {other:?}")))
-            }
+            Ok(Ok(_)) => Err(Error::unexpected("a group command")),
             Ok(Err(error)) => Err(self.group_away(group, error)),
             Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
         }

@@ -107,9 +107,7 @@ impl GroupCoordinator {
                 }
                 Ok(seeked)
             }
-            Ok(other) => Err(Error::outcome_unknown(format!(
-                "unexpected response from the coordinator to a seek: {other:?}"
-            ))),
+            Ok(_) => Err(Error::unexpected("a seek")),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
     }

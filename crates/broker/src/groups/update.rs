@@ -52,9 +52,7 @@ impl GroupCoordinator {
                 self.local.memory.wake(shard.id(), &group);
                 self.describe_here(&group).await
             }
-            Ok(other) => Err(Error::outcome_unknown(format!(
-                "unexpected response from the coordinator to an update: {other:?}"
-            ))),
+            Ok(_) => Err(Error::unexpected("a group update")),
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
     }

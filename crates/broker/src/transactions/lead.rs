@@ -14,7 +14,7 @@ use flotilla_raft::{ProposeError, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::{
     Failure, GroupId, NodeId, PartitionId, ProducerEpoch, ProducerId, Reason, ShardId, TopicId,
-    TransactionalId, limits,
+    TransactionalId, duration, limits,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -103,7 +103,7 @@ impl TransactionCoordinator {
         let init = Init { id: id.clone(), timeout_ms, claim: *claim, request: *request, fresh, now };
         match self.rule(id, &shard, Command::Init(Box::new(init))).await? {
             Decided::Producer { producer, epoch } => Ok(Producer { producer, epoch }),
-            other => Err(odd(&other)),
+            _ => Err(Error::unexpected("initializing a producer")),
         }
     }
 
@@ -134,7 +134,7 @@ impl TransactionCoordinator {
         };
         match self.rule(id, &shard, command).await? {
             Decided::Joined => Ok(()),
-            other => Err(odd(&other)),
+            _ => Err(Error::unexpected("joining a transaction")),
         }
     }
 
@@ -151,7 +151,7 @@ impl TransactionCoordinator {
         match self.rule(&id, &shard, command).await? {
             // Markers are written next; the id's next transaction waits for them.
             Decided::Ended { producer, epoch, .. } => Ok(Producer { producer, epoch }),
-            other => Err(odd(&other)),
+            _ => Err(Error::unexpected("ending a transaction")),
         }
     }
 
@@ -226,9 +226,7 @@ impl TransactionCoordinator {
             Ok(Ok(Applied::Transaction(outcome))) => {
                 outcome.answer.map_err(|refusal: Refusal| Error::Rules(Box::new(refusal)))
             }
-            Ok(Ok(other)) => {
-                Err(Error::outcome_unknown(format!("unexpected response from the coordinator: {other:?}")))
-            }
+            Ok(Ok(_)) => Err(Error::unexpected("a transaction command")),
             Ok(Err(error)) => Err(self.transaction_away(id, error)),
             Err(_) => Err(Error::outcome_unknown("timed out waiting for the result")),
         }
@@ -305,7 +303,8 @@ pub(super) fn check_timeout(asked: Option<Duration>) -> Result<u32, Error> {
     let Some(asked) = asked else { return Ok(limits::TRANSACTION_TIMEOUT_DEFAULT_MS) };
     u32::try_from(asked.as_millis()).ok().filter(|ms| (least..=most).contains(ms)).ok_or_else(|| {
         let expected = format!("expected {least} ms to {} min", most / 60_000);
-        forward::Error::Invalid { field: "transaction_timeout", value: format!("{asked:?}"), expected }.into()
+        forward::Error::Invalid { field: "transaction_timeout", value: duration::format(asked), expected }
+            .into()
     })
 }
 
@@ -317,8 +316,4 @@ const fn step(command: &Command) -> &'static str {
         Command::Join { .. } => "join transaction",
         _ => "rule transaction",
     }
-}
-
-fn odd(answer: &Decided) -> Error {
-    Error::outcome_unknown(format!("unexpected decision from the coordinator: {answer:?}"))
 }
