@@ -23,7 +23,7 @@ pub use request::{CreateTopic, ListTopics, Topic, TopicPage, Trim, TrimFailed, U
 pub use upgrade::{FeatureUpdate, Features, UpgradeState};
 
 use crate::context::Context;
-use crate::core::Core;
+use crate::core::{Core, page_size};
 use crate::forward::{Component, Handler, RequestError};
 use crate::metrics;
 use crate::routes::{Routes, TopicRoute};
@@ -41,9 +41,6 @@ use tokio::sync::Mutex;
 
 /// Producer ids taken from the controller at once.
 const PRODUCER_ID_BLOCK: u32 = 1000;
-/// Topics of a page where the request says nothing, and at most.
-const PAGE_DEFAULT: u32 = 100;
-const PAGE_MAX: u32 = 1000;
 /// How long a description waits to be fresh before it is refused.
 const FRESH_WAIT: Duration = Duration::from_secs(2);
 /// Pause before a node that has just started asks the controller again.
@@ -129,7 +126,7 @@ impl Admin {
         validate::prefix(prefix)?;
         validate::page_token(&list.page_token)?;
         self.freshen().await?;
-        let size = if list.page_size == 0 { PAGE_DEFAULT } else { list.page_size.min(PAGE_MAX) } as usize;
+        let size = page_size(list.page_size) as usize;
         let routes = self.routes();
         let mut matching = routes.topics.iter().filter(|(name, _)| {
             name.as_str().starts_with(prefix)

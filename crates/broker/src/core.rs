@@ -8,11 +8,13 @@ mod confirm;
 mod disk;
 mod leaders;
 mod locate;
+mod paging;
 mod permit;
 mod routing;
 mod spans;
 mod trim;
 
+pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues};
 
 use crate::admission::Admission;

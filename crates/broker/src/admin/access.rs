@@ -6,6 +6,7 @@ use super::routing::ControllerLeader;
 use super::{Admin, Error};
 use crate::access::allowed_by;
 use crate::context::Context;
+use crate::core::page_size;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Access, Command, Token};
 use flotilla_types::{
@@ -18,9 +19,6 @@ use std::time::Duration;
 
 /// How long a change waits for nodes that are slow to hear of it.
 const TOLD_WAIT: Duration = Duration::from_secs(2);
-/// Items of a page where the request says nothing, and at most.
-const PAGE_DEFAULT: u32 = 100;
-const PAGE_MAX: u32 = 1000;
 
 /// A token as administrators see it: neither its secret nor its hash.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -344,7 +342,7 @@ impl ListAccess {
 
     /// The page of `all`, which are in the order of their ids.
     fn page<T>(&self, all: impl Iterator<Item = T>, id: impl Fn(&T) -> String) -> AccessPage<T> {
-        let size = if self.page_size == 0 { PAGE_DEFAULT } else { self.page_size.min(PAGE_MAX) } as usize;
+        let size = page_size(self.page_size) as usize;
         let mut rest = all.skip_while(|item| !self.page_token.is_empty() && id(item) <= self.page_token);
         let items: Vec<T> = rest.by_ref().take(size).collect();
         let last = items.last().filter(|_| rest.next().is_some()).map(&id);

@@ -5,6 +5,7 @@ use super::lead::look;
 use super::routing::Coordinator;
 use super::{Error, Group, GroupCoordinator, GroupPage, GroupState, ListGroups};
 use crate::context::Context;
+use crate::core::{PAGE_MAX, merge_pages, page_size};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_types::comparison::Comparison;
 use flotilla_types::{GroupId, ShardId, TopicName};
@@ -12,10 +13,6 @@ use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::str::FromStr;
-
-/// Groups of a page where the request says nothing, and at most.
-const PAGE_DEFAULT: u32 = 100;
-const PAGE_MAX: u32 = 1000;
 
 /// All states that the contract has. Some of them no group of this version is ever in.
 const STATES: [&str; 5] = ["EMPTY", "ASSIGNING", "RECONCILING", "STABLE", "DEAD"];
@@ -95,7 +92,7 @@ impl Filter {
 impl ListGroups {
     /// How many groups a page has at most.
     pub fn size(&self) -> u32 {
-        if self.page_size == 0 { PAGE_DEFAULT } else { self.page_size.min(PAGE_MAX) }
+        page_size(self.page_size)
     }
 
     /// The group that the page before ended with.
@@ -143,22 +140,13 @@ impl GroupCoordinator {
             let why = "coordinators are not assigned to nodes yet".to_owned();
             return Err(Error::Loading { group: label(), why });
         }
-        // Each is asked for a whole page: all of it may be of one.
-        let asked = coordinators.into_iter().map(|shard| {
+        let requests = coordinators.into_iter().map(|shard| {
             let (after, filter) = (after.clone(), list.filter.clone());
             self.call_for(context, ListShard { coordinator: shard, after, limit: size, filter })
         });
-        let mut groups = Vec::new();
-        let mut more = false;
-        for listed in try_join_all(asked).await? {
-            groups.extend(listed.groups);
-            more |= listed.more;
-        }
-        groups.sort_by(|a, b| a.id.cmp(&b.id));
-        more |= groups.len() > size as usize;
-        groups.truncate(size as usize);
-        let last = groups.last().filter(|_| more).map(|group| group.id.to_string());
-        Ok(GroupPage { groups, next_page_token: last.unwrap_or_default() })
+        let pages = try_join_all(requests).await?.into_iter().map(|page| (page.groups, page.more));
+        let (groups, next_page_token) = merge_pages(pages, size, |group| group.id.as_str());
+        Ok(GroupPage { groups, next_page_token })
     }
 
     async fn list_here(

@@ -5,16 +5,13 @@ use super::request::State;
 use super::routing::Coordinator;
 use super::{Error, ListTransactions, Transaction, TransactionCoordinator, TransactionPage};
 use crate::context::Context;
+use crate::core::{PAGE_MAX, merge_pages, page_size};
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_types::{ShardId, TimestampMs, TopicName, TransactionalId};
 use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
 use std::time::Duration;
-
-/// Ids of a page where the request says nothing, and at most.
-const PAGE_DEFAULT: u32 = 100;
-const PAGE_MAX: u32 = 1000;
 
 /// Which ones: all conditions must hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -114,28 +111,19 @@ impl TransactionCoordinator {
                 Error::invalid("page_token", token, "expected the next_page_token of a previous response")
             })?),
         };
-        let size = if list.page_size == 0 { PAGE_DEFAULT } else { list.page_size.min(PAGE_MAX) };
+        let size = page_size(list.page_size);
         let coordinators: Vec<ShardId> = self.routes().coordinators.iter().map(|c| c.shard).collect();
         if coordinators.is_empty() {
             let why = "coordinators are not assigned to nodes yet".to_owned();
             return Err(Error::Loading { id: label(), why });
         }
-        // Each is asked for a whole page: all of it may be of one.
-        let asked = coordinators.into_iter().map(|shard| {
+        let requests = coordinators.into_iter().map(|shard| {
             let (after, filter) = (after.clone(), list.filter.clone());
             self.call_for(context, ListShard { coordinator: shard, after, limit: size, filter })
         });
-        let mut transactions = Vec::new();
-        let mut more = false;
-        for listed in try_join_all(asked).await? {
-            transactions.extend(listed.transactions);
-            more |= listed.more;
-        }
-        transactions.sort_by(|a, b| a.id.cmp(&b.id));
-        more |= transactions.len() > size as usize;
-        transactions.truncate(size as usize);
-        let last = transactions.last().filter(|_| more).map(|found| found.id.to_string());
-        Ok(TransactionPage { transactions, next_page_token: last.unwrap_or_default() })
+        let pages = try_join_all(requests).await?.into_iter().map(|page| (page.transactions, page.more));
+        let (transactions, next_page_token) = merge_pages(pages, size, |transaction| transaction.id.as_str());
+        Ok(TransactionPage { transactions, next_page_token })
     }
 
     async fn list_transactions_here(
