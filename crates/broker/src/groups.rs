@@ -1,10 +1,10 @@
-//! Consumer groups: any node takes a call and forwards it to the leader of the group's coordinator, which
-//! decides by replicated rules and keeps the time.
+//! Consumer groups. Any node accepts a request and forwards it to the leader of the group's coordinator, which proposes
+//! commands to the replicated state machine and tracks session timeouts.
 //!
-//! Start with `request` (what is asked), then `routing` (from a group's name to its coordinator's leader),
-//! `lead` (what that node does), `heartbeat` (members) and `memory` (what a leader remembers of them).
-//! `watch` is the one task behind all groups of a node: it ends sessions, tells of rebalances and shows
-//! topics to coordinators. A group in which nothing happens costs an entry in a set of deadlines.
+//! `request` defines the request and response types, and `routing` finds a group's coordinator. On the leader, `lead`
+//! reads state and proposes commands, `heartbeat` handles membership, and `memory` holds the state that is not
+//! replicated. `watch` is a single background task for all groups of a node: it expires sessions, reports rebalances
+//! and sends topic metadata to the coordinators. An idle group costs only an entry in a set of deadlines.
 
 pub(crate) mod blockers;
 pub(crate) mod commit;

@@ -1,10 +1,10 @@
-//! Transactions: any node takes a call and passes it to the leader of the id's coordinator, which decides by
-//! replicated rules, keeps the time, and tells partitions and groups what was decided until all of them know.
+//! Transactions. Any node accepts a request and forwards it to the leader of the transactional id's coordinator, which
+//! replicates the decision to commit or abort, then delivers it to every partition and group of the transaction.
 //!
-//! Start with `request` (what is asked), then `routing` (from an id to the node that decides), `lead` (what that
-//! node does), `drive` (markers, and transactions that take too long) and `housekeeping` (metrics, and ids that are
-//! forgotten). `join` is the other side: a partition's leader that asks, once per transaction, whether a producer's
-//! batch belongs to one. `offsets` stores the offsets of groups.
+//! `request` defines the request and response types, and `routing` finds an id's coordinator. On the leader, `lead`
+//! handles requests, `drive` sends markers and aborts transactions that time out, and `housekeeping` updates metrics and
+//! expires idle ids. On a partition's leader, `join` registers the partition with the coordinator once per transaction,
+//! and `mark` writes the markers. `offsets` commits a group's offsets as part of a transaction.
 
 mod ask;
 mod drive;
