@@ -59,6 +59,42 @@ fn a_failure_keeps_its_reason_metadata_and_unknown_outcome() {
 }
 
 #[test]
+fn messages_of_older_builds_lack_fields_and_are_decoded() {
+    /// Removes fields at any depth.
+    fn without(value: Value, fields: &[&str]) -> Value {
+        match value {
+            Value::Object(object) => {
+                let kept = object.into_iter().filter(|(key, _)| !fields.contains(&key.as_str()));
+                Value::Object(kept.map(|(key, value)| (key, without(value, fields))).collect())
+            }
+            Value::Array(items) => {
+                Value::Array(items.into_iter().map(|item| without(item, fields)).collect())
+            }
+            other => other,
+        }
+    }
+    fn request<R: Request>(json: Value, absent: &[&str]) {
+        let message = format!("\x01{}", without(json, absent));
+        Message::parse(message.as_bytes()).unwrap().decode::<R>().unwrap();
+    }
+    fn response<R: Request>(json: Value, absent: &[&str]) {
+        let message = format!("\x01{}", without(json!({"Ok": json}), absent));
+        decode_response::<R>(message.as_bytes()).unwrap();
+    }
+
+    request::<groups::Heartbeat>(json!({"Group": {"Heartbeat": heartbeat()}}), &["start_at_end"]);
+    let settlement = json!({"id": "AQID", "outcome": "Retry", "delay": null, "reason": "busy"});
+    let settle = json!({"group": "g", "shard": 1024, "settlements": [settlement]});
+    request::<queue::settle::Settle>(json!({"Queue": {"Settle": settle}}), &[]);
+    let absent = ["disk_error", "is_open", "non_members", "clock", "logs_ahead", "past_retention"];
+    response::<admin::reports::GetReport>(json!({"Report": report()}), &absent);
+    response::<queue::pull::Take>(json!({"Taken": [delivery()]}), &["confirm_start"]);
+    response::<queue::stats::GetStats>(json!({"Stats": [summary()]}), &["past_retention", "dropped"]);
+    response::<queue::policy::GetPolicy>(json!({"Policy": null}), &[]);
+    response::<groups::names::FindQueueGroup>(json!({"QueueGroup": null}), &[]);
+}
+
+#[test]
 fn a_request_needs_a_known_version() {
     assert_eq!(Message::parse(b"\x02{}").unwrap_err(), "version 2 is unknown");
     assert_eq!(Message::parse(b"").unwrap_err(), "it is empty");
