@@ -5,6 +5,7 @@ use super::error::Error;
 use super::partition::read_queue;
 use crate::admin::partitions::Placed;
 use crate::context::Context;
+use crate::fetch::Isolation;
 use crate::forward::{Component, Wire, declare_request};
 use crate::routes::RouteError;
 use flotilla_raft::Shard;
@@ -148,7 +149,7 @@ impl QueueManager {
         let led = self.confirmed_shards(shards.iter().take(ASKED_AT_ONCE).copied().collect()).await;
         for (id, shard) in &led {
             let progress = shard.progress();
-            let end = progress.last_stable.min(progress.high_watermark);
+            let end = Isolation::ReadCommitted.bound(&progress);
             let found =
                 read_queue(shard, group, |queue| (queue.start(), queue.dead_letters(), queue.dropped()));
             let (start, dead_letters, dropped) = found.unwrap_or((progress.log_start, 0, 0));
@@ -184,7 +185,7 @@ impl QueueManager {
     /// How many records are not settled; `None` if the partition does not know the group.
     pub(super) async fn depth_here(&self, shard: &Arc<Shard>, group: &GroupId) -> Option<Depth> {
         let progress = shard.progress();
-        let end = progress.last_stable.min(progress.high_watermark);
+        let end = Isolation::ReadCommitted.bound(&progress);
         let now = self.clock.wall();
         let (start, open, archiving, delayed) = shard.read(|state| {
             let queue = state.partition()?.queues().get(group)?;

@@ -5,6 +5,7 @@
 
 use super::format::{self, DeadLetter};
 use crate::context::Context;
+use crate::fetch::Isolation;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::queue::QueueManager;
 use crate::queue::error::Error;
@@ -165,7 +166,7 @@ impl QueueManager {
         let (place, shard) = self.confirmed_place(id).await?;
         let (letters_group, now) = (letters_group()?, self.clock.wall());
         let progress = shard.progress();
-        let end = progress.last_stable.min(progress.high_watermark);
+        let end = Isolation::ReadCommitted.bound(&progress);
         let below = list.below.unwrap_or(end).min(end);
         let size = if list.page_size == 0 { PAGE_DEFAULT } else { list.page_size.min(PAGE_MAX) };
         // The first offset at or after `from` that has not been replayed or purged.
