@@ -141,9 +141,7 @@ impl InFlight {
                 Ok(Answer { base_offset, append_time, log_start, duplicate })
             }
             Ok(Outcome::AppendRefused(refusal)) => Err(Error::Refused(refusal)),
-            Ok(other) => Err(Error::OutcomeUnknown(format!(
-                "unexpected response from the partition to an append: {other:?}"
-            ))),
+            Ok(_) => Err(Error::OutcomeUnknown("unexpected result of an append".to_owned())),
             Err(ProposeError::NotLeader { leader }) => {
                 Err(Error::LeaderMoved(self.writer.routes().hint(leader)))
             }

@@ -67,11 +67,7 @@ impl QueueManager {
                     remembers = false;
                 }
                 Outcome::AppendRefused(refusal) => return Err(Error::remote(refusal.describe())),
-                other => {
-                    return Err(Error::outcome_unknown(format!(
-                        "unexpected response from the partition: {other:?}"
-                    )));
-                }
+                _ => return Err(Error::unexpected("an append")),
             }
         }
         Ok(())

@@ -80,9 +80,7 @@ impl QueueManager {
                 Outcome::Refused(refusal) => Err(refusal.into()),
                 outcome => Ok(outcome),
             },
-            other => {
-                Err(Error::outcome_unknown(format!("unexpected response from the partition: {other:?}")))
-            }
+            _ => Err(Error::unexpected("a queue group change")),
         }
     }
 

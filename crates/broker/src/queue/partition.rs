@@ -269,7 +269,7 @@ impl QueuePartition {
         async move {
             let outcome = match await_applied(proposal, self.env.timeout).await? {
                 Applied::Queue(outcome) => *outcome,
-                other => return Err(unexpected(&other)),
+                _ => return Err(Error::unexpected("a settlement")),
             };
             match outcome {
                 Outcome::Settled(settled) => {
@@ -278,7 +278,7 @@ impl QueuePartition {
                     Ok(settled)
                 }
                 Outcome::Refused(refusal) => Err(refusal.into()),
-                other => Err(unexpected(&other)),
+                _ => Err(Error::unexpected("a settlement")),
             }
         }
     }
@@ -388,10 +388,6 @@ fn last_of(settlement: &Settlement) -> u64 {
         Settlement::End { offset, .. } => offset.get().saturating_add(1),
         Settlement::Finish { .. } | Settlement::Reopen { .. } => 0,
     }
-}
-
-fn unexpected(outcome: &dyn std::fmt::Debug) -> Error {
-    Error::outcome_unknown(format!("unexpected response from the partition's leader: {outcome:?}"))
 }
 
 /// Waits for a proposal to be applied. After `timeout`, its outcome is unknown.
