@@ -38,6 +38,8 @@ macro_rules! topic_settings {
                 default: Some(Value::Retention(Retention::For(DEFAULT_RETENTION))),
                 min: Value::Retention(Retention::For(Duration::from_secs(1))),
                 max: None,
+                parse_checks_bounds: true,
+                must_fit_message: false,
                 expected: "expected at least 1s, or -1s for no limit",
                 level: FeatureLevel::BASE,
                 help: "Retention time, such as 7d or 12h",
@@ -52,6 +54,8 @@ macro_rules! topic_settings {
                 default: None,
                 min: Value::SizeLimit(1024),
                 max: None,
+                parse_checks_bounds: true,
+                must_fit_message: false,
                 expected: "expected at least 1024, or -1 for no limit",
                 level: FeatureLevel::BASE,
                 help: "Retention size per partition, such as 10GiB",
@@ -65,6 +69,8 @@ macro_rules! topic_settings {
                 default: Some(Value::Size(limits::BATCH_DEFAULT_MAX_BYTES as u32)),
                 min: Value::Size(1024),
                 max: Some(Value::Size(limits::BATCH_MAX_BYTES as u32)),
+                parse_checks_bounds: false,
+                must_fit_message: true,
                 expected: "expected 1024 to 8388608",
                 level: FeatureLevel::BASE,
                 help: "Maximum batch size after compression",
@@ -78,6 +84,8 @@ macro_rules! topic_settings {
                 default: None,
                 min: Value::Duration(Duration::from_secs(1)),
                 max: Some(Value::Duration(Duration::from_secs(7 * 24 * 3600))),
+                parse_checks_bounds: false,
+                must_fit_message: false,
                 expected: "expected 1s to 7 days, or 0 for none",
                 level: FeatureLevel::BASE,
                 help: "Time window in which records are deduplicated by message id, such as 10m",
@@ -91,6 +99,8 @@ macro_rules! topic_settings {
                 default: None,
                 min: Value::Ratio(0.0),
                 max: Some(Value::Ratio(1.0)),
+                parse_checks_bounds: true,
+                must_fit_message: false,
                 expected: "expected 0 to 1",
                 level: FeatureLevel::BASE,
                 help: "Fraction of batches without a trace context that are traced; 0 uses the node's ratio",
@@ -248,6 +258,7 @@ mod tests {
         assert_eq!(released.count(), 5, "a new setting needs a new feature level");
         for setting in SETTINGS {
             assert!(setting.level <= FeatureLevel::LATEST, "{}", setting.name);
+            assert!(!setting.must_fit_message || setting.kind == Kind::Size, "{}", setting.name);
             for value in [Some(setting.min), setting.max, setting.default].into_iter().flatten() {
                 let config: TopicConfig = [(setting, Some(value))].into_iter().collect();
                 assert_eq!(config.get(setting), Some(value), "{}: wrong kind", setting.name);

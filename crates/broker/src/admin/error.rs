@@ -7,6 +7,9 @@ use flotilla_types::topic::InvalidConfig;
 use flotilla_types::{Failure, LeaderHint, Reason, ShardId};
 use std::time::Duration;
 
+/// The metadata key that names the operation that blocks a request on the leader.
+pub(super) const BLOCKED_BY: &str = "blocked_by";
+
 /// Why an administrator's call failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
@@ -147,9 +150,12 @@ impl Describe for Error {
                 Failure::new(Reason::NotEnoughReplicas, message).retry_after(Duration::from_secs(1))
             }
             Self::DiskFull(_) => Failure::new(Reason::DiskFull, message).retry_after(Duration::from_secs(5)),
-            Self::NoLeader(_) | Self::ControllerAway(_) | Self::Unavailable(_) | Self::Replaying => {
+            Self::NoLeader(_) | Self::ControllerAway(_) | Self::Unavailable(_) => {
                 Failure::new(Reason::LeaderNotAvailable, message).retry_after(Duration::from_millis(200))
             }
+            Self::Replaying => Failure::new(Reason::LeaderNotAvailable, message)
+                .retry_after(Duration::from_millis(200))
+                .with(BLOCKED_BY, "dead_letter_replay"),
             Self::Lagging { entries, .. } => Failure::new(Reason::LeaderNotAvailable, message)
                 .retry_after(Duration::from_secs(1))
                 .with("lag_entries", entries),

@@ -1,7 +1,9 @@
 //! Where admin requests go: to the controller's leader, or to the leader of a partition.
 
+use super::error::BLOCKED_BY;
 use super::{Admin, Error};
 use crate::forward::{Component, Leader, Peers, RequestError};
+use flotilla_types::error::Describe;
 use flotilla_types::{NodeId, ShardId};
 use std::time::Duration;
 
@@ -51,10 +53,9 @@ impl Leader<Admin> for PartitionLeader {
         Error::NoLeader("a leader election is in progress".to_owned())
     }
 
-    /// `Error::Replaying` is not retried, because the leader has already waited for the replay. From another node, it
-    /// differs from an unavailable leader only by its message.
+    /// A blocked request is not retried, because the leader has already waited for the blocking operation.
     fn is_redirect(&self, error: &Error) -> bool {
-        error.is_redirect() && error.to_string() != Error::Replaying.to_string()
+        error.is_redirect() && !error.describe().metadata.iter().any(|(key, _)| *key == BLOCKED_BY)
     }
 
     fn final_error(&self, last: Error, unknown: Option<Error>) -> Error {

@@ -4,7 +4,7 @@ use super::{CreateTopic, Error, UpdateTopic, mask};
 use crate::core::Core;
 use crate::forward::RequestError;
 use flotilla_machine::controller::{LABEL_VALUE_MAX, LABELS_MAX};
-use flotilla_types::topic::{Entry, TopicConfig, required_level};
+use flotilla_types::topic::{Entry, TopicConfig, Value, required_level};
 use flotilla_types::{FeatureLevel, limits, name};
 use std::collections::BTreeMap;
 
@@ -27,13 +27,19 @@ pub(crate) fn update(core: &Core, update: &UpdateTopic) -> Result<(), Error> {
 }
 
 fn settings(core: &Core, config: &TopicConfig) -> Result<(), Error> {
-    if let Some(bytes) = config.max_batch_bytes.filter(|bytes| *bytes as usize > core.max_batch_bytes) {
-        let expected =
-            format!("expected at most {} (limits.message_bytes of this node)", core.max_batch_bytes);
-        return Err(Error::invalid("config.max_batch_bytes", bytes, expected));
+    let entries = config.entries();
+    for (setting, value) in &entries {
+        if let Some(Value::Size(bytes)) = *value
+            && setting.must_fit_message
+            && bytes as usize > core.max_batch_bytes
+        {
+            let expected =
+                format!("expected at most {} (limits.message_bytes of this node)", core.max_batch_bytes);
+            return Err(Error::invalid(setting.path, bytes, expected));
+        }
     }
     config.check()?;
-    level(core, &config.entries())
+    level(core, &entries)
 }
 
 /// Rejects settings above the cluster's feature level, which a leader with an older build would silently ignore.

@@ -4,6 +4,10 @@ use flotilla_types::error::Describe;
 use flotilla_types::{Failure, Reason};
 use std::time::Duration;
 
+/// Starts the message of [`Error::OutcomeUnknown`]. Nodes send only the whole message, so the receiver strips the
+/// prefix to recover the cause.
+pub(super) const OUTCOME_UNKNOWN_PREFIX: &str = "outcome unknown: ";
+
 /// An error that any request can fail with. Each component's error has a variant that wraps it.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Error {
@@ -18,7 +22,7 @@ pub enum Error {
         expected: String,
     },
     /// The request was sent or proposed, and may have been applied.
-    #[error("outcome unknown: {0}")]
+    #[error("{prefix}{0}", prefix = OUTCOME_UNKNOWN_PREFIX)]
     OutcomeUnknown(String),
     /// This node is quarantined and serves no requests.
     #[error("node is quarantined: {0}")]

@@ -24,7 +24,7 @@ pub(super) struct FailureDto {
 }
 
 /// Keys that failures carry between nodes; others are left out.
-const KEYS: [&str; 29] = [
+const KEYS: [&str; 30] = [
     "field",
     "resource",
     "topic_id",
@@ -54,6 +54,7 @@ const KEYS: [&str; 29] = [
     "required_level",
     "feature_level",
     "nodes",
+    "blocked_by",
 ];
 
 impl From<&Failure> for FailureDto {

@@ -10,6 +10,7 @@
 //! | `Transaction` | `{"Transaction":[{"End":…},milliseconds left]}` | `{"Ok":{"Transaction":{"Producer":…}}}` |
 //! | `Queue` | `{"Queue":{"Take":…}}` | `{"Ok":{"Taken":…}}` |
 
+use super::error::OUTCOME_UNKNOWN_PREFIX;
 use super::failure::FailureDto;
 use super::{Error, PeerError, Request};
 use bytes::Bytes;
@@ -124,8 +125,7 @@ pub(crate) fn decode_response<R: Request>(bytes: &[u8]) -> Result<R::Response, P
     let error = match decode_result::<R::Response>(R::WIRE, bytes) {
         Ok(Ok(response)) => return Ok(response),
         Ok(Err(failure)) if failure.reason == Reason::RequestTimedOut && failure.outcome_unknown => {
-            // The error adds this prefix again.
-            let why = failure.message.strip_prefix("outcome unknown: ").unwrap_or(&failure.message);
+            let why = failure.message.strip_prefix(OUTCOME_UNKNOWN_PREFIX).unwrap_or(&failure.message);
             Error::OutcomeUnknown(why.to_owned())
         }
         Ok(Err(failure)) => Error::Remote(failure),

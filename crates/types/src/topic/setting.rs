@@ -21,6 +21,11 @@ pub struct Setting {
     pub min: Value,
     /// The largest valid value, if there is one.
     pub max: Option<Value>,
+    /// Whether [`Setting::parse`] checks `min` and `max`. Otherwise only the cluster does, because scripts may rely
+    /// on its `INVALID_ARGUMENT` error.
+    pub parse_checks_bounds: bool,
+    /// Whether a node also rejects a [`Kind::Size`] above its `limits.message_bytes`.
+    pub must_fit_message: bool,
     /// The valid values in the API's notation, for error messages.
     pub expected: &'static str,
     /// The feature level that a cluster needs before the setting can be set.
@@ -105,15 +110,10 @@ impl Setting {
     }
 
     /// Parses a value as users write it. Returns `None` for a value that means "not set".
-    ///
-    /// The bounds of [`Kind::Duration`] and [`Kind::Size`] are left to the cluster, because scripts may rely on its
-    /// `INVALID_ARGUMENT` error.
     pub fn parse(&self, text: &str) -> Result<Option<Value>, String> {
         let expected = format!("expected {}", self.valid_values());
         match self.kind.parse(text) {
-            Ok(Some(value)) if !matches!(self.kind, Kind::Duration | Kind::Size) && !self.accepts(value) => {
-                Err(expected)
-            }
+            Ok(Some(value)) if self.parse_checks_bounds && !self.accepts(value) => Err(expected),
             Ok(value) => Ok(value),
             Err(_) if self.kind.is_well_formed(text) => {
                 Err(format!("{} is too large; {expected}", text.trim()))
