@@ -113,7 +113,7 @@ impl Writer {
         let Checked { header, message_ids, creation, malformed } = checked;
         (0..malformed).for_each(|_| self.tracer.malformed());
         trace.creation = creation;
-        let journey = self.start_journey(trace, shard.id(), term, topic.resolved.trace_sample_ratio);
+        let journey = self.start_sampling(trace, shard.id(), term, topic.resolved.trace_sample_ratio);
         let exemplar = trace.context().map(|context| self.exemplar(context.trace));
         self.metrics.produce_stage("admit", permit.waited, exemplar);
         self.metrics.produce_stage("check", checked_at.since(begun), exemplar);

@@ -1,7 +1,7 @@
 //! Transactions that hold partitions back: their leaders know which.
 
 use super::GroupCoordinator;
-use super::peers::ASKED_AT_ONCE;
+use super::peers::PARTITIONS_PER_REQUEST;
 use crate::forward::{Wire, declare_request};
 use flotilla_types::{NodeId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TransactionalId};
 use serde::{Deserialize, Serialize};
@@ -29,13 +29,13 @@ declare_request! {
 impl GroupCoordinator {
     /// What holds these partitions back, as their leaders say. Those whose leaders do not answer are left out.
     pub(super) async fn blockers(&self, wanted: &[(ShardId, Option<NodeId>)]) -> BTreeMap<ShardId, Blocker> {
-        let asked = wanted.iter().map(|(shard, leader)| (*leader, *shard)).collect();
-        self.query_leaders(asked, |shards| GetBlockers { shards }).await.into_iter().collect()
+        let queries = wanted.iter().map(|(shard, leader)| (*leader, *shard)).collect();
+        self.query_leaders(queries, |shards| GetBlockers { shards }).await.into_iter().collect()
     }
 
     /// What holds partitions back that this node leads.
-    async fn blockers_here(&self, asked: &[ShardId]) -> Vec<(ShardId, Blocker)> {
-        let led = self.confirmed_shards(asked.iter().take(ASKED_AT_ONCE).copied().collect()).await;
+    async fn blockers_here(&self, shards: &[ShardId]) -> Vec<(ShardId, Blocker)> {
+        let led = self.confirmed_shards(shards.iter().take(PARTITIONS_PER_REQUEST).copied().collect()).await;
         let of = |id: &ShardId| {
             let blocker = led.get(id)?.read(|state| {
                 let partition = state.partition()?;
@@ -51,6 +51,6 @@ impl GroupCoordinator {
             });
             blocker.map(|blocker| (*id, blocker))
         };
-        asked.iter().take(ASKED_AT_ONCE).filter_map(of).collect()
+        shards.iter().take(PARTITIONS_PER_REQUEST).filter_map(of).collect()
     }
 }

@@ -1,17 +1,17 @@
 //! Where logs begin and end, as their leaders say: what offsets of groups are held to.
 //!
-//! A partition's leader may be any node, so it is asked; one call per node, whatever the number of partitions.
+//! A partition's leader may be any node, so the partitions are grouped into one request per node.
 //! A high watermark never goes back, so what was heard once is enough for every offset below it.
 
 use super::GroupCoordinator;
-use super::peers::ASKED_AT_ONCE;
+use super::peers::PARTITIONS_PER_REQUEST;
 use crate::forward::{Wire, declare_request};
 use flotilla_types::{NodeId, Offset, ShardId, TimestampMs};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What is asked of a partition besides where it begins and ends.
+/// The data to return for a partition in addition to its start and end offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Want {
     Ends,
@@ -62,11 +62,11 @@ declare_request! {
 }
 
 impl GroupCoordinator {
-    /// Asks the partitions' leaders. A partition without a leader that answers is left out.
+    /// Queries the partitions' leaders. Omits a partition whose leader does not respond.
     pub(super) async fn ends(&self, wanted: Vec<(ShardId, Option<NodeId>, Want)>) -> BTreeMap<ShardId, End> {
-        let asked = wanted.into_iter().map(|(shard, leader, want)| (leader, (shard, want))).collect();
+        let queries = wanted.into_iter().map(|(shard, leader, want)| (leader, (shard, want))).collect();
         let mut ends = BTreeMap::new();
-        for (shard, end) in self.query_leaders(asked, |partitions| GetEnds { partitions }).await {
+        for (shard, end) in self.query_leaders(queries, |partitions| GetEnds { partitions }).await {
             self.local.watermarks.heard(shard, end.high_watermark);
             ends.insert(shard, end);
         }
@@ -74,10 +74,12 @@ impl GroupCoordinator {
     }
 
     /// What this node, which leads them, knows of these partitions. Others are left out.
-    async fn ends_here(&self, asked: Vec<(ShardId, Want)>) -> Vec<(ShardId, End)> {
-        let mut ends = Vec::with_capacity(asked.len());
-        let led = self.confirmed_shards(asked.iter().take(ASKED_AT_ONCE).map(|(id, _)| *id).collect()).await;
-        for (id, want) in asked.into_iter().take(ASKED_AT_ONCE) {
+    async fn ends_here(&self, partitions: Vec<(ShardId, Want)>) -> Vec<(ShardId, End)> {
+        let mut ends = Vec::with_capacity(partitions.len());
+        let led = self
+            .confirmed_shards(partitions.iter().take(PARTITIONS_PER_REQUEST).map(|(id, _)| *id).collect())
+            .await;
+        for (id, want) in partitions.into_iter().take(PARTITIONS_PER_REQUEST) {
             let Some(shard) = led.get(&id) else { continue };
             let progress = shard.progress();
             let mut end = End {

@@ -1,5 +1,5 @@
 //! Members: they join, heartbeat, get their assignment, acknowledge it, leave. All in one call, which is held
-//! while there is no news.
+//! until there is a change to report.
 //!
 //! A heartbeat that changes nothing writes nothing: it moves a deadline in memory. The coordinator confirms its
 //! leadership before it responds, or a member could keep partitions that a new coordinator has reassigned.

@@ -1,11 +1,11 @@
 //! For how long groups lag: the age of the first record that each has not consumed.
 //!
-//! The partition's leader knows when a record was appended. It is asked only about partitions in which a group is
+//! The partition's leader knows when a record was appended. It is queried only for partitions in which a group is
 //! behind, and only once as long as the group stands still: a record that is committed never changes, so neither
 //! does its time. Groups that are caught up, or stopped, cost no call and no look at a disk.
 
 use super::describe::{Stand, waited};
-use super::peers::ASKED_AT_ONCE;
+use super::peers::PARTITIONS_PER_REQUEST;
 use super::{GroupCoordinator, Position};
 use crate::forward::{Wire, declare_request};
 use flotilla_types::{NodeId, Offset, ShardId, TimestampMs};
@@ -18,8 +18,7 @@ const LOOKED_AT_ONCE: usize = 256;
 /// A record that some group is to read next.
 type NextRecord = (ShardId, u64);
 
-/// When the records were appended that groups are to read next, as far as they were asked about. No more than the
-/// last round has wanted.
+/// Cached append times of the records that groups read next. Only the entries that the last round needed are kept.
 #[derive(Debug, Default)]
 pub(super) struct Times(Mutex<BTreeMap<NextRecord, TimestampMs>>);
 
@@ -31,8 +30,8 @@ impl Times {
         known.clone()
     }
 
-    fn learn(&self, told: &BTreeMap<NextRecord, TimestampMs>) {
-        self.0.lock().extend(told);
+    fn learn(&self, times: &BTreeMap<NextRecord, TimestampMs>) {
+        self.0.lock().extend(times);
     }
 }
 
@@ -61,13 +60,13 @@ impl GroupCoordinator {
         let mut known = self.local.times.keep(&wanted);
         let leaders: BTreeMap<ShardId, Option<NodeId>> =
             stands.iter().map(|stand| (stand.shard, stand.leader)).collect();
-        let asked = wanted.into_iter().filter(|record| !known.contains_key(record));
-        let asked = asked.map(|record| (leaders.get(&record.0).copied().flatten(), record)).collect();
-        let times = self.query_leaders(asked, |records| GetAppendTimes { records }).await;
-        let mut told: BTreeMap<_, _> =
+        let missing = wanted.into_iter().filter(|record| !known.contains_key(record));
+        let queries = missing.map(|record| (leaders.get(&record.0).copied().flatten(), record)).collect();
+        let times = self.query_leaders(queries, |records| GetAppendTimes { records }).await;
+        let mut times: BTreeMap<_, _> =
             times.into_iter().map(|(shard, offset, time)| ((shard, offset), time)).collect();
-        self.local.times.learn(&told);
-        known.append(&mut told);
+        self.local.times.learn(&times);
+        known.append(&mut times);
         let now = self.clock.wall();
         for (position, record) in positions.iter_mut().zip(records) {
             if let Some(since) = record.and_then(|record| known.get(&record)) {
@@ -77,36 +76,36 @@ impl GroupCoordinator {
     }
 
     /// What this node, which leads these partitions, knows of when records were appended. Others are left out.
-    async fn times_here(&self, asked: Vec<NextRecord>) -> Vec<(ShardId, u64, TimestampMs)> {
-        let mut told = Vec::with_capacity(asked.len());
+    async fn times_here(&self, records: Vec<NextRecord>) -> Vec<(ShardId, u64, TimestampMs)> {
+        let mut times = Vec::with_capacity(records.len());
         let mut on_disk: Vec<(ShardId, u64, Offset)> = Vec::new();
-        for (id, asked) in asked.into_iter().take(ASKED_AT_ONCE) {
+        for (id, requested) in records.into_iter().take(PARTITIONS_PER_REQUEST) {
             let Some(shard) = self.led(id) else { continue };
             let progress = shard.progress();
-            let offset = Offset(asked).max(progress.log_start);
+            let offset = Offset(requested).max(progress.log_start);
             if offset >= progress.high_watermark {
                 continue;
             }
             match self.reader.recent_time_of(id, offset, progress.high_watermark) {
-                Some(time) => told.push((id, asked, time)),
-                None => on_disk.push((id, asked, offset)),
+                Some(time) => times.push((id, requested, time)),
+                None => on_disk.push((id, requested, offset)),
             }
         }
-        let Ok(serving) = self.serving() else { return told };
+        let Ok(serving) = self.serving() else { return times };
         for chunk in on_disk.chunks(LOOKED_AT_ONCE) {
             let (chunk, store) = (chunk.to_vec(), serving.store.clone());
             let look = move || {
-                let found = chunk.into_iter().filter_map(|(shard, asked, offset)| {
+                let found = chunk.into_iter().filter_map(|(shard, requested, offset)| {
                     let row = crate::fetch::index_row_from(&*store, shard, offset).ok()??;
-                    Some((shard, asked, row.append_time))
+                    Some((shard, requested, row.append_time))
                 });
                 found.collect::<Vec<_>>()
             };
             // A pool that is full has records to read, which come first.
             let Ok(found) = self.pool.run(look).await else { break };
-            told.extend(found);
+            times.extend(found);
         }
-        told
+        times
     }
 }
 

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use std::collections::BTreeMap;
 
 /// Partitions in one request to a node.
-pub(super) const ASKED_AT_ONCE: usize = 4096;
+pub(super) const PARTITIONS_PER_REQUEST: usize = 4096;
 
 impl GroupCoordinator {
     /// Groups `items` by leader, queries all leaders concurrently and concatenates the responses. Items without a
@@ -28,7 +28,9 @@ impl GroupCoordinator {
         }
         let mut calls = Vec::new();
         for (node, items) in by_node {
-            calls.extend(items.chunks(ASKED_AT_ONCE).map(|chunk| self.send(node, request(chunk.to_vec()))));
+            calls.extend(
+                items.chunks(PARTITIONS_PER_REQUEST).map(|chunk| self.send(node, request(chunk.to_vec()))),
+            );
         }
         join_all(calls).await.into_iter().flatten().flatten().collect()
     }

@@ -76,8 +76,9 @@ impl Writer {
         ProduceTrace::new(self.clock.monotonic(), carried, state)
     }
 
-    /// Makes the sampling decision before the proposal, and returns the journey in which the shard records its stages.
-    pub(super) fn start_journey(
+    /// Decides whether to sample the batch before it is proposed. The shard records the time of each replication stage
+    /// in the returned value.
+    pub(super) fn start_sampling(
         &self,
         trace: &mut ProduceTrace,
         shard: ShardId,

@@ -240,7 +240,7 @@ impl TransactionCoordinator {
             }
         }
         let calls = by_node.iter().flat_map(|(node, marks)| {
-            marks.chunks(AT_ONCE).map(|chunk| self.tell_marks(*node, chunk.to_vec()))
+            marks.chunks(AT_ONCE).map(|chunk| self.send_markers(*node, chunk.to_vec()))
         });
         for answer in join_all(calls).await {
             match answer {
@@ -251,8 +251,8 @@ impl TransactionCoordinator {
         told
     }
 
-    /// Asks one node to write ends; a span, if the call that ended the transaction is sampled.
-    async fn tell_marks(&self, node: NodeId, marks: Vec<Mark>) -> Result<Vec<ShardId>, Error> {
+    /// Sends markers to one node. Records a span if the request that ended the transaction is sampled.
+    async fn send_markers(&self, node: NodeId, marks: Vec<Mark>) -> Result<Vec<ShardId>, Error> {
         let above = current();
         let place = above.as_ref().and_then(|call| self.tracer.child(call.context()));
         let Some((above, place)) = above.zip(place) else {

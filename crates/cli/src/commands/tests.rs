@@ -19,17 +19,17 @@ fn shells_complete_the_names_of_files() {
 }
 
 #[test]
-fn what_is_no_number_is_told_with_what_to_type() {
-    let told = |line: &str| with_number_tip(Cli::try_parse_from(line.split(' ')).unwrap_err()).to_string();
+fn an_invalid_number_error_includes_a_tip() {
+    let error = |line: &str| with_number_tip(Cli::try_parse_from(line.split(' ')).unwrap_err()).to_string();
     for line in [
         "flotilla quota set billing --requests 1k",
         "flotilla queue update -g billing --max-deliveries 5,000",
         "flotilla cert ca --days 365d",
         "flotilla consume orders -n 1_000",
     ] {
-        assert!(told(line).contains("tip: use a whole number"), "{line}: {}", told(line));
+        assert!(error(line).contains("tip: use a whole number"), "{line}: {}", error(line));
     }
-    assert!(!told("flotilla cert ca --days 0").contains("tip:"));
+    assert!(!error("flotilla cert ca --days 0").contains("tip:"));
 }
 
 #[test]

@@ -7,8 +7,8 @@
 //! each new leader, until one had the time to remove the member, or says that the member was heard of since.
 //!
 //! Only that node can tell. For the coordinator, a call that was passed on also breaks off when the node in between dies
-//! or is cut off, and then the client lives. So no conclusion is drawn from that; and where the news is lost, the member's
-//! session ends in its own time.
+//! or is cut off, and then the client lives. The coordinator therefore ignores a broken call. If the notification
+//! is lost, the member's session expires normally.
 
 use super::super::lead::look;
 use super::super::memory::{CallId, MemberKey};
@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// News of clients that wait to be told; what is beyond is left to the sessions.
+/// Maximum number of queued notifications. Further members are removed when their sessions expire.
 const WAITING_MAX: usize = 16 * 1024;
 /// Members that coordinators are told of at once.
 const TOLD_AT_ONCE: usize = 64;
@@ -68,8 +68,8 @@ const CONNECTIONS_MAX: usize = 16 * 1024;
 /// A client that waits for the answer to a heartbeat. Dropped before the answer is there, it has gone away.
 pub(super) struct Client<'a> {
     coordinator: &'a GroupCoordinator,
-    /// What to tell then; `None` = nothing any more.
-    news: Option<Disconnected>,
+    /// Sent to the coordinator on drop; `None` after the response.
+    notification: Option<Disconnected>,
     /// A member that leaves says so itself.
     leaves: bool,
     address: Arc<str>,
@@ -77,15 +77,15 @@ pub(super) struct Client<'a> {
 }
 
 impl Client<'_> {
-    /// The answer is there. From now on the end of the client's connection is news of the member.
+    /// Records that the response is ready. From now on, closing the connection reports the member as disconnected.
     pub(super) fn answered(mut self) {
-        let Some(news) = self.news.take() else { return };
+        let Some(notification) = self.notification.take() else { return };
         let mut connections = self.coordinator.local.connections.lock();
-        let key = (news.group.clone(), news.member.clone());
+        let key = (notification.group.clone(), notification.member.clone());
         if !self.leaves {
             if connections.len() < CONNECTIONS_MAX || connections.contains_key(&self.address) {
-                let news = Disconnected { is_between: true, ..news };
-                connections.entry(Arc::clone(&self.address)).or_default().insert(key, news);
+                let notification = Disconnected { is_between: true, ..notification };
+                connections.entry(Arc::clone(&self.address)).or_default().insert(key, notification);
             }
         } else if let Some(members) = connections.get_mut(&self.address) {
             members.remove(&key);
@@ -95,21 +95,21 @@ impl Client<'_> {
 
 impl Drop for Client<'_> {
     fn drop(&mut self) {
-        let Some(news) = self.news.take().filter(|_| !self.leaves) else { return };
+        let Some(notification) = self.notification.take().filter(|_| !self.leaves) else { return };
         let now = self.coordinator.clock.monotonic();
         let has_timed_out = self.deadline.is_some_and(|deadline| deadline.since(now) < TIMED_OUT_WITHIN);
         // A node that stops closes its connections itself.
         if !has_timed_out && !self.coordinator.is_draining() {
-            self.coordinator.local.note_disconnected(news);
+            self.coordinator.local.note_disconnected(notification);
         }
     }
 }
 
 impl Local {
-    fn note_disconnected(&self, news: Disconnected) {
+    fn note_disconnected(&self, notification: Disconnected) {
         let mut waiting = self.disconnected.lock();
         if waiting.len() < WAITING_MAX {
-            waiting.push(news);
+            waiting.push(notification);
         }
         drop(waiting);
         self.nudge();
@@ -126,7 +126,7 @@ impl GroupCoordinator {
     pub(super) fn watch_client(&self, context: &Context, heartbeat: &mut Heartbeat) -> Client<'_> {
         let call = (self.info.id, self.local.calls.fetch_add(1, Relaxed));
         heartbeat.call = Some(call);
-        let news = Disconnected {
+        let notification = Disconnected {
             group: heartbeat.group.clone(),
             member: heartbeat.member.clone(),
             call,
@@ -135,7 +135,7 @@ impl GroupCoordinator {
         };
         Client {
             coordinator: self,
-            news: Some(news),
+            notification: Some(notification),
             leaves: heartbeat.leave.is_some(),
             address: Arc::clone(&context.client),
             deadline: context.deadline,
@@ -146,7 +146,10 @@ impl GroupCoordinator {
         let members = self.local.connections.lock().remove(address);
         // A node that stops closes its connections itself.
         if !self.is_draining() {
-            members.into_iter().flatten().for_each(|(_, news)| self.local.note_disconnected(news));
+            members
+                .into_iter()
+                .flatten()
+                .for_each(|(_, notification)| self.local.note_disconnected(notification));
         }
     }
 
@@ -155,10 +158,11 @@ impl GroupCoordinator {
     pub(in crate::groups) async fn tell_of_disconnected(&self, gone: Vec<Disconnected>) {
         let ends = self.clock.monotonic().plus(self.config.groups.session_timeout);
         let mut moves = self.watch_routes();
-        let mut left: Vec<_> = gone.into_iter().map(|news| (news, None)).collect();
+        let mut left: Vec<_> = gone.into_iter().map(|notification| (notification, None)).collect();
         while !left.is_empty() && self.clock.monotonic() < ends {
             moves.mark_unchanged();
-            let told = stream::iter(left).map(|(news, told)| self.tell_coordinator(news, told));
+            let told =
+                stream::iter(left).map(|(notification, told)| self.tell_coordinator(notification, told));
             left = told.buffer_unordered(TOLD_AT_ONCE).filter_map(future::ready).collect().await;
             // A change may have come before it can be seen here, so there is a look without one too.
             let _ = tokio::time::timeout(self.config.groups.heartbeat_interval, moves.changed()).await;
@@ -168,49 +172,51 @@ impl GroupCoordinator {
     /// Gives back what must still be told if the coordinator moves, and who was told.
     async fn tell_coordinator(
         &self,
-        mut news: Disconnected,
+        mut notification: Disconnected,
         told: Option<Told>,
     ) -> Option<(Disconnected, Option<Told>)> {
         let routes = self.routes();
-        let leader = routes.coordinator_of(&news.group).and_then(|placed| self.leadership_of(placed));
-        let Some(leader) = leader else { return Some((news, told)) };
+        let leader = routes.coordinator_of(&notification.group).and_then(|placed| self.leadership_of(placed));
+        let Some(leader) = leader else { return Some((notification, told)) };
         let now = self.clock.monotonic();
         if let Some(told) = told.as_ref().filter(|told| told.leader == leader) {
             let config = &self.config.groups;
             let is_over = now.since(told.at) > config.reconnect_timeout + config.heartbeat_interval * 2;
-            return (!is_over).then(|| (news, Some(told.clone())));
+            return (!is_over).then(|| (notification, Some(told.clone())));
         }
         // The client, if it lives, may have sent its last heartbeat to the earlier leader.
-        news.is_between |= told.is_some();
-        match self.send(leader.0, news.clone()).await {
-            Ok(()) => Some((news, Some(Told { leader, at: now }))),
+        notification.is_between |= told.is_some();
+        match self.send(leader.0, notification.clone()).await {
+            Ok(()) => Some((notification, Some(Told { leader, at: now }))),
             Err(error) if error.describe().reason == Reason::UnknownMemberId => None,
             Err(error) => {
-                let (member, node) = (&news.member, leader.0);
+                let (member, node) = (&notification.member, leader.0);
                 tracing::debug!(%member, %node, %error, "cannot notify the coordinator that a client disconnected");
-                Some((news, told))
+                Some((notification, told))
             }
         }
     }
 
     /// As the member's coordinator: its session ends after `reconnect_timeout`, unless it is heard of again.
-    fn disconnected_here(&self, news: &Disconnected) -> Result<(), Error> {
+    fn disconnected_here(&self, notification: &Disconnected) -> Result<(), Error> {
         let grace = self.config.groups.reconnect_timeout;
         if grace.is_zero() {
             return Ok(());
         }
-        let shard = self.coordinator(&news.group)?;
+        let shard = self.coordinator(&notification.group)?;
         let is_static = look(&shard, |groups| {
-            let member = groups.get(&news.group).and_then(|group| group.members().get(&news.member));
+            let member =
+                groups.get(&notification.group).and_then(|group| group.members().get(&notification.member));
             member.is_some_and(|member| member.instance().is_some())
         })?;
-        let (group, member) = (news.group.clone(), news.member.clone());
+        let (group, member) = (notification.group.clone(), notification.member.clone());
         let key = MemberKey { shard: shard.id(), group: group.clone(), member: member.clone() };
         let now = self.clock.monotonic();
-        let grace = if news.is_between { grace + self.config.groups.heartbeat_interval } else { grace };
+        let grace =
+            if notification.is_between { grace + self.config.groups.heartbeat_interval } else { grace };
         // A static member's partitions wait for it; but another process may take its place now.
-        let ends = (!news.is_static && !is_static).then(|| now.plus(grace));
-        match self.local.memory.disconnected(&key, news.call, now, ends) {
+        let ends = (!notification.is_static && !is_static).then(|| now.plus(grace));
+        match self.local.memory.disconnected(&key, notification.call, now, ends) {
             Some(true) => self.local.nudge(),
             Some(false) => {}
             None => return Err(Error::Rules(Box::new(Refusal::MemberUnknown { group, member }))),

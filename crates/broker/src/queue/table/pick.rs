@@ -19,7 +19,7 @@ pub(in crate::queue) struct Acquire {
     pub records: usize,
     /// The worker holds no other record.
     pub is_idle: bool,
-    /// The worker repeats its request, so it can be made to settle its current records first.
+    /// The request comes from a stream and is repeated, so delivery can wait until the worker has settled its records.
     pub is_stream: bool,
     pub lease_until: Monotonic,
     pub options: StreamOptions,
