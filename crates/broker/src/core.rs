@@ -5,6 +5,7 @@
 
 mod condition;
 mod confirm;
+mod coordinator;
 mod disk;
 mod leaders;
 mod locate;
@@ -14,6 +15,7 @@ mod routing;
 mod spans;
 mod trim;
 
+pub(crate) use coordinator::{Coordinated, CoordinatorLeader};
 pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues};
 

@@ -59,6 +59,8 @@ mod retries;
 mod send_target;
 pub mod session;
 mod signals;
+#[cfg(test)]
+mod testing;
 pub mod token;
 pub mod topics;
 pub mod trace;

@@ -12,7 +12,7 @@ const P0: PartitionId = PartitionId(0);
 const END: u64 = 12;
 
 /// Each gap shape, with the offsets that remain.
-const SHAPES: [(&str, &[u64]); 8] = [
+const SHAPES: [(&str, &[u64]); 9] = [
     ("no gap", &[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]),
     ("inside a batch", &[0, 1, 2, 3, 4, 7, 8, 9, 10, 11]),
     ("start of a batch", &[0, 1, 2, 3, 6, 7, 8, 9, 10, 11]),
@@ -20,6 +20,7 @@ const SHAPES: [(&str, &[u64]); 8] = [
     ("between batches", &[0, 1, 2, 3, 8, 9, 10, 11]),
     ("start of the log", &[5, 6, 7, 8, 9, 10, 11]),
     ("end of the log", &[0, 1, 2, 3, 4]),
+    ("every other record", &[1, 3, 5, 7, 9, 11]),
     ("no records", &[]),
 ];
 

@@ -108,7 +108,7 @@ declare_request! {
     /// Lists the groups of one coordinator that pass the filter, ordered by name.
     struct ListShard { coordinator: ShardId, after: Option<GroupId>, limit: u32, filter: String }
     wire: Wire::group("List", "Listed"),
-    leader: Coordinator = |request| Coordinator { group: label(), shard: Some(request.coordinator) },
+    leader: Coordinator = |request| Coordinator { id: label(), shard: Some(request.coordinator) },
     retry: |_| Retry::Safe,
     handle: |request, groups: &GroupCoordinator| -> Listed {
         groups.list_here(request.coordinator, request.after, request.limit, &request.filter).await

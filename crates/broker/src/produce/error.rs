@@ -3,6 +3,7 @@
 use super::RecordError;
 use crate::access::Denied;
 use crate::admission::Overloaded;
+use crate::forward;
 use crate::routes::RouteError;
 use flotilla_machine::partitions::Refusal;
 use flotilla_types::compression::DecompressError;
@@ -90,24 +91,26 @@ pub enum Error {
     /// Proposed, but no outcome came in time: it is unknown.
     #[error("timed out after {0:?}; the batch may still be appended")]
     TimedOut(Duration),
-    /// Proposed, then leadership was lost before the outcome was known.
-    #[error("outcome unknown: {0}")]
-    OutcomeUnknown(String),
+    /// An error that any request can fail with, such as an unknown outcome after a loss of leadership.
+    #[error(transparent)]
+    Request(forward::Error),
     /// The shard stopped on this node.
     #[error("partition is broken on this node: {0}")]
     Broken(String),
     /// The batch requires a higher feature level than the cluster has.
     #[error(transparent)]
     LevelTooLow(flotilla_types::LevelTooLow),
-    /// This node serves no data.
-    #[error("node is quarantined: {0}")]
-    Quarantined(String),
 }
 
 impl Error {
+    pub(super) fn outcome_unknown(why: String) -> Self {
+        Self::Request(forward::Error::OutcomeUnknown(why))
+    }
+
     /// Whether the batch may be in the log all the same.
     pub fn is_outcome_unknown(&self) -> bool {
-        matches!(self, Self::TimedOut(_) | Self::OutcomeUnknown(_)) && !planted(Mutant::LossCalledDefinite)
+        matches!(self, Self::TimedOut(_) | Self::Request(forward::Error::OutcomeUnknown(_)))
+            && !planted(Mutant::LossCalledDefinite)
     }
 
     /// What is wrong with single records, where that is why the batch was refused.
@@ -163,10 +166,9 @@ impl Describe for Error {
             Self::TooLate => Failure::new(Reason::RequestTimedOut, message),
             Self::Refused(refusal) => refusal.describe(),
             Self::LevelTooLow(error) => error.describe(),
-            Self::TimedOut(_) | Self::OutcomeUnknown(_) => {
-                Failure::new(Reason::RequestTimedOut, message).outcome_unknown()
-            }
-            Self::Broken(_) | Self::Quarantined(_) => {
+            Self::Request(error) => error.describe(),
+            Self::TimedOut(_) => Failure::new(Reason::RequestTimedOut, message).outcome_unknown(),
+            Self::Broken(_) => {
                 Failure::new(Reason::StorageFailure, message).retry_after(Duration::from_secs(1))
             }
         }

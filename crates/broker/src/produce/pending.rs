@@ -141,7 +141,7 @@ impl InFlight {
                 Ok(Answer { base_offset, append_time, log_start, duplicate })
             }
             Ok(Outcome::AppendRefused(refusal)) => Err(Error::Refused(refusal)),
-            Ok(_) => Err(Error::OutcomeUnknown("unexpected result of an append".to_owned())),
+            Ok(_) => Err(Error::outcome_unknown("unexpected result of an append".to_owned())),
             Err(ProposeError::NotLeader { leader }) => {
                 Err(Error::LeaderMoved(self.writer.routes().hint(leader)))
             }
@@ -153,7 +153,9 @@ impl InFlight {
             Err(ProposeError::Stopped) => Err(Error::Unavailable("it is stopped on this node".to_owned())),
             Err(ProposeError::Broken { why }) => Err(Error::Broken(why)),
             Err(ProposeError::LevelTooLow(error)) => Err(Error::LevelTooLow(error)),
-            Err(error @ ProposeError::OutcomeUnknown { .. }) => Err(Error::OutcomeUnknown(error.to_string())),
+            Err(error @ ProposeError::OutcomeUnknown { .. }) => {
+                Err(Error::outcome_unknown(error.to_string()))
+            }
         }
     }
 }
@@ -204,7 +206,7 @@ impl Future for Pending {
                         Ok(Err(error)) => State::Refused(Some(error)),
                         // Its task is gone with the node's others: it may have been proposed.
                         Err(_) => {
-                            State::Refused(Some(Error::OutcomeUnknown("the node is stopping".to_owned())))
+                            State::Refused(Some(Error::outcome_unknown("the node is stopping".to_owned())))
                         }
                     };
                 }

@@ -54,8 +54,9 @@ pub(super) fn reasons(group: &Group, member_id: &str, now: TimestampMs) -> Vec<S
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::consumer_group;
     use flotilla_client::groups::TopicPartition;
-    use flotilla_client::groups::admin::{GroupState, GroupType, MemberState, Position};
+    use flotilla_client::groups::admin::{MemberState, Position};
     use flotilla_types::{PartitionId, TopicName};
 
     fn orders(partitions: &[u32]) -> Vec<TopicPartition> {
@@ -91,22 +92,7 @@ mod tests {
             time_lag: None,
             member_id: String::new(),
         };
-        Group {
-            group_id: "billing".to_owned(),
-            group_type: GroupType::Consumer,
-            state: GroupState::Stable,
-            group_epoch: 3,
-            assignment_epoch: 3,
-            assignor: "uniform".to_owned(),
-            coordinator: None,
-            topic_regex: String::new(),
-            topics: Vec::new(),
-            member_count: members.len() as u32,
-            lag: None,
-            members,
-            positions: vec![position(0), position(1)],
-            paused_until,
-        }
+        Group { paused_until, ..consumer_group(members, vec![position(0), position(1)]) }
     }
 
     #[test]

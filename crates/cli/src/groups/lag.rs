@@ -223,7 +223,7 @@ fn lines(group: &Group, by: By) -> Vec<Line> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use flotilla_client::groups::admin::{GroupState, GroupType};
+    use crate::testing::consumer_group;
     use flotilla_types::comparison::Comparison;
     use flotilla_types::{Offset, PartitionId};
 
@@ -237,26 +237,10 @@ mod tests {
             time_lag: Some(Duration::from_secs(seconds)),
             member_id: member.to_owned(),
         };
-        Group {
-            group_id: "billing".to_owned(),
-            group_type: GroupType::Consumer,
-            state: GroupState::Stable,
-            group_epoch: 3,
-            assignment_epoch: 3,
-            assignor: "uniform".to_owned(),
-            coordinator: None,
-            topic_regex: String::new(),
-            topics: vec!["a".to_owned(), "b".to_owned()],
-            member_count: 2,
-            lag: None,
-            members: Vec::new(),
-            positions: vec![
-                position("a", 0, 5, 2, "m1"),
-                position("a", 1, 0, 0, "m2"),
-                position("b", 0, 7, 90, "m1"),
-            ],
-            paused_until: None,
-        }
+        let positions =
+            vec![position("a", 0, 5, 2, "m1"), position("a", 1, 0, 0, "m2"), position("b", 0, 7, 90, "m1")];
+        let topics = vec!["a".to_owned(), "b".to_owned()];
+        Group { topics, member_count: 2, ..consumer_group(Vec::new(), positions) }
     }
 
     fn sums(by: By) -> Vec<(u64, u64)> {
