@@ -65,4 +65,5 @@ mod txn_holders;
 mod txn_killed;
 mod txn_late;
 mod txn_many;
+mod unset;
 mod upgrade;

@@ -262,8 +262,11 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
 
 async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&TOPIC)?;
+    let unset: Vec<String> =
+        arguments.unset.iter().map(|name| format!("config.{}", name.replace('-', "_"))).collect();
+    let overridden = arguments.settings.flags_among(&unset);
     let mut mask = arguments.settings.mask();
-    mask.extend(arguments.unset.iter().map(|name| format!("config.{}", name.replace('-', "_"))));
+    mask.extend(unset);
     mask.extend(arguments.partitions.map(|_| "partition_count".to_owned()));
     if !arguments.labels.is_empty() {
         mask.push("labels".to_owned());
@@ -281,6 +284,9 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
     };
     let admin = session.client().await?.admin();
     let updated = admin.update_topic(&arguments.topic, &update, arguments.dry_run).await?;
+    for flag in &overridden {
+        warnings::of_ignored_unset(flag);
+    }
     warnings::of_topic(&admin, &updated, arguments.dry_run).await;
     printer.one(topic_row(&updated))
 }

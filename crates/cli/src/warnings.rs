@@ -33,6 +33,11 @@ async fn why_incomplete(check: impl Future<Output = flotilla_client::Result<()>>
     }
 }
 
+/// After an update that both set and unset a setting. `flag` is its flag without the leading dashes.
+pub(crate) fn of_ignored_unset(flag: &str) {
+    warn(&format!("--{flag} takes precedence over --unset {flag}, which is ignored"));
+}
+
 /// After a queue group's policy was set or shown.
 pub(crate) async fn of_queue_group(admin: &Admin, group: &str) {
     briefly("conflicting settings", async {

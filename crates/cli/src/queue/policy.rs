@@ -202,6 +202,12 @@ impl Settings {
 }
 
 impl Setting {
+    fn is_set(self, policy: &QueuePolicy) -> bool {
+        let mut without = policy.clone();
+        self.unset(&mut without);
+        without != *policy
+    }
+
     fn unset(self, policy: &mut QueuePolicy) {
         match self {
             Self::LeaseDuration => policy.lease_duration = None,
@@ -246,8 +252,8 @@ pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Re
 pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&POLICY)?;
     let UpdateArguments { topics, group, settings, unset, .. } = arguments;
-    let is_plain = settings.over(QueuePolicy::default())? == QueuePolicy::default();
-    if is_plain && unset.is_empty() && topics.is_empty() {
+    let specified = settings.over(QueuePolicy::default())?;
+    if specified == QueuePolicy::default() && unset.is_empty() && topics.is_empty() {
         return Err(Failed::Usage(
             "nothing to update: specify a setting, --unset or a topic to add".to_owned(),
         ));
@@ -256,6 +262,12 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     let mut policy = admin.queue_group(group).await?.policy;
     unset.iter().for_each(|setting| setting.unset(&mut policy));
     let updated = admin.update_queue_group(group, topics, &settings.over(policy)?).await?;
+    let overridden = Setting::value_variants()
+        .iter()
+        .filter(|&setting| unset.contains(setting) && setting.is_set(&specified));
+    for value in overridden.filter_map(ValueEnum::to_possible_value) {
+        warnings::of_ignored_unset(value.get_name());
+    }
     warnings::of_queue_group(&admin, group).await;
     printer.one(row(&updated))
 }

@@ -19,6 +19,12 @@ impl Settings {
         self.0.iter().copied().collect()
     }
 
+    /// Returns the flags of those settings that `paths` also selects.
+    pub(super) fn flags_among(&self, paths: &[String]) -> Vec<String> {
+        let selected = self.0.iter().filter(|(setting, _)| paths.iter().any(|path| path == setting.path));
+        selected.map(|(setting, _)| setting.flag()).collect()
+    }
+
     /// Returns the update mask that selects these settings.
     pub(super) fn mask(&self) -> Vec<String> {
         self.0.iter().map(|(setting, _)| setting.path.to_owned()).collect()

@@ -1,0 +1,78 @@
+//! Commands that are given a flag together with its opposite.
+
+use flotilla_tests::cluster::Cluster;
+use flotilla_tests::command::flotilla;
+
+/// Each command with `--unset`: its arguments, and every setting with a value that is not the default.
+const COMMANDS: [(&str, &str, &[&str]); 2] = [
+    (
+        "topic update",
+        "t",
+        &[
+            "retention 1h",
+            "retention-bytes 1GiB",
+            "max-batch-bytes 4KiB",
+            "dedup-window 1m",
+            "trace-sample-ratio 0.5",
+        ],
+    ),
+    (
+        "queue update",
+        "-g g",
+        &[
+            "lease-duration 2m",
+            "max-deliveries 7",
+            "max-in-flight 10",
+            "order key",
+            "backoff-initial 2s",
+            "backoff-max 1h",
+            "backoff-multiplier 3",
+            "backoff-jitter 0.5",
+            "dead-letter-topic dead",
+            "dead-letter-copy-value false",
+        ],
+    ),
+];
+
+/// Opposite flags that are a usage error.
+const CONFLICTS: [&str; 2] =
+    ["group update g --pause 1m --resume", "bench produce t --transactional-id x --no-idempotence"];
+
+/// The commands for which the generated reference lists `--unset`.
+fn commands_with_unset() -> Vec<&'static str> {
+    let sections = include_str!("../../docs/reference/cli.md").split("## flotilla ");
+    sections
+        .filter(|section| section.contains("| `--unset "))
+        .filter_map(|section| section.lines().next())
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn opposite_flags_cause_a_warning_or_a_usage_error() {
+    assert_eq!(commands_with_unset(), COMMANDS.map(|(command, ..)| command));
+    let mut cluster = Cluster::start(1, "").await;
+    for line in ["topic create t", "topic create dead", "queue create t -g g"] {
+        flotilla(&cluster, line, "").succeeded();
+    }
+    for (command, target, settings) in COMMANDS {
+        let update = |flags: String| flotilla(&cluster, &format!("{command} {target} {flags} -o json"), "");
+        for setting in settings {
+            let (flag, _) = setting.split_once(' ').expect("a flag and a value");
+            let both = update(format!("--{setting} --unset {flag},{flag}"));
+            let set = update(format!("--{setting}"));
+            let unset = update(format!("--unset {flag}"));
+            assert_eq!(both.json(), set.json(), "{command} --{flag}");
+            assert_ne!(both.json(), unset.json(), "{command} --{flag}");
+            let warning = format!("warning: --{flag} takes precedence over --unset {flag}, which is ignored");
+            assert_eq!(both.errors.matches(warning.as_str()).count(), 1, "{both:?}");
+            for alone in [set, unset] {
+                assert!(!alone.errors.contains("takes precedence"), "{alone:?}");
+            }
+        }
+    }
+    for line in CONFLICTS {
+        let ended = flotilla(&cluster, line, "");
+        assert!(ended.code == Some(2) && ended.errors.contains("cannot be used with"), "{ended:?}");
+    }
+    cluster.assert_healthy();
+}
