@@ -10,6 +10,10 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a test waits for a condition before it fails.
+pub(crate) const PROGRESS: Duration = Duration::from_secs(120);
 
 /// An authority and a place for what it signs.
 pub(crate) struct Certificates {

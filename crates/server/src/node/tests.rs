@@ -3,6 +3,7 @@
 use super::*;
 use crate::config::InitialNode;
 use crate::grpc::status;
+use crate::testing::PROGRESS;
 use bytes::Bytes;
 use flotilla_broker::store::OpenMode;
 use flotilla_proto::v1;
@@ -79,7 +80,7 @@ async fn dev_with(change: impl FnOnce(&mut Config)) -> Dev {
     let mut config = config(&data.path().join("data"));
     change(&mut config);
     let node = Node::start(config, OpenMode::Init).await.unwrap();
-    assert!(node.wait_ready(Duration::from_secs(120)).await, "ready");
+    assert!(node.wait_ready(PROGRESS).await, "ready");
     let channel = channel(&node).await;
     Dev { node, channel, data }
 }
@@ -172,7 +173,7 @@ async fn records_go_in_and_come_out_and_are_there_after_a_restart() {
     drop(old);
     node.stop().await;
     let node = Node::start(config(&copied(data.path())), OpenMode::Existing).await.unwrap();
-    assert!(node.wait_ready(Duration::from_secs(120)).await, "ready again");
+    assert!(node.wait_ready(PROGRESS).await, "ready again");
     let channel = channel(&node).await;
     let fetched = fetch(&channel, "orders", 98, 5000).await;
     assert_eq!((fetched.batches.len(), fetched.next_offset, fetched.error), (1, 100, None));
@@ -329,7 +330,7 @@ async fn metadata_is_watched_and_health_and_reflection_answer() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(120), well).await.expect("it becomes healthy");
+    tokio::time::timeout(PROGRESS, well).await.expect("it becomes healthy");
     let mut probe = tonic_health::pb::health_client::HealthClient::new(dev.channel.clone());
     let request = tonic_health::pb::HealthCheckRequest { service: "flotilla.v1.Log".to_owned() };
     let answer = probe.check(request).await.unwrap().into_inner();

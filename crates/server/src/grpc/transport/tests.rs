@@ -3,6 +3,7 @@
 use super::preface::PREFACE;
 use super::*;
 use crate::metrics::ListenerLabel;
+use crate::testing::PROGRESS;
 use flotilla_types::time::SystemClock;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -39,12 +40,11 @@ async fn serving_at(clock: Arc<dyn Clock>, routes: Routes, change: impl FnOnce(&
 }
 
 const LABEL: ListenerLabel = ListenerLabel { listener: "client" };
-const SOON: Duration = Duration::from_secs(120);
 
-/// Whether the server closes the connection within [`SOON`]. Discards what it sends.
+/// Whether the server closes the connection within [`PROGRESS`]. Discards what it sends.
 async fn is_closed(stream: &mut TcpStream) -> bool {
     let mut received = Vec::new();
-    tokio::time::timeout(SOON, stream.read_to_end(&mut received)).await.is_ok()
+    tokio::time::timeout(PROGRESS, stream.read_to_end(&mut received)).await.is_ok()
 }
 
 /// Connects, sends the preface and empty SETTINGS, and reads the header of the server's SETTINGS.
@@ -53,7 +53,7 @@ async fn connected(address: SocketAddr) -> TcpStream {
     stream.write_all(PREFACE).await.unwrap();
     stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
     let mut settings = [0; 9];
-    tokio::time::timeout(SOON, stream.read_exact(&mut settings)).await.unwrap().unwrap();
+    tokio::time::timeout(PROGRESS, stream.read_exact(&mut settings)).await.unwrap().unwrap();
     assert_eq!(settings[3], 4, "SETTINGS first");
     stream
 }
@@ -83,7 +83,7 @@ async fn one_connection_too_many_is_closed_and_the_others_go_on() {
     second.write_all(&[0, 0, 8, 6, 0, 0, 0, 0, 0, 1, 2, 3, 4, 5, 6, 7, 8]).await.unwrap();
     let mut received = Vec::new();
     while !received.windows(8).any(|w| w == [1, 2, 3, 4, 5, 6, 7, 8]) {
-        let read = tokio::time::timeout(SOON, second.read_buf(&mut received)).await.unwrap().unwrap();
+        let read = tokio::time::timeout(PROGRESS, second.read_buf(&mut received)).await.unwrap().unwrap();
         assert!(read > 0, "still open");
     }
     // Closing a connection frees its permit.
@@ -100,9 +100,9 @@ async fn one_connection_too_many_is_closed_and_the_others_go_on() {
 /// Kind and payload of the next HTTP/2 frame.
 async fn frame(stream: &mut (impl AsyncRead + Unpin)) -> (u8, Vec<u8>) {
     let mut head = [0; 9];
-    tokio::time::timeout(SOON, stream.read_exact(&mut head)).await.unwrap().unwrap();
+    tokio::time::timeout(PROGRESS, stream.read_exact(&mut head)).await.unwrap().unwrap();
     let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
-    tokio::time::timeout(SOON, stream.read_exact(&mut payload)).await.unwrap().unwrap();
+    tokio::time::timeout(PROGRESS, stream.read_exact(&mut payload)).await.unwrap().unwrap();
     (head[3], payload)
 }
 
@@ -177,7 +177,7 @@ async fn an_idle_connection_is_closed() {
             }
         }
     };
-    tokio::time::timeout(SOON, goodbye).await.unwrap();
+    tokio::time::timeout(PROGRESS, goodbye).await.unwrap();
     assert_eq!(running.metrics.connections_idle_closed.get_or_create(&LABEL).get(), 1);
 }
 
@@ -186,7 +186,7 @@ async fn stopping_closes_what_does_not_end_by_itself() {
     let running = running(|s| s.listener.drain_timeout = Duration::from_millis(100)).await;
     let mut stubborn = connected(running.address).await;
     running.phases.reach(Phase::Closing);
-    tokio::time::timeout(SOON, running.served).await.unwrap().unwrap();
+    tokio::time::timeout(PROGRESS, running.served).await.unwrap().unwrap();
     assert!(is_closed(&mut stubborn).await);
     assert!(TcpStream::connect(running.address).await.is_err());
     assert_eq!(running.metrics.connections.get_or_create(&LABEL).get(), 0);

@@ -50,7 +50,7 @@ async fn three_nodes_with_tls_take_records_and_give_them_back() {
     let client = certificates.client();
     let mut channels = Vec::new();
     for node in &nodes {
-        assert!(node.wait_ready(Duration::from_secs(120)).await, "ready");
+        assert!(node.wait_ready(PROGRESS).await, "ready");
         channels.push(secure_channel(&client, node).await);
     }
     assert_eq!(create(&channels[0], "orders", 1).await.replication_factor, 3);

@@ -8,19 +8,17 @@ use crate::config::{AuthMode, Limits};
 use crate::listener::{self, Connection, Protocol, Settings};
 use crate::metrics::{CallerLabel, ListenerLabel, Metrics};
 use crate::shutdown::{Phase, Phases};
-use crate::testing::Certificates;
+use crate::testing::{Certificates, PROGRESS};
 use flotilla_broker::{Broker, Context};
 use flotilla_tls::{ClientTls, NodeTls, Port, Require, Stream, TlsError};
 use flotilla_types::time::SystemClock;
 use flotilla_types::{Principal, Token};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 const LABEL: ListenerLabel = ListenerLabel { listener: "echo" };
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A connection that carries lines.
 struct Lines(BufReader<Stream>);
@@ -29,7 +27,7 @@ impl Lines {
     /// Returns `None` if the connection is closed.
     async fn read(&mut self) -> Option<String> {
         let mut line = String::new();
-        let read = tokio::time::timeout(TIMEOUT, self.0.read_line(&mut line)).await.unwrap();
+        let read = tokio::time::timeout(PROGRESS, self.0.read_line(&mut line)).await.unwrap();
         matches!(read, Ok(1..)).then(|| line.trim_end().to_owned())
     }
 
@@ -100,7 +98,7 @@ impl Server {
     async fn start(broker: &Arc<Broker>, configure: impl FnOnce(&mut Settings)) -> Self {
         let mut settings = Settings {
             name: LABEL.listener,
-            handshake_timeout: TIMEOUT,
+            handshake_timeout: PROGRESS,
             ..Settings::client(&Limits::default())
         };
         configure(&mut settings);
