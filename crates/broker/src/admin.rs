@@ -7,6 +7,7 @@ pub(crate) mod controller;
 mod error;
 pub(crate) mod log_time;
 mod mask;
+pub(crate) mod moves;
 pub mod partitions;
 pub(crate) mod placement;
 pub(crate) mod reports;
@@ -63,6 +64,8 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<FeatureUpdate>(),
     Handler::of::<clocks::ReadClock>(),
     Handler::of::<log_time::ResetLogTime>(),
+    Handler::of::<moves::MoveReplicas>(),
+    Handler::of::<moves::ReportMembership>(),
 ];
 
 /// Topics, partitions and their leaders, as administrators ask about them and change them.

@@ -39,6 +39,7 @@ pub mod forward;
 pub mod groups;
 pub mod health;
 pub mod metrics;
+mod moves;
 pub mod newest;
 mod notices;
 pub mod observer;

@@ -5,7 +5,6 @@
 
 use crate::admin::Admin;
 use crate::admin::controller::RegisterNode;
-use crate::admin::reports::NodeReport;
 use crate::core::Core;
 use crate::forward::Component;
 use crate::groups;
@@ -13,21 +12,19 @@ use crate::tail::Tail;
 use flotilla_machine::controller::{Controller, NodeSpec, ShardFate};
 use flotilla_machine::partitions::Settings;
 use flotilla_machine::{Command, Kind};
-use flotilla_raft::{Host, Leadership, ReplicaStatus, Shard};
-use flotilla_types::{Monotonic, NodeId, ShardId};
+use flotilla_raft::{Error, Host, Shard};
+use flotilla_store::ReplicaRecord;
+use flotilla_types::{Generation, Monotonic, Mutant, NodeId, ReplicaId, ShardId, planted};
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Shards started at once.
 const STARTS_AT_ONCE: usize = 16;
-/// Longest time for one change of a shard's replicas, per round.
-const CHANGE_WAIT: Duration = Duration::from_secs(5);
-/// Shards of deleted topics are removed for so long in one round: each takes a sync, and new topics wait meanwhile.
+/// Shards are removed for so long in one round: each takes a sync, and new topics wait meanwhile.
 const REMOVE_TIME: Duration = Duration::from_secs(1);
 /// Most shards without a topic that one log line names.
 const ORPHANS_LOGGED: usize = 20;
@@ -38,10 +35,9 @@ const LIST_EVERY: Duration = Duration::from_secs(60);
 /// What intent wants of this node for one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Wanted {
-    /// All of the partition's nodes, the preferred leader first.
-    replicas: Vec<NodeId>,
-    /// Nothing was moved since the partition was made: these are its first voters.
-    initial: bool,
+    generation: Generation,
+    /// The voters that the shard was created with.
+    founders: Vec<NodeId>,
 }
 
 /// The shards on disk, as of the last list, without those that were removed since.
@@ -87,7 +83,7 @@ impl Reconciler {
         let Some(wanted) = known else { return };
         self.start_missing(&serving.host, &wanted).await;
         self.remove_unwanted(&serving.host, &controller, &wanted).await;
-        self.adjust_led(&serving.host, &wanted).await;
+        self.configure_led(&serving.host, &wanted);
         self.introduce_itself(&controller).await;
         self.metrics.shards.set(serving.host.shards().len() as i64);
     }
@@ -96,19 +92,23 @@ impl Reconciler {
         let missing = wanted.iter().filter(|(shard, _)| host.shard(**shard).is_none());
         stream::iter(missing)
             .for_each_concurrent(STARTS_AT_ONCE, |(shard, wanted)| async move {
-                let voters = wanted.initial.then(|| wanted.replicas.clone());
                 let Some(kind) = Kind::of(*shard) else {
                     return tracing::error!(%shard, "desired state contains a shard of unknown kind");
                 };
-                match host.start_shard(*shard, kind, voters).await {
+                match host.start_replica(*shard, kind, wanted.generation, Some(wanted.founders.clone())).await
+                {
                     Ok(_) => tracing::debug!(%shard, "shard started"),
+                    // The earlier generation is removed first, or this node's copy of the controller is catching up.
+                    Err(error @ Error::OtherGeneration { .. }) => {
+                        tracing::debug!(%error, "replica not started yet")
+                    }
                     Err(error) => tracing::error!(%shard, %error, "cannot start shard"),
                 }
             })
             .await;
     }
 
-    /// Removes shards of deleted topics, and replicas that moved away once their leader says so.
+    /// Removes shards of deleted topics, and replicas whose removal the controller has recorded.
     async fn remove_unwanted(
         &self,
         host: &Arc<Host>,
@@ -121,22 +121,33 @@ impl Reconciler {
         let mut orphans = Vec::new();
         let mut took = Duration::ZERO;
         for shard in here {
-            if wanted.contains_key(&shard) || shard == ShardId::CONTROLLER {
+            let running = host.shard(shard).map(|shard| shard.replica_id().generation);
+            let is_wanted = wanted.get(&shard).is_some_and(|wanted| Some(wanted.generation) == running);
+            if is_wanted || shard == ShardId::CONTROLLER {
                 continue;
             }
             let fate = controller.read(|s| s.controller().map_or(ShardFate::Unknown, |c| c.fate(shard)));
-            match fate {
-                ShardFate::Deleted if took < REMOVE_TIME => {
-                    let begun = self.clock.monotonic();
-                    self.remove(host, shard).await;
-                    took += self.clock.monotonic().since(begun);
+            let tombstone = match fate {
+                ShardFate::Deleted => None,
+                ShardFate::Placed => match self.removed_generation(host, controller, shard) {
+                    Some(generation) => Some(generation),
+                    None => continue,
+                },
+                ShardFate::Unknown => {
+                    orphans.push(shard);
+                    continue;
                 }
-                // The next round begins at once.
-                ShardFate::Deleted => self.intent_changed.notify_one(),
-                ShardFate::Placed if self.has_left(shard).await => self.remove(host, shard).await,
-                ShardFate::Placed => {}
-                ShardFate::Unknown => orphans.push(shard),
+            };
+            if took < REMOVE_TIME {
+                let begun = self.clock.monotonic();
+                let is_removed = self.remove(host, shard, tombstone).await;
+                took += self.clock.monotonic().since(begun);
+                if !is_removed || !wanted.contains_key(&shard) {
+                    continue;
+                }
             }
+            // The next round starts at once. It removes the remaining shards, or starts the new generation.
+            self.intent_changed.notify_one();
         }
         let mut known = self.orphans.lock();
         if *known != orphans {
@@ -168,9 +179,14 @@ impl Reconciler {
         }
     }
 
-    async fn remove(&self, host: &Arc<Host>, shard: ShardId) {
+    /// Deletes a replica's data. Returns whether that succeeded.
+    async fn remove(&self, host: &Arc<Host>, shard: ShardId, tombstone: Option<Generation>) -> bool {
         tracing::info!(%shard, "removing a shard that is no longer assigned to this node");
-        match host.destroy_shard(shard).await {
+        let removed = match tombstone {
+            Some(generation) => host.remove_replica(shard, generation).await,
+            None => host.destroy_shard(shard).await,
+        };
+        match &removed {
             Ok(()) => {
                 self.stored.lock().shards.remove(&shard);
             }
@@ -187,50 +203,32 @@ impl Reconciler {
         self.suspects.lock().remove(&shard);
         self.notices.earlier_damage.lock().remove(&shard);
         self.groups.watermarks.forget(shard);
+        removed.is_ok()
     }
 
-    /// Whether the shard's leader no longer counts this node in.
-    async fn has_left(&self, shard: ShardId) -> bool {
-        let routes = self.routes();
-        let leader = routes.placed().find(|placed| placed.shard == shard).and_then(|placed| placed.leader);
-        let Some((leader, _)) = leader.filter(|(node, _)| *node != self.info.id) else { return false };
-        let reports = self.admin.gather([leader], Some(&BTreeSet::from([shard]))).await;
-        let stays = |report: &NodeReport| {
-            let led = report.led.iter().find(|state| state.shard == shard);
-            led.is_none_or(|state| state.replicas.iter().any(|r| r.node == self.info.id))
+    /// The generation of this node's replica, if the controller has recorded its removal and it still has data.
+    fn removed_generation(&self, host: &Host, controller: &Shard, shard: ShardId) -> Option<Generation> {
+        let set = controller.read(|s| s.controller()?.replica_sets().get(&shard).cloned())?;
+        let Some(ReplicaRecord::Live(generation)) = host.stored_replica(shard).ok()? else {
+            // A tombstone stays until its topic is deleted, when the next list finds it again.
+            self.stored.lock().shards.remove(&shard);
+            return None;
         };
-        reports.get(&leader).is_some_and(|report| !stays(report))
+        set.has_removed(ReplicaId { node: self.info.id, generation }).then_some(generation)
     }
 
-    /// A leader makes its shard's replicas match intent, one step per round, and sets the partition's limits.
-    async fn adjust_led(&self, host: &Arc<Host>, wanted: &BTreeMap<ShardId, Wanted>) {
+    /// Sets the limits of the partitions that this node leads.
+    fn configure_led(&self, host: &Arc<Host>, wanted: &BTreeMap<ShardId, Wanted>) {
         let settings = Settings {
             producer_expiry_ms: self.config.producer_expiry_ms(),
             producers_max: self.config.producers_max,
             ..Settings::default()
         };
-        for (id, wanted) in wanted {
-            let Some(shard) = host.shard(*id) else { continue };
-            let leadership = shard.leadership();
-            if !leadership.is_leader {
-                continue;
-            }
-            let differs = shard.read(|s| s.partition().is_some_and(|p| *p.settings() != settings));
-            if differs {
+        for shard in
+            wanted.keys().filter_map(|id| host.shard(*id)).filter(|shard| shard.leadership().is_leader)
+        {
+            if shard.read(|s| s.partition().is_some_and(|p| *p.settings() != settings)) {
                 drop(shard.propose(Command::Configure(settings.clone()), bytes::Bytes::new()));
-            }
-            let Some(step) = next_step(&leadership, || shard.replicas(), wanted) else { continue };
-            let done = match &step {
-                Step::Add(node) => tokio::time::timeout(CHANGE_WAIT, shard.add_learner(*node)).await,
-                Step::Vote(voters) => {
-                    tokio::time::timeout(CHANGE_WAIT, shard.change_voters(voters.clone())).await
-                }
-                Step::Remove(node) => tokio::time::timeout(CHANGE_WAIT, shard.remove_learner(*node)).await,
-            };
-            match done {
-                Ok(Ok(())) => tracing::info!(shard = %id, %step, "replicas changed"),
-                Ok(Err(error)) => tracing::warn!(shard = %id, %step, %error, "cannot change replicas yet"),
-                Err(_) => tracing::warn!(shard = %id, %step, "replica change timed out"),
             }
         }
     }
@@ -258,100 +256,25 @@ impl Reconciler {
     }
 }
 
-/// What the controller wants of a node.
+/// The replicas that a node must run, including those that are leaving.
 fn wanted(controller: &Controller, node: NodeId) -> BTreeMap<ShardId, Wanted> {
     let coordinators = controller.coordinators().iter().map(|placed| (placed.shard, &placed.replicas));
     let partitions = controller.topics().values().flat_map(|topic| &topic.partitions);
-    coordinators
-        .chain(partitions.map(|placed| (placed.shard, &placed.replicas)))
-        .filter(|(_, replicas)| replicas.iter().any(|replica| replica.node == node))
-        .map(|(shard, replicas)| {
-            let initial = replicas.iter().all(|replica| replica.made_at == replicas[0].made_at);
-            (shard, Wanted { replicas: replicas.iter().map(|replica| replica.node).collect(), initial })
-        })
-        .collect()
-}
-
-/// One change of a shard's replicas.
-#[derive(Debug, PartialEq, Eq)]
-enum Step {
-    Add(NodeId),
-    Vote(BTreeSet<NodeId>),
-    Remove(NodeId),
-}
-
-impl fmt::Display for Step {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Add(node) => write!(f, "add learner {node}"),
-            Self::Vote(voters) => write!(f, "set voters to {}", comma_separated(voters.iter())),
-            Self::Remove(node) => write!(f, "remove learner {node}"),
-        }
-    }
+    let placed = coordinators.chain(partitions.map(|placed| (placed.shard, &placed.replicas)));
+    let wanted = placed.filter_map(|(shard, replicas)| {
+        let nodes = || replicas.iter().map(|replica| replica.node);
+        let (generation, founders) = match controller.replica_sets().get(&shard) {
+            Some(set) if !planted(Mutant::MovedReplicaInitializes) => {
+                (set.member_on(node)?.id.generation, set.founders.clone())
+            }
+            Some(set) => (set.member_on(node)?.id.generation, nodes().collect()),
+            None => (nodes().find(|other| *other == node).map(|_| Generation::FIRST)?, nodes().collect()),
+        };
+        Some((shard, Wanted { generation, founders }))
+    });
+    wanted.collect()
 }
 
 fn comma_separated(ids: impl Iterator<Item = impl ToString>) -> String {
     ids.map(|id| id.to_string()).collect::<Vec<_>>().join(",")
-}
-
-/// Adds missing replicas as learners, makes them voters once all have caught up (also where an earlier leader left that half
-/// done), then removes replicas that are not wanted.
-fn next_step(
-    leadership: &Leadership,
-    replicas: impl FnOnce() -> Vec<ReplicaStatus>,
-    wanted: &Wanted,
-) -> Option<Step> {
-    let goal: BTreeSet<NodeId> = wanted.replicas.iter().copied().collect();
-    let votes = leadership.voters == goal && !leadership.joint;
-    if votes && leadership.learners.is_empty() {
-        return None;
-    }
-    let there = |node: &NodeId| leadership.voters.contains(node) || leadership.learners.contains(node);
-    if let Some(missing) = goal.iter().find(|node| !there(node)) {
-        return Some(Step::Add(*missing));
-    }
-    if !votes {
-        let replicas = replicas();
-        let caught_up = |node: &NodeId| {
-            leadership.voters.contains(node)
-                || replicas.iter().any(|r| r.node == *node && r.matched.is_some() && r.lag < CAUGHT_UP)
-        };
-        return goal.iter().all(caught_up).then_some(Step::Vote(goal));
-    }
-    leadership.learners.iter().find(|node| !goal.contains(node)).map(|node| Step::Remove(*node))
-}
-
-/// A learner that is fewer entries behind may vote.
-const CAUGHT_UP: u64 = 256;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use flotilla_types::LogIndex;
-
-    fn nodes<const N: usize>(ids: [u32; N]) -> BTreeSet<NodeId> {
-        ids.map(NodeId).into()
-    }
-
-    #[test]
-    fn replicas_change_step_by_step_and_no_change_stays_half_done() {
-        let wanted = Wanted { replicas: [1, 2, 4].map(NodeId).to_vec(), initial: false };
-        let lags = |lag| {
-            move || vec![ReplicaStatus { node: NodeId(4), matched: Some(LogIndex(9)), lag, voter: false }]
-        };
-        let mut now = Leadership { voters: nodes([1, 2, 3]), ..Leadership::default() };
-        assert_eq!(next_step(&now, lags(0), &wanted), Some(Step::Add(NodeId(4))));
-        now.learners = nodes([4]);
-        assert_eq!(next_step(&now, lags(CAUGHT_UP), &wanted), None, "it lags");
-        assert_eq!(next_step(&now, lags(0), &wanted), Some(Step::Vote(nodes([1, 2, 4]))));
-        // The old voters and the new, whichever they are.
-        now = Leadership { voters: nodes([1, 2, 3, 4]), joint: true, ..Leadership::default() };
-        assert_eq!(next_step(&now, lags(0), &wanted), Some(Step::Vote(nodes([1, 2, 4]))));
-        now.voters = nodes([1, 2, 4]);
-        assert_eq!(next_step(&now, lags(0), &wanted), Some(Step::Vote(nodes([1, 2, 4]))));
-        now.joint = false;
-        assert_eq!(next_step(&now, lags(0), &wanted), None);
-        now.learners = nodes([3]);
-        assert_eq!(next_step(&now, lags(0), &wanted), Some(Step::Remove(NodeId(3))));
-    }
 }

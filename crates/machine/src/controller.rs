@@ -5,9 +5,12 @@ mod access;
 mod command;
 mod coordinators;
 mod features;
+mod moves;
 mod nodes;
 mod outcome;
 mod placement;
+mod replica_set;
+mod replica_sets;
 mod settings;
 pub(crate) mod topic_config;
 mod topics;
@@ -19,6 +22,7 @@ pub use features::CLUSTER_FEATURE;
 pub use nodes::{NODES_MAX, Node};
 pub use outcome::{Outcome, Refusal};
 pub use placement::{PlacedPartition, Replica};
+pub use replica_set::{Member, MemberState, MembershipReport, ReplicaSet};
 pub use topics::{LABEL_VALUE_MAX, LABELS_MAX, PARTITIONS_MAX, Topic};
 
 use crate::encoding::fields;
@@ -34,6 +38,7 @@ use flotilla_types::{
     TopicId, TopicName,
 };
 use nodes::Nodes;
+use replica_sets::ReplicaSets;
 use settings::Settings;
 use std::collections::BTreeMap;
 use topics::{NewTopic, Topics};
@@ -52,6 +57,7 @@ pub struct Controller {
     settings: Settings,
     coordinators: Coordinators,
     access: Access,
+    replica_sets: ReplicaSets,
 }
 
 /// The part that every command changes.
@@ -144,6 +150,11 @@ impl Controller {
         self.coordinators.of(shard)
     }
 
+    /// The replica sets of the shards that have moved. Any other shard has the first generation on each of its nodes.
+    pub fn replica_sets(&self) -> &BTreeMap<ShardId, ReplicaSet> {
+        self.replica_sets.all()
+    }
+
     /// The next partition's shard. Lower numbers are never allocated again.
     pub fn next_shard_id(&self) -> ShardId {
         self.head.next_shard
@@ -224,7 +235,7 @@ impl Controller {
         if self.head.cluster.is_none() {
             return Err(Refusal::NotBootstrapped);
         }
-        let Self { head, nodes, topics, features, settings, coordinators, access } = self;
+        let Self { head, nodes, topics, features, settings, coordinators, access, replica_sets } = self;
         match command {
             Command::Bootstrap { cluster, .. } => Ok(Outcome::Bootstrapped { cluster: *cluster }),
             Command::PlaceCoordinators { placement, now: _ } => {
@@ -242,9 +253,19 @@ impl Controller {
                 let next_shard = &mut head.next_shard;
                 topics.add_partitions(at, (*topic, *from), placement, nodes, next_shard, changes)
             }
-            Command::DeleteTopic { topic } => topics.delete(at, *topic, changes),
+            Command::DeleteTopic { topic } => topics.delete(at, *topic, changes).inspect(|outcome| {
+                if let Outcome::TopicDeleted { shards, .. } = outcome {
+                    replica_sets.delete(shards, changes);
+                }
+            }),
             Command::PlaceReplicas { shard, from, replicas } => {
-                topics.place_replicas(at, *shard, from.as_deref(), replicas, nodes, changes)
+                self.check_same_nodes(*shard, replicas)?;
+                self.topics.place_replicas(at, *shard, from.as_deref(), replicas, &self.nodes, changes)
+            }
+            Command::MoveReplicas { shard, from, to } => self.move_replicas(at, *shard, (from, to), changes),
+            Command::ReportMembership { reports } => {
+                replica_sets.record(at, reports, changes);
+                Ok(Outcome::MembershipRecorded)
             }
             Command::AllocateProducerIds { count } => allocate(&mut head.next_producer, *count),
             Command::SetFeature { name, level } => features.set(name, *level, changes),
@@ -292,6 +313,7 @@ impl Controller {
         self.settings.rows(out);
         self.coordinators.rows(out);
         self.access.rows(out);
+        self.replica_sets.rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -300,6 +322,7 @@ impl Controller {
             RowKind::Node => self.nodes.load(row),
             RowKind::Topic | RowKind::PlacedPartition => self.topics.load(row),
             RowKind::PlacedCoordinator => self.coordinators.load(row),
+            RowKind::ReplicaSet => self.replica_sets.load(row),
             RowKind::Feature => self.features.load(row),
             RowKind::Setting => self.settings.load(row),
             RowKind::Token | RowKind::AccessRule | RowKind::Quota => self.access.load(row),

@@ -101,7 +101,8 @@ macro_rules! wrapped {
         }
     )*};
 }
-wrapped!(flotilla_types::GroupEpoch, flotilla_types::TokenId);
+wrapped!(flotilla_types::GroupEpoch, flotilla_types::TokenId, flotilla_types::Generation);
+fields!(flotilla_types::ReplicaId { node, generation });
 wrapped!(LogIndex, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, ShardId, Term, TopicId);
 fields!(LogId { term, index });
 fields!(Quota { produce_bytes, fetch_bytes, requests });

@@ -30,6 +30,7 @@
 //! | 39 token | token id | principal, hash, times | when it is made, replaced, revoked |
 //! | 40 access rule | principal, 0, resource | operations | when granted or revoked |
 //! | 41 quota | principal | limits | when set |
+//! | 42 replica set | shard | generations of the replicas, those that leave, the first voters | by its moves; absent until the first |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -79,6 +80,7 @@ pub enum RowKind {
     Token = 39,
     AccessRule = 40,
     Quota = 41,
+    ReplicaSet = 42,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -95,7 +97,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 39] = [
+    const ALL: [Self; 40] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -122,6 +124,7 @@ impl RowKind {
         Self::Token,
         Self::AccessRule,
         Self::Quota,
+        Self::ReplicaSet,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,

@@ -187,7 +187,13 @@ impl StoreBuilder<Types, LogStore, Counting, ()> for Builder {
         let shard = ShardId(self.next.fetch_add(1, Ordering::Relaxed));
         let limits = Limits { read_max_bytes: 1 << 20, cache_shard_bytes: 1, budget: self.budget.clone() };
         let spans = Spans::new(Tracer::off(), NodeId(1), Arc::new(SystemClock::new()));
-        let log = LogStore::open(shard, self.store.clone(), Arc::<Health>::default(), spans, &limits);
+        let log = LogStore::open(
+            (shard, flotilla_types::Generation::FIRST),
+            self.store.clone(),
+            Arc::<Health>::default(),
+            spans,
+            &limits,
+        );
         Ok(((), log.expect("the log opens"), Counting::default()))
     }
 }

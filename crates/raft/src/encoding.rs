@@ -17,6 +17,10 @@ pub struct Malformed(pub &'static str);
 
 const VERSION: u8 = 1;
 
+/// Set in the node id of a replica whose generation follows. Node ids have 31 bits, so a replica of the first generation
+/// is encoded as its node id alone.
+const HAS_GENERATION: u32 = 1 << 31;
+
 /// Nodes in the form the library expects: each with an empty description.
 #[expect(clippy::zero_sized_map_values, reason = "the library's interface")]
 pub(crate) fn empty_nodes(nodes: impl IntoIterator<Item = u64>) -> BTreeMap<u64, EmptyNode> {
@@ -93,13 +97,24 @@ impl Reader {
         if self.flag()? { self.log_id().map(Some) } else { Ok(None) }
     }
 
+    pub fn raft_id(&mut self) -> Result<u64, Malformed> {
+        let node = self.u32()?;
+        if node & HAS_GENERATION == 0 {
+            return Ok(u64::from(node));
+        }
+        match self.u32()? {
+            0 => Err(Malformed("the first generation is encoded explicitly")),
+            generation => Ok(u64::from(generation) << 32 | u64::from(node & !HAS_GENERATION)),
+        }
+    }
+
     pub fn vote(&mut self) -> Result<Vote, Malformed> {
-        let leader_id = LeaderId { term: self.u64()?, voted_for: u64::from(self.u32()?) };
+        let leader_id = LeaderId { term: self.u64()?, voted_for: self.raft_id()? };
         Ok(Vote { leader_id, committed: self.flag()? })
     }
 
     fn nodes(&mut self) -> Result<BTreeSet<u64>, Malformed> {
-        (0..self.count(4)?).map(|_| self.u32().map(u64::from)).collect()
+        (0..self.count(4)?).map(|_| self.raft_id()).collect()
     }
 
     pub fn membership(&mut self) -> Result<Membership, Malformed> {
@@ -137,15 +152,25 @@ pub(crate) trait Writer: BufMut {
         }
     }
 
+    fn put_raft_id(&mut self, id: u64) {
+        let (node, generation) = (id as u32, (id >> 32) as u32);
+        if generation == 0 {
+            self.put_u32_le(node);
+        } else {
+            self.put_u32_le(node | HAS_GENERATION);
+            self.put_u32_le(generation);
+        }
+    }
+
     fn put_vote(&mut self, vote: &Vote) {
         self.put_u64_le(vote.leader_id.term);
-        self.put_u32_le(vote.leader_id.voted_for as u32);
+        self.put_raft_id(vote.leader_id.voted_for);
         self.put_flag(vote.committed);
     }
 
     fn put_nodes(&mut self, nodes: impl ExactSizeIterator<Item = u64>) {
         self.put_u32_le(nodes.len() as u32);
-        nodes.for_each(|node| self.put_u32_le(node as u32));
+        nodes.for_each(|id| self.put_raft_id(id));
     }
 
     fn put_membership(&mut self, membership: &Membership) {

@@ -1,6 +1,6 @@
 //! Errors of proposals and of other operations on a shard.
 
-use flotilla_types::{LevelTooLow, NodeId, ShardId, Term};
+use flotilla_types::{Generation, LevelTooLow, NodeId, ShardId, Term};
 
 /// Why a proposal or a read barrier failed. Except for [`ProposeError::OutcomeUnknown`], nothing was written
 /// and the command has no effect.
@@ -67,6 +67,9 @@ pub enum Error {
     /// The stored data of the shard contradicts itself, or was written by a newer build.
     #[error("shard {shard} is broken on this node: {why}")]
     Broken { shard: ShardId, why: String },
+    /// This node has another replica of the shard, or has removed this one.
+    #[error("generation {wanted} of shard {shard} cannot start: this node has or had generation {found}")]
+    OtherGeneration { shard: ShardId, wanted: Generation, found: Generation },
     /// An I/O error kept the shard from starting. Retry later.
     #[error("shard {shard} cannot be read now: {why}")]
     Unreadable { shard: ShardId, why: String },

@@ -22,7 +22,7 @@ use crate::host::Host;
 use crate::metrics::Cause;
 use crate::shard::Shard;
 use crate::transport::PeerState;
-use crate::types::{Vote, node};
+use crate::types::{Vote, node, raft_id};
 use flotilla_types::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
@@ -119,7 +119,7 @@ impl Host {
         if ending == LeaderLoss::Gone {
             shard.leader_contact.end();
             // A transfer to another node than this one: it only ends the lease.
-            let end_lease = TransferLeaderRequest::new(vote, u64::from(leader.0), None);
+            let end_lease = TransferLeaderRequest::new(vote, vote.leader_id.voted_for, None);
             if shard.raft.handle_transfer_leader(end_lease).await.is_err() {
                 return false;
             }
@@ -158,12 +158,12 @@ impl Host {
     /// This node's turn among the remaining voters. The order differs from shard to shard, and is the same on
     /// all nodes.
     fn rank(&self, shard: &Shard, gone: NodeId) -> Option<u32> {
-        let mut left = shard.observe().voters;
+        let mut left = shard.membership().voters;
         left.retain(|id| {
-            let is_up = *id == self.links.node || self.links.transport.state(*id) == PeerState::Up;
-            *id != gone && is_up
+            let is_up = id.node == self.links.node || self.links.transport.state(id.node) == PeerState::Up;
+            id.node != gone && is_up
         });
-        let place = left.iter().position(|id| *id == self.links.node)?;
+        let place = left.iter().position(|id| *id == shard.replica_id())?;
         Some((place as u32 + shard.id().0) % left.len() as u32)
     }
 }
@@ -200,7 +200,7 @@ impl Shard {
         }
         // Votes requested in the name of the lost leader are granted in spite of leases. Does nothing if this
         // replica has granted another vote in the meantime.
-        let transfer = TransferLeaderRequest::new(*vote, u64::from(self.links.node.0), None);
+        let transfer = TransferLeaderRequest::new(*vote, raft_id(self.replica_id()), None);
         let campaign =
             self.run_to_end(move |raft| async move { raft.handle_transfer_leader(transfer).await });
         match tokio::time::timeout(FLUSH_WAIT, campaign).await {

@@ -12,7 +12,7 @@ use crate::inbound::Intake;
 use crate::lease::{Acknowledgements, VoteDelay};
 use crate::links::Links;
 use crate::liveness::Table;
-use crate::log_store::{Limits, LogStore};
+use crate::log_store::{Limits, LogStore, blocking};
 use crate::metrics::{Cause, Metrics};
 use crate::network::{Matched, Network, PeersWithoutShard};
 use crate::observer::Observer;
@@ -23,11 +23,11 @@ use crate::spans::Spans;
 use crate::status::{KnownLeaders, Leadership};
 use crate::ticker::LeaderContact;
 use crate::transport::{Frame, Inbound, PeerState, Transport};
-use crate::types::Raft;
+use crate::types::{Raft, raft_id};
 use crate::wire::FrameKind;
 use flotilla_machine::Kind;
-use flotilla_store::{Store, Write};
-use flotilla_types::{Clock, NodeId, Random, ShardId};
+use flotilla_store::{ReplicaRecord, Store, Write};
+use flotilla_types::{Clock, FeatureLevel, Generation, Mutant, NodeId, Random, ReplicaId, ShardId, planted};
 use futures::future::{BoxFuture, join_all};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
@@ -115,45 +115,99 @@ impl Host {
         Ok(host)
     }
 
-    /// Starts a shard from its stored state, or returns the running one. `voters`, in placement order,
-    /// initialise a shard that has never run here: the first voter campaigns at once, the others only if the
-    /// first stays silent. With `None`, as for a future learner, the shard waits for a leader.
+    /// Starts the first generation of a shard's replica. See [`Host::start_replica`].
     pub async fn start_shard(
         self: &Arc<Self>,
         shard: ShardId,
         kind: Kind,
         voters: Option<Vec<NodeId>>,
     ) -> Result<Arc<Shard>, Error> {
+        self.start_replica(shard, kind, Generation::FIRST, voters).await
+    }
+
+    /// Starts a replica from its stored state, or returns the running one. Fails if this node has another generation, or
+    /// has removed this one.
+    ///
+    /// `voters`, in placement order, initialize a replica of the first generation that has never run: the first voter
+    /// campaigns at once, the others only if the first stays silent. Any other new replica waits for a leader.
+    pub async fn start_replica(
+        self: &Arc<Self>,
+        shard: ShardId,
+        kind: Kind,
+        generation: Generation,
+        voters: Option<Vec<NodeId>>,
+    ) -> Result<Arc<Shard>, Error> {
         let host = self.clone();
         let started = self.runtime.spawn(async move {
             let _turn = host.turn.lock().await;
+            if host.stopping.load(Ordering::Acquire) {
+                return Err(Error::Stopped { shard });
+            }
+            host.claim(shard, generation)?;
             match host.shard(shard) {
                 Some(running) => Ok(running),
-                None => host.launch(shard, kind, voters).await,
+                None => host.launch(shard, kind, generation, voters).await,
             }
         });
         started.await.unwrap_or(Err(Error::Stopped { shard }))
+    }
+
+    /// The replica of a shard that this node runs, stores or has removed.
+    pub fn stored_replica(&self, shard: ShardId) -> Result<Option<ReplicaRecord>, Error> {
+        if let Some(running) = self.shard(shard) {
+            return Ok(Some(ReplicaRecord::Live(running.replica_id().generation)));
+        }
+        let health = Health::default();
+        let marks = blocking(|| self.store.shard_marks(shard));
+        marks
+            .map(|marks| marks.replica())
+            .map_err(|error| self.start_error(shard, &health, health.read_failed(&error)))
+    }
+
+    /// Checks that a generation may run on this store, and records a new one.
+    fn claim(&self, shard: ShardId, wanted: Generation) -> Result<(), Error> {
+        match self.stored_replica(shard)? {
+            Some(ReplicaRecord::Live(found)) if found == wanted => return Ok(()),
+            Some(ReplicaRecord::Removed(found)) if found < wanted || planted(Mutant::TombstoneIgnored) => {}
+            Some(ReplicaRecord::Live(found) | ReplicaRecord::Removed(found)) => {
+                return Err(Error::OtherGeneration { shard, wanted, found });
+            }
+            None => {}
+        }
+        if wanted != Generation::FIRST {
+            self.require_generations(shard)?;
+            // Writes keep their order, so this is durable before anything that the replica acknowledges.
+            self.store.submit(Write::Create { shard, generation: wanted }, Box::new(drop));
+        }
+        Ok(())
+    }
+
+    fn require_generations(&self, shard: ShardId) -> Result<(), Error> {
+        self.require_level(FeatureLevel::GENERATIONS)
+            .map_err(|error| Error::Refused { shard, why: error.to_string() })
+    }
+
+    /// Reports a shard that cannot start as broken, unless an I/O error is the cause.
+    fn start_error(&self, shard: ShardId, health: &Health, why: String) -> Error {
+        if health.is_unreadable() {
+            return Error::Unreadable { shard, why };
+        }
+        self.observer.broken(shard, &why);
+        Error::Broken { shard, why }
     }
 
     async fn launch(
         self: &Arc<Self>,
         id: ShardId,
         kind: Kind,
+        generation: Generation,
         voters: Option<Vec<NodeId>>,
     ) -> Result<Arc<Shard>, Error> {
-        if self.stopping.load(Ordering::Acquire) {
-            return Err(Error::Stopped { shard: id });
-        }
         let health = Arc::new(Health::default());
-        let broken = |why: String| {
-            if health.is_unreadable() {
-                return Error::Unreadable { shard: id, why };
-            }
-            self.observer.broken(id, &why);
-            Error::Broken { shard: id, why }
-        };
+        let broken = |why: String| self.start_error(id, &health, why);
         let (store, spans) = (self.store.clone(), self.links.spans.clone());
-        let log = LogStore::open(id, store, health.clone(), spans, &self.limits).map_err(broken)?;
+        let log =
+            LogStore::open((id, generation), store, health.clone(), spans, &self.limits).map_err(broken)?;
         let is_pristine = log.last().is_none() && log.vote().is_none();
         let parts =
             Parts { store: self.store.clone(), observer: self.observer.clone(), clock: self.clock.clone() };
@@ -176,9 +230,9 @@ impl Host {
             peers_without_shard: peers_without_shard.clone(),
             campaign: campaign.clone(),
         };
-        let node = u64::from(self.links.node.0);
+        let own = raft_id(log.replica_id());
         let applier = Applier::new(replica.clone());
-        let raft = Raft::new(node, self.raft_config.clone(), network, log.clone(), applier)
+        let raft = Raft::new(own, self.raft_config.clone(), network, log.clone(), applier)
             .await
             .map_err(|error| broken(error.to_string()))?;
         health.set_running(true);
@@ -207,7 +261,11 @@ impl Host {
         self.shards.write().insert(id, shard.clone());
         self.links.metrics.shards.inc();
         self.watch(shard.clone());
-        if is_pristine && let Some(voters) = voters.filter(|voters| voters.contains(&self.links.node)) {
+        let is_founder = generation == Generation::FIRST || planted(Mutant::MovedReplicaInitializes);
+        if is_pristine
+            && is_founder
+            && let Some(voters) = voters.filter(|voters| voters.contains(&self.links.node))
+        {
             self.initialise(&shard, &voters);
         }
         Ok(shard)
@@ -222,7 +280,8 @@ impl Host {
             let spread = config.election_max_ms - config.election_min_ms;
             Duration::from_millis(config.election_max_ms + self.random.below(spread.max(1)))
         };
-        let voters = empty_nodes(voters.iter().map(|node| u64::from(node.0)));
+        let generation = shard.replica_id().generation;
+        let voters = empty_nodes(voters.iter().map(|node| raft_id(ReplicaId { node: *node, generation })));
         let shard = shard.clone();
         self.runtime.spawn(async move {
             tokio::time::sleep(delay).await;
@@ -258,15 +317,25 @@ impl Host {
         }
     }
 
-    /// Stops a shard on this node and removes its rows.
+    /// Stops a shard that was deleted, and removes all its rows.
     pub async fn destroy_shard(&self, shard: ShardId) -> Result<(), Error> {
+        self.destroy(shard, None).await
+    }
+
+    /// Stops a replica that has left its shard, and replaces its rows with a tombstone.
+    pub async fn remove_replica(&self, shard: ShardId, generation: Generation) -> Result<(), Error> {
+        self.require_generations(shard)?;
+        self.destroy(shard, Some(generation)).await
+    }
+
+    async fn destroy(&self, shard: ShardId, tombstone: Option<Generation>) -> Result<(), Error> {
         let Some(host) = self.me.upgrade() else { return Err(Error::Stopped { shard }) };
         let destroyed = self.runtime.spawn(async move {
             let _turn = host.turn.lock().await;
             host.halt(shard).await;
             let (done, wait) = oneshot::channel();
             host.store.submit(
-                Write::Destroy { shard },
+                Write::Destroy { shard, tombstone },
                 Box::new(move |result| {
                     let _ = done.send(result);
                 }),

@@ -27,6 +27,7 @@ pub fn frame(bytes: &[u8]) {
     let frame = Frame {
         level: flotilla_types::FeatureLevel::BASE,
         shard: SHARD,
+        generation: flotilla_types::Generation::FIRST,
         call: 1,
         kind: head[0],
         lane: Lane::Data,

@@ -9,7 +9,7 @@ use crate::types::{Snapshot, SnapshotMeta, Types, from_raft, to_raft};
 use crate::wire::{self, Answer, FrameKind, Refusal, SnapshotPiece};
 use bytes::{Bytes, BytesMut};
 use flotilla_machine::Kind;
-use flotilla_types::{LogIndex, NodeId, ShardId};
+use flotilla_types::{LogIndex, Mutant, NodeId, ShardId, planted};
 use futures::StreamExt;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
@@ -103,7 +103,12 @@ struct Incoming {
 impl Host {
     /// Handles a request to a shard of this node.
     pub(crate) fn dispatch(self: &Arc<Self>, from: NodeId, kind: FrameKind, frame: Frame) {
-        let Some(shard) = self.shard(frame.shard).filter(|shard| !shard.is_stopped()) else {
+        // A request for another generation assumes a log and a vote that this replica does not have.
+        let is_addressed = |shard: &Arc<Shard>| {
+            shard.replica_id().generation == frame.generation || planted(Mutant::GenerationUnchecked)
+        };
+        let Some(shard) = self.shard(frame.shard).filter(|shard| !shard.is_stopped() && is_addressed(shard))
+        else {
             self.refuse(from, &frame, Refusal::UnknownShard);
             return;
         };

@@ -8,7 +8,7 @@
 
 use crate::error::ProposeError;
 use crate::shard::Shard;
-use flotilla_types::{Monotonic, Mutant, NodeId, planted};
+use flotilla_types::{Monotonic, Mutant, NodeId, ReplicaId, planted};
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -36,13 +36,13 @@ pub(crate) struct Acknowledgements {
 
 #[derive(Debug, Default)]
 struct State {
-    newest: BTreeMap<NodeId, RequestStamp>,
+    newest: BTreeMap<ReplicaId, RequestStamp>,
     /// The last term in which a leadership transfer was started.
     revoked_term: Option<u64>,
 }
 
 impl Acknowledgements {
-    pub fn record(&self, peer: NodeId, request: RequestStamp) {
+    pub fn record(&self, peer: ReplicaId, request: RequestStamp) {
         let mut state = self.state.lock();
         let newest = state.newest.entry(peer).or_insert(request);
         *newest = request.max(*newest);
@@ -52,7 +52,7 @@ impl Acknowledgements {
 
     /// Discards the acknowledgement of a disconnected peer, which may take this node for dead and vote at once.
     pub fn forget(&self, peer: NodeId) {
-        self.state.lock().newest.remove(&peer);
+        self.state.lock().newest.retain(|replica, _| replica.node != peer);
     }
 
     /// Ends the lease for the rest of `term`. During a leadership transfer, followers vote regardless of leases.
@@ -115,7 +115,7 @@ impl Shard {
 
     /// Whether the nodes of a majority of the voters are reachable from this node.
     pub fn reaches_majority(&self) -> bool {
-        self.is_majority(|node| self.links.is_reachable(node))
+        self.is_majority(|replica| self.links.is_reachable(replica.node))
     }
 
     /// Updates [`Leadership::is_isolated`](crate::Leadership::is_isolated) and returns it. A majority that is reachable
@@ -145,19 +145,19 @@ impl Shard {
             metrics.state == ServerState::Leader && metrics.vote.leader_id.term == term
         };
         leads
-            && self.is_majority(|node| {
+            && self.is_majority(|replica| {
                 let state = self.acknowledgements.state.lock();
-                state.newest.get(&node).is_some_and(|request| request.term == term && counts(request))
+                state.newest.get(&replica).is_some_and(|request| request.term == term && counts(request))
             })
     }
 
     /// Whether this node and the peers that satisfy `counts` are a majority; during a membership change, of both the
     /// old and the new voters.
-    pub(crate) fn is_majority(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+    pub(crate) fn is_majority(&self, counts: impl Fn(ReplicaId) -> bool) -> bool {
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
         membership.membership().get_joint_config().iter().all(|voters| {
-            let nodes = voters.iter().copied().map(crate::types::node);
-            2 * nodes.filter(|node| *node == self.links.node || counts(*node)).count() > voters.len()
+            let replicas = voters.iter().copied().map(crate::types::replica_id);
+            2 * replicas.filter(|id| *id == self.replica_id() || counts(*id)).count() > voters.len()
         })
     }
 }

@@ -28,6 +28,8 @@
 //! - A leader has no read lease once another one is elected, and a delayed response passes no read barrier
 //!   (`tests/leases.rs`).
 //! - Quiescing a shard changes no leader, term or data (`tests/quiesce.rs`).
+//! - A replica starts empty at most once, only the first generation initializes a shard, and no frame for another
+//!   generation reaches consensus (`tests/generations.rs`).
 //! - Nothing above the node's feature level is proposed, applied or sent (`level::tests`).
 
 #![allow(missing_docs, reason = "an internal crate: a comment says what the name cannot")]
@@ -66,6 +68,7 @@ mod spans;
 pub mod status;
 mod throttle;
 mod ticker;
+mod transfer;
 pub mod transport;
 mod types;
 mod wire;
@@ -75,6 +78,7 @@ pub use error::{Error, ProposeError};
 /// The store crate, for callers that open the store of a [`Host`].
 pub use flotilla_store as store;
 pub use host::Host;
+pub use membership::{Membership, MembershipChange};
 pub use metrics::Metrics;
 pub use observer::{AppliedEntry, Observer};
 pub use shard::{Proposal, Shard};

@@ -10,10 +10,10 @@ use crate::encoding::{
 use crate::health::{APPLY_RETRY_MAX, Health};
 use crate::recent::{Budget, Recent};
 use crate::spans::{Spans, TimedEntries};
-use crate::types::{Data, Entry, LogId, Types, Vote, from_raft, to_raft};
+use crate::types::{Data, Entry, LogId, Types, Vote, from_raft, raft_id, to_raft};
 use bytes::Bytes;
 use flotilla_store::{EntryKind, LogRow, ReadError, Store, Write, WriteError};
-use flotilla_types::{LogIndex, Mutant, Offset, ShardId, planted};
+use flotilla_types::{Generation, LogIndex, Mutant, Offset, ReplicaId, ShardId, planted};
 use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend};
@@ -36,6 +36,7 @@ pub(crate) struct LogStore {
 #[derive(Debug)]
 struct Inner {
     shard: ShardId,
+    own: ReplicaId,
     store: Arc<dyn Store>,
     health: Arc<Health>,
     spans: Arc<Spans>,
@@ -68,7 +69,7 @@ pub(crate) struct Limits {
 impl LogStore {
     /// Opens the log from its stored state.
     pub fn open(
-        shard: ShardId,
+        (shard, generation): (ShardId, Generation),
         store: Arc<dyn Store>,
         health: Arc<Health>,
         spans: Arc<Spans>,
@@ -76,7 +77,8 @@ impl LogStore {
     ) -> Result<Self, String> {
         let marks = store.shard_marks(shard).map_err(|error| health.read_failed(&error))?;
         let vote = marks.vote.map(decode_vote).transpose().map_err(|error| format!("vote {error}"))?;
-        let vote = vote.map(|vote| step_down(vote, store.identity().node));
+        let own = ReplicaId { node: store.identity().node, generation };
+        let vote = vote.map(|vote| step_down(vote, own));
         let purged = marks
             .purged
             .map(|purged| decode_log_id(purged.mark))
@@ -94,7 +96,7 @@ impl LogStore {
         };
         let read_max_bytes = limits.read_max_bytes;
         let state = Mutex::new(state);
-        let inner = Arc::new(Inner { shard, store, health, spans, read_max_bytes, state });
+        let inner = Arc::new(Inner { shard, own, store, health, spans, read_max_bytes, state });
         Ok(Self { inner, replicated_from: None })
     }
 
@@ -112,6 +114,11 @@ impl LogStore {
         if state.last.is_none_or(|last| last.index < at.index) {
             state.last = Some(at);
         }
+    }
+
+    /// The replica that owns this log.
+    pub fn replica_id(&self) -> ReplicaId {
+        self.inner.own
     }
 
     pub fn purged(&self) -> Option<LogId> {
@@ -143,8 +150,7 @@ impl LogStore {
 
     /// Whether this node leads the shard or campaigns, by its vote.
     fn leads(&self) -> bool {
-        let own = u64::from(self.inner.store.identity().node.0);
-        self.vote().is_some_and(|vote| vote.leader_id.voted_for == own)
+        self.vote().is_some_and(|vote| vote.leader_id.voted_for == raft_id(self.inner.own))
     }
 
     /// Drops cached entries that the store can return.
@@ -225,9 +231,8 @@ impl LogStore {
 /// leader had sent but not synced. If it wrote others in their place, two entries would have the same log id,
 /// and no check would find them. So its vote is loaded as not granted yet: it has to campaign, and can lead
 /// only in a new term.
-fn step_down(vote: Vote, me: flotilla_types::NodeId) -> Vote {
-    let led =
-        !planted(Mutant::OldTermResumed) && vote.committed && vote.leader_id.voted_for == u64::from(me.0);
+fn step_down(vote: Vote, me: ReplicaId) -> Vote {
+    let led = !planted(Mutant::OldTermResumed) && vote.committed && vote.leader_id.voted_for == raft_id(me);
     Vote { committed: vote.committed && !led, ..vote }
 }
 

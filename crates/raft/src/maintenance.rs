@@ -134,7 +134,8 @@ impl Host {
         self.runtime.spawn(async move {
             for shard in shards {
                 if !shard.is_quiesced() && shard.leads() {
-                    let _ = shard.raft.trigger().reset_backoff([u64::from(peer.0)]).await;
+                    let replica = shard.membership().on(peer).map(crate::types::raft_id);
+                    let _ = shard.raft.trigger().reset_backoff(replica).await;
                 }
             }
         });

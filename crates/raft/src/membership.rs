@@ -1,110 +1,144 @@
-//! Leadership transfers, and changes of a shard's voters and learners.
+//! A shard's voters and learners, and changes to them.
+//!
+//! A membership has at most one replica per node: an earlier generation is removed before a later one is added. The rest
+//! of the node can therefore identify a shard's replicas by their nodes.
 
+use crate::encoding::empty_nodes;
 use crate::error::Error;
 use crate::shard::Shard;
-use crate::types::Types;
-use flotilla_types::NodeId;
+use crate::transfer::LAG_MAX_BYTES;
+use crate::types::{Types, from_raft, raft_id, replica_id, to_raft};
+use flotilla_types::{FeatureLevel, Generation, LogId, Mutant, NodeId, ReplicaId, planted};
+use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
-use openraft::{ChangeMembers, EmptyNode};
+use openraft::raft::Precondition;
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::fmt;
 
-/// A replica that lacks more bytes than this, or more than a thousand entries, is not made leader. Until it
-/// had them the shard would take no writes, and if it did not get them in time, an election would follow.
-const LAG_MAX_BYTES: u64 = 4 << 20;
+/// The last membership in a replica's log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Membership {
+    /// The entry that set it.
+    pub entry: Option<LogId>,
+    pub is_committed: bool,
+    /// In a joint membership, both the old and the new voters.
+    pub voters: BTreeSet<ReplicaId>,
+    pub is_joint: bool,
+    pub learners: BTreeSet<ReplicaId>,
+}
 
-fn id(node: NodeId) -> u64 {
-    u64::from(node.0)
+impl Membership {
+    /// Voters and learners.
+    pub fn replicas(&self) -> impl Iterator<Item = ReplicaId> {
+        self.voters.iter().chain(&self.learners).copied()
+    }
+
+    pub fn on(&self, node: NodeId) -> Option<ReplicaId> {
+        self.replicas().find(|replica| replica.node == node)
+    }
+}
+
+/// One change of a membership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MembershipChange {
+    /// Completes when the change is committed, not when the learners have caught up.
+    AddLearners(BTreeSet<ReplicaId>),
+    RemoveLearners(BTreeSet<ReplicaId>),
+    /// Through a joint membership. New voters must be learners. Former voters are removed.
+    SetVoters(BTreeSet<ReplicaId>),
+    /// Completes a change of voters that was interrupted.
+    LeaveJoint,
+}
+
+impl fmt::Display for MembershipChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (action, replicas) = match self {
+            Self::AddLearners(replicas) => ("add learners", replicas),
+            Self::RemoveLearners(replicas) => ("remove learners", replicas),
+            Self::SetVoters(replicas) => ("set voters to", replicas),
+            Self::LeaveJoint => return f.write_str("complete the change of voters"),
+        };
+        write!(f, "{action} {}", replicas.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+    }
 }
 
 impl Shard {
-    /// Leader only: transfers leadership to a voter and waits until that voter leads. A voter that lacks too
-    /// much of the log gets a moment to catch up; then the transfer is refused.
-    pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), Error> {
-        let shard = self.id();
-        let leadership = self.leadership();
-        if leadership.leader == Some(to) {
-            return Ok(());
+    pub fn membership(&self) -> Membership {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let (entry, members) = (metrics.membership_config.log_id(), metrics.membership_config.membership());
+        Membership {
+            entry: entry.as_ref().map(from_raft),
+            is_committed: entry == metrics.committed_membership_config.log_id(),
+            voters: members.voter_ids().map(replica_id).collect(),
+            is_joint: members.get_joint_config().len() > 1,
+            learners: members.learner_ids().map(replica_id).collect(),
         }
-        if !self.leads() {
-            return Err(Error::NotLeader { shard, leader: leadership.known() });
-        }
-        if !leadership.voters.contains(&to) {
-            return Err(Error::NotVoter { shard, node: to });
-        }
-        self.ensure_active().await?;
-        self.wait_for_catch_up(to).await?;
-        let mut watch = self.watch_leadership();
-        let asked = self.run_to_end(move |raft| async move { raft.trigger().transfer_leader(id(to)).await });
-        asked.await.and_then(Result::ok).ok_or(Error::Stopped { shard })?;
-        let wait = self.links.config.election_max() * 2;
-        let moved = watch.wait_for(|now| now.leader.is_some_and(|leader| leader != self.links.node));
-        let leader = match tokio::time::timeout(wait, moved).await {
-            Ok(Ok(now)) => now.leader,
-            Ok(Err(_)) => return Err(Error::Stopped { shard }),
-            Err(_) => None,
+    }
+
+    /// Leader only: the replicas that are fit to vote. They run, have the entry of `membership`, and lack less than 4 MiB
+    /// of the committed log.
+    pub fn caught_up(&self, membership: &Membership) -> BTreeSet<ReplicaId> {
+        let (statuses, term) = (self.replicas(), self.leadership().term.0);
+        let last = self.log.last().map_or(0, |id| id.index);
+        let uncommitted = last.saturating_sub(self.log.committed().map_or(0, |id| id.index));
+        let is_close = |lag: u64| {
+            let bytes = self.log.newest_bytes(lag).zip(self.log.newest_bytes(uncommitted));
+            lag <= uncommitted
+                || bytes.is_some_and(|(lag, uncommitted)| lag.saturating_sub(uncommitted) < LAG_MAX_BYTES)
         };
-        if leader == Some(to) {
-            Ok(())
-        } else {
-            Err(Error::TimedOut { shard, what: "the leadership transfer", ms: wait.as_millis() as u64 })
-        }
+        let has_caught_up = |replica: &ReplicaId| {
+            let status = statuses.iter().find(|status| status.node == replica.node);
+            status.is_some_and(|status| {
+                status.matched >= membership.entry.map(|id| id.index) && is_close(status.lag)
+            }) || planted(Mutant::LaggingLearnerPromoted)
+        };
+        let is_fit = |replica: &ReplicaId| {
+            self.is_running(*replica) && !self.matched.is_reverted(*replica, term) && has_caught_up(replica)
+        };
+        membership.replicas().filter(|replica| *replica == self.replica_id() || is_fit(replica)).collect()
     }
 
-    /// Waits a moment for a replica to have nearly all of the log. From the transfer on consensus refuses
-    /// writes, and does not accept them again if the replica does not take over.
-    async fn wait_for_catch_up(&self, node: NodeId) -> Result<(), Error> {
-        let mut metrics = self.raft.data_metrics();
-        let caught_up = async { while self.lag_of(node).is_some() && metrics.changed().await.is_ok() {} };
-        // The result is checked below.
-        let _ = tokio::time::timeout(self.links.config.call_timeout(), caught_up).await;
-        match self.lag_of(node) {
-            None => Ok(()),
-            Some(entries) => Err(Error::Lagging { shard: self.id(), node, entries }),
-        }
-    }
-
-    /// The number of entries a replica lacks, if they are too many for it to lead.
-    fn lag_of(&self, node: NodeId) -> Option<u64> {
-        let lag = self.replicas().iter().find(|replica| replica.node == node)?.lag;
-        let bytes = self.log.newest_bytes(lag);
-        bytes.is_none_or(|bytes| bytes > LAG_MAX_BYTES).then_some(lag)
-    }
-
-    /// Leader only: adds a learner. Returns when that is committed, not when the learner has caught up.
-    pub async fn add_learner(&self, node: NodeId) -> Result<(), Error> {
+    /// Leader only: applies `change` if the membership is still `from`.
+    pub async fn change_membership(&self, from: &Membership, change: &MembershipChange) -> Result<(), Error> {
+        let ids =
+            |replicas: &BTreeSet<ReplicaId>| replicas.iter().copied().map(raft_id).collect::<BTreeSet<_>>();
+        let change = match change {
+            MembershipChange::AddLearners(learners) => {
+                self.check_learners(from, learners)?;
+                ChangeMembers::AddNodes(empty_nodes(ids(learners)))
+            }
+            MembershipChange::RemoveLearners(learners) => ChangeMembers::RemoveNodes(ids(learners)),
+            MembershipChange::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(ids(voters)),
+            MembershipChange::LeaveJoint => ChangeMembers::AddVoterIds(BTreeSet::new()),
+        };
         self.ensure_active().await?;
-        let now = self.observe();
-        if !now.voters.contains(&node) && !now.learners.contains(&node) {
-            // It may have had a replica in this term, and begins again with an empty log.
-            self.matched.forget(node);
-        }
-        let added =
-            self.run_to_end(move |raft| async move { raft.add_learner(id(node), EmptyNode {}, false).await });
-        self.changed(added.await)
-    }
-
-    /// Leader only: sets the voters. New voters must be learners; former voters are removed.
-    pub async fn change_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), Error> {
-        self.ensure_active().await?;
-        let voters: BTreeSet<u64> = voters.into_iter().map(id).collect();
-        self.change(ChangeMembers::ReplaceAllVoters(voters)).await
-    }
-
-    /// Leader only.
-    pub async fn remove_learner(&self, node: NodeId) -> Result<(), Error> {
-        self.ensure_active().await?;
-        self.change(ChangeMembers::RemoveNodes(BTreeSet::from([id(node)]))).await
-    }
-
-    async fn change(&self, change: ChangeMembers<u64, EmptyNode>) -> Result<(), Error> {
-        let changed = self.run_to_end(move |raft| async move { raft.change_membership(change, false).await });
+        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: from.entry.map(to_raft) };
+        let unchanged = Some(unchanged).filter(|_| !planted(Mutant::StaleMembershipChanged));
+        let changed = self
+            .run_to_end(move |raft| async move { raft.change_membership_if(change, false, unchanged).await });
         self.changed(changed.await)
     }
 
+    fn check_learners(&self, membership: &Membership, learners: &BTreeSet<ReplicaId>) -> Result<(), Error> {
+        let refused = |why: String| Error::Refused { shard: self.id(), why };
+        let mut nodes: BTreeSet<NodeId> = membership.replicas().map(|replica| replica.node).collect();
+        for learner in learners {
+            if !nodes.insert(learner.node) {
+                return Err(refused(format!("cannot add replica {learner}: its node already has a replica")));
+            }
+            if learner.generation != Generation::FIRST {
+                self.links
+                    .require_level(FeatureLevel::GENERATIONS)
+                    .map_err(|error| refused(error.to_string()))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Resumes the shard if it is quiesced, so that consensus accepts changes.
-    async fn ensure_active(&self) -> Result<(), Error> {
+    pub(crate) async fn ensure_active(&self) -> Result<(), Error> {
         if let Some(refusal) = self.refusal() {
             return Err(self.error(refusal));
         }
@@ -125,18 +159,5 @@ impl Shard {
             }
             RaftError::APIError(error) => Error::Refused { shard, why: error.to_string() },
         })
-    }
-
-    /// Transfers leadership to the voter with the most complete log, if there is one, within `wait`.
-    pub(crate) async fn hand_over(&self, wait: Duration) -> bool {
-        let this = self.links.node;
-        let best = self
-            .replicas()
-            .into_iter()
-            .filter(|replica| replica.voter && replica.node != this)
-            .filter(|replica| self.links.transport.state(replica.node) == crate::transport::PeerState::Up)
-            .max_by_key(|replica| (replica.matched, replica.node));
-        let Some(best) = best else { return false };
-        matches!(tokio::time::timeout(wait, self.transfer_leadership(best.node)).await, Ok(Ok(())))
     }
 }

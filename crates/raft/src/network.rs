@@ -8,11 +8,11 @@ use crate::links::{CallError, Links};
 use crate::log_store::LogStore;
 use crate::observer::Observer;
 use crate::transport::{EntryTrace, Frame, Lane, PeerState};
-use crate::types::{LogId, Snapshot, Types, Vote, node};
+use crate::types::{LogId, Snapshot, Types, Vote, raft_id, replica_id};
 use crate::wire::{self, Answer, FrameKind, Refusal, SnapshotPiece};
 use bytes::Bytes;
 use flotilla_types::trace::TraceContext;
-use flotilla_types::{LogIndex, Mutant, NodeId, ShardId, planted};
+use flotilla_types::{LogIndex, Mutant, ReplicaId, ShardId, planted};
 use futures::{Stream, StreamExt};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
@@ -60,15 +60,15 @@ pub(crate) struct Network {
 /// What each replica has acknowledged in this term. A replica that falls behind that has lost acknowledged
 /// entries and is not heard: its answers would break the guarantees of consensus.
 #[derive(Debug, Default)]
-pub(crate) struct Matched(Mutex<BTreeMap<NodeId, MatchState>>);
+pub(crate) struct Matched(Mutex<BTreeMap<ReplicaId, MatchState>>);
 
 /// Peers that refuse the shard's heartbeats because it does not run there.
 #[derive(Debug, Default)]
-pub(crate) struct PeersWithoutShard(Mutex<BTreeSet<NodeId>>);
+pub(crate) struct PeersWithoutShard(Mutex<BTreeSet<ReplicaId>>);
 
 impl PeersWithoutShard {
     /// Notes the answer to a heartbeat.
-    fn note(&self, peer: NodeId, answer: &Result<Answer, CallError>) {
+    fn note(&self, peer: ReplicaId, answer: &Result<Answer, CallError>) {
         match answer {
             Ok(_) => {
                 self.0.lock().remove(&peer);
@@ -80,7 +80,7 @@ impl PeersWithoutShard {
         }
     }
 
-    pub fn has(&self, peer: NodeId) -> bool {
+    pub fn has(&self, peer: ReplicaId) -> bool {
         self.0.lock().contains(&peer)
     }
 }
@@ -94,7 +94,7 @@ struct MatchState {
 
 impl Matched {
     /// Notes an acknowledgement.
-    fn note(&self, peer: NodeId, term: u64, matched: LogId) {
+    fn note(&self, peer: ReplicaId, term: u64, matched: LogId) {
         let mut peers = self.0.lock();
         let known = peers.entry(peer).or_insert(MatchState { term, index: matched.index, reverted: false });
         if term > known.term {
@@ -106,7 +106,7 @@ impl Matched {
 
     /// Whether a peer that lacks `missing` has lost an entry that it had acknowledged. Remembered for the
     /// term.
-    fn contradicts(&self, peer: NodeId, term: u64, missing: LogId) -> bool {
+    fn contradicts(&self, peer: ReplicaId, term: u64, missing: LogId) -> bool {
         let mut peers = self.0.lock();
         match peers.get_mut(&peer) {
             Some(known) if known.term == term && known.index >= missing.index => {
@@ -120,12 +120,7 @@ impl Matched {
         }
     }
 
-    /// The peer gets a new replica, which has acknowledged nothing yet.
-    pub fn forget(&self, peer: NodeId) {
-        self.0.lock().remove(&peer);
-    }
-
-    fn is_reverted(&self, peer: NodeId, term: u64) -> bool {
+    pub fn is_reverted(&self, peer: ReplicaId, term: u64) -> bool {
         self.0.lock().get(&peer).is_some_and(|known| known.term == term && known.reverted)
     }
 }
@@ -133,7 +128,7 @@ impl Matched {
 /// The client from one shard to one replica.
 pub(crate) struct Peer {
     network: Network,
-    to: NodeId,
+    to: ReplicaId,
     /// Heartbeats overtake entries on the way, so that the leader of a busy shard is not taken for dead. They
     /// do not overtake a slow disk: a follower answers once everything before is synced. If a majority is
     /// late, the leader's lease expires, and it refuses commands as
@@ -145,11 +140,11 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, _: &EmptyNode) -> Peer {
-        Peer { network: self.clone(), to: node(target), lane: Lane::Data }
+        Peer { network: self.clone(), to: replica_id(target), lane: Lane::Data }
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, _: &EmptyNode) -> Peer {
-        Peer { network: self.clone(), to: node(target), lane: Lane::Control }
+        Peer { network: self.clone(), to: replica_id(target), lane: Lane::Control }
     }
 }
 
@@ -167,6 +162,10 @@ fn failed(error: CallError) -> RPCError<Types> {
 }
 
 impl Peer {
+    fn addressed(&self, frame: Frame) -> Frame {
+        Frame { generation: self.to.generation, ..frame }
+    }
+
     async fn ask_vote(
         &self,
         kind: FrameKind,
@@ -175,10 +174,10 @@ impl Peer {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let Network { links, shard, campaign, .. } = &self.network;
         campaign.ask(links.spans.now());
-        let frame = wire::vote(kind, *shard, &request);
+        let frame = self.addressed(wire::vote(kind, *shard, &request));
         let ask = async {
             loop {
-                match links.ask(self.to, frame.clone(), links.config.call_timeout()).await {
+                match links.ask(self.to.node, frame.clone(), links.config.call_timeout()).await {
                     // A new shard starts on its nodes at nearly the same time, not at exactly the same.
                     Err(CallError::Refused(Refusal::UnknownShard)) => {
                         tokio::time::sleep(NOT_STARTED_PAUSE).await;
@@ -200,7 +199,7 @@ impl Peer {
         let sent = self.send_pieces(vote, at, snapshot, begun.map(|(begun, _)| begun.place.context)).await;
         if let Some(begun) = begun {
             let failure = sent.as_ref().err().map(ToString::to_string);
-            links.spans.snapshot_sent((*shard, self.to, total_bytes), begun, failure);
+            links.spans.snapshot_sent((*shard, self.to.node, total_bytes), begun, failure);
         }
         sent
     }
@@ -219,17 +218,20 @@ impl Peer {
         loop {
             let offset = total_bytes - rest.len() as u64;
             let piece = rest.split_to(rest.len().min(links.config.message_max_bytes));
-            let frame =
-                wire::snapshot(*shard, &SnapshotPiece { transfer, vote, at, total_bytes, offset }, piece);
+            let frame = self.addressed(wire::snapshot(
+                *shard,
+                &SnapshotPiece { transfer, vote, at, total_bytes, offset },
+                piece,
+            ));
             if rest.is_empty() {
                 let listed = trace.map(|parent| EntryTrace { index: LogIndex(at.index), parent });
                 let frame = Frame { traces: listed.into_iter().collect(), ..frame };
-                return match links.ask(self.to, frame, links.config.snapshot_timeout()).await? {
+                return match links.ask(self.to.node, frame, links.config.snapshot_timeout()).await? {
                     Answer::Snapshot(vote) => Ok(vote),
                     _ => Err(CallError::UnexpectedAnswer),
                 };
             }
-            links.send(self.to, frame).await?;
+            links.send(self.to.node, frame).await?;
         }
     }
 }
@@ -269,7 +271,7 @@ impl RaftNetworkV2<Types> for Peer {
                 return Ok(nothing);
             };
             let links = &self.network.links;
-            if links.transport.state(self.to) != PeerState::Up {
+            if links.transport.state(self.to.node) != PeerState::Up {
                 return Err(unreachable("not connected"));
             }
             let ttl = match self.lane {
@@ -314,14 +316,14 @@ impl RaftNetworkV2<Types> for Peer {
             return Err(unreachable("an empty snapshot".into()));
         };
         let links = &self.network.links;
-        if links.transport.state(self.to) != PeerState::Up {
+        if links.transport.state(self.to.node) != PeerState::Up {
             drop(snapshot);
             tokio::select! {
                 closed = cancel => return Err(StreamingError::Closed(closed)),
-                () = links.wait_for_peer(self.to, AWAY_PAUSE_MAX) => {}
+                () = links.wait_for_peer(self.to.node, AWAY_PAUSE_MAX) => {}
             }
             // After this error openraft tries again at once.
-            let (id, target) = (u64::from(links.node.0), u64::from(self.to.0));
+            let (id, target) = (vote.leader_id.voted_for, raft_id(self.to));
             let action = RPCTypes::InstallSnapshot;
             return Err(StreamingError::Timeout(Timeout { action, id, target, timeout: AWAY_PAUSE_MAX }));
         }
@@ -335,7 +337,7 @@ impl RaftNetworkV2<Types> for Peer {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        let is_away = self.network.links.transport.state(self.to) != PeerState::Up;
+        let is_away = self.network.links.transport.state(self.to.node) != PeerState::Up;
         is_away.then(|| Backoff::new(away_pauses()))
     }
 
@@ -346,8 +348,8 @@ impl RaftNetworkV2<Types> for Peer {
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let Network { links, shard, acknowledgements, .. } = &self.network;
         acknowledgements.revoke_lease(request.from_leader().leader_id.term);
-        let frame = wire::transfer(*shard, &request);
-        match links.ask(self.to, frame, links.config.call_timeout()).await.map_err(failed)? {
+        let frame = self.addressed(wire::transfer(*shard, &request));
+        match links.ask(self.to.node, frame, links.config.call_timeout()).await.map_err(failed)? {
             Answer::Transferred(true) => Ok(Ok(())),
             Answer::Transferred(false) => Err(unreachable("it does not accept the leadership")),
             _ => Err(failed(CallError::UnexpectedAnswer)),

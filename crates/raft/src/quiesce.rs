@@ -13,9 +13,9 @@
 
 use crate::shard::Shard;
 use crate::transport::PeerState;
-use crate::types::node;
+use crate::types::{node, raft_id};
 use crate::wire::QuiesceOffer;
-use flotilla_types::{Monotonic, NodeId};
+use flotilla_types::{Monotonic, NodeId, ReplicaId};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,15 +34,16 @@ impl Shard {
             return None;
         }
         let last = self.last_if_applied()?;
+        let membership = self.membership();
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.as_ref();
-        let is_level = |id: &NodeId| {
-            *id == self.links.node
-                || self.links.transport.state(*id) == PeerState::Up
-                    && replication.and_then(|all| all.get(&u64::from(id.0))) == Some(&Some(last))
+        let is_level = |id: ReplicaId| {
+            id == self.replica_id()
+                || self.links.transport.state(id.node) == PeerState::Up
+                    && replication.and_then(|all| all.get(&raft_id(id))) == Some(&Some(last))
         };
-        let all_level = leadership.voters.iter().chain(&leadership.learners).all(is_level);
+        let all_level = membership.replicas().all(is_level);
         let term = leadership.term;
         all_level.then_some(QuiesceOffer { shard: self.id(), last, term })
     }

@@ -13,11 +13,11 @@ use crate::proposal::{Gate, Known, Released, ReplySender, Waiting, WriteResult, 
 use crate::replica::Replica;
 use crate::status::{Leadership, Progress, ReplicaStatus};
 use crate::ticker::LeaderContact;
-use crate::types::{Data, Raft, Reply, from_raft, node};
+use crate::types::{Data, Raft, Reply, from_raft, node, raft_id};
 use bytes::Bytes;
 use flotilla_machine::Command;
 use flotilla_types::trace::{Journey, Stage};
-use flotilla_types::{LogIndex, NodeId, Offset, ShardId, Term};
+use flotilla_types::{LogIndex, Offset, ReplicaId, ShardId, Term};
 use futures::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ForwardToLeader;
@@ -81,6 +81,11 @@ impl std::fmt::Debug for Shard {
 impl Shard {
     pub fn id(&self) -> ShardId {
         self.replica.shard
+    }
+
+    /// This node's replica.
+    pub fn replica_id(&self) -> ReplicaId {
+        self.log.replica_id()
     }
 
     /// Queues a command. Commands of one shard are applied in the order of these calls. A command that cannot
@@ -171,24 +176,24 @@ impl Shard {
 
     /// Leader only (empty elsewhere): the replicas as the leader sees them, itself included.
     pub fn replicas(&self) -> Vec<ReplicaStatus> {
-        let leadership = self.leadership();
+        let membership = self.membership();
         if !self.leads() {
             return Vec::new();
         }
         let last = self.log.last().map_or(0, |id| id.index);
         let metrics = self.raft.data_metrics();
         let replication = metrics.borrow_watched().replication.clone().unwrap_or_default();
-        let status = |id: NodeId, voter| {
-            let matched = if id == self.links.node {
+        let status = |id: ReplicaId, voter| {
+            let matched = if id == self.replica_id() {
                 Some(last)
             } else {
-                replication.get(&u64::from(id.0)).and_then(|id| id.map(|id| id.index))
+                replication.get(&raft_id(id)).and_then(|id| id.map(|id| id.index))
             };
             let lag = matched.map_or(last + 1, |matched| last.saturating_sub(matched));
-            ReplicaStatus { node: id, matched: matched.map(LogIndex), lag, voter }
+            ReplicaStatus { node: id.node, matched: matched.map(LogIndex), lag, voter }
         };
-        let voters = leadership.voters.iter().map(|id| status(*id, true));
-        voters.chain(leadership.learners.iter().map(|id| status(*id, false))).collect()
+        let voters = membership.voters.iter().map(|id| status(*id, true));
+        voters.chain(membership.learners.iter().map(|id| status(*id, false))).collect()
     }
 
     /// Why the shard stopped on this node, if it is broken.
@@ -376,7 +381,7 @@ impl Shard {
             Ok(Some(Ok(read))) => Ok(LogIndex(read.log_id().index)),
             Ok(None) => Err(ProposeError::Stopped),
             Ok(Some(Err(error))) => Err(match error.forward_to_leader() {
-                Some(to) if to.leader_id != Some(u64::from(self.links.node.0)) => {
+                Some(to) if to.leader_id != Some(raft_id(self.replica_id())) => {
                     ProposeError::NotLeader { leader: self.known(to) }
                 }
                 _ => self.refusal().unwrap_or_else(|| self.why_no_majority()),
@@ -388,11 +393,16 @@ impl Shard {
     /// Why no majority answered the leader in time: replicas are unreachable, or they are reachable and their
     /// disks are behind.
     pub(crate) fn why_no_majority(&self) -> ProposeError {
-        if self.is_majority(|node| self.links.is_reachable(node) && !self.peers_without_shard.has(node)) {
+        if self.is_majority(|replica| self.is_running(replica)) {
             ProposeError::Overloaded
         } else {
             NO_MAJORITY
         }
+    }
+
+    /// Leader only: whether the replica's node is reachable and accepts its heartbeats.
+    pub(crate) fn is_running(&self, replica: ReplicaId) -> bool {
+        self.links.is_reachable(replica.node) && !self.peers_without_shard.has(replica)
     }
 
     pub(crate) fn error(&self, error: ProposeError) -> Error {

@@ -102,7 +102,7 @@ impl Shard {
     fn leases_last(&self) -> bool {
         let config = &self.links.config;
         let age_max = config.election_max().saturating_sub(2 * config.heartbeat());
-        let own = u64::from(self.links.node.0);
+        let own = crate::types::raft_id(self.replica_id());
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         metrics.heartbeat.as_ref().is_some_and(|acknowledged| {

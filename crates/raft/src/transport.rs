@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use flotilla_types::trace::TraceContext;
-use flotilla_types::{FeatureLevel, LevelRange, LogIndex, NodeId, ShardId};
+use flotilla_types::{FeatureLevel, Generation, LevelRange, LogIndex, NodeId, ShardId};
 use futures::future::BoxFuture;
 
 /// One message between two nodes. All shards share the connections.
@@ -14,6 +14,8 @@ use futures::future::BoxFuture;
 pub struct Frame {
     /// The shard that it is for; 0 where the kind is about the pair of nodes.
     pub shard: ShardId,
+    /// For a request to a shard, the generation of the replica that it is for. The vote in the header names the sender's.
+    pub generation: Generation,
     /// Chosen by the requesting node; 0 where no answer is expected.
     pub call: u64,
     /// The number of a [`crate::FrameKind`]. Frames of unknown kinds are dropped and counted.

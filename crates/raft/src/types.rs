@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use flotilla_types::trace::{Journey, SpanIds};
-use flotilla_types::{self as types, LogIndex, NodeId, Term};
+use flotilla_types::{self as types, Generation, LogIndex, NodeId, ReplicaId, Term};
 use openraft::raft::responder::Responder;
 use openraft::vote::leader_id_std;
 use std::sync::Arc;
@@ -101,7 +101,17 @@ pub(crate) fn from_raft(id: &LogId) -> types::LogId {
     types::LogId { term: Term(*id.leader_id), index: LogIndex(id.index) }
 }
 
-/// The library's node id in ours. Node ids fit in 32 bits, and the library is given no others.
+/// The library's id of a replica. For the first generation it equals the node id.
+pub(crate) fn raft_id(replica: ReplicaId) -> u64 {
+    u64::from(replica.generation.0) << 32 | u64::from(replica.node.0)
+}
+
+/// The inverse of [`raft_id`].
+pub(crate) fn replica_id(id: u64) -> ReplicaId {
+    ReplicaId { node: node(id), generation: Generation((id >> 32) as u32) }
+}
+
+/// The node that hosts the replica with this id.
 pub(crate) fn node(id: u64) -> NodeId {
     NodeId(id as u32)
 }

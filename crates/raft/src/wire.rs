@@ -8,7 +8,7 @@ use crate::transport::{Frame, Lane};
 use crate::types::{Data, Entry, LogId, Types, Vote};
 use bytes::{BufMut, Bytes, BytesMut};
 use flotilla_machine::Command;
-use flotilla_types::{FeatureLevel, ShardId, Term};
+use flotilla_types::{FeatureLevel, Generation, ShardId, Term};
 use openraft::EntryPayload;
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
@@ -79,6 +79,7 @@ pub(crate) fn frame(kind: FrameKind, shard: ShardId, header: Bytes) -> Frame {
     let (payloads, traces) = (Vec::new(), Vec::new());
     Frame {
         shard,
+        generation: Generation::FIRST,
         call: 0,
         kind: kind as u8,
         lane: Lane::Control,
@@ -203,15 +204,14 @@ pub(crate) fn read_vote(frame: &Frame) -> Result<VoteRequest<Types>, Malformed> 
 pub(crate) fn transfer(shard: ShardId, request: &TransferLeaderRequest<Types>) -> Frame {
     let mut out = versioned(48);
     out.put_vote(request.from_leader());
-    out.put_u32_le(*request.to_node_id() as u32);
+    out.put_raft_id(*request.to_node_id());
     out.put_option_log_id(request.last_log_id());
     frame(FrameKind::Transfer, shard, with_crc(out))
 }
 
 pub(crate) fn read_transfer(frame: &Frame) -> Result<TransferLeaderRequest<Types>, Malformed> {
     let mut header = open(&frame.header)?;
-    let request =
-        TransferLeaderRequest::new(header.vote()?, u64::from(header.u32()?), header.option_log_id()?);
+    let request = TransferLeaderRequest::new(header.vote()?, header.raft_id()?, header.option_log_id()?);
     header.end().map(|()| request)
 }
 

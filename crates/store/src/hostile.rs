@@ -4,7 +4,7 @@
 
 use crate::identity::Identity;
 use crate::marker;
-use crate::rows::{applied, batch_number, checkpoint, entry, index, purged, vote};
+use crate::rows::{applied, batch_number, checkpoint, entry, index, purged, replica, vote};
 use crate::write::{EntryKind, LogRow};
 use bytes::Bytes;
 use flotilla_types::{ClusterId, LogId, LogIndex, NodeId, Offset, ShardId, StoreId, Term};
@@ -40,7 +40,8 @@ pub fn row(bytes: &[u8]) {
         assert_eq!(again, bytes, "one entry, one encoding");
     }
     let mut with_crc = vec![value];
-    let keys: [Vec<u8>; 5] = [
+    let keys: [Vec<u8>; 6] = [
+        replica::key(SHARD).to_vec(),
         vote::key(SHARD).to_vec(),
         purged::key(SHARD).to_vec(),
         applied::key(SHARD).to_vec(),
@@ -57,6 +58,7 @@ pub fn row(bytes: &[u8]) {
         let _ = checkpoint::decode(SHARD, index_at, value.clone());
         let _ = index::decode(SHARD, offset, &value);
         let _ = batch_number::decode(&value);
+        let _ = replica::decode(SHARD, &value);
     }
 }
 

@@ -5,7 +5,7 @@ use crate::identity::Identity;
 use crate::level::NodeLevel;
 use crate::write::{Done, LogRow, Write};
 use bytes::Bytes;
-use flotilla_types::{IndexRow, LogId, LogIndex, Offset, ShardId, TimestampMs};
+use flotilla_types::{Generation, IndexRow, LogId, LogIndex, Offset, ShardId, TimestampMs};
 use std::fmt::Debug;
 use std::ops::Range;
 use std::pin::Pin;
@@ -83,6 +83,24 @@ pub struct ShardMarks {
     pub last: Option<LogId>,
     /// The last entry whose change set is written.
     pub applied: Option<Applied>,
+    /// Absent for a replica of the first generation. See [`ShardMarks::replica`].
+    pub record: Option<ReplicaRecord>,
+}
+
+impl ShardMarks {
+    /// The replica that the store has or had. `None` if it has nothing of the shard.
+    pub fn replica(&self) -> Option<ReplicaRecord> {
+        let has_rows = self.vote.is_some() || self.last.is_some() || self.purged.is_some();
+        self.record.or(has_rows.then_some(ReplicaRecord::Live(Generation::FIRST)))
+    }
+}
+
+/// Which replica of a shard a store has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaRecord {
+    Live(Generation),
+    /// A tombstone: this generation and all earlier ones must never start here again.
+    Removed(Generation),
 }
 
 /// The removed beginning of a log.

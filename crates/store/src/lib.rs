@@ -84,7 +84,7 @@ pub mod write;
 pub use config::Config;
 pub use error::{OpenError, ReadError, WriteError};
 pub use identity::Identity;
-pub use interface::{Applied, DiskUsage, Permit, Purged, ShardMarks, Store};
+pub use interface::{Applied, DiskUsage, Permit, Purged, ReplicaRecord, ShardMarks, Store};
 pub use level::{NodeLevel, RaiseError};
 #[cfg(feature = "rocks")]
 pub use log_writer::OnFatal;

@@ -13,6 +13,7 @@
 use crate::compaction::Reclaimer;
 use crate::error::{ReadError, WriteError};
 use crate::fault::{Faults, Sync};
+use crate::interface::ReplicaRecord;
 use crate::log_rows::LogRows;
 use crate::marker::MarkerWriter;
 use crate::metrics::Metrics;
@@ -20,7 +21,7 @@ use crate::preallocation::Preallocation;
 use crate::presence::Presence;
 use crate::queue::{Job, Queue};
 use crate::reader::{self, family};
-use crate::rows::{applied, batch_number, checkpoint, family, index, part, purged, state, vote};
+use crate::rows::{applied, batch_number, checkpoint, family, index, part, purged, replica, state, vote};
 use crate::segments::Appender;
 use crate::tails::Tails;
 use crate::watchdog::Watchdog;
@@ -284,12 +285,22 @@ impl LogWriter {
                 let place = (shard, *segment);
                 self.log.rewrite(batch, place, *upto, rows, before.purged).map_err(text)?;
             }
-            Write::Destroy { .. } => {
+            Write::Create { generation, .. } => {
+                batch.put_cf(
+                    log,
+                    replica::key(shard),
+                    replica::encode(shard, ReplicaRecord::Live(*generation)),
+                );
+            }
+            Write::Destroy { tombstone, .. } => {
                 let (start, end) = reader::entry_keys(shard);
                 batch.delete_range_cf(log, start, end);
                 self.log.purge_parts(batch, shard, LogIndex(u64::MAX)).map_err(text)?;
                 reader::mark_keys(shard).iter().for_each(|key| batch.delete_cf(log, key));
                 self.clear_state(batch, shard);
+                if let Some(record) = tombstone.map(ReplicaRecord::Removed) {
+                    batch.put_cf(log, replica::key(shard), replica::encode(shard, record));
+                }
             }
         }
         Ok(())
@@ -313,7 +324,7 @@ impl LogWriter {
             match &job.write {
                 Write::Purge { shard, upto, .. } => self.reclaimer.purged(*shard, *upto),
                 Write::Install { shard, applied, .. } => self.reclaimer.purged(*shard, applied.index),
-                Write::Destroy { shard } => self.reclaimer.purged(*shard, LogIndex(u64::MAX - 1)),
+                Write::Destroy { shard, .. } => self.reclaimer.purged(*shard, LogIndex(u64::MAX - 1)),
                 _ => {}
             }
         }

@@ -4,7 +4,9 @@ use crate::database;
 use crate::error::ReadError;
 use crate::interface::ShardMarks;
 use crate::metrics::Metrics;
-use crate::rows::{self, applied, batch_number, checkpoint, entry, family, index, part, purged, state, vote};
+use crate::rows::{
+    self, applied, batch_number, checkpoint, entry, family, index, part, purged, replica, state, vote,
+};
 use crate::segments::Part;
 use bytes::Bytes;
 use flotilla_types::{IndexRow, LogIndex, Offset, ShardId, TimestampMs};
@@ -89,6 +91,8 @@ impl Reader {
         let vote = self.get(shard, family::LOG, vote_what, &vote::key(shard))?;
         let purged = self.get(shard, family::LOG, purged_what, &purged::key(shard))?;
         let applied = self.get(shard, family::STATE, applied_what, &applied::key(shard))?;
+        let record_what = "the replica record";
+        let record = self.get(shard, family::LOG, record_what, &replica::key(shard))?;
         let sound = |what| move |why| self.corrupt(shard, None, what, why);
         Ok(ShardMarks {
             vote: vote.map(|value| vote::decode(shard, value)).transpose().map_err(sound(vote_what))?,
@@ -97,6 +101,10 @@ impl Reader {
                 .transpose()
                 .map_err(sound(purged_what))?,
             last: None,
+            record: record
+                .map(|value| replica::decode(shard, &value))
+                .transpose()
+                .map_err(sound(record_what))?,
             applied: applied
                 .map(|value| applied::decode(shard, value))
                 .transpose()
@@ -318,9 +326,9 @@ pub(crate) fn place_end(shard: ShardId) -> Vec<u8> {
     next.unwrap_or_else(|| [u8::MAX; 13].to_vec())
 }
 
-/// The keys of a shard's vote and purge point.
-pub(crate) fn mark_keys(shard: ShardId) -> [[u8; 6]; 2] {
-    [vote::key(shard), purged::key(shard)]
+/// The keys of a shard's vote, purge point and replica record.
+pub(crate) fn mark_keys(shard: ShardId) -> [[u8; 6]; 3] {
+    [vote::key(shard), purged::key(shard), replica::key(shard)]
 }
 
 /// The range of the keys of a shard's entries.

@@ -6,6 +6,7 @@
 //! | `log` | `e` shard, log index | an entry | [`entry`] |
 //! | `log` | `i` | the store's identity | [`Identity`](crate::Identity) |
 //! | `log` | `m` shard, `p` | purge point | [`purged`] |
+//! | `log` | `m` shard, `r` | the generation of the replica, or its tombstone | [`replica`] |
 //! | `log` | `m` shard, `v` | vote | [`vote`] |
 //! | `log` | `s` shard, segment | which payloads of the shard are in the segment | [`part`] |
 //! | `index` | shard, base offset | where a batch is | [`index`] |
@@ -25,6 +26,7 @@ pub(crate) mod entry;
 pub(crate) mod index;
 pub(crate) mod part;
 pub(crate) mod purged;
+pub(crate) mod replica;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;

@@ -86,7 +86,7 @@ impl Tails {
                 tail.applied = Some(applied.index);
                 purge(tail, applied.index);
             }
-            Write::Vote { .. } | Write::Rewrite { .. } => {}
+            Write::Vote { .. } | Write::Create { .. } | Write::Rewrite { .. } => {}
             Write::Destroy { .. } => {
                 self.0.remove(&shard);
             }

@@ -2,7 +2,7 @@
 
 use crate::error::WriteError;
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, LogId, LogIndex, Monotonic, Mutant, Offset, ShardId, planted};
+use flotilla_types::{ChangeSet, Generation, LogId, LogIndex, Monotonic, Mutant, Offset, ShardId, planted};
 
 /// The kind of a log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -118,7 +118,13 @@ pub enum Write {
         rows: Vec<LogRow>,
     },
     /// Removes every row of the shard. Nothing else of the shard may be submitted until `done`. Synced.
-    Destroy { shard: ShardId },
+    Destroy {
+        shard: ShardId,
+        /// The generation to record as removed, in the same batch. `None` if the shard itself was deleted.
+        tombstone: Option<Generation>,
+    },
+    /// Records the generation of a new replica, before any of its other rows. Synced.
+    Create { shard: ShardId, generation: Generation },
 }
 
 impl Write {
@@ -131,7 +137,8 @@ impl Write {
             | Self::Apply { shard, .. }
             | Self::Install { shard, .. }
             | Self::Rewrite { shard, .. }
-            | Self::Destroy { shard } => *shard,
+            | Self::Create { shard, .. }
+            | Self::Destroy { shard, .. } => *shard,
         }
     }
 
@@ -154,7 +161,7 @@ impl Write {
         const ROW: usize = 64;
         ROW + match self {
             Self::Append { rows, .. } | Self::Rewrite { rows, .. } => rows.iter().map(LogRow::weight).sum(),
-            Self::Truncate { .. } | Self::Destroy { .. } => 0,
+            Self::Truncate { .. } | Self::Create { .. } | Self::Destroy { .. } => 0,
             Self::Purge { mark, .. } => mark.len(),
             Self::Vote { vote, .. } => vote.len(),
             Self::Apply { changes, membership, checkpoint, .. } => {

@@ -72,6 +72,44 @@ number! {
     Sequence(u64)
 }
 
+number! {
+    /// Distinguishes the successive replicas of one shard on one node. The replicas that a shard is created with have
+    /// generation 0. The controller issues each later generation once, for one store.
+    Generation(u32)
+}
+
+impl Generation {
+    /// The generation of the replicas that a shard is created with.
+    pub const FIRST: Self = Self(0);
+}
+
+/// A member of a Raft group. Raft forbids an empty log under an id that was used before, so a replica that is created
+/// again on the same node gets a new generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
+pub struct ReplicaId {
+    /// The node that hosts the replica.
+    pub node: NodeId,
+    /// Which of that node's replicas of the shard it is.
+    pub generation: Generation,
+}
+
+impl ReplicaId {
+    /// The replica on `node` that a shard is created with.
+    pub const fn first(node: NodeId) -> Self {
+        Self { node, generation: Generation::FIRST }
+    }
+}
+
+/// `2` for the first generation on node 2, and `2#5` for its generation 5.
+impl fmt::Display for ReplicaId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.generation {
+            Generation::FIRST => write!(f, "{}", self.node),
+            generation => write!(f, "{}#{generation}", self.node),
+        }
+    }
+}
+
 impl ShardId {
     /// The shard that holds cluster metadata.
     pub const CONTROLLER: Self = Self(0);

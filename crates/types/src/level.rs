@@ -19,6 +19,8 @@ impl FeatureLevel {
     pub const ENFORCED: Self = Self(1);
     /// Log time can be reset, and queue groups count the records that were removed before they were settled.
     pub const RETENTION: Self = Self(2);
+    /// Replicas have generations, so they can be moved and rebuilt. No build advertises this level yet.
+    pub const GENERATIONS: Self = Self(3);
     /// The highest level of this build.
     pub const LATEST: Self = Self::RETENTION;
     /// The level of a command or row that no table lists. No cluster reaches it.

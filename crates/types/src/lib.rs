@@ -52,7 +52,8 @@ pub use change::{ChangeSet, IndexRow, StateWrite};
 pub use error::{Action, Failure, LeaderHint, Reason};
 pub use group::{GroupEpoch, GroupId, InstanceId, MemberId};
 pub use id::{
-    ClusterId, NodeId, PartitionId, ProducerEpoch, ProducerId, Sequence, ShardId, StoreId, TopicId,
+    ClusterId, Generation, NodeId, PartitionId, ProducerEpoch, ProducerId, ReplicaId, Sequence, ShardId,
+    StoreId, TopicId,
 };
 pub use level::{FeatureLevel, LevelRange, LevelTooLow, NodeSupport};
 pub use mutant::{Mutant, planted};

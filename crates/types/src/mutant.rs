@@ -62,6 +62,12 @@ mutants! {
     ChecksumUnchecked = "checksum_unchecked": "the producer's checksum is not verified",
     NodeIdReuse = "node_id_reuse": "a node that rejoins with a different disk is accepted",
     RetryWithoutSequence = "retry_without_sequence": "a retried batch gets a new sequence number",
+    GenerationUnchecked = "generation_unchecked": "a replica accepts frames for another generation",
+    TombstoneIgnored = "tombstone_ignored": "a removed replica starts again with an empty log",
+    MovedReplicaInitializes = "moved_replica_initializes": "a moved replica creates a new, empty Raft group",
+    LaggingLearnerPromoted = "lagging_learner_promoted": "a learner becomes a voter before it has caught up",
+    StaleMembershipChanged = "stale_membership_changed": "a membership change that was planned for an earlier membership is applied",
+    ReplicaDeletedEarly = "replica_deleted_early": "a replica is deleted before its removal is committed",
 }
 
 /// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] is not a mutant's name, because a

@@ -420,6 +420,12 @@ impl Admin {
         self.controller()
     }
 
+    /// Reads this node's replica of the controller, which may lag.
+    pub(crate) fn read_controller<T>(&self, read: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
+        let stopped = || Error::ControllerAway("it is stopped on this node".to_owned());
+        look(&*self.shard(ShardId::CONTROLLER).ok_or_else(stopped)?, read)
+    }
+
     pub(super) fn done(&self) -> Version {
         Version { version: self.version() }
     }

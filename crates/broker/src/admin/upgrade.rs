@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::forward::{
     Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
 };
-use flotilla_machine::controller::{CLUSTER_FEATURE, Command, Controller};
+use flotilla_machine::controller::{CLUSTER_FEATURE, Command};
 use flotilla_types::error::Describe;
 use flotilla_types::{FeatureLevel, Monotonic, NodeId, ShardId};
 use futures::future::BoxFuture;
@@ -215,11 +215,6 @@ impl Admin {
 
     fn is_set(&self, name: &str) -> bool {
         self.read_controller(|controller| controller.settings().contains_key(name)).unwrap_or(false)
-    }
-
-    fn read_controller<T>(&self, read: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
-        let stopped = || Error::ControllerAway("it is stopped on this node".to_owned());
-        look(&*self.shard(ShardId::CONTROLLER).ok_or_else(stopped)?, read)
     }
 
     fn record(&self, features: &Features) {

@@ -1,6 +1,7 @@
 //! Commands for the controller. A command that may be proposed again, because its answer was lost, gives the
 //! same answer again.
 
+use super::replica_set::MembershipReport;
 use crate::encoding::{Bad, Field, Reader, fields};
 use flotilla_types::topic::TopicConfig;
 use flotilla_types::{
@@ -50,7 +51,7 @@ pub enum Command {
     },
     /// Removes a topic with its partitions.
     DeleteTopic { topic: TopicId },
-    /// Changes the nodes of a partition's replicas.
+    /// Reorders a partition's replicas. It cannot change their nodes once replicas have generations.
     PlaceReplicas {
         shard: ShardId,
         /// The nodes when the change was planned; refused if they have changed since. Absent = not checked.
@@ -58,6 +59,16 @@ pub enum Command {
         /// The first is the preferred leader.
         replicas: Vec<NodeId>,
     },
+    /// Moves a partition or a coordinator to other nodes, which may be more or fewer.
+    MoveReplicas {
+        shard: ShardId,
+        /// The nodes when the move was planned. The command is refused if they have changed since.
+        from: Vec<NodeId>,
+        /// The first is the preferred leader.
+        to: Vec<NodeId>,
+    },
+    /// Records the progress of moves. Outdated reports are ignored.
+    ReportMembership { reports: Vec<MembershipReport> },
     /// Allocates a block of producer ids. A repeat allocates another one: the ids of a lost answer stay
     /// unused.
     AllocateProducerIds {
@@ -141,6 +152,8 @@ mod kind {
     pub const GRANT: u8 = 47;
     pub const REVOKE: u8 = 48;
     pub const SET_QUOTA: u8 = 49;
+    pub const MOVE_REPLICAS: u8 = 50;
+    pub const REPORT_MEMBERSHIP: u8 = 51;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -179,6 +192,8 @@ impl Command {
             Self::PlaceReplicas { shard, from, replicas } => {
                 put!(out, kind::PLACE_REPLICAS, shard, from, replicas);
             }
+            Self::MoveReplicas { shard, from, to } => put!(out, kind::MOVE_REPLICAS, shard, from, to),
+            Self::ReportMembership { reports } => put!(out, kind::REPORT_MEMBERSHIP, reports),
             Self::AllocateProducerIds { count } => put!(out, kind::ALLOCATE_PRODUCER_IDS, count),
             Self::SetFeature { name, level } => put!(out, kind::SET_FEATURE, name, level),
             Self::SetSetting { name, value } => put!(out, kind::SET_SETTING, name, value),
@@ -212,6 +227,8 @@ impl Command {
             kind::ADD_PARTITIONS => take!(r, AddPartitions { topic, from, placement }),
             kind::DELETE_TOPIC => take!(r, DeleteTopic { topic }),
             kind::PLACE_REPLICAS => take!(r, PlaceReplicas { shard, from, replicas }),
+            kind::MOVE_REPLICAS => take!(r, MoveReplicas { shard, from, to }),
+            kind::REPORT_MEMBERSHIP => take!(r, ReportMembership { reports }),
             kind::ALLOCATE_PRODUCER_IDS => take!(r, AllocateProducerIds { count }),
             kind::SET_FEATURE => take!(r, SetFeature { name, level }),
             kind::SET_SETTING => take!(r, SetSetting { name, value }),

@@ -1,4 +1,4 @@
-//! The places of the coordinators' replicas, chosen once.
+//! The places of the coordinators' replicas. The number of coordinators is chosen once.
 
 use super::nodes::Nodes;
 use super::outcome::{Outcome, Refusal};
@@ -55,6 +55,20 @@ impl Coordinators {
             }
         }
         Ok(Outcome::CoordinatorsPlaced { shards: self.0.iter().map(|placed| placed.shard).collect() })
+    }
+
+    /// Changes the nodes of one coordinator. The caller has checked them.
+    pub fn place_replicas(
+        &mut self,
+        at: LogIndex,
+        shard: ShardId,
+        nodes: &[NodeId],
+        changes: &mut ChangeSet,
+    ) {
+        if let Some(placed) = self.0.iter_mut().find(|placed| placed.shard == shard) {
+            placed.replicas = places(&placed.replicas, nodes, at);
+            row::put(changes, RowKind::PlacedCoordinator, &shard.get().to_be_bytes(), &placed.replicas);
+        }
     }
 
     pub fn rows(&self, out: &mut Vec<(Bytes, Bytes)>) {

@@ -43,6 +43,7 @@ pub enum Outcome {
     ReplicasPlaced {
         shard: ShardId,
     },
+    MembershipRecorded,
     CoordinatorsPlaced {
         /// Their shards, by number.
         shards: Vec<ShardId>,

@@ -1,7 +1,4 @@
 //! The places of partitions' replicas. The planner chooses them; this module only checks them.
-//!
-//! Each replica has the index of the command that placed it. A replica that is removed and later placed on
-//! the same node again has another index, so data of the first one is not used for it.
 
 use super::nodes::Nodes;
 use super::outcome::Refusal;

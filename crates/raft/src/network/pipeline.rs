@@ -8,7 +8,7 @@ use crate::throttle::Pace;
 use crate::transport::{Frame, Lane};
 use crate::types::{LogId, Types};
 use crate::wire::{self, Answer, Refusal};
-use flotilla_types::{Mutant, NodeId, ShardId, planted};
+use flotilla_types::{Mutant, ReplicaId, ShardId, planted};
 use futures::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::errors::RPCError;
@@ -30,7 +30,7 @@ struct Sent {
 /// Append requests to one replica, answered in order.
 pub(super) struct Pipeline<S> {
     peer: Network,
-    to: NodeId,
+    to: ReplicaId,
     lane: Lane,
     name: u64,
     ttl: Duration,
@@ -112,15 +112,18 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         }
         let bytes = weight(&request);
         let frame = wire::append(self.peer.shard, self.lane, self.name, &request);
-        if self.peer.shard.is_partition() && !frame.payloads.is_empty() && self.peer.links.is_full(self.to) {
+        if self.peer.shard.is_partition()
+            && !frame.payloads.is_empty()
+            && self.peer.links.is_full(self.to.node)
+        {
             return Err(failed(CallError::Refused(Refusal::Full)));
         }
-        let pending = self.peer.links.expect(self.to);
+        let pending = self.peer.links.expect(self.to.node);
         let stamp = RequestStamp { term, number: pending.call, sent_at: self.peer.links.now() };
         let listed = self.peer.links.spans.list(&request);
         let traces = listed.as_ref().map(SentTraces::traces).unwrap_or_default();
-        let frame = Frame { call: pending.call, traces, ..frame };
-        self.peer.links.send(self.to, frame).await.map_err(failed)?;
+        let frame = Frame { generation: self.to.generation, call: pending.call, traces, ..frame };
+        self.peer.links.send(self.to.node, frame).await.map_err(failed)?;
         self.bytes += bytes;
         if self.peer.shard.is_partition() {
             self.pace.sent(&self.peer.links.throttle, &self.peer.log, &request, bytes);
@@ -188,10 +191,10 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
             self.peer.peers_without_shard.note(self.to, &answer);
         }
         if let Some(listed) = &sent.listed {
-            links.spans.replicated(*shard, self.to, listed, not_taken(&answer));
+            links.spans.replicated(*shard, self.to.node, listed, not_taken(&answer));
         }
         if answer == Err(CallError::Refused(Refusal::Full)) {
-            links.note_full(self.to);
+            links.note_full(self.to.node);
         }
         if planted(Mutant::AckBeforeQuorum) && answer.is_err() {
             return Ok(Ok(sent.end));
@@ -212,7 +215,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
                 if matched.contradicts(self.to, term, id) {
                     let why = format!("it lacks entry {id}, which it had acknowledged");
                     links.metrics.reversions.inc();
-                    observer.reverted(*shard, self.to, &why);
+                    observer.reverted(*shard, self.to.node, &why);
                     return Err(unreachable(why));
                 }
             }

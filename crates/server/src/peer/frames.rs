@@ -4,12 +4,13 @@ use bytes::Bytes;
 use flotilla_proto::peer::v1 as wire;
 use flotilla_raft::{EntryTrace, Frame, Lane};
 use flotilla_types::trace::{SpanId, TraceContext, TraceId};
-use flotilla_types::{FeatureLevel, LogIndex, ShardId};
+use flotilla_types::{FeatureLevel, Generation, LogIndex, ShardId};
 
 /// Payloads are shared, not copied.
 pub(super) fn to_wire(frame: Frame) -> wire::Frame {
     wire::Frame {
         shard: frame.shard.get(),
+        generation: frame.generation.get(),
         call: frame.call,
         kind: u32::from(frame.kind),
         level: frame.level.get(),
@@ -25,6 +26,7 @@ pub(super) fn to_wire(frame: Frame) -> wire::Frame {
 pub(super) fn from_wire(frame: wire::Frame, lane: Lane) -> Option<Frame> {
     Some(Frame {
         shard: ShardId(frame.shard),
+        generation: Generation(frame.generation),
         call: frame.call,
         kind: u8::try_from(frame.kind).ok()?,
         lane,
@@ -60,7 +62,16 @@ mod tests {
     fn a_frame_does_not_keep_the_buffer_of_its_packet() {
         let packet = Bytes::from(vec![7; 1000]);
         let (header, payloads) = (packet.slice(..10), vec![packet.slice(10..20), packet.slice(20..30)]);
-        let wire = wire::Frame { shard: 9, call: 3, kind: 1, level: 0, header, payloads, traces: Vec::new() };
+        let wire = wire::Frame {
+            shard: 9,
+            generation: 0,
+            call: 3,
+            kind: 1,
+            level: 0,
+            header,
+            payloads,
+            traces: Vec::new(),
+        };
         let frame = from_wire(wire, Lane::Data).unwrap();
         assert!(packet.is_unique());
         assert_eq!((frame.header.len(), frame.payloads[1].len()), (10, 10));
@@ -79,6 +90,7 @@ mod tests {
         ];
         let (header, payloads) = (Bytes::from_static(b"head"), vec![Bytes::from_static(b"body")]);
         let frame = Frame {
+            generation: Generation(5),
             shard: ShardId(9),
             call: 3,
             kind: 1,

@@ -136,6 +136,7 @@ mod tests {
     fn frame(call: u64, bytes: usize) -> Frame {
         let payloads = vec![Bytes::from(vec![0; bytes])];
         Frame {
+            generation: flotilla_types::Generation::FIRST,
             shard: ShardId(1),
             call,
             kind: 1,

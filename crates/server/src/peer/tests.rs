@@ -147,6 +147,7 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
 fn frame(call: u64, lane: Lane, bytes: usize) -> Frame {
     let payloads = if bytes == 0 { Vec::new() } else { vec![Bytes::from(vec![7; bytes])] };
     Frame {
+        generation: flotilla_types::Generation::FIRST,
         shard: ShardId(1024),
         call,
         kind: 3,

@@ -1,6 +1,6 @@
 //! The rows of the store in memory: one small map per shard and kind.
 
-use crate::interface::{Applied, Purged, ShardMarks};
+use crate::interface::{Applied, Purged, ReplicaRecord, ShardMarks};
 use crate::tails::{Tail, Tails};
 use crate::write::{LogRow, Write};
 use bytes::Bytes;
@@ -20,6 +20,7 @@ struct Shard {
     vote: Option<Bytes>,
     purged: Option<Purged>,
     applied: Option<Applied>,
+    record: Option<ReplicaRecord>,
 }
 
 impl Shard {
@@ -31,6 +32,7 @@ impl Shard {
             && self.vote.is_none()
             && self.purged.is_none()
             && self.applied.is_none()
+            && self.record.is_none()
     }
 }
 
@@ -72,7 +74,10 @@ impl Tables {
                 shard.applied = Some(Applied { id: *applied, membership: membership.clone() });
             }
             Write::Rewrite { .. } => {}
-            Write::Destroy { .. } => *shard = Shard::default(),
+            Write::Create { generation, .. } => shard.record = Some(ReplicaRecord::Live(*generation)),
+            Write::Destroy { tombstone, .. } => {
+                *shard = Shard { record: tombstone.map(ReplicaRecord::Removed), ..Shard::default() };
+            }
         }
         self.0.retain(|id, shard| *id != write.shard() || !shard.is_empty());
     }
@@ -115,6 +120,7 @@ impl Tables {
             purged: shard.purged.clone(),
             last: shard.log.values().next_back().map(|row| row.id),
             applied: shard.applied.clone(),
+            record: shard.record,
         })
     }
 

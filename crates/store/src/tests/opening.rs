@@ -97,7 +97,7 @@ fn every_shard_with_a_row_of_any_kind_is_listed() {
     write(&store, apply(ShardId(1030), 1)).unwrap();
     let all = [0, 1, 1023, 1024, 1025, 1026, 1030, u32::MAX].map(ShardId);
     assert_eq!(store.shards().unwrap(), all);
-    write(&store, Write::Destroy { shard: ShardId(1024) }).unwrap();
+    write(&store, Write::Destroy { shard: ShardId(1024), tombstone: None }).unwrap();
     assert_eq!(store.shards().unwrap(), all.into_iter().filter(|id| id.0 != 1024).collect::<Vec<_>>());
 }
 

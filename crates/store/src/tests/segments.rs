@@ -91,7 +91,7 @@ fn purged_segments_are_removed_and_what_is_left_of_others_moves() {
 
     let store = reopen(home.path());
     assert_eq!(payloads(&store, other), expected_payloads(1..=40, 10 * KIB));
-    write(&store, Write::Destroy { shard: other }).unwrap();
+    write(&store, Write::Destroy { shard: other, tombstone: None }).unwrap();
     until(&store, || segments(home.path()).is_empty());
 }
 

@@ -13,7 +13,8 @@ enum Step {
     Vote { shard: u8, vote: u8 },
     Apply { shard: u8, share: u8, keys: u8, checkpoint: bool },
     Install { shard: u8, ahead: u8, rows: u8 },
-    Destroy { shard: u8 },
+    Destroy { shard: u8, tombstone: Option<u32> },
+    Create { shard: u8, generation: u32 },
     Restart,
 }
 
@@ -27,7 +28,8 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (shard.clone(), any::<u8>(), 0..5u8, any::<bool>())
             .prop_map(|(shard, share, keys, checkpoint)| Step::Apply { shard, share, keys, checkpoint }),
         1 => (shard.clone(), 0..30u8, 0..5u8).prop_map(|(shard, ahead, rows)| Step::Install { shard, ahead, rows }),
-        1 => shard.prop_map(|shard| Step::Destroy { shard }),
+        1 => (shard.clone(), any::<Option<u32>>()).prop_map(|(shard, tombstone)| Step::Destroy { shard, tombstone }),
+        1 => (shard, any::<u32>()).prop_map(|(shard, generation)| Step::Create { shard, generation }),
         1 => Just(Step::Restart),
     ]
 }
@@ -107,7 +109,12 @@ fn valid(model: &MemoryStore, step: &Step, number: u64) -> Option<Write> {
                 checkpoint: bytes(number, 200),
             })
         }
-        Step::Destroy { shard } => Some(Write::Destroy { shard: SHARDS[usize::from(shard)] }),
+        Step::Destroy { shard, tombstone } => {
+            Some(Write::Destroy { shard: SHARDS[usize::from(shard)], tombstone: tombstone.map(Into::into) })
+        }
+        Step::Create { shard, generation } => {
+            Some(Write::Create { shard: SHARDS[usize::from(shard)], generation: generation.into() })
+        }
         Step::Restart => None,
     }
 }

@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::events::{Event, kind};
 use crate::health::{self, Health};
 use crate::routes::Routes;
-use flotilla_types::{NodeId, Operation, PartitionId, TopicId, TopicName};
+use flotilla_types::{NodeId, Operation, PartitionId, ShardId, TopicId, TopicName};
 use futures::StreamExt;
 use futures::stream::{BoxStream, unfold};
 use std::collections::BTreeSet;
@@ -33,6 +33,9 @@ impl Broker {
         /// Transfers a partition's leadership to `to`, or by default to the most up-to-date replica.
         transfer_leadership(topic: &TopicName, partition: PartitionId, to: Option<NodeId>)
             -> Result<PartitionState, admin::Error>, needs [cluster(Operation::Alter)];
+        /// Starts to move a partition or a coordinator to the nodes `to`, the preferred leader first. A move back cancels it.
+        move_replicas(shard: ShardId, to: Vec<NodeId>) -> Result<(), admin::Error>,
+            needs [cluster(Operation::Alter)], about shard;
         /// Holds or finalizes an upgrade, and returns the state afterwards.
         update_features(update: FeatureUpdate) -> Result<Features, admin::Error>,
             needs [cluster(Operation::Alter)], about &update;

@@ -171,6 +171,10 @@ impl Samples {
         self.add("UpdateFeatures.Finalize", admin::FeatureUpdate::Finalize { without: of([3]) }, &done);
         self.add("Clock", admin::clocks::ReadClock, json!({"system": 1001, "verified": 1002}));
         self.add("ResetLogTime", admin::log_time::ResetLogTime { validate_only: true }, [(1024, 60_000)]);
+        self.add("MoveReplicas", admin::moves::MoveReplicas { shard: of(1024), to: of([4, 1]) }, &done);
+        let (voter, learner) = (json!({"node": 1, "generation": 0}), json!({"node": 4, "generation": 2}));
+        let reports = of(json!([[1024, 40, [voter], [learner]]]));
+        self.add("ReportMembership", admin::moves::ReportMembership { reports }, &done);
     }
 
     fn groups(&mut self) {

@@ -1,0 +1,147 @@
+//! Chooses the next step that takes a shard's membership toward its replica set. It depends on no stored progress, so any
+//! leader can continue a move.
+
+use flotilla_machine::controller::ReplicaSet;
+use flotilla_raft::{Membership, MembershipChange};
+use flotilla_types::{NodeId, ReplicaId};
+use std::collections::BTreeSet;
+use std::fmt;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    Change(MembershipChange),
+    /// The leader is leaving, and this node's voter stays.
+    TransferLeadership(NodeId),
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Change(change) => change.fmt(f),
+            Self::TransferLeadership(node) => write!(f, "transfer leadership to node {node}"),
+        }
+    }
+}
+
+/// `None` if the move is complete or must wait.
+pub(super) fn next_step(
+    set: &ReplicaSet,
+    membership: &Membership,
+    leader: ReplicaId,
+    caught_up: &BTreeSet<ReplicaId>,
+) -> Option<Step> {
+    let Membership { voters, learners, .. } = membership;
+    if !membership.is_committed {
+        return None;
+    }
+    if membership.is_joint {
+        return Some(Step::Change(MembershipChange::LeaveJoint));
+    }
+    let target = set.target();
+    let strays = learners - &target;
+    if !strays.is_empty() {
+        return Some(Step::Change(MembershipChange::RemoveLearners(strays)));
+    }
+    let missing: BTreeSet<ReplicaId> =
+        target.iter().copied().filter(|id| membership.on(id.node).is_none()).collect();
+    if !missing.is_empty() {
+        return Some(Step::Change(MembershipChange::AddLearners(missing)));
+    }
+    let staying = voters & &target;
+    let next = &staying | &(learners & caught_up);
+    // Voters are swapped in one change, so that the shard never has less redundancy than before or after the move.
+    let is_ready = next == target || staying == *voters;
+    if next == *voters || !is_ready || (&next & caught_up).len() * 2 <= next.len() {
+        return None;
+    }
+    // Without a voter that stays, the leader steps down after the change.
+    let successor = staying.intersection(caught_up).next().filter(|_| !next.contains(&leader));
+    Some(
+        successor
+            .map_or(Step::Change(MembershipChange::SetVoters(next)), |id| Step::TransferLeadership(id.node)),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flotilla_types::Generation;
+
+    /// Parses `1,2,4#1`.
+    fn ids(text: &str) -> BTreeSet<ReplicaId> {
+        let id = |id: &str| {
+            let (node, generation) = id.split_once('#').unwrap_or((id, "0"));
+            ReplicaId {
+                node: NodeId(node.parse().unwrap()),
+                generation: Generation(generation.parse().unwrap()),
+            }
+        };
+        text.split_terminator(',').map(id).collect()
+    }
+
+    fn moved(targets: &[&[u32]]) -> ReplicaSet {
+        let mut set = ReplicaSet::new([1, 2, 3].map(NodeId).to_vec());
+        for target in targets {
+            set.move_to(&target.iter().copied().map(NodeId).collect::<Vec<_>>());
+        }
+        set
+    }
+
+    fn step(set: &ReplicaSet, voters: &str, learners: &str, caught_up: &str) -> String {
+        let membership = Membership {
+            is_committed: true,
+            voters: ids(voters),
+            learners: ids(learners),
+            ..Membership::default()
+        };
+        let step = next_step(set, &membership, ReplicaId::first(NodeId(1)), &ids(caught_up));
+        step.map_or("wait".to_owned(), |step| step.to_string())
+    }
+
+    #[test]
+    fn each_state_of_a_move_has_one_next_step() {
+        type Case = (&'static [&'static [u32]], [&'static str; 4]);
+        // Moves from 1,2,3; then voters, learners, caught-up replicas, and the step of leader 1.
+        let cases: &[Case] = &[
+            (&[&[1, 2, 4]], ["1,2,3", "", "1,2,3", "add learners 4#1"]),
+            (&[&[1, 2, 4]], ["1,2,3", "4#1", "1,2,3", "wait"]),
+            (&[&[1, 2, 4]], ["1,2,3", "4#1", "1,2,3,4#1", "set voters to 1,2,4#1"]),
+            (&[&[1, 2, 4]], ["1,2,3", "4#1", "1,2,4#1", "set voters to 1,2,4#1"]),
+            (&[&[1, 2, 4]], ["1,2,4#1", "", "1,2,4#1", "wait"]),
+            // The leader leaves.
+            (&[&[2, 3, 4]], ["1,2,3", "", "1,2,3", "add learners 4#1"]),
+            (&[&[2, 3, 4]], ["1,2,3", "4#1", "1,3,4#1", "transfer leadership to node 3"]),
+            (&[&[4, 5]], ["1,2,3", "4#1,5#2", "1,2,3,4#1", "wait"]),
+            (&[&[4, 5]], ["1,2,3", "4#1,5#2", "1,2,3,4#1,5#2", "set voters to 4#1,5#2"]),
+            // A higher replication factor does not wait for the slowest learner.
+            (&[&[1, 2, 3, 4, 5]], ["1,2,3", "4#1,5#2", "1,2,3,5#2", "set voters to 1,2,3,5#2"]),
+            // A lower one must leave a majority that can commit.
+            (&[&[1, 2]], ["1,2,3", "", "1,3", "wait"]),
+            (&[&[1, 2]], ["1,2,3", "", "1,2", "set voters to 1,2"]),
+            (&[&[3]], ["1,2,3", "", "1,2", "wait"]),
+            // A move back, also while an old replica is down.
+            (&[&[1, 2, 4], &[1, 2, 3]], ["1,2,3", "4#1", "1,2", "remove learners 4#1"]),
+            (&[&[1, 2, 4], &[1, 2, 3]], ["1,2,4#1", "", "1,2,4#1", "add learners 3"]),
+        ];
+        for (moves, [voters, learners, caught_up, expected]) in cases {
+            assert_eq!(
+                step(&moved(moves), voters, learners, caught_up),
+                *expected,
+                "{moves:?} at {voters}+{learners}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_unfinished_change_is_completed_before_the_next() {
+        let (set, all) = (moved(&[&[1, 2, 5]]), ids("1,2,3,4#1"));
+        let next = |is_committed, is_joint| {
+            let membership =
+                Membership { is_committed, is_joint, voters: all.clone(), ..Membership::default() };
+            next_step(&set, &membership, ReplicaId::first(NodeId(1)), &all)
+        };
+        assert_eq!(next(false, false), None);
+        assert_eq!(next(false, true), None);
+        assert_eq!(next(true, true), Some(Step::Change(MembershipChange::LeaveJoint)));
+    }
+}

@@ -1,0 +1,79 @@
+//! Leadership transfers.
+
+use crate::error::Error;
+use crate::shard::Shard;
+use crate::types::raft_id;
+use flotilla_types::NodeId;
+use openraft::async_runtime::watch::WatchReceiver;
+use std::time::Duration;
+
+/// A replica that lacks more bytes than this, or more than a thousand entries, is not made leader. Until it
+/// had them the shard would take no writes, and if it did not get them in time, an election would follow.
+pub(crate) const LAG_MAX_BYTES: u64 = 4 << 20;
+
+impl Shard {
+    /// Leader only: transfers leadership to a voter and waits until that voter leads. A voter that lacks too
+    /// much of the log gets a moment to catch up; then the transfer is refused.
+    pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), Error> {
+        let shard = self.id();
+        let leadership = self.leadership();
+        if leadership.leader == Some(to) {
+            return Ok(());
+        }
+        if !self.leads() {
+            return Err(Error::NotLeader { shard, leader: leadership.known() });
+        }
+        let voter = self.membership().voters.into_iter().find(|voter| voter.node == to);
+        let target = raft_id(voter.ok_or(Error::NotVoter { shard, node: to })?);
+        self.ensure_active().await?;
+        self.wait_for_catch_up(to).await?;
+        let mut watch = self.watch_leadership();
+        let asked = self.run_to_end(move |raft| async move { raft.trigger().transfer_leader(target).await });
+        asked.await.and_then(Result::ok).ok_or(Error::Stopped { shard })?;
+        let wait = self.links.config.election_max() * 2;
+        let moved = watch.wait_for(|now| now.leader.is_some_and(|leader| leader != self.links.node));
+        let leader = match tokio::time::timeout(wait, moved).await {
+            Ok(Ok(now)) => now.leader,
+            Ok(Err(_)) => return Err(Error::Stopped { shard }),
+            Err(_) => None,
+        };
+        if leader == Some(to) {
+            Ok(())
+        } else {
+            Err(Error::TimedOut { shard, what: "the leadership transfer", ms: wait.as_millis() as u64 })
+        }
+    }
+
+    /// Waits a moment for a replica to have nearly all of the log. From the transfer on consensus refuses
+    /// writes, and does not accept them again if the replica does not take over.
+    async fn wait_for_catch_up(&self, node: NodeId) -> Result<(), Error> {
+        let mut metrics = self.raft.data_metrics();
+        let caught_up = async { while self.lag_of(node).is_some() && metrics.changed().await.is_ok() {} };
+        // The result is checked below.
+        let _ = tokio::time::timeout(self.links.config.call_timeout(), caught_up).await;
+        match self.lag_of(node) {
+            None => Ok(()),
+            Some(entries) => Err(Error::Lagging { shard: self.id(), node, entries }),
+        }
+    }
+
+    /// The number of entries a replica lacks, if they are too many for it to lead.
+    fn lag_of(&self, node: NodeId) -> Option<u64> {
+        let lag = self.replicas().iter().find(|replica| replica.node == node)?.lag;
+        let bytes = self.log.newest_bytes(lag);
+        bytes.is_none_or(|bytes| bytes > LAG_MAX_BYTES).then_some(lag)
+    }
+
+    /// Transfers leadership to the voter with the most complete log, if there is one, within `wait`.
+    pub(crate) async fn hand_over(&self, wait: Duration) -> bool {
+        let this = self.links.node;
+        let best = self
+            .replicas()
+            .into_iter()
+            .filter(|replica| replica.voter && replica.node != this)
+            .filter(|replica| self.links.transport.state(replica.node) == crate::transport::PeerState::Up)
+            .max_by_key(|replica| (replica.matched, replica.node));
+        let Some(best) = best else { return false };
+        matches!(tokio::time::timeout(wait, self.transfer_leadership(best.node)).await, Ok(Ok(())))
+    }
+}
