@@ -13,6 +13,7 @@ pub(crate) mod placement;
 pub(crate) mod reports;
 mod request;
 mod routing;
+mod stores;
 mod upgrade;
 mod validate;
 mod wire;
@@ -21,6 +22,7 @@ pub use access::{AccessPage, ListAccess, NewToken, Rule, TokenInfo};
 pub use error::Error;
 pub use log_time::LogTimeReset;
 pub use request::{CreateTopic, ListTopics, Topic, TopicPage, Trim, TrimFailed, UpdateTopic};
+pub use stores::RegisterStore;
 pub use upgrade::{FeatureUpdate, Features, UpgradeState};
 
 use crate::context::Context;
@@ -66,6 +68,7 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<log_time::ResetLogTime>(),
     Handler::of::<moves::MoveReplicas>(),
     Handler::of::<moves::ReportMembership>(),
+    Handler::of::<RegisterStore>(),
 ];
 
 /// Topics, partitions and their leaders, as administrators ask about them and change them.

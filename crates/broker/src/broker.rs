@@ -29,9 +29,8 @@ use crate::reconcile::Reconciler;
 use crate::retention::keep_retention;
 use crate::transactions::TransactionCoordinator;
 use arc_swap::ArcSwap;
-use flotilla_machine::Kind;
 use flotilla_raft::{Observer, Transport};
-use flotilla_types::{Clock, Random, ShardId};
+use flotilla_types::{Clock, Random};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -98,8 +97,7 @@ impl Broker {
                 groups: broker.groups.local.clone(),
                 stored: Mutex::default(),
             });
-            let voters = core.info.initial.iter().map(|node| node.id).collect();
-            serving.host.start_shard(ShardId::CONTROLLER, Kind::Controller, Some(voters)).await?;
+            core.start_controller(&serving).await?;
             core.look_at_disk().await;
             core.rebuild_routes();
             reconciler.reconcile_once().await;

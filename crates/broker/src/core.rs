@@ -11,12 +11,14 @@ mod leaders;
 mod locate;
 mod paging;
 mod permit;
+mod registration;
 mod routing;
 mod spans;
 mod trim;
 
 pub(crate) use coordinator::{Coordinated, CoordinatorLeader};
 pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
+pub use registration::Registration;
 pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues};
 
 use crate::admission::Admission;
@@ -57,6 +59,8 @@ pub struct NodeInfo {
     pub initial: Vec<NodeSpec>,
     /// This node as it is reached now.
     pub own: NodeSpec,
+    /// How the controller registered this node's store.
+    pub registration: Registration,
 }
 
 /// What a node needs to serve data.
@@ -175,8 +179,8 @@ impl Core {
         self.serving.as_ref().err().map(String::as_str)
     }
 
-    /// Whether clients may be sent here: not draining, not quarantined, its clock is compared, and the controller is
-    /// known and runs here.
+    /// Whether clients may be sent here: not draining, not quarantined, its clock is compared, the controller is
+    /// known and runs here, and no replica is being rebuilt.
     pub fn is_ready(&self) -> bool {
         let routes = self.routes.load();
         let has_controller = routes.controller.is_some() && self.controller_error().is_none();
@@ -185,6 +189,7 @@ impl Core {
             && self.cluster_clock.is_compared()
             && routes.cluster.is_some()
             && has_controller
+            && self.rebuilding_replicas() == 0
     }
 
     /// Refuses a call that requires a higher feature level than the cluster has, and names the nodes that keep the

@@ -56,7 +56,7 @@ pub mod tail;
 pub mod testing;
 pub mod transactions;
 
-pub use crate::core::{NodeInfo, Serving};
+pub use crate::core::{NodeInfo, Registration, Serving};
 pub use access::Denied;
 pub use admin::partitions;
 pub use broker::{AnyGroup, Broker, Fetched, GroupList, GroupType, ListedGroup, Parts};

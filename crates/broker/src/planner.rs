@@ -4,6 +4,7 @@ mod balance;
 
 use crate::admin::Admin;
 use crate::admin::controller::TransferLeadership;
+use crate::admin::partitions::Role;
 use crate::admin::placement::{self, Candidate};
 use crate::admin::reports::NodeReport;
 use crate::disk::DiskState;
@@ -127,7 +128,10 @@ async fn balance(admin: &Admin, now: Monotonic, online_since: &BTreeMap<NodeId, 
             let is_damaged = |node: &NodeId| {
                 reports.get(node).is_some_and(|report| report.suspect.contains_key(&state.shard))
             };
-            let caught_up = state.replicas.iter().filter(|r| r.lag_entries <= balance::CAUGHT_UP);
+            let caught_up = state
+                .replicas
+                .iter()
+                .filter(|r| r.role != Role::Learner && r.lag_entries <= balance::CAUGHT_UP);
             let caught_up = caught_up.map(|replica| replica.node).filter(|node| !is_damaged(node)).collect();
             Some(Led { shard: state.shard, leader, wanted, caught_up })
         })

@@ -78,8 +78,11 @@ impl Reconciler {
         let Ok(serving) = self.serving().cloned() else { return };
         let Some(controller) = serving.host.shard(ShardId::CONTROLLER) else { return };
         let own = self.info.id;
-        let known =
-            controller.read(|s| s.controller().filter(|c| c.cluster_id().is_some()).map(|c| wanted(c, own)));
+        let known = controller.read(|s| {
+            s.controller()
+                .filter(|c| c.cluster_id().is_some() && self.owns_replicas(c))
+                .map(|c| wanted(c, own))
+        });
         let Some(wanted) = known else { return };
         self.start_missing(&serving.host, &wanted).await;
         self.remove_unwanted(&serving.host, &controller, &wanted).await;
@@ -258,10 +261,7 @@ impl Reconciler {
 
 /// The replicas that a node must run, including those that are leaving.
 fn wanted(controller: &Controller, node: NodeId) -> BTreeMap<ShardId, Wanted> {
-    let coordinators = controller.coordinators().iter().map(|placed| (placed.shard, &placed.replicas));
-    let partitions = controller.topics().values().flat_map(|topic| &topic.partitions);
-    let placed = coordinators.chain(partitions.map(|placed| (placed.shard, &placed.replicas)));
-    let wanted = placed.filter_map(|(shard, replicas)| {
+    let wanted = controller.placements().filter_map(|(shard, replicas)| {
         let nodes = || replicas.iter().map(|replica| replica.node);
         let (generation, founders) = match controller.replica_sets().get(&shard) {
             Some(set) if !planted(Mutant::MovedReplicaInitializes) => {

@@ -6,7 +6,7 @@ mod table;
 
 pub(crate) use build::Source;
 pub use error::RouteError;
-pub use table::{Changes, Node, PartitionRoute, Routes, TopicRoute};
+pub use table::{Changes, Healing, Node, PartitionRoute, Routes, TopicRoute};
 
 #[cfg(test)]
 mod tests;

@@ -148,6 +148,7 @@ impl Node {
             raft: flotilla_raft::Config::default(),
             nodes: vec![NodeId(1)],
             store: Arc::new(store.clone()),
+            registration: crate::Registration::default(),
             observer,
             transport: Arc::new(Alone),
             forward: Arc::new(Alone),

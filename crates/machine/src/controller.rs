@@ -12,6 +12,7 @@ mod placement;
 mod replica_set;
 mod replica_sets;
 mod settings;
+mod stores;
 pub(crate) mod topic_config;
 mod topics;
 
@@ -41,6 +42,7 @@ use nodes::Nodes;
 use replica_sets::ReplicaSets;
 use settings::Settings;
 use std::collections::BTreeMap;
+use stores::StoreHistories;
 use topics::{NewTopic, Topics};
 
 /// A checkpoint of the whole state is made, and the log purged to it, after this many commands.
@@ -58,6 +60,7 @@ pub struct Controller {
     coordinators: Coordinators,
     access: Access,
     replica_sets: ReplicaSets,
+    stores: StoreHistories,
 }
 
 /// The part that every command changes.
@@ -235,13 +238,16 @@ impl Controller {
         if self.head.cluster.is_none() {
             return Err(Refusal::NotBootstrapped);
         }
-        let Self { head, nodes, topics, features, settings, coordinators, access, replica_sets } = self;
+        let Self { head, nodes, topics, features, settings, coordinators, access, replica_sets, .. } = self;
         match command {
             Command::Bootstrap { cluster, .. } => Ok(Outcome::Bootstrapped { cluster: *cluster }),
             Command::PlaceCoordinators { placement, now: _ } => {
                 coordinators.place(at, placement, nodes, changes)
             }
             Command::RegisterNode { node, store } => nodes.register(node, *store, changes),
+            Command::ReplaceStore { node, store, last_batch, replaced_batch } => {
+                self.replace_store(at, (*node, *store), (*last_batch, *replaced_batch), changes)
+            }
             Command::UpdateNode { node } => nodes.update(node, changes),
             Command::RetireNode { node } => nodes.retire(*node, topics.replicas_on(*node), changes),
             Command::CreateTopic { name, config, labels, placement, now, request } => {
@@ -314,6 +320,7 @@ impl Controller {
         self.coordinators.rows(out);
         self.access.rows(out);
         self.replica_sets.rows(out);
+        self.stores.rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -323,6 +330,7 @@ impl Controller {
             RowKind::Topic | RowKind::PlacedPartition => self.topics.load(row),
             RowKind::PlacedCoordinator => self.coordinators.load(row),
             RowKind::ReplicaSet => self.replica_sets.load(row),
+            RowKind::StoreHistory => self.stores.load(row),
             RowKind::Feature => self.features.load(row),
             RowKind::Setting => self.settings.load(row),
             RowKind::Token | RowKind::AccessRule | RowKind::Quota => self.access.load(row),

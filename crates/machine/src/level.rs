@@ -15,7 +15,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 37, fields @ ..] => topic_config::level_after::<TopicId>(fields),
         [1, 1..=7 | 32..=49 | 64..=78 | 96..=102 | 112..=114, ..] => FeatureLevel::BASE,
         [1, 8..=9, ..] => FeatureLevel::RETENTION,
-        [1, 50..=51, ..] => FeatureLevel::GENERATIONS,
+        [1, 50..=52, ..] => FeatureLevel::GENERATIONS,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -33,7 +33,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, fields @ ..], Some(34)) => topic_config::level_after::<TopicName>(fields),
         ([1, ..], Some(1..=2 | 16..=27 | 32..=41 | 64..=73 | 96..=98)) => FeatureLevel::BASE,
         ([1, ..], Some(28..=29)) => FeatureLevel::RETENTION,
-        ([1, ..], Some(42)) => FeatureLevel::GENERATIONS,
+        ([1, ..], Some(42..=43)) => FeatureLevel::GENERATIONS,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -50,11 +50,7 @@ mod tests {
     fn exactly_the_commands_of_this_build_have_a_level() {
         for header in (0..=u16::MAX).map(u16::to_le_bytes) {
             let is_known = !matches!(Command::decode(&header), Err(Malformed::Unknown { .. }));
-            assert_eq!(
-                of_command(&header) <= FeatureLevel::GENERATIONS,
-                is_known,
-                "version and kind {header:?}"
-            );
+            assert_eq!(of_command(&header) <= FeatureLevel::LATEST, is_known, "version and kind {header:?}");
         }
     }
 
@@ -62,7 +58,7 @@ mod tests {
     fn exactly_the_rows_of_this_build_have_a_level() {
         for kind in 0..=u8::MAX {
             let is_known = Row::read(&[kind], &[]).is_ok();
-            assert_eq!(of_row(&[kind], &[1]) <= FeatureLevel::GENERATIONS, is_known, "kind {kind}");
+            assert_eq!(of_row(&[kind], &[1]) <= FeatureLevel::LATEST, is_known, "kind {kind}");
         }
     }
 

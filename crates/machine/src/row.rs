@@ -31,6 +31,7 @@
 //! | 40 access rule | principal, 0, resource | operations | when granted or revoked |
 //! | 41 quota | principal | limits | when set |
 //! | 42 replica set | shard | generations of the replicas, those that leave, the first voters | by its moves; absent until the first |
+//! | 43 store history | node id | when its store was last replaced, and earlier stores that may return | by `ReplaceStore` |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -81,6 +82,7 @@ pub enum RowKind {
     AccessRule = 40,
     Quota = 41,
     ReplicaSet = 42,
+    StoreHistory = 43,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -97,7 +99,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 40] = [
+    const ALL: [Self; 41] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -125,6 +127,7 @@ impl RowKind {
         Self::AccessRule,
         Self::Quota,
         Self::ReplicaSet,
+        Self::StoreHistory,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,

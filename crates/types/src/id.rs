@@ -40,7 +40,7 @@ macro_rules! number {
 pub(crate) use number;
 
 number! {
-    /// One server process. The operator chooses it and never reuses it: a node with a new disk gets a new id.
+    /// One server process. The operator chooses it. A node keeps its id when its disk is replaced.
     /// At least 1 and at most `i32::MAX`; 0 stands for "none" on the wire.
     NodeId(u32)
 }

@@ -19,10 +19,10 @@ impl FeatureLevel {
     pub const ENFORCED: Self = Self(1);
     /// Log time can be reset, and queue groups count the records that were removed before they were settled.
     pub const RETENTION: Self = Self(2);
-    /// Replicas have generations, so they can be moved and rebuilt. No build advertises this level yet.
+    /// Replicas have generations, so they can be moved and rebuilt.
     pub const GENERATIONS: Self = Self(3);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::RETENTION;
+    pub const LATEST: Self = Self::GENERATIONS;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

@@ -68,6 +68,9 @@ mutants! {
     LaggingLearnerPromoted = "lagging_learner_promoted": "a learner becomes a voter before it has caught up",
     StaleMembershipChanged = "stale_membership_changed": "a membership change that was planned for an earlier membership is applied",
     ReplicaDeletedEarly = "replica_deleted_early": "a replica is deleted before its removal is committed",
+    GenerationReused = "generation_reused": "a new store takes over the Raft ids of the store that it replaces",
+    RegistrationIgnored = "registration_ignored": "a new store acts on the controller's state from before its registration",
+    OldCopyRestored = "old_copy_restored": "an old copy of a lost store gets that store's replicas back",
 }
 
 /// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] is not a mutant's name, because a

@@ -48,6 +48,7 @@ impl Core {
         let mut routes = controller.read(|shard| {
             shard
                 .controller()
+                .filter(|controller| self.includes_registration(controller))
                 .map(|controller| Routes::build(&before, controller, &source))
                 .unwrap_or_default()
         });

@@ -42,6 +42,15 @@ pub(super) fn next_step(
     if !strays.is_empty() {
         return Some(Step::Change(MembershipChange::RemoveLearners(strays)));
     }
+    // A lost voter leaves first. That costs no availability, and makes room for its successor on the same node.
+    let lost: BTreeSet<ReplicaId> =
+        set.members.iter().filter(|member| member.is_lost()).map(|member| member.id).collect();
+    let can_commit = |voters: &BTreeSet<ReplicaId>| (voters & caught_up).len() * 2 > voters.len();
+    if !voters.is_disjoint(&lost) {
+        let next = voters - &lost;
+        return (next.contains(&leader) && can_commit(&next))
+            .then_some(Step::Change(MembershipChange::SetVoters(next)));
+    }
     let missing: BTreeSet<ReplicaId> =
         target.iter().copied().filter(|id| membership.on(id.node).is_none()).collect();
     if !missing.is_empty() {
@@ -51,7 +60,7 @@ pub(super) fn next_step(
     let next = &staying | &(learners & caught_up);
     // Voters are swapped in one change, so that the shard never has less redundancy than before or after the move.
     let is_ready = next == target || staying == *voters;
-    if next == *voters || !is_ready || (&next & caught_up).len() * 2 <= next.len() {
+    if next == *voters || !is_ready || !can_commit(&next) {
         return None;
     }
     // Without a voter that stays, the leader steps down after the change.
@@ -130,6 +139,20 @@ mod tests {
                 "{moves:?} at {voters}+{learners}"
             );
         }
+    }
+
+    #[test]
+    fn a_lost_voter_is_removed_before_its_successor_is_added() {
+        let mut set = moved(&[]);
+        set.replace_store(NodeId(2), flotilla_types::StoreId::from_number(1), None);
+        assert_eq!(step(&set, "1,2,3", "", "1,2"), "wait");
+        assert_eq!(step(&set, "1,2,3", "", "1,3"), "set voters to 1,3");
+        assert_eq!(step(&set, "1,3", "", "1,3"), "add learners 2#1");
+        assert_eq!(step(&set, "1,3", "2#1", "1,3,2#1"), "set voters to 1,2#1,3");
+        // The new store is lost too, while its replica is a learner.
+        set.replace_store(NodeId(2), flotilla_types::StoreId::from_number(2), None);
+        assert_eq!(step(&set, "1,3", "2#1", "1,3"), "remove learners 2#1");
+        assert_eq!(step(&set, "1,3", "", "1,3"), "add learners 2#2");
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Makes the table anew whenever intent or a leader changes, sharing what stayed the same.
 
-use super::{Node, PartitionRoute, Routes, TopicRoute};
-use flotilla_machine::controller::{Controller, Topic};
+use super::{Healing, Node, PartitionRoute, Routes, TopicRoute};
+use flotilla_machine::controller::{Controller, Member, MemberState, ReplicaSet, Topic};
 use flotilla_raft::KnownLeaders;
-use flotilla_types::{NodeId, ShardId, TopicName};
+use flotilla_types::{LogIndex, NodeId, ShardId, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -58,8 +58,32 @@ impl Routes {
             version: controller.version(),
             next_shard: controller.next_shard_id(),
             access,
+            healing: controller
+                .replica_sets()
+                .iter()
+                .filter_map(|(shard, set)| Some((*shard, healing(set)?)))
+                .collect(),
+            stores: controller
+                .nodes()
+                .iter()
+                .filter_map(|(id, node)| Some((*id, (node.store?, controller.store_epoch(*id)))))
+                .filter(|(_, (_, epoch))| *epoch > LogIndex(0))
+                .collect(),
         }
     }
+}
+
+fn healing(set: &ReplicaSet) -> Option<Healing> {
+    let nodes = |selects: fn(&Member) -> bool| -> Vec<NodeId> {
+        set.members.iter().filter(|member| selects(member)).map(|member| member.id.node).collect()
+    };
+    let (rebuilding, lost) =
+        (nodes(|member| member.state == MemberState::Rebuilding), nodes(Member::is_lost));
+    (!rebuilding.is_empty() || !lost.is_empty()).then(|| Healing {
+        rebuilding,
+        lost,
+        is_lost: set.has_lost_majority(),
+    })
 }
 
 fn route(name: &TopicName, topic: &Topic, leaders: &KnownLeaders) -> TopicRoute {

@@ -7,8 +7,8 @@ use crate::routes::RouteError;
 use flotilla_machine::controller::Access;
 use flotilla_types::topic::{Resolved, TopicConfig};
 use flotilla_types::{
-    ClusterId, GroupId, LeaderHint, LogIndex, NodeId, PartitionId, ShardId, Term, TimestampMs, TopicId,
-    TopicName,
+    ClusterId, GroupId, LeaderHint, LogIndex, NodeId, PartitionId, ShardId, StoreId, Term, TimestampMs,
+    TopicId, TopicName,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,6 +32,21 @@ pub struct Routes {
     pub next_shard: ShardId,
     /// Tokens and access rules.
     pub access: Arc<Access>,
+    /// The shards, including the controller, with a replica that is lost or being rebuilt.
+    pub healing: BTreeMap<ShardId, Healing>,
+    /// The current store and its epoch, for each node whose store was replaced.
+    pub stores: BTreeMap<NodeId, (StoreId, LogIndex)>,
+}
+
+/// The state of a shard after the store of one of its nodes was replaced.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Healing {
+    /// The nodes whose new replica does not vote yet.
+    pub rebuilding: Vec<NodeId>,
+    /// The nodes with a replica in an earlier store that the shard has not removed yet.
+    pub lost: Vec<NodeId>,
+    /// The shard has no majority without those replicas. It is unavailable until one of their stores returns.
+    pub is_lost: bool,
 }
 
 /// A node of the cluster.

@@ -4,7 +4,7 @@
 use super::{Setup, TestClock, config};
 use crate::broker::Broker;
 use crate::forward::Message;
-use crate::{BrokerObserver, Config, Forward, ForwardError, Metrics};
+use crate::{BrokerObserver, Config, Forward, ForwardError, Metrics, Registration};
 use bytes::Bytes;
 use flotilla_raft::memory::{MemoryNetwork, Process};
 use flotilla_raft::{Host, PeerState};
@@ -114,6 +114,8 @@ pub struct Cluster {
     raft: flotilla_raft::Config,
     /// The stores of all nodes, also of those that do not run.
     stores: BTreeMap<NodeId, MemoryStore>,
+    /// Of the stores that have replaced another.
+    registrations: BTreeMap<NodeId, Registration>,
     /// Their clocks, which also outlast a restart.
     clocks: BTreeMap<NodeId, Arc<TestClock>>,
 }
@@ -159,7 +161,15 @@ impl Cluster {
         let store = |id: &NodeId| (*id, MemoryStore::new(Identity::new(ClusterId::from_number(7), *id)));
         let stores = ids.iter().map(store).collect();
         let clocks = ids.iter().map(|id| (*id, Arc::new(TestClock::new()))).collect();
-        let mut cluster = Self { net: Arc::default(), nodes: BTreeMap::new(), config, raft, stores, clocks };
+        let mut cluster = Self {
+            net: Arc::default(),
+            nodes: BTreeMap::new(),
+            config,
+            raft,
+            stores,
+            registrations: BTreeMap::new(),
+            clocks,
+        };
         for (id, build) in ids.iter().zip(builds) {
             if let Some(build) = build {
                 cluster.restart(*id, *build).await;
@@ -187,7 +197,7 @@ impl Cluster {
         self.stores.insert(id, store.clone());
         let ids: Vec<NodeId> = self.stores.keys().copied().collect();
         let running = start_node(
-            store,
+            (store, self.registrations.get(&id).copied().unwrap_or_default()),
             self.clocks[&id].clone(),
             &ids,
             self.config.clone(),
@@ -198,6 +208,19 @@ impl Cluster {
         self.net.brokers.lock().insert(id, Arc::downgrade(&running.broker));
         self.net.raft.connect(id, &running.host);
         self.nodes.insert(id, running);
+    }
+
+    /// Starts a stopped node on another store, and returns the one that it had.
+    pub async fn restart_on(
+        &mut self,
+        id: NodeId,
+        store: MemoryStore,
+        registration: Registration,
+    ) -> MemoryStore {
+        let previous = self.stores.insert(id, store).unwrap();
+        self.registrations.insert(id, registration);
+        self.restart(id, LevelRange::SUPPORTED).await;
+        previous
     }
 
     pub fn clock(&self, id: NodeId) -> &TestClock {
@@ -290,7 +313,7 @@ impl Cluster {
 }
 
 async fn start_node(
-    memory: MemoryStore,
+    (memory, registration): (MemoryStore, Registration),
     clock: Arc<TestClock>,
     ids: &[NodeId],
     config: Config,
@@ -307,6 +330,7 @@ async fn start_node(
         raft,
         nodes: ids.to_vec(),
         store: Arc::new(memory.clone()),
+        registration,
         transport: Arc::new(net.raft.transport(id, ids, process.clone())),
         forward: Arc::new(Calls { net, from: id, process: process.clone() }),
         clock,

@@ -1,7 +1,7 @@
 //! Starts Raft and a broker on a test's store, network and clock.
 
 use crate::broker::{Broker, Parts};
-use crate::core::{NodeInfo, Serving};
+use crate::core::{NodeInfo, Registration, Serving};
 use crate::{BrokerObserver, Config, Forward};
 use flotilla_machine::controller::NodeSpec;
 use flotilla_raft::{Host, Transport};
@@ -17,6 +17,7 @@ pub struct Setup {
     pub nodes: Vec<NodeId>,
     /// Its identity determines the ids of the cluster and the node.
     pub store: Arc<dyn Store>,
+    pub registration: Registration,
     pub observer: Arc<BrokerObserver>,
     pub transport: Arc<dyn Transport>,
     pub forward: Arc<dyn Forward>,
@@ -27,7 +28,8 @@ pub struct Setup {
 impl Setup {
     /// Starts a node that does not require authentication and runs blocking work on the calling thread.
     pub async fn start(self) -> Result<(Arc<Host>, Arc<Broker>), flotilla_raft::Error> {
-        let Self { config, raft, nodes, store, observer, transport, forward, clock, random } = self;
+        let Self { config, raft, nodes, store, registration, observer, transport, forward, clock, random } =
+            self;
         let Identity { cluster, node: id, .. } = *store.identity();
         let host = Host::start(
             raft,
@@ -40,7 +42,13 @@ impl Setup {
         );
         let host = host.await?;
         let parts = Parts {
-            info: NodeInfo { id, cluster, initial: nodes.into_iter().map(spec).collect(), own: spec(id) },
+            info: NodeInfo {
+                id,
+                cluster,
+                initial: nodes.into_iter().map(spec).collect(),
+                own: spec(id),
+                registration,
+            },
             serving: Ok(Serving { host: host.clone(), store }),
             observer,
             transport,

@@ -23,6 +23,16 @@ pub enum Command {
     Bootstrap { cluster: ClusterId, nodes: Vec<NodeSpec> },
     /// Registers a node with its store. Refused if the node's id was registered with another store.
     RegisterNode { node: NodeSpec, store: StoreId },
+    /// Gives a node another store. Each of its replicas is rebuilt under a new generation, unless the store has returned
+    /// with an earlier one.
+    ReplaceStore {
+        node: NodeId,
+        store: StoreId,
+        /// The last batch in a store that the node had before. Absent for an empty store.
+        last_batch: Option<u64>,
+        /// The highest batch that the current store is known to have synced. A copy with less cannot return.
+        replaced_batch: u64,
+    },
     /// Changes a node's addresses and rack.
     UpdateNode { node: NodeSpec },
     /// Removes a node without replicas permanently: its id is never accepted again.
@@ -154,6 +164,7 @@ mod kind {
     pub const SET_QUOTA: u8 = 49;
     pub const MOVE_REPLICAS: u8 = 50;
     pub const REPORT_MEMBERSHIP: u8 = 51;
+    pub const REPLACE_STORE: u8 = 52;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -177,6 +188,9 @@ impl Command {
         match self {
             Self::Bootstrap { cluster, nodes } => put!(out, kind::BOOTSTRAP, cluster, nodes),
             Self::RegisterNode { node, store } => put!(out, kind::REGISTER_NODE, node, store),
+            Self::ReplaceStore { node, store, last_batch, replaced_batch } => {
+                put!(out, kind::REPLACE_STORE, node, store, last_batch, replaced_batch);
+            }
             Self::UpdateNode { node } => put!(out, kind::UPDATE_NODE, node),
             Self::RetireNode { node } => put!(out, kind::RETIRE_NODE, node),
             Self::CreateTopic { name, config, labels, placement, now, request } => {
@@ -217,6 +231,7 @@ impl Command {
         Ok(Some(match kind {
             kind::BOOTSTRAP => take!(r, Bootstrap { cluster, nodes }),
             kind::REGISTER_NODE => take!(r, RegisterNode { node, store }),
+            kind::REPLACE_STORE => take!(r, ReplaceStore { node, store, last_batch, replaced_batch }),
             kind::UPDATE_NODE => take!(r, UpdateNode { node }),
             kind::RETIRE_NODE => take!(r, RetireNode { node }),
             kind::CREATE_TOPIC => {

@@ -2,10 +2,17 @@
 
 use super::Controller;
 use super::outcome::{Outcome, Refusal};
-use super::placement;
+use super::placement::{self, Replica};
 use flotilla_types::{ChangeSet, FeatureLevel, LogIndex, NodeId, ShardId};
 
 impl Controller {
+    /// The coordinators and then the partitions, each with its placement.
+    pub fn placements(&self) -> impl Iterator<Item = (ShardId, &[Replica])> {
+        let coordinators = self.coordinators().iter().map(|placed| (placed.shard, &placed.replicas[..]));
+        let partitions = self.topics().values().flat_map(|topic| &topic.partitions);
+        coordinators.chain(partitions.map(|placed| (placed.shard, &placed.replicas[..])))
+    }
+
     /// The nodes of a partition or a coordinator, the preferred leader first. During a move, these are its target.
     pub fn placement(&self, shard: ShardId) -> Option<Vec<NodeId>> {
         let partition = self.partition_of(shard).map(|(_, _, placed)| &placed.replicas);

@@ -1,4 +1,4 @@
-//! The nodes of the cluster. A node id stands for one data directory and is never used again.
+//! The nodes of the cluster. Each has one store at a time.
 
 use super::command::NodeSpec;
 use super::outcome::{Outcome, Refusal};
@@ -89,12 +89,26 @@ impl Nodes {
         } else if self.0.len() >= NODES_MAX {
             return Err(Refusal::LimitReached { what: "nodes", limit: NODES_MAX as u64 });
         }
-        let owner = self.0.iter().find(|(id, other)| **id != node && other.store == Some(store));
-        if let Some((owner, _)) = owner {
-            return Err(Refusal::StoreTaken { store, owner: *owner, given: node });
-        }
+        self.check_store_unused(node, store)?;
         self.put(node, Node::new(spec, Some(store)), changes);
         Ok(Outcome::NodeKnown { node })
+    }
+
+    pub fn replace_store(
+        &mut self,
+        node: NodeId,
+        store: StoreId,
+        changes: &mut ChangeSet,
+    ) -> Result<(), Refusal> {
+        self.check_store_unused(node, store)?;
+        let known = self.check_usable(node)?.clone();
+        self.put(node, Node { store: Some(store), ..known }, changes);
+        Ok(())
+    }
+
+    fn check_store_unused(&self, node: NodeId, store: StoreId) -> Result<(), Refusal> {
+        let owner = self.0.iter().find(|(id, other)| **id != node && other.store == Some(store));
+        owner.map_or(Ok(()), |(owner, _)| Err(Refusal::StoreTaken { store, owner: *owner, given: node }))
     }
 
     pub fn update(&mut self, spec: &NodeSpec, changes: &mut ChangeSet) -> Result<Outcome, Refusal> {

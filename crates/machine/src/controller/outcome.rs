@@ -3,7 +3,8 @@
 use flotilla_types::error::Describe;
 use flotilla_types::topic::InvalidConfig;
 use flotilla_types::{
-    ClusterId, Failure, NodeId, ProducerId, Reason, ShardId, StoreId, TokenId, TopicId, TopicName,
+    ClusterId, Failure, Generation, LogIndex, NodeId, ProducerId, Reason, ShardId, StoreId, TokenId, TopicId,
+    TopicName,
 };
 
 /// The answer to one command.
@@ -17,6 +18,15 @@ pub enum Outcome {
     NodeKnown {
         node: NodeId,
     },
+    /// The store is the node's current one.
+    StoreRegistered {
+        /// See [`super::Controller::store_epoch`].
+        epoch: LogIndex,
+        /// The generation of the node's controller replica.
+        controller: Generation,
+    },
+    /// The store cannot return: its replicas were rebuilt elsewhere, or it is an old copy. Nothing was changed.
+    StoreOutdated,
     /// The node is removed permanently.
     NodeRetired {
         node: NodeId,
@@ -78,7 +88,7 @@ pub enum Refusal {
     NotBootstrapped,
     #[error("the cluster is {known}, not {given}")]
     ClusterMismatch { known: ClusterId, given: ClusterId },
-    /// The id belongs to another data directory. A lost disk comes back under a new node id.
+    /// The id belongs to another data directory. Only `ReplaceStore` changes that.
     #[error("node {node} has store {known}, not {given}: a new store needs a new node id")]
     StoreMismatch {
         node: NodeId,

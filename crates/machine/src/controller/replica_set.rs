@@ -4,7 +4,7 @@
 //! may its node delete it. Until then it keeps its generation, so a move back reuses its data.
 
 use crate::encoding::{Bad, Field, Reader, fields};
-use flotilla_types::{Generation, LogIndex, Mutant, NodeId, ReplicaId, ShardId, planted};
+use flotilla_types::{Generation, LogIndex, Mutant, NodeId, ReplicaId, ShardId, StoreId, planted};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +36,10 @@ pub enum MemberState {
     Placed,
     /// It will be removed, and runs until then.
     Leaving,
+    /// It replaces a lost replica, and is `Placed` once it votes.
+    Rebuilding,
+    /// It is in this store, which its node no longer has. It will be removed if the shard has a majority without it.
+    Lost(StoreId),
 }
 
 impl Field for MemberState {
@@ -43,6 +47,11 @@ impl Field for MemberState {
         match self {
             Self::Placed => out.push(0),
             Self::Leaving => out.push(1),
+            Self::Rebuilding => out.push(2),
+            Self::Lost(store) => {
+                out.push(3);
+                store.put(out);
+            }
         }
     }
 
@@ -50,6 +59,8 @@ impl Field for MemberState {
         match u8::take(reader)? {
             0 => Ok(Self::Placed),
             1 => Ok(Self::Leaving),
+            2 => Ok(Self::Rebuilding),
+            3 => Field::take(reader).map(Self::Lost),
             _ => Err(Bad("an unknown replica state")),
         }
     }
@@ -67,7 +78,11 @@ fields!(MembershipReport { shard, version, voters, learners });
 
 impl Member {
     fn is_target(&self) -> bool {
-        self.state == MemberState::Placed
+        matches!(self.state, MemberState::Placed | MemberState::Rebuilding)
+    }
+
+    pub fn is_lost(&self) -> bool {
+        matches!(self.state, MemberState::Lost(_))
     }
 }
 
@@ -90,7 +105,13 @@ impl ReplicaSet {
 
     /// The replica that `node` must run.
     pub fn member_on(&self, node: NodeId) -> Option<&Member> {
-        self.members.iter().find(|member| member.id.node == node)
+        self.members.iter().find(|member| member.id.node == node && !member.is_lost())
+    }
+
+    /// Whether so many voters are lost that the shard cannot elect a leader until one of their stores returns.
+    pub fn has_lost_majority(&self) -> bool {
+        let voters = || self.members.iter().filter(|member| member.is_voter);
+        voters().filter(|member| member.is_lost()).count() * 2 >= voters().count()
     }
 
     /// Whether the replica's removal is committed, so that its data may be deleted. A generation that this set has not
@@ -104,9 +125,12 @@ impl ReplicaSet {
     /// Makes `nodes` the target. A node without a replica gets one of a new generation.
     pub fn move_to(&mut self, nodes: &[NodeId]) {
         let before = self.target();
-        for member in &mut self.members {
-            member.state =
-                if nodes.contains(&member.id.node) { MemberState::Placed } else { MemberState::Leaving };
+        for member in self.members.iter_mut().filter(|member| !member.is_lost()) {
+            if !nodes.contains(&member.id.node) {
+                member.state = MemberState::Leaving;
+            } else if !member.is_target() {
+                member.state = MemberState::Placed;
+            }
         }
         for node in nodes {
             if self.member_on(*node).is_none() {
@@ -114,6 +138,30 @@ impl ReplicaSet {
             }
         }
         self.is_moving |= self.target() != before;
+    }
+
+    /// Marks the replica on `node` as lost with the store `old`. Its successor is the replica that was lost with the
+    /// `returning` store, or else a new generation.
+    pub fn replace_store(&mut self, node: NodeId, old: StoreId, returning: Option<StoreId>) {
+        if planted(Mutant::GenerationReused) {
+            return;
+        }
+        let mut is_target = false;
+        if let Some(current) =
+            self.members.iter_mut().find(|member| member.id.node == node && !member.is_lost())
+        {
+            is_target = current.is_target();
+            current.state = MemberState::Lost(old);
+            self.is_moving = true;
+        }
+        let state = returning.map(MemberState::Lost);
+        match self.members.iter_mut().rfind(|member| member.id.node == node && Some(member.state) == state) {
+            Some(returned) if is_target => returned.state = MemberState::Rebuilding,
+            // The shard may need its vote to complete the move.
+            Some(returned) => returned.state = MemberState::Leaving,
+            None if is_target => self.add(node, MemberState::Rebuilding),
+            None => {}
+        }
     }
 
     fn add(&mut self, node: NodeId, state: MemberState) {
@@ -129,6 +177,9 @@ impl ReplicaSet {
     pub fn record(&mut self, voters: &BTreeSet<ReplicaId>, learners: &BTreeSet<ReplicaId>) {
         self.members.retain_mut(|member| {
             member.is_voter = voters.contains(&member.id);
+            if member.is_voter && member.state == MemberState::Rebuilding {
+                member.state = MemberState::Placed;
+            }
             member.is_target() || member.is_voter || learners.contains(&member.id)
         });
         self.is_moving = *voters != self.target() || !learners.is_empty();

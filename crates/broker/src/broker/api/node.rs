@@ -1,6 +1,8 @@
 //! The state of this node, for the server's own use. Nothing here is authorized.
 
+use crate::admin::{self, RegisterStore};
 use crate::broker::Broker;
+use crate::core::Registration;
 use crate::health::{self, Health};
 use crate::metrics::Metrics;
 use crate::routes::Routes;
@@ -36,6 +38,12 @@ impl Broker {
         members() -> BTreeSet<NodeId>;
         /// Whether this node can serve clients.
         is_ready() -> bool;
+        /// Whether this node knows the cluster's metadata. Until then it must not accept clients.
+        has_metadata() -> bool;
+        /// The number of this node's replicas that are being rebuilt, without those of shards that have no majority.
+        rebuilding_replicas() -> usize;
+        /// Whether all replicas of this node's earlier stores have been rebuilt.
+        is_healed() -> bool;
         /// Why this node is quarantined.
         quarantined() -> Option<&str>;
         /// Why this node's replica of the controller has stopped.
@@ -44,6 +52,12 @@ impl Broker {
         disk_error() -> Option<String>;
         /// The shards with corrupt data on this node's disk.
         damaged_shards() -> BTreeMap<ShardId, String>;
+    }
+
+    /// Registers a store on behalf of a peer that has lost its data. Retries are safe. Returns `None` if the store is not
+    /// empty and cannot return, because its replicas were rebuilt or it is an old copy.
+    pub async fn register_store(&self, request: RegisterStore) -> Result<Option<Registration>, admin::Error> {
+        self.admin.register_store(request).await
     }
 
     /// Restores [`Broker::damaged_shards`] after a restart.

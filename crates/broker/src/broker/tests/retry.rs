@@ -169,6 +169,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(admin, sample::<admin::FeatureUpdate>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::moves::MoveReplicas>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::moves::ReportMembership>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<admin::RegisterStore>(), &CONTROLLER_WRITE).await;
     table.one_node::<controller::TransferLeadership>(admin).await;
     table.one_node::<admin::reports::GetReport>(admin).await;
     table.one_node::<admin::access::AwaitVersion>(admin).await;

@@ -175,6 +175,9 @@ impl Samples {
         let (voter, learner) = (json!({"node": 1, "generation": 0}), json!({"node": 4, "generation": 2}));
         let reports = of(json!([[1024, 40, [voter], [learner]]]));
         self.add("ReportMembership", admin::moves::ReportMembership { reports }, &done);
+        let register = json!({"node": 2, "store": "00000000-0000-0000-0000-000000000007", "last_batch": 8, "replaced_batch": 9});
+        let registration = json!({"epoch": 40, "controller_generation": 2, "level": 3});
+        self.add("RegisterStore", of::<admin::RegisterStore>(register), registration);
     }
 
     fn groups(&mut self) {
