@@ -68,7 +68,7 @@ pub struct Parts {
 /// One node's broker. Its methods for protocols and the server are defined in `broker/api`.
 pub struct Broker {
     pub(crate) core: Arc<Core>,
-    admin: Arc<Admin>,
+    pub(crate) admin: Arc<Admin>,
     pub(crate) reader: Arc<Reader>,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) transactions: Arc<TransactionCoordinator>,

@@ -81,6 +81,7 @@ fn command() -> impl Strategy<Value = C> {
         2 => topic().prop_map(|topic| C::DeleteTopic { topic }),
         4 => (shard(), of(nodes()), nodes())
             .prop_map(|(shard, from, replicas)| C::PlaceReplicas { shard, from, replicas }),
+        4 => (shard(), nodes(), nodes()).prop_map(|(shard, from, to)| C::MoveReplicas { shard, from, to }),
         1 => (0..200_000u32).prop_map(|count| C::AllocateProducerIds { count }),
         1 => ("[a-z/]{0,2}", 0..4u32).prop_map(|(name, level)| C::SetFeature { name, level }),
         1 => ("[a-z/]{0,2}", of("[a-z]{0,3}"))
@@ -111,6 +112,7 @@ fn apply(checked: &mut Checked, command: &C) -> O {
     let (before, after) = (before.controller().unwrap(), checked.shard.controller().unwrap());
     let unchanged = before.nodes() == after.nodes()
         && before.topics() == after.topics()
+        && before.replica_sets() == after.replica_sets()
         && before.features() == after.features()
         && before.settings() == after.settings()
         && before.access() == after.access()

@@ -11,6 +11,7 @@ mod catch_up;
 mod cluster;
 mod fast_election;
 mod full;
+mod generations;
 mod harness;
 mod heartbeats;
 mod io_errors;

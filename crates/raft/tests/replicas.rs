@@ -1,9 +1,10 @@
 //! Replicas that join, leave, fall behind the purge point or lose their log: the state each must end with.
 
-use crate::harness::{Cluster, SHARD, command, config, eventually, identity, offset};
+use crate::harness::{Cluster, SHARD, change, command, config, eventually, first, identity, offset};
 use bytes::Bytes;
 use flotilla_machine::{Command, Kind, Outcome};
 use flotilla_raft::Config;
+use flotilla_raft::MembershipChange::{AddLearners, SetVoters};
 use flotilla_raft::store::{MemoryStore, Store};
 use flotilla_types::{NodeId, Offset};
 use std::collections::BTreeSet;
@@ -97,7 +98,7 @@ async fn voters_change_by_learner_promotion_and_removal() {
     }
     cluster.host(NodeId(4)).start_shard(SHARD, Kind::Partition, None).await.unwrap();
     let leader = cluster.shard(cluster.leader(SHARD).await, SHARD);
-    leader.add_learner(NodeId(4)).await.unwrap();
+    change(&leader, AddLearners(first([NodeId(4)]))).await.unwrap();
     eventually("a learner that caught up", || {
         leader
             .replicas()
@@ -108,7 +109,7 @@ async fn voters_change_by_learner_promotion_and_removal() {
     let gone =
         [1, 2, 3].map(NodeId).into_iter().find(|id| *id != leader.leadership().leader.unwrap()).unwrap();
     let voters: BTreeSet<NodeId> = [1, 2, 3, 4].map(NodeId).into_iter().filter(|id| *id != gone).collect();
-    leader.change_voters(voters.clone()).await.unwrap();
+    change(&leader, SetVoters(first(voters.clone()))).await.unwrap();
     cluster.host(gone).destroy_shard(SHARD).await.unwrap();
     assert_eq!(cluster.stores[&gone].shards().unwrap(), []);
     eventually("the new voters", || (leader.leadership().voters == voters).then_some(())).await;
@@ -116,34 +117,6 @@ async fn voters_change_by_learner_promotion_and_removal() {
     leader.transfer_leadership(NodeId(4)).await.unwrap();
     assert_eq!(offset(&cluster.append(SHARD, b"y").await), 50);
     cluster.converge(SHARD).await;
-}
-
-/// The leader stays the same, and knows what the node had acknowledged before.
-#[tokio::test(start_paused = true)]
-async fn a_replica_that_was_moved_away_can_come_back() {
-    let cluster = Cluster::start(3, config()).await;
-    cluster.start_shard(SHARD, &[1, 2, 3]).await;
-    for _ in 0..50 {
-        cluster.append(SHARD, b"x").await;
-    }
-    cluster.converge(SHARD).await;
-    let leader = cluster.leader(SHARD).await;
-    let shard = cluster.shard(leader, SHARD);
-    let all: BTreeSet<NodeId> = cluster.nodes.keys().copied().collect();
-    let moved = all.iter().copied().find(|id| *id != leader).unwrap();
-    let others = all.iter().copied().filter(|id| *id != moved).collect();
-    shard.change_voters(others).await.unwrap();
-    cluster.host(moved).destroy_shard(SHARD).await.unwrap();
-    cluster.host(moved).start_shard(SHARD, Kind::Partition, None).await.unwrap();
-    shard.add_learner(moved).await.unwrap();
-    eventually("a learner that caught up", || {
-        shard.replicas().into_iter().find(|replica| replica.node == moved && replica.lag == 0)
-    })
-    .await;
-    shard.change_voters(all).await.unwrap();
-    assert_eq!(offset(&cluster.append(SHARD, b"y").await), 50);
-    cluster.converge(SHARD).await;
-    assert!(cluster.nodes[&leader].witness.reverted.lock().unwrap().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

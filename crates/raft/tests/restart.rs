@@ -1,9 +1,12 @@
 //! A leader that restarts without entries it had sent but not synced, and a change that a lost leader left
 //! unfinished.
 
-use crate::harness::{Cluster, SHARD, command, config, eventually, identity, offset, offset_of};
+use crate::harness::{
+    Cluster, SHARD, change, command, config, eventually, first, identity, offset, offset_of,
+};
 use bytes::Bytes;
 use flotilla_machine::Kind;
+use flotilla_raft::MembershipChange::{AddLearners, LeaveJoint, SetVoters};
 use flotilla_raft::store::{MemoryStore, Store};
 use flotilla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -127,24 +130,24 @@ async fn a_change_of_voters_that_is_half_done_is_seen_and_finished_by_the_next_l
     cluster.append(SHARD, b"x").await;
     assert_eq!(cluster.leader(SHARD).await, LEADER);
     cluster.host(NodeId(4)).start_shard(SHARD, Kind::Partition, None).await.unwrap();
-    cluster.shard(LEADER, SHARD).add_learner(NodeId(4)).await.unwrap();
+    change(&cluster.shard(LEADER, SHARD), AddLearners(first([NodeId(4)]))).await.unwrap();
     cluster.converge(SHARD).await;
 
     stuck.store(true, Ordering::Release);
     let voters: BTreeSet<NodeId> = [1, 2, 3, 4].map(NodeId).into();
     let (leader, goal) = (cluster.shard(LEADER, SHARD), voters.clone());
-    let change = tokio::spawn(async move { leader.change_voters(goal).await });
+    let changing = tokio::spawn(async move { change(&leader, SetVoters(first(goal))).await });
     eventually("the first step", || {
         [2, 3].map(NodeId).iter().all(|id| cluster.shard(*id, SHARD).leadership().joint).then_some(())
     })
     .await;
     cluster.kill(LEADER);
-    change.abort();
+    changing.abort();
     stuck.store(false, Ordering::Release);
 
     let next = cluster.shard(cluster.leader(SHARD).await, SHARD);
     assert!(next.leadership().joint, "the change is not finished yet");
-    next.change_voters(voters.clone()).await.unwrap();
+    change(&next, LeaveJoint).await.unwrap();
     eventually("the new voters alone", || {
         let now = next.leadership();
         (!now.joint && now.voters == voters).then_some(())

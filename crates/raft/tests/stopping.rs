@@ -1,6 +1,7 @@
 //! Calls that are abandoned while a shard stops do no harm.
 
-use crate::harness::{Cluster, PROGRESS, SHARD, config};
+use crate::harness::{Cluster, PROGRESS, SHARD, change, config, first};
+use flotilla_raft::MembershipChange::{AddLearners, RemoveLearners, SetVoters};
 use flotilla_types::NodeId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,11 +29,17 @@ async fn calls_that_are_given_up_while_consensus_ends_leave_it_callable() {
                         }
                         let is_answered = match kind {
                             0 => tokio::time::timeout(wait, shard.read_barrier()).await.is_ok(),
-                            1 => tokio::time::timeout(wait, shard.add_learner(NodeId(9))).await.is_ok(),
-                            2 => tokio::time::timeout(wait, shard.remove_learner(NodeId(9))).await.is_ok(),
+                            1 => tokio::time::timeout(wait, change(&shard, AddLearners(first([NodeId(9)]))))
+                                .await
+                                .is_ok(),
+                            2 => {
+                                tokio::time::timeout(wait, change(&shard, RemoveLearners(first([NodeId(9)]))))
+                                    .await
+                                    .is_ok()
+                            }
                             _ => {
-                                let voters = [1, 2, 3].map(NodeId).into();
-                                tokio::time::timeout(wait, shard.change_voters(voters)).await.is_ok()
+                                let voters = first([1, 2, 3].map(NodeId));
+                                tokio::time::timeout(wait, change(&shard, SetVoters(voters))).await.is_ok()
                             }
                         };
                         if is_last {

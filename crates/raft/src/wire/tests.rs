@@ -9,13 +9,15 @@ use openraft::Membership;
 use std::collections::BTreeSet;
 
 const SHARD: ShardId = ShardId(1024);
+/// Generation 5 on node 3.
+const REBUILT: u64 = 5 << 32 | 3;
 
 fn id(term: u64, index: u64) -> LogId {
     crate::types::to_raft(Id { term: Term(term), index: LogIndex(index) })
 }
 
 fn vote_of(term: u64) -> Vote {
-    Vote { leader_id: openraft::vote::leader_id_std::LeaderId { term, voted_for: 3 }, committed: true }
+    Vote { leader_id: openraft::vote::leader_id_std::LeaderId { term, voted_for: REBUILT }, committed: true }
 }
 
 fn batch(body: &[u8]) -> Data {
@@ -33,8 +35,8 @@ fn batch(body: &[u8]) -> Data {
 }
 
 fn request() -> AppendEntriesRequest<Types> {
-    let nodes = crate::encoding::empty_nodes(1..=4);
-    let voters = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])];
+    let nodes = crate::encoding::empty_nodes([1, 2, REBUILT, 4]);
+    let voters = vec![BTreeSet::from([1, 2, REBUILT]), BTreeSet::from([2, REBUILT, 4])];
     let membership = Membership::new(voters, nodes).unwrap();
     AppendEntriesRequest {
         vote: vote_of(7),
@@ -169,4 +171,17 @@ fn checkpoints_come_back_and_damage_is_noticed() {
         damaged[bit / 8] ^= 1 << (bit % 8);
         assert!(Checkpoint::decode(damaged.into()).is_err());
     }
+}
+
+#[test]
+fn the_first_generation_is_encoded_as_released_builds_encode_a_node() {
+    for (id, bytes) in [(3, &[3, 0, 0, 0][..]), (REBUILT, &[3, 0, 0, 0x80, 5, 0, 0, 0])] {
+        let mut out = BytesMut::new();
+        out.put_raft_id(id);
+        assert_eq!(out, bytes);
+        assert_eq!(Reader::new(out.freeze()).raft_id(), Ok(id));
+    }
+    assert!(Reader::new(Bytes::from_static(&[3, 0, 0, 0x80, 0, 0, 0, 0])).raft_id().is_err());
+    let request = TransferLeaderRequest::new(vote_of(2), 9 << 32 | 1, None);
+    assert_eq!(read_transfer(&transfer(SHARD, &request)), Ok(request));
 }

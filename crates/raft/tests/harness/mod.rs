@@ -8,11 +8,13 @@ use bytes::Bytes;
 use flotilla_machine::{Append, Command, Kind, Outcome};
 use flotilla_raft::memory::{MemoryNetwork, Process};
 use flotilla_raft::store::{Identity, MemoryStore, Store};
-use flotilla_raft::{AppliedEntry, Config, Host, Leadership, Observer, PeerState, ProposeError, Shard};
+use flotilla_raft::{
+    AppliedEntry, Config, Host, Leadership, MembershipChange, Observer, PeerState, ProposeError, Shard,
+};
 use flotilla_types::random::Seeded;
 use flotilla_types::{
-    BatchHeader, Clock, ClusterId, Monotonic, NodeId, ProducerEpoch, ProducerId, ProducerStamp, Sequence,
-    ShardId, StoreId, Term, TimestampMs,
+    BatchHeader, Clock, ClusterId, Monotonic, NodeId, ProducerEpoch, ProducerId, ProducerStamp, ReplicaId,
+    Sequence, ShardId, StoreId, Term, TimestampMs,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -271,6 +273,16 @@ impl Cluster {
         })
         .await
     }
+}
+
+/// The replicas of the first generation on these nodes.
+pub fn first(nodes: impl IntoIterator<Item = NodeId>) -> BTreeSet<ReplicaId> {
+    nodes.into_iter().map(ReplicaId::first).collect()
+}
+
+/// Changes the membership that the shard has now.
+pub async fn change(shard: &Shard, change: MembershipChange) -> Result<(), flotilla_raft::Error> {
+    shard.change_membership(&shard.membership(), &change).await
 }
 
 /// Longest wait for anything that must happen.
