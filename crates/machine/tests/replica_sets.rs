@@ -1,4 +1,4 @@
-//! Moves in the controller: generations, reports, and when a replica may be deleted.
+//! Moves and replaced stores in the controller: generations, reports, and when a replica may be deleted.
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 mod harness;
@@ -8,7 +8,9 @@ use flotilla_machine::controller::{
 };
 use flotilla_machine::{Command, Kind, Outcome, Shard};
 use flotilla_types::topic::TopicConfig;
-use flotilla_types::{ClusterId, FeatureLevel, Generation, LogIndex, NodeId, ReplicaId, ShardId, TopicName};
+use flotilla_types::{
+    ClusterId, FeatureLevel, Generation, LogIndex, NodeId, ReplicaId, ShardId, StoreId, TopicName,
+};
 use harness::Checked;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +19,10 @@ const COORDINATOR: ShardId = ShardId(1);
 
 fn nodes(ids: &[u32]) -> Vec<NodeId> {
     ids.iter().copied().map(NodeId).collect()
+}
+
+fn store(number: u128) -> StoreId {
+    StoreId::from_number(number)
 }
 
 /// Parses `1,2,4#1`.
@@ -42,6 +48,7 @@ impl Cluster {
             name: CLUSTER_FEATURE.to_owned(),
             level: FeatureLevel::GENERATIONS.get(),
         });
+        cluster.apply(C::RegisterNode { node: spec(NodeId(2)), store: store(1) });
         cluster.apply(C::PlaceCoordinators { placement: vec![nodes(&[1, 2, 3])], now: 0 });
         cluster.apply(C::CreateTopic {
             name: TopicName::new("orders").unwrap(),
@@ -87,6 +94,11 @@ impl Cluster {
 
     fn report(&mut self, shard: ShardId, voters: &str, learners: &str) {
         self.report_at(shard, self.set(shard).version, voters, learners);
+    }
+
+    /// Gives node 2 another store. The one that it replaces had synced batch 100.
+    fn replace(&mut self, number: u128, last_batch: Option<u64>) -> O {
+        self.apply(C::ReplaceStore { node: NodeId(2), store: store(number), last_batch, replaced_batch: 100 })
     }
 
     fn has_removed(&self, shard: ShardId, id: &str) -> bool {
@@ -157,4 +169,66 @@ fn a_topic_can_be_deleted_during_a_move() {
     cluster.apply(C::DeleteTopic { topic });
     cluster.report_at(PARTITION, version, "4#1", "");
     assert!(cluster.controller().replica_sets().is_empty());
+}
+
+#[test]
+fn a_new_store_gets_a_new_generation_of_every_kind_of_shard() {
+    let mut cluster = Cluster::new();
+    let registered = cluster.replace(2, None);
+    let epoch = cluster.controller().store_epoch(NodeId(2));
+    assert_eq!(registered, O::StoreRegistered { epoch, controller: Generation(1) });
+    assert!(epoch > LogIndex(0));
+    assert_eq!(cluster.replace(2, None), registered, "a retry changes nothing");
+    for (shard, target) in
+        [(ShardId::CONTROLLER, "1,2#1,3,4,5"), (COORDINATOR, "1,2#1,3"), (PARTITION, "1,2#1,3")]
+    {
+        let set = cluster.set(shard);
+        assert_eq!(set.target(), ids(target));
+        assert_eq!(set.member_on(NodeId(2)).unwrap().id.generation, Generation(1));
+        assert!(set.is_moving && !set.has_lost_majority());
+    }
+}
+
+#[test]
+fn a_shard_is_lost_if_half_of_its_voters_are() {
+    for (to, voters, is_lost) in
+        [(&[2][..], "2", true), (&[1, 2], "1,2", true), (&[1, 2, 3, 4], "1,2,3,4#1", false)]
+    {
+        let mut cluster = Cluster::new();
+        cluster.move_to(PARTITION, to);
+        cluster.report(PARTITION, voters, "");
+        cluster.replace(2, None);
+        assert_eq!(cluster.set(PARTITION).has_lost_majority(), is_lost, "{voters}");
+    }
+}
+
+#[test]
+fn a_store_returns_only_if_it_is_current_and_still_needed() {
+    let mut cluster = Cluster::new();
+    cluster.replace(2, None);
+    cluster.report(ShardId::CONTROLLER, "1,2#1,3,4,5", "");
+    cluster.report(COORDINATOR, "1,2#1,3", "");
+    assert_eq!(cluster.replace(1, Some(99)), O::StoreOutdated, "an old copy");
+    assert_eq!(cluster.replace(9, Some(100)), O::StoreOutdated, "an unknown store");
+
+    assert!(matches!(cluster.replace(1, Some(100)), O::StoreRegistered { controller: Generation(2), .. }));
+    assert_eq!(cluster.set(PARTITION).target(), ids("1,2,3"), "its replica was not rebuilt yet");
+    assert_eq!(cluster.set(COORDINATOR).target(), ids("1,2#2,3"));
+    assert!(cluster.has_removed(COORDINATOR, "2") && !cluster.has_removed(PARTITION, "2"));
+
+    cluster.report(ShardId::CONTROLLER, "1,2#2,3,4,5", "");
+    cluster.report(COORDINATOR, "1,2#2,3", "");
+    cluster.report(PARTITION, "1,2,3", "");
+    assert_eq!(cluster.replace(2, Some(100)), O::StoreOutdated, "no shard needs it any more");
+}
+
+#[test]
+fn a_leaving_replica_is_not_rebuilt_but_runs_again_if_its_store_returns() {
+    let mut cluster = Cluster::new();
+    cluster.move_to(PARTITION, &[4]);
+    cluster.replace(2, None);
+    assert_eq!(cluster.set(PARTITION).member_on(NodeId(2)), None);
+    cluster.replace(1, Some(100));
+    assert_eq!(cluster.set(PARTITION).member_on(NodeId(2)).unwrap().id, ReplicaId::first(NodeId(2)));
+    assert_eq!(cluster.set(PARTITION).target(), ids("4#1"));
 }

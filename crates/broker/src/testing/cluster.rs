@@ -223,6 +223,10 @@ impl Cluster {
         previous
     }
 
+    pub fn store(&self, id: NodeId) -> &MemoryStore {
+        &self.stores[&id]
+    }
+
     pub fn clock(&self, id: NodeId) -> &TestClock {
         &self.clocks[&id]
     }
