@@ -3,6 +3,7 @@
 use crate::builds::{self, Builds};
 use crate::clock::{SimClock, now};
 use crate::disk::{Disk, Keeps};
+use crate::ledger::Ledger;
 use crate::life::Life;
 use crate::network::{Net, Running, Wire};
 use crate::params::Params;
@@ -11,7 +12,7 @@ use flotilla_broker::testing::Setup;
 use flotilla_broker::{Broker, BrokerObserver, Config, Metrics};
 use flotilla_machine::Command;
 use flotilla_machine::partitions::Partition;
-use flotilla_raft::Host;
+use flotilla_raft::{Host, Shard};
 use flotilla_store::Store;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::random::Seeded;
@@ -27,6 +28,8 @@ use tokio::sync::mpsc;
 const FATAL_QUEUE: usize = 1024;
 /// How often leaders are looked at.
 const LOOK: Duration = Duration::from_millis(20);
+/// Limit for a node to start or stop while its disk works.
+const LIFECYCLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The nodes.
 #[derive(Debug)]
@@ -39,6 +42,8 @@ pub struct Cluster {
     pub net: Arc<Net>,
     /// What happens.
     pub trace: Arc<Trace>,
+    /// Checks every write to a disk.
+    pub ledger: Arc<Ledger>,
     nodes: BTreeMap<NodeId, Node>,
     /// Processes that must end: their nodes and lives.
     fatal: mpsc::Sender<(NodeId, u32)>,
@@ -103,6 +108,7 @@ impl Cluster {
             net,
             nodes: ids.iter().map(|id| (*id, node(id))).collect(),
             builds: Builds::new(params.seed),
+            ledger: Ledger::new(trace.clone()),
             params,
             trace,
             fatal,
@@ -111,7 +117,8 @@ impl Cluster {
             latest: Mutex::default(),
         });
         for id in ids {
-            cluster.start_node(id).await;
+            cluster.start_node(id);
+            cluster.await_started().await;
         }
         let supervisor = cluster.clone();
         tokio::spawn(async move {
@@ -121,7 +128,7 @@ impl Cluster {
                 tokio::spawn(async move {
                     if supervisor.end_life(node, number, End::Process) {
                         tokio::time::sleep(Duration::from_millis(500)).await;
-                        supervisor.start_node(node).await;
+                        supervisor.start_node(node);
                     }
                 });
             }
@@ -155,12 +162,31 @@ impl Cluster {
         Some((lived.broker, lived.host))
     }
 
-    /// Starts a node that does not run. Does nothing otherwise. What ends itself while it starts is started again.
-    pub async fn start_node(self: &Arc<Self>, id: NodeId) {
+    /// Starts a node in the background, unless it is running or starting.
+    ///
+    /// The caller must not wait for the start while it is responsible for ending a fault. Raft reads many entries of the
+    /// controller's log at startup, and one damaged read fails the attempt. If every second read is damaged, practically
+    /// no attempt succeeds until the nemesis ends that fault.
+    #[expect(clippy::disallowed_methods, reason = "a start can outlast the fault that requested it")]
+    pub fn start_node(self: &Arc<Self>, id: NodeId) {
         let node = &self.nodes[&id];
-        if node.now.lock().is_some() || node.is_starting.swap(true, Ordering::Relaxed) {
-            return;
+        if node.now.lock().is_none() && !node.is_starting.swap(true, Ordering::Relaxed) {
+            tokio::spawn(self.clone().start_with_retries(id));
         }
+    }
+
+    /// Waits until no node is starting. Call it only while all disks work.
+    pub async fn await_started(&self) {
+        let starting =
+            || self.ids().into_iter().find(|id| self.nodes[id].is_starting.load(Ordering::Relaxed));
+        self.until(LIFECYCLE_TIMEOUT, || starting().is_none()).await;
+        if let Some(id) = starting() {
+            self.find(format!("liveness: node {id} did not start within {} s", LIFECYCLE_TIMEOUT.as_secs()));
+        }
+    }
+
+    async fn start_with_retries(self: Arc<Self>, id: NodeId) {
+        let node = &self.nodes[&id];
         loop {
             let life = {
                 let mut lives = node.lives.lock();
@@ -194,7 +220,8 @@ impl Cluster {
     ) -> Result<(Arc<Host>, Arc<Broker>), String> {
         let node = &self.nodes[&id];
         let params = &self.params;
-        let store: Arc<dyn Store> = node.disk.mount(life, self.builds.choose(node.disk.level()));
+        let build = self.builds.choose(node.disk.level());
+        let store: Arc<dyn Store> = node.disk.mount(life, build, self.ledger.clone());
         let wire = Arc::new(Wire { net: self.net.clone(), life: life.clone() });
         let clock = Arc::new(SimClock::new(self.trace.origin(), node.wall_off_ms.clone()));
         let random =
@@ -239,6 +266,8 @@ impl Cluster {
         };
         let Some(lived) = lived else { return false };
         lived.life.end();
+        let is_joint = lived.host.shards().iter().any(|shard| shard.membership().is_joint);
+        self.trace.sometimes("a node crashed during a joint membership", u64::from(is_joint));
         self.trace.sometimes("a replica took a snapshot", lived.host.metrics().snapshots_installed.get());
         self.trace.note(format_args!("node {id} life {number} is over: {end:?}"));
         self.net.stop(id, end == End::Process);
@@ -257,7 +286,9 @@ impl Cluster {
         let Some((broker, _)) = self.running(id) else { return };
         let number = self.nodes[&id].now.lock().as_ref().map(|lived| lived.life.number);
         self.trace.note(format_args!("node {id} is stopped in order"));
-        broker.shutdown().await;
+        if tokio::time::timeout(LIFECYCLE_TIMEOUT, broker.shutdown()).await.is_err() {
+            self.find(format!("liveness: node {id} did not stop within {} s", LIFECYCLE_TIMEOUT.as_secs()));
+        }
         if let Some(number) = number {
             self.end_life(id, number, End::Process);
         }
@@ -280,7 +311,7 @@ impl Cluster {
         loop {
             tokio::time::sleep(LOOK).await;
             for id in self.ids() {
-                let Some((_, host)) = self.running(id) else { continue };
+                let Some((broker, host)) = self.running(id) else { continue };
                 for shard in host.shards() {
                     // What a node says of itself: of others it may have heard of the one before.
                     let leadership = shard.leadership();
@@ -299,12 +330,29 @@ impl Cluster {
                             shard.id()
                         ));
                     }
+                    if is_new {
+                        self.note_handover(&broker, &shard, term);
+                    }
                     if is_new && self.net.is_cut(leader) {
                         self.trace.sometimes("a leader changed while it was cut off", 1);
                     }
                 }
             }
         }
+    }
+
+    /// Counts a new leader whose predecessor is reachable and still votes, but is not in the shard's placement.
+    fn note_handover(&self, broker: &Broker, shard: &Shard, term: Term) {
+        let previous = self.leaders.lock().get(&(shard.id(), Term(term.0.saturating_sub(1)))).copied();
+        let Some(previous) = previous.filter(|node| self.running(*node).is_some() && !self.net.is_cut(*node))
+        else {
+            return;
+        };
+        let routes = broker.routes();
+        let is_leaving =
+            routes.placed().any(|placed| placed.shard == shard.id() && !placed.replicas.contains(&previous));
+        let is_voter = shard.membership().voters.iter().any(|voter| voter.node == previous);
+        self.trace.sometimes("a leader handed over for a move", u64::from(is_leaving && is_voter));
     }
 
     /// A node takes itself for the leader of a shard in this term.

@@ -1,16 +1,18 @@
 //! A node's disk: slow, full, failing on demand, and without what was not synced when its machine lost power.
 
 use crate::clock::now;
+use crate::ledger::{Ledger, OpenReplicas};
 use crate::life::Life;
 use crate::trace::Trace;
 use bytes::Bytes;
 use flotilla_store::{
-    DiskUsage, Done, Identity, LogRow, MemoryStore, NodeLevel, Permit, ReadError, ShardMarks, Store, Write,
-    WriteError,
+    DiskUsage, Done, Identity, LogRow, MemoryStore, NodeLevel, Permit, ReadError, ReplicaRecord, ShardMarks,
+    Store, Write, WriteError,
 };
 use flotilla_tests::dice::Dice;
 use flotilla_types::{
-    ClusterId, FeatureLevel, IndexRow, LevelRange, LogIndex, NodeId, Offset, ShardId, StoreId, TimestampMs,
+    ClusterId, FeatureLevel, Generation, IndexRow, LevelRange, LogIndex, NodeId, Offset, ShardId, StoreId,
+    TimestampMs,
 };
 use parking_lot::Mutex;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -42,7 +44,7 @@ struct State {
     fails: bool,
     /// One of so many reads gives other bytes than were written, which their checksum tells; 0 = none.
     bad_reads: u64,
-    /// Some read did.
+    /// A read of the current life did.
     had_bad_reads: bool,
     /// Free bytes, if they are few.
     free: Option<u64>,
@@ -83,10 +85,17 @@ impl Disk {
 
     /// The disk as one life of its node sees it. Writes end with that life.
     #[expect(clippy::disallowed_methods, reason = "the disk works beside its node")]
-    pub fn mount(self: &Arc<Self>, life: &Arc<Life>, build: LevelRange) -> Arc<Mounted> {
+    pub fn mount(self: &Arc<Self>, life: &Arc<Life>, build: LevelRange, ledger: Arc<Ledger>) -> Arc<Mounted> {
+        self.state.lock().had_bad_reads = false;
         let level = NodeLevel::in_memory(build, self.level());
         *self.level.lock() = level.clone();
-        let mounted = Arc::new(Mounted { disk: self.clone(), life: life.clone(), level });
+        let mounted = Arc::new(Mounted {
+            disk: self.clone(),
+            life: life.clone(),
+            level,
+            ledger,
+            open: Mutex::default(),
+        });
         tokio::spawn(self.clone().write(life.clone()));
         mounted
     }
@@ -155,9 +164,9 @@ impl Disk {
         self.state.lock().bad_reads = one_of;
     }
 
-    /// Whether a read was damaged since this was asked last.
-    pub fn take_had_bad_reads(&self) -> bool {
-        std::mem::take(&mut self.state.lock().had_bad_reads)
+    /// Whether a read was damaged since the disk was last mounted.
+    pub fn had_bad_reads(&self) -> bool {
+        self.state.lock().had_bad_reads
     }
 
     /// This much is free, if it is little.
@@ -185,6 +194,15 @@ impl Disk {
             )
         };
         rows.into_iter().map(told).collect()
+    }
+
+    /// The replicas on the disk, without tombstones.
+    pub fn replicas(&self) -> Vec<(ShardId, Generation)> {
+        let live = |shard: ShardId| match self.store.shard_marks(shard).ok()?.replica()? {
+            ReplicaRecord::Live(generation) => Some((shard, generation)),
+            ReplicaRecord::Removed(_) => None,
+        };
+        self.store.shards().unwrap_or_default().into_iter().filter_map(live).collect()
     }
 
     fn check(&self, shard: ShardId, index: Option<LogIndex>) -> Result<(), ReadError> {
@@ -218,6 +236,8 @@ pub struct Mounted {
     disk: Arc<Disk>,
     life: Arc<Life>,
     level: Arc<NodeLevel>,
+    ledger: Arc<Ledger>,
+    open: Mutex<OpenReplicas>,
 }
 
 impl Store for Mounted {
@@ -233,6 +253,7 @@ impl Store for Mounted {
         if self.life.is_over() {
             done(Err(WriteError::Closed));
         } else {
+            let done = self.ledger.observe(&self.disk.store, &mut self.open.lock(), &write, done);
             self.disk.store.submit(write, done);
         }
     }

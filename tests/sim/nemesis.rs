@@ -1,17 +1,29 @@
 //! What is done to the cluster: one fault after the other, drawn from the seed, some at once.
 
+use crate::calls::Caller;
 use crate::cluster::{Cluster, End};
+use crate::moves;
 use crate::record::Record;
+use crate::scenario::Scenario;
 use flotilla_broker::Context;
 use flotilla_tests::dice::Dice;
 use flotilla_tests::history::{Operation, Stage};
-use flotilla_types::{NodeId, PartitionId, TopicName};
+use flotilla_types::{NodeId, PartitionId, ShardId, TopicName};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+/// The first process number of a scenario.
+const FIRST_SCENARIO: u32 = 2_000_000;
+
 /// Every kind of fault.
-pub const KINDS: &[&str] = &[
+pub fn kinds() -> Vec<&'static str> {
+    [KINDS, moves::KINDS].concat()
+}
+
+/// The kinds of faults in this file.
+const KINDS: &[&str] = &[
     "kill",
     "power cut",
     "power cut of all",
@@ -54,23 +66,26 @@ pub struct Nemesis {
     pub topic: TopicName,
     dice: Dice,
     pending: Vec<(Instant, Undo)>,
+    /// Includes those that have finished.
+    scenarios: JoinSet<()>,
 }
 
 impl Nemesis {
     /// Has done nothing yet.
     pub fn new(cluster: Arc<Cluster>, record: Arc<Record>, topic: TopicName) -> Self {
         let dice = Dice::new(cluster.params.seed ^ 0x4e3e_5150);
-        Self { cluster, record, topic, dice, pending: Vec::new() }
+        Self { cluster, record, topic, dice, pending: Vec::new(), scenarios: JoinSet::new() }
     }
 
     /// Does things for so long, then undoes them all.
     pub async fn run(mut self, lasts: Duration) {
         let params = self.cluster.params.clone();
+        let kinds = kinds();
         let end = crate::clock::now() + lasts;
         let mut next = crate::clock::now();
         while crate::clock::now() < end {
             if crate::clock::now() >= next {
-                let kind = KINDS[self.dice.one_of(&params.faults)];
+                let kind = kinds[self.dice.one_of(&params.faults)];
                 self.strike(kind).await;
                 let (least, most) = params.fault_gap_ms;
                 next = crate::clock::now() + Duration::from_millis(self.dice.between(least, most));
@@ -78,7 +93,7 @@ impl Nemesis {
             let due = |(at, _): &mut (Instant, Undo)| *at <= crate::clock::now();
             let due: Vec<_> = self.pending.extract_if(.., due).collect();
             for (_, undo) in due {
-                self.undo(undo).await;
+                self.undo(undo);
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -86,34 +101,46 @@ impl Nemesis {
     }
 
     async fn heal(&mut self) {
+        self.scenarios.shutdown().await;
         for (_, undo) in std::mem::take(&mut self.pending) {
-            self.undo(undo).await;
+            self.undo(undo);
         }
         self.cluster.net.heal();
         for id in self.cluster.ids() {
             self.cluster.disk(id).heal();
-            self.cluster.start_node(id).await;
+            self.cluster.start_node(id);
         }
+        self.cluster.await_started().await;
         crate::builds::upgrade_all(&self.cluster).await;
-        self.mend().await;
+        self.mend();
+        self.cluster.await_started().await;
         self.cluster.trace.note(format_args!("healed"));
         self.record.add(u32::MAX, Stage::Ok, Operation::Healed {});
     }
 
-    /// A shard that read damaged rows has stopped on its node, as it must; an operator starts the node again.
-    async fn mend(&self) {
+    /// Restarts the nodes on which a damaged read has stopped a shard or prevented its start, as an operator would.
+    fn mend(&self) {
         for id in self.cluster.ids() {
-            let Some((_, host)) = self.cluster.running(id) else { continue };
+            let Some((broker, host)) = self.cluster.running(id) else { continue };
+            // The host does not list a shard that failed to start.
             let broken = host.shards().iter().find_map(|shard| Some((shard.id(), shard.broken()?)));
+            let broken = broken
+                .or_else(|| broker.controller_error().map(|why| (ShardId::CONTROLLER, why)))
+                .or_else(|| broker.damaged_shards().pop_first());
             let Some((shard, why)) = broken else { continue };
-            if self.cluster.disk(id).take_had_bad_reads() {
+            if self.cluster.disk(id).had_bad_reads() {
                 self.cluster.trace.sometimes("a shard broke on a node and came back with a restart", 1);
                 self.cluster.end(id, End::Process);
-                self.cluster.start_node(id).await;
+                self.cluster.start_node(id);
             } else {
                 self.cluster.find(format!("shard {shard} broke on node {id}: {why}"));
             }
         }
+    }
+
+    fn scenario(&self, kind: &'static str) -> Scenario {
+        let caller = Caller::new(&self.cluster, FIRST_SCENARIO + self.scenarios.len() as u32);
+        Scenario { cluster: self.cluster.clone(), caller, record: self.record.clone(), kind }
     }
 
     fn tell(&self, kind: &'static str, what: &str) {
@@ -245,6 +272,10 @@ impl Nemesis {
                 self.cluster.jump(node, by_ms);
             }
             "hand over" => self.hand_over(other),
+            _ if moves::KINDS.contains(&kind) => {
+                let scenario = self.scenario(kind);
+                self.scenarios.spawn(moves::run(scenario));
+            }
             _ => unreachable!("{kind} is one of the kinds"),
         }
     }
@@ -281,17 +312,18 @@ impl Nemesis {
         self.later(Undo::Join(ways));
     }
 
-    async fn undo(&mut self, undo: Undo) {
+    /// Must not block, because a start can depend on a later undo. See [`Cluster::start_node`].
+    fn undo(&self, undo: Undo) {
         self.cluster.trace.note(format_args!("undone: {undo:?}"));
         match undo {
-            Undo::Start(node) => self.cluster.start_node(node).await,
+            Undo::Start(node) => self.cluster.start_node(node),
             Undo::Join(ways) => ways.iter().for_each(|(from, to)| self.cluster.net.join(*from, *to)),
             Undo::Speed(from, to) => self.cluster.net.slow(from, to, Duration::ZERO),
             Undo::Loss => self.cluster.net.lose(0),
             Undo::Room(node) => self.cluster.disk(node).fill(None),
             Undo::Reads(node) => {
                 self.cluster.disk(node).damage_reads(0);
-                self.mend().await;
+                self.mend();
             }
         }
     }

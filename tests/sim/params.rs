@@ -51,7 +51,7 @@ pub struct Params {
     pub fault_gap_ms: (u64, u64),
     /// How long a fault stays, most.
     pub fault_ms: u64,
-    /// Which kinds of faults there are, by number in [`crate::nemesis::KINDS`].
+    /// Which kinds of faults there are, by number in [`crate::nemesis::kinds`].
     pub faults: Vec<usize>,
     /// Length of the safety phase, in which there are faults.
     pub unsafe_for: Duration,
@@ -65,8 +65,7 @@ impl Params {
         let mut dice = Dice::new(seed ^ 0x0dd5_eed5);
         let delay = dice.one_of(&[200, 1000, 5000, 20_000]);
         let sync = dice.one_of(&[100, 1000, 5000]);
-        // Damaged reads are held back: a node that starts over them can go round for ever (docs/internals/testing.md).
-        let all: Vec<usize> = (0..kinds).filter(|kind| crate::nemesis::KINDS[*kind] != "bad reads").collect();
+        let all: Vec<usize> = (0..kinds).collect();
         // Half of the seeds have every kind of fault, the others a few, of which there are then more.
         let faults = if dice.below(2) == 0 {
             all

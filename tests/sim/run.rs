@@ -5,7 +5,7 @@ use crate::calls::{Caller, context};
 use crate::cluster::Cluster;
 use crate::leases;
 use crate::members::Member;
-use crate::nemesis::{KINDS, Nemesis};
+use crate::nemesis::{self, Nemesis};
 use crate::params::Params;
 use crate::probes::Probe;
 use crate::producers::Producer;
@@ -37,8 +37,9 @@ const END: Duration = Duration::from_secs(90);
 
 /// Runs a seed and prints its report. What was found wrong.
 pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
-    let params = Params::of(seed, KINDS.len());
-    let kinds: Vec<&str> = params.faults.iter().map(|kind| KINDS[*kind]).collect();
+    let all_kinds = nemesis::kinds();
+    let params = Params::of(seed, all_kinds.len());
+    let kinds: Vec<&str> = params.faults.iter().map(|kind| all_kinds[*kind]).collect();
     println!("{params:?}\nfaults: {kinds:?}");
     let trace = Arc::new(Trace::new(is_traced));
     let record = Arc::new(Record::new(trace.clone()));
@@ -83,12 +84,14 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
         let wrong = leases::audit(&admin, (&queue, &log), stored, deliveries).await;
         wrong.into_iter().for_each(|what| cluster.find(what));
     }
+    crate::placement::audit(&cluster).await;
     audit::replicas(&cluster).await;
     crate::builds::audit(&cluster);
     cluster.count_snapshots();
 
     let events = record.events();
     let mut found: Vec<String> = std::mem::take(&mut *cluster.findings.lock()).into_iter().collect();
+    found.extend(cluster.ledger.violations());
     found.extend(check_all(&events));
     found.extend(transactors::judge(&transactions, &scans));
     report(&cluster, &events, &transactions, &found);
