@@ -100,7 +100,7 @@ impl Reconciler {
                     Ok(_) => tracing::debug!(%shard, "shard started"),
                     // The earlier generation is removed first, or this node's copy of the controller is catching up.
                     Err(error @ Error::OtherGeneration { .. }) => {
-                        tracing::debug!(%error, "replica not started yet")
+                        tracing::debug!(%error, "replica not started yet");
                     }
                     Err(error) => tracing::error!(%shard, %error, "cannot start shard"),
                 }

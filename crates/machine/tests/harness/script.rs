@@ -341,6 +341,7 @@ fn control_answer(outcome: controller::Outcome) -> String {
         }
         O::FeatureSet { level } => format!("level {level}\n"),
         O::SettingSet | O::AccessSet => "set\n".to_owned(),
+        O::MembershipRecorded => "membership recorded\n".to_owned(),
         O::TokenCreated { id } => format!("token {id} made\n"),
         O::TokenRevoked { id } => format!("token {id} ended\n"),
         O::Refused(refusal) => format!("refused: {refusal}\n"),
