@@ -12,8 +12,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The newest build in the simulation.
-const NEWEST: LevelRange = LevelRange::up_to(FeatureLevel::GENERATIONS);
 /// Interval between two attempts to finalize without the offline nodes.
 const FINALIZE_INTERVAL: Duration = Duration::from_secs(4);
 
@@ -37,12 +35,12 @@ impl Builds {
     /// The range of the build that starts on a disk of this level. An old build refuses a raised disk format.
     pub fn choose(&self, disk: FeatureLevel) -> LevelRange {
         let may_be_old = self.is_mixed.load(Ordering::Relaxed) && disk == FeatureLevel::BASE;
-        if may_be_old && self.dice.lock().below(3) == 0 { LevelRange::BASE } else { NEWEST }
+        if may_be_old && self.dice.lock().below(3) == 0 { LevelRange::BASE } else { LevelRange::SUPPORTED }
     }
 }
 
 fn is_old(cluster: &Cluster, id: NodeId) -> bool {
-    cluster.running(id).is_some_and(|(_, host)| host.support(id).lacks(NEWEST.max))
+    cluster.running(id).is_some_and(|(_, host)| host.support(id).lacks(FeatureLevel::LATEST))
 }
 
 /// An operator who finalizes without the nodes that are offline, until the faults end.
@@ -52,7 +50,7 @@ pub async fn finalize_impatiently(cluster: Arc<Cluster>) {
         let ids = cluster.ids();
         let id = cluster.builds.dice.lock().one_of(&ids);
         let Some((broker, host)) = cluster.running(id).filter(|_| !is_old(&cluster, id)) else { continue };
-        if host.level() < NEWEST.max {
+        if host.level() < FeatureLevel::LATEST {
             let without = ids.into_iter().filter(|node| !host.support(*node).online).collect();
             let result = broker.update_features(&context(), FeatureUpdate::Finalize { without }).await;
             cluster
@@ -82,7 +80,7 @@ pub async fn upgrade_all(cluster: &Arc<Cluster>) {
 pub fn audit(cluster: &Cluster) {
     for id in cluster.ids() {
         let level = cluster.disk(id).level();
-        if level != NEWEST.max {
+        if level != FeatureLevel::LATEST {
             cluster.find(format!("node {id} ends at feature level {level}"));
         }
     }

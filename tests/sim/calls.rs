@@ -104,7 +104,9 @@ impl Caller {
         Asked: Future<Output = Result<T, Failure>> + Send + 'static,
     {
         tokio::time::sleep(self.one_way()).await;
-        let Some((broker, life)) = self.cluster.net.broker(node) else { return Err(Unanswered::Unreachable) };
+        // A server accepts no clients before it has the cluster's metadata.
+        let serving = self.cluster.net.broker(node).filter(|(broker, _)| broker.has_metadata());
+        let Some((broker, life)) = serving else { return Err(Unanswered::Unreachable) };
         let work = work(broker);
         let trace = self.cluster.trace.clone();
         let task = tokio::spawn(async move {

@@ -5,11 +5,14 @@ use crate::clock::{SimClock, now};
 use crate::disk::{Disk, Keeps};
 use crate::ledger::Ledger;
 use crate::life::Life;
+use crate::losses::Outage;
 use crate::network::{Net, Running, Wire};
 use crate::params::Params;
+use crate::redundancy::RecentTargets;
+use crate::registration::{self, Origin, Status};
 use crate::trace::Trace;
 use flotilla_broker::testing::Setup;
-use flotilla_broker::{Broker, BrokerObserver, Config, Metrics};
+use flotilla_broker::{Broker, BrokerObserver, Config, Metrics, Registration};
 use flotilla_machine::Command;
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::{Host, Shard};
@@ -20,7 +23,7 @@ use flotilla_types::{ClusterId, NodeId, PartitionId, ShardId, Term, TopicName};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -44,6 +47,10 @@ pub struct Cluster {
     pub trace: Arc<Trace>,
     /// Checks every write to a disk.
     pub ledger: Arc<Ledger>,
+    /// The disk that is away although shards need it.
+    pub outage: Mutex<Option<Outage>>,
+    /// The targets of recent moves.
+    pub recent_targets: RecentTargets,
     nodes: BTreeMap<NodeId, Node>,
     /// Processes that must end: their nodes and lives.
     fatal: mpsc::Sender<(NodeId, u32)>,
@@ -63,7 +70,9 @@ struct Latest {
 
 #[derive(Debug)]
 struct Node {
-    disk: Arc<Disk>,
+    disk: Mutex<Arc<Disk>>,
+    /// The serial number of the next new disk.
+    next_disk: AtomicU32,
     wall_off_ms: Arc<AtomicI64>,
     now: Mutex<Option<Lived>>,
     lives: Mutex<u32>,
@@ -98,7 +107,8 @@ impl Cluster {
         let net = Net::new(ids.clone(), params.delay_us, params.seed, trace.clone());
         let (fatal, mut ends) = mpsc::channel(FATAL_QUEUE);
         let node = |id: &NodeId| Node {
-            disk: Disk::new(cluster_id(), *id, params.sync_us, params.seed, trace.clone()),
+            disk: Mutex::new(Disk::new(cluster_id(), *id, 0, params.sync_us, params.seed, trace.clone())),
+            next_disk: AtomicU32::new(1),
             wall_off_ms: Arc::default(),
             now: Mutex::default(),
             lives: Mutex::default(),
@@ -109,6 +119,8 @@ impl Cluster {
             nodes: ids.iter().map(|id| (*id, node(id))).collect(),
             builds: Builds::new(params.seed),
             ledger: Ledger::new(trace.clone()),
+            outage: Mutex::default(),
+            recent_targets: RecentTargets::default(),
             params,
             trace,
             fatal,
@@ -146,9 +158,44 @@ impl Cluster {
         self.nodes.keys().copied().collect()
     }
 
-    /// The disk of a node.
-    pub fn disk(&self, id: NodeId) -> &Arc<Disk> {
-        &self.nodes[&id].disk
+    /// The current disk of a node.
+    pub fn disk(&self, id: NodeId) -> Arc<Disk> {
+        self.nodes[&id].disk.lock().clone()
+    }
+
+    /// An empty disk for a node, with a new store id.
+    pub fn new_disk(&self, id: NodeId) -> Arc<Disk> {
+        let serial = self.nodes[&id].next_disk.fetch_add(1, Ordering::Relaxed);
+        Disk::new(cluster_id(), id, serial, self.params.sync_us, self.params.seed, self.trace.clone())
+    }
+
+    /// Sets the disk of a node that does not run.
+    pub fn set_disk(&self, id: NodeId, disk: Arc<Disk>, status: Status) {
+        disk.set_status(status);
+        *self.nodes[&id].disk.lock() = disk;
+    }
+
+    /// Restarts a node on another disk, and returns the previous one.
+    pub fn replace_disk(
+        self: &Arc<Self>,
+        id: NodeId,
+        end: End,
+        disk: Arc<Disk>,
+        origin: Origin,
+    ) -> Arc<Disk> {
+        assert!(!self.is_starting(id), "a node keeps its disk while it starts");
+        self.end(id, end);
+        let previous = self.disk(id);
+        // The nemesis ends faults only on a node's current disk.
+        previous.heal();
+        self.set_disk(id, disk, Status::Pending { origin, replaced_batch: previous.last_batch() });
+        self.start_node(id);
+        previous
+    }
+
+    /// Whether a node is registering its store or starting.
+    pub fn is_starting(&self, id: NodeId) -> bool {
+        self.nodes[&id].is_starting.load(Ordering::Relaxed)
     }
 
     /// Sets a node's wall clock off.
@@ -175,10 +222,10 @@ impl Cluster {
         }
     }
 
-    /// Waits until no node is starting. Call it only while all disks work.
+    /// Waits until no node is starting, except those that wait for a registration. Call it only while all disks work.
     pub async fn await_started(&self) {
         let starting =
-            || self.ids().into_iter().find(|id| self.nodes[id].is_starting.load(Ordering::Relaxed));
+            || self.ids().into_iter().find(|id| self.is_starting(*id) && self.disk(*id).is_registered());
         self.until(LIFECYCLE_TIMEOUT, || starting().is_none()).await;
         if let Some(id) = starting() {
             self.find(format!("liveness: node {id} did not start within {} s", LIFECYCLE_TIMEOUT.as_secs()));
@@ -187,6 +234,7 @@ impl Cluster {
 
     async fn start_with_retries(self: Arc<Self>, id: NodeId) {
         let node = &self.nodes[&id];
+        let registration = registration::ensure(&self, id).await;
         loop {
             let life = {
                 let mut lives = node.lives.lock();
@@ -194,7 +242,7 @@ impl Cluster {
                 Arc::new(Life::new(id, *lives))
             };
             self.trace.note(format_args!("node {id} starts its life {}", life.number));
-            match Box::pin(self.compose(id, &life)).await {
+            match Box::pin(self.compose(id, &life, registration)).await {
                 Ok((host, broker)) if !life.is_over() => {
                     let (weak, answers) = (Arc::downgrade(&host), Arc::downgrade(&broker));
                     *node.now.lock() = Some(Lived { life: life.clone(), broker, host });
@@ -207,7 +255,7 @@ impl Cluster {
                     self.trace.note(format_args!("node {id} did not start: {why}"));
                 }
             }
-            node.disk.crash(Keeps::All);
+            self.disk(id).crash(Keeps::All);
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
         node.is_starting.store(false, Ordering::Relaxed);
@@ -217,11 +265,12 @@ impl Cluster {
         self: &Arc<Self>,
         id: NodeId,
         life: &Arc<Life>,
+        registration: Registration,
     ) -> Result<(Arc<Host>, Arc<Broker>), String> {
         let node = &self.nodes[&id];
         let params = &self.params;
-        let build = self.builds.choose(node.disk.level());
-        let store: Arc<dyn Store> = node.disk.mount(life, build, self.ledger.clone());
+        let build = self.builds.choose(self.disk(id).level().max(registration.level));
+        let store: Arc<dyn Store> = self.disk(id).mount(life, build, self.ledger.clone());
         let wire = Arc::new(Wire { net: self.net.clone(), life: life.clone() });
         let clock = Arc::new(SimClock::new(self.trace.origin(), node.wall_off_ms.clone()));
         let random =
@@ -241,6 +290,7 @@ impl Cluster {
             raft: raft_config(params),
             nodes: self.nodes.keys().copied().collect(),
             store,
+            registration,
             transport: wire.clone(),
             forward: wire,
             clock,
@@ -276,7 +326,7 @@ impl Cluster {
             End::Power if number.is_multiple_of(2) => Keeps::Nothing,
             End::Power => Keeps::Some,
         };
-        node.disk.crash(keeps);
+        self.disk(id).crash(keeps);
         self.wind_down(lived.broker);
         true
     }

@@ -3,8 +3,10 @@
 use crate::clock::now;
 use crate::ledger::{Ledger, OpenReplicas};
 use crate::life::Life;
+use crate::registration::Status;
 use crate::trace::Trace;
 use bytes::Bytes;
+use flotilla_broker::Registration;
 use flotilla_store::{
     DiskUsage, Done, Identity, LogRow, MemoryStore, NodeLevel, Permit, ReadError, ReplicaRecord, ShardMarks,
     Store, Write, WriteError,
@@ -48,34 +50,65 @@ struct State {
     had_bad_reads: bool,
     /// Free bytes, if they are few.
     free: Option<u64>,
+    status: Status,
+    /// The number of commits that have completed.
+    last_batch: u64,
 }
 
 /// Size of a disk.
 const TOTAL: u64 = 1 << 40;
 
 impl Disk {
-    /// An empty disk. A sync takes between these microseconds.
+    /// An empty disk. `serial` distinguishes the disks of one node. A sync takes between these microseconds.
     pub fn new(
         cluster: ClusterId,
         node: NodeId,
+        serial: u32,
         sync_us: (u64, u64),
         seed: u64,
         trace: Arc<Trace>,
     ) -> Arc<Self> {
-        let store = StoreId(uuid::Uuid::from_u128(u128::from(node.get()) + 1));
+        let store = StoreId::from_number((u128::from(serial) << 32) + u128::from(node.get()) + 1);
         let identity = Identity { cluster, node, store, format: Identity::FORMAT };
         let state = State {
-            dice: Dice::new(seed ^ (u64::from(node.get()) << 32)),
+            dice: Dice::new(seed ^ (u64::from(node.get()) << 32) ^ (u64::from(serial) << 40)),
             sync_us,
             slow: (Duration::ZERO, now()),
             fails: false,
             bad_reads: 0,
             had_bad_reads: false,
             free: None,
+            status: Status::Registered(Registration::default()),
+            last_batch: 0,
         };
         let store = MemoryStore::manual(identity);
         let level = Mutex::new(store.level().clone());
         Arc::new(Self { node, store, level, trace, state: Mutex::new(state) })
+    }
+
+    /// The id of the store.
+    pub fn store_id(&self) -> StoreId {
+        self.store.identity().store
+    }
+
+    /// The number of the last batch that was written.
+    pub fn last_batch(&self) -> u64 {
+        self.state.lock().last_batch
+    }
+
+    /// Whether the store is registered, and how.
+    pub fn status(&self) -> Status {
+        self.state.lock().status
+    }
+
+    /// Stores the result of a registration, or the need for one.
+    pub fn set_status(&self, status: Status) {
+        self.state.lock().status = status;
+    }
+
+    /// Whether a node may start on this disk.
+    pub fn is_registered(&self) -> bool {
+        matches!(self.status(), Status::Registered(_))
     }
 
     /// The feature level of the disk format.
@@ -128,6 +161,7 @@ impl Disk {
                 self.store.fail("simulated sync error");
             } else {
                 let count = self.store.commit();
+                self.state.lock().last_batch += 1;
                 self.trace.note(format_args!("node {} synced {count}", self.node));
             }
         }

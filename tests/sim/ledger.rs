@@ -5,11 +5,12 @@
 //! - A membership has at most one replica per node.
 //! - A learner is promoted only if the preceding membership is on its disk.
 //! - A voter of the newest committed membership is not deleted.
+//! - A shard that has lost its majority commits nothing.
 
 use crate::membership::{Membership, list};
 use crate::trace::Trace;
 use flotilla_store::{Done, EntryKind, MemoryStore, ReplicaRecord, Store, Write};
-use flotilla_types::{Generation, LogId, LogIndex, NodeId, ReplicaId, ShardId};
+use flotilla_types::{Generation, LogId, LogIndex, NodeId, ReplicaId, ShardId, StoreId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,6 +38,10 @@ struct History {
     committed: Option<Membership>,
     /// The entry of the membership that each node applied last.
     applied: BTreeMap<NodeId, LogId>,
+    /// The highest entry that any replica has appended.
+    last: LogId,
+    /// The value of `last` when the shard lost its majority, until it has one again.
+    commit_limit: Option<LogId>,
 }
 
 #[derive(Debug)]
@@ -71,6 +76,26 @@ impl Ledger {
         self.appended.subscribe()
     }
 
+    /// The committed membership and the later ones, which may be in effect on a replica.
+    pub fn possible_memberships(&self, shard: ShardId) -> Vec<Membership> {
+        let shards = self.shards.lock();
+        let Some(history) = shards.get(&shard) else { return Vec::new() };
+        let from = history.committed.as_ref().map(|committed| committed.entry).unwrap_or_default();
+        history.memberships.range(from..).map(|(_, membership)| membership.clone()).collect()
+    }
+
+    /// The store that holds a replica. `None` if the replica has not written anything yet.
+    pub fn store_of(&self, shard: ShardId, replica: ReplicaId) -> Option<StoreId> {
+        Some(self.shards.lock().get(&shard)?.replicas.get(&replica)?.store.identity().store)
+    }
+
+    /// Starts or ends the time in which no new entry of the shard may be committed.
+    pub fn expect_unavailable(&self, shard: ShardId, is_unavailable: bool) {
+        let mut shards = self.shards.lock();
+        let history = shards.entry(shard).or_default();
+        history.commit_limit = is_unavailable.then_some(history.last);
+    }
+
     /// The violations so far.
     pub fn violations(&self) -> BTreeSet<String> {
         self.violations.lock().clone()
@@ -99,11 +124,18 @@ impl Ledger {
         }
         match write {
             Write::Append { rows, .. } => {
+                history.last = rows.iter().map(|row| row.id).fold(history.last, Ord::max);
                 for row in rows.iter().filter(|row| row.kind == EntryKind::Membership) {
                     self.append(shard, history, node, Membership::from_header(row.id, &row.header));
                 }
             }
-            Write::Apply { membership, .. } | Write::Install { membership, .. } => {
+            Write::Apply { applied, membership, .. } | Write::Install { applied, membership, .. } => {
+                if let Some(limit) = history.commit_limit.filter(|limit| applied > limit) {
+                    self.report(
+                        shard,
+                        format!("an entry after {limit} was committed without a majority of disks"),
+                    );
+                }
                 if let Some(membership) = Membership::from_state(membership) {
                     self.apply(history, node, membership);
                 }

@@ -4,6 +4,7 @@ use crate::calls::{PATIENCE, context};
 use crate::cluster::End;
 use crate::membership::Membership;
 use crate::placement;
+use crate::redundancy;
 use crate::scenario::Scenario;
 use flotilla_types::{NodeId, ShardId};
 use std::time::Duration;
@@ -66,6 +67,13 @@ pub async fn run(scenario: Scenario) {
     futures::future::join(next_fault, request(&scenario, shard, &to)).await;
 }
 
+/// Reduces a random partition or coordinator to one or two replicas.
+pub async fn shrink(scenario: &Scenario) {
+    let Some((shard, from)) = choose_shard(scenario) else { return };
+    let to = sample(scenario, from, 1 + scenario.caller.below(2) as usize);
+    request(scenario, shard, &to).await;
+}
+
 /// A partition or coordinator, and its nodes.
 fn choose_shard(scenario: &Scenario) -> Option<(ShardId, Vec<NodeId>)> {
     let mut placements = placement::all(&scenario.cluster)?;
@@ -83,6 +91,9 @@ async fn request(scenario: &Scenario, shard: ShardId, to: &[NodeId]) {
     let Some((broker, life)) = scenario.choose(&running).and_then(|id| cluster.net.broker(id)) else {
         return;
     };
+    if !redundancy::admit_move(cluster, shard, to) {
+        return;
+    }
     let nodes: Vec<String> = to.iter().map(ToString::to_string).collect();
     scenario.report(&format!("shard {shard} to nodes {}", nodes.join(",")));
     let context = context();

@@ -2,6 +2,7 @@
 
 use crate::calls::Caller;
 use crate::cluster::{Cluster, End};
+use crate::losses;
 use crate::moves;
 use crate::record::Record;
 use crate::scenario::Scenario;
@@ -19,7 +20,7 @@ const FIRST_SCENARIO: u32 = 2_000_000;
 
 /// Every kind of fault.
 pub fn kinds() -> Vec<&'static str> {
-    [KINDS, moves::KINDS].concat()
+    [KINDS, moves::KINDS, losses::KINDS].concat()
 }
 
 /// The kinds of faults in this file.
@@ -113,7 +114,7 @@ impl Nemesis {
         self.cluster.await_started().await;
         crate::builds::upgrade_all(&self.cluster).await;
         self.mend();
-        self.cluster.await_started().await;
+        losses::recover(&self.cluster).await;
         self.cluster.trace.note(format_args!("healed"));
         self.record.add(u32::MAX, Stage::Ok, Operation::Healed {});
     }
@@ -275,6 +276,10 @@ impl Nemesis {
             _ if moves::KINDS.contains(&kind) => {
                 let scenario = self.scenario(kind);
                 self.scenarios.spawn(moves::run(scenario));
+            }
+            _ if losses::KINDS.contains(&kind) => {
+                let scenario = self.scenario(kind);
+                self.scenarios.spawn(losses::run(scenario));
             }
             _ => unreachable!("{kind} is one of the kinds"),
         }

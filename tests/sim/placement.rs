@@ -30,10 +30,8 @@ pub fn leader(cluster: &Cluster, shard: ShardId) -> Option<Arc<Shard>> {
 /// The placements of all shards, including the controller. `None` if the controller has no leader.
 pub fn all(cluster: &Cluster) -> Option<BTreeMap<ShardId, Placement>> {
     let read = |controller: &Controller| -> BTreeMap<ShardId, Placement> {
-        let coordinators = controller.coordinators().iter().map(|placed| placed.shard);
-        let partitions = controller.topics().values().flat_map(|topic| &topic.partitions);
-        let shards = coordinators.chain(partitions.map(|placed| placed.shard));
-        let placed = shards.filter_map(|shard| Some((shard, controller.placement(shard)?)));
+        let placed =
+            controller.placements().filter_map(|(shard, _)| Some((shard, controller.placement(shard)?)));
         let placements = placed.chain([(ShardId::CONTROLLER, cluster.ids())]).map(|(shard, nodes)| {
             let set = controller.replica_sets().get(&shard).cloned();
             (shard, Placement { set: set.unwrap_or_else(|| ReplicaSet::new(nodes.clone())), nodes })
@@ -43,7 +41,7 @@ pub fn all(cluster: &Cluster) -> Option<BTreeMap<ShardId, Placement>> {
     leader(cluster, ShardId::CONTROLLER)?.read(|machine| machine.controller().map(read))
 }
 
-/// Waits until every shard has exactly the replicas that the controller wants, and reports those that do not.
+/// Waits until every shard has exactly the replicas that the controller wants and every node is ready.
 pub async fn audit(cluster: &Cluster) {
     if !cluster.until(SETTLE_TIMEOUT, || deviations(cluster).is_empty()).await {
         for deviation in deviations(cluster) {
@@ -57,6 +55,9 @@ fn deviations(cluster: &Cluster) -> Vec<String> {
     let mut found = Vec::new();
     let (mut running, mut stored) = (BTreeSet::new(), BTreeSet::new());
     for node in cluster.ids() {
+        if !cluster.running(node).is_some_and(|(broker, _)| broker.is_healed() && broker.is_ready()) {
+            found.push(format!("node {node} is not healed and ready"));
+        }
         let replicas = cluster.disk(node).replicas();
         stored
             .extend(replicas.into_iter().map(|(shard, generation)| (shard, ReplicaId { node, generation })));
