@@ -9,6 +9,8 @@
 //! | `db/` | the database |
 //! | `segments/` | payloads of the log, see [`segments`](crate::segments) |
 //! | `peers`, `peer-batches`, `origin`, `quarantine`, `damaged` | written by the server |
+//! | `registration`, `healing`, `heal-cooldown` | written by the server when it replaces a store |
+//! | `quarantined-*/` | an earlier store, see [`aside`](crate::aside) |
 //! | `ballast` | space reserved for the operator, see [`ballast`](crate::ballast) |
 //! | `damaged-log-*/` | copy of the last write-ahead log that was truncated at a hole |
 
@@ -22,6 +24,8 @@ use std::path::{Path, PathBuf};
 /// Only the server's user can read records.
 const DIRECTORY_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
+/// Followed by a Unix time in milliseconds.
+pub(crate) const ASIDE_PREFIX: &str = "quarantined-";
 
 /// The directory, locked.
 #[derive(Debug)]
@@ -166,13 +170,13 @@ pub(crate) fn exists(path: &Path) -> Result<bool, OpenError> {
     path.try_exists().map_err(io_error("stat", path))
 }
 
-fn holds_nothing_foreign(root: &Path) -> Result<bool, OpenError> {
+pub(crate) fn holds_nothing_foreign(root: &Path) -> Result<bool, OpenError> {
     foreign_file(root).map(|found| found.is_none())
 }
 
 fn foreign_file(root: &Path) -> Result<Option<String>, OpenError> {
     // A fresh file system has a lost+found.
-    const OURS: [&str; 13] = [
+    const OURS: [&str; 16] = [
         "lock",
         "identity",
         "identity.unfinished",
@@ -184,6 +188,9 @@ fn foreign_file(root: &Path) -> Result<Option<String>, OpenError> {
         "origin",
         "quarantine",
         "damaged",
+        "registration",
+        "healing",
+        "heal-cooldown",
         "ballast",
         "lost+found",
     ];
@@ -191,6 +198,7 @@ fn foreign_file(root: &Path) -> Result<Option<String>, OpenError> {
         let name = file.map_err(io_error("list", root))?.file_name().to_string_lossy().into_owned();
         let ours = OURS.contains(&name.as_str())
             || name.starts_with("damaged-log-")
+            || name.starts_with(ASIDE_PREFIX)
             || Path::new(&name).extension().is_some_and(|extension| extension == "new");
         if !ours {
             return Ok(Some(name));

@@ -24,6 +24,8 @@
 #![allow(missing_docs, reason = "an internal crate: a comment says what the name cannot")]
 
 #[cfg(feature = "rocks")]
+pub mod aside;
+#[cfg(feature = "rocks")]
 mod ballast;
 #[cfg(feature = "rocks")]
 mod checks;

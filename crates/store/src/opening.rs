@@ -51,6 +51,17 @@ impl Expected {
         self.mode == OpenMode::Init && directory::has_store(&self.path).is_ok_and(|has_store| !has_store)
     }
 
+    /// Whether the directory is missing or contains only files that Flotilla writes.
+    pub fn has_only_own_files(&self) -> bool {
+        !self.path.exists() || directory::holds_nothing_foreign(&self.path).unwrap_or(false)
+    }
+
+    /// The id that was reserved for a store that is not complete yet. Read errors are left to the opening of the store.
+    pub fn reserved_store_id(&self) -> Option<StoreId> {
+        let bytes = fs::read(self.path.join("identity.unfinished")).ok()?;
+        Identity::decode(&bytes).ok().map(|identity| identity.store)
+    }
+
     /// Chooses the id of the store that [`OpenMode::Init`] will create, durably, so that peers can record it first.
     /// `None` if the directory is damaged or already has a store.
     pub fn reserve_store_id(&self) -> Result<Option<StoreId>, OpenError> {
@@ -73,7 +84,7 @@ pub enum Opened {
 }
 
 /// The state of a data directory.
-enum Found {
+pub(crate) enum Found {
     Nothing,
     Unfinished(Identity),
     Finished(Identity),
@@ -160,7 +171,7 @@ fn check_and_open(
     RocksStore::start(config, parts).map(Opened::Sound)
 }
 
-fn find(directory: &Directory) -> Result<Found, OpenError> {
+pub(crate) fn find(directory: &Directory) -> Result<Found, OpenError> {
     if let Some(bytes) = read_if_there(&directory.identity())? {
         return Ok(match Identity::decode(&bytes) {
             Ok(identity) => Found::Finished(identity),
@@ -179,7 +190,7 @@ fn find(directory: &Directory) -> Result<Found, OpenError> {
     Ok(Found::Nothing)
 }
 
-fn read_if_there(path: &Path) -> Result<Option<Vec<u8>>, OpenError> {
+pub(crate) fn read_if_there(path: &Path) -> Result<Option<Vec<u8>>, OpenError> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -187,7 +198,7 @@ fn read_if_there(path: &Path) -> Result<Option<Vec<u8>>, OpenError> {
     }
 }
 
-fn check_identity(found: &Identity, expected: &Expected) -> Result<(), OpenError> {
+pub(crate) fn check_identity(found: &Identity, expected: &Expected) -> Result<(), OpenError> {
     let path = expected.path.clone();
     let known = Identity::format_of(FeatureLevel::LATEST);
     if found.format > known {

@@ -85,7 +85,8 @@ fn metadata(path: &Path) -> Result<Option<Metadata>, String> {
 fn lost(path: &Path, how: &str) -> String {
     format!(
         "{} {how}: the data directory was deleted, renamed, replaced or unmounted while in use; \
-         restore it and restart the node",
+         restore it and restart the node, or restart the node with an empty directory to rebuild its replicas \
+         from the other nodes",
         path.display()
     )
 }

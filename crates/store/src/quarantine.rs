@@ -88,9 +88,10 @@ impl Quarantine {
     pub fn advice(&self) -> String {
         let path = self.path.display();
         format!(
-            "keep the other nodes running, which have all records; keep {path} too; \
-             if it was restored from an old copy, put the newer one back and start again; \
-             never start this node_id with an empty directory, because it may have voted for what is missing here"
+            "keep the other nodes running, and do not delete {path}; \
+             check its disk; \
+             in a cluster, this node moves the store aside and rebuilds its replicas from the other nodes; \
+             a single node must be restored from a backup"
         )
     }
 }
