@@ -22,7 +22,8 @@ pub struct Arguments {
     pub config: Option<PathBuf>,
 
     /// Create a store in an empty data directory, for the first start of a new cluster; use --init=all.
-    /// Without this flag an empty directory is rejected, because its disk may be lost or not mounted
+    /// A node that has lost its data directory does not need it: it heals from the other nodes.
+    /// Without this flag, an empty directory is rejected unless another node knows this node
     #[arg(long, value_name = "NODES", num_args = 0..=1, require_equals = true, default_missing_value = "majority")]
     pub init: Option<Init>,
 
@@ -180,6 +181,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
         None => Startup::Existing,
     };
     let scheme = if config.tls.is_on() { "https" } else { "http" };
+    let mut is_restart = false;
     let (node, name) = loop {
         let node = tokio::select! {
             started = Node::start(config.clone(), startup) => match started {
@@ -190,19 +192,23 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
                     return refused(&error.to_string(), if is_setting { exit::USAGE } else { exit::FAILED });
                 }
             },
-            name = signals.next() => return refused(&format!("received {name} during startup"), exit::FAILED),
+            name = signals.next() => {
+                let code = if is_restart { exit::CLEAN } else { exit::FAILED };
+                return refused(&format!("received {name} during startup"), code);
+            }
         };
         if arguments.dev {
             announce(&node, scheme, &config.data_dir);
         }
         let ended = tokio::select! {
             name = signals.next() => Ok(name),
-            exclusion = node.excluded() => Err(exclusion),
+            restart = node.needs_restart() => Err(restart),
         };
         match ended {
             Ok(name) => break (node, name),
-            Err(exclusion) => startup = node.quarantine(exclusion).await,
+            Err(restart) => startup = node.stop_for(restart).await,
         }
+        is_restart = true;
     };
     tracing::info!("{name}: stopping; a second signal exits immediately");
     tokio::select! {

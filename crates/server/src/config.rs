@@ -25,8 +25,7 @@ use uuid::Uuid;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// This node's id, at least 1. Given by the operator and never reused: a lost disk comes back under a
-    /// new id. No default (0 is refused).
+    /// This node's id, at least 1. It stays the same when the disk is replaced. No default (0 is refused).
     pub node_id: NodeId,
     /// The cluster's id, a UUID that all its nodes share. No default (the nil UUID is refused).
     pub cluster_id: ClusterId,
@@ -43,6 +42,8 @@ pub struct Config {
     pub limits: Limits,
     /// The connections between nodes.
     pub peer: Peer,
+    /// Recovery from a lost or quarantined store.
+    pub heal: Heal,
     /// TLS on all ports.
     pub tls: flotilla_tls::Config,
     /// Who may call.
@@ -175,6 +176,14 @@ pub struct Peer {
     pub threads: u32,
 }
 
+/// Recovery from a lost or quarantined store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Heal {
+    /// Whether the node rebuilds its replicas from the other nodes without `flotilla node heal`. Default true.
+    pub automatic: bool,
+}
+
 /// Who may call. Tokens and access rules are the cluster's, not the node's.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -303,6 +312,7 @@ impl Default for Config {
             listen: Listen::default(),
             limits: Limits::default(),
             peer: Peer::default(),
+            heal: Heal::default(),
             tls: flotilla_tls::Config::default(),
             auth: Auth::default(),
             log: Log::default(),
@@ -398,6 +408,12 @@ impl Default for Peer {
             connections: 256,
             threads: 0,
         }
+    }
+}
+
+impl Default for Heal {
+    fn default() -> Self {
+        Self { automatic: true }
     }
 }
 

@@ -8,16 +8,19 @@ mod exclusion;
 pub(crate) mod files;
 mod levels;
 pub(crate) mod origin;
+pub(crate) mod registration;
 mod stores;
 
 pub(crate) use batches::{KnownBatches, Synced};
 pub use exclusion::Exclusion;
+pub(crate) use exclusion::Recorded;
 pub use levels::PeerLevels;
+pub(crate) use stores::KnownStore;
 pub use stores::KnownStores;
 
 use flotilla_broker::store::NodeLevel;
 use flotilla_proto::peer::v1 as wire;
-use flotilla_types::{ClusterId, FeatureLevel, LevelRange, NodeId, StoreId};
+use flotilla_types::{ClusterId, FeatureLevel, LevelRange, LogIndex, NodeId, StoreId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
@@ -36,6 +39,8 @@ pub struct Identity {
     pub node: NodeId,
     /// Its data directory.
     pub store: StoreId,
+    /// The epoch of that store's registration; 0 for a node's first store.
+    pub epoch: LogIndex,
     /// Differs for each start of the process.
     pub incarnation: u64,
 }
@@ -90,6 +95,9 @@ pub enum Refused {
         /// As known.
         ours: StoreId,
     },
+    /// The peer's store has an earlier registration than the recorded one.
+    #[error("the store of node {0} was superseded by a later registration")]
+    Superseded(NodeId),
     /// The peer lacks batches that it had synced.
     #[error("node {node} runs on an old copy: it started at batch {found}, but had synced batch {synced}")]
     OldCopy {
@@ -195,17 +203,58 @@ impl PeerRegistry {
         self.synced_batch.load(Ordering::Acquire)
     }
 
+    /// This store's last batch when the process started.
+    pub(crate) fn start_batch(&self) -> u64 {
+        self.start_batch
+    }
+
+    pub(crate) fn stores(&self) -> &KnownStores {
+        &self.stores
+    }
+
+    /// Records `store` if it is the first or has a higher epoch, and returns the record. Blocks in that case.
+    pub(crate) fn meet(&self, node: NodeId, store: KnownStore) -> Result<KnownStore, String> {
+        // The batches are reset first. After a crash, the old store's would expose the new one as an old copy.
+        self.stores.meet(node, store, || self.batches.reset(node))
+    }
+
+    /// Records the batch number in a packet, unless the sender was superseded or outdated since its hello.
+    pub(crate) fn check_packet(&self, node: NodeId, epoch: LogIndex, synced: Synced) -> Result<(), Refused> {
+        self.levels.check(node)?;
+        let is_current = self.stores.if_current(node, epoch, || self.batches.record(node, synced));
+        if is_current { Ok(()) } else { Err(Refused::Superseded(node)) }
+    }
+
     /// This node's record of `node`.
     pub(crate) fn record_of(&self, node: NodeId) -> Option<wire::PeerRecord> {
-        let store_id = self.stores.of(node)?.to_string();
+        let KnownStore { id, epoch } = self.stores.of(node)?;
         let Synced { incarnation, batch } = self.batches.of(node);
-        Some(wire::PeerRecord { store_id, synced_batch: batch, incarnation })
+        Some(wire::PeerRecord {
+            store_id: id.to_string(),
+            synced_batch: batch,
+            incarnation,
+            store_epoch: epoch.get(),
+        })
+    }
+
+    /// The record that a peer should have of this node.
+    pub(crate) fn own_record(&self) -> wire::PeerRecord {
+        wire::PeerRecord {
+            store_id: self.me.store.to_string(),
+            synced_batch: self.synced_batch(),
+            incarnation: self.me.incarnation,
+            store_epoch: self.me.epoch.get(),
+        }
     }
 
     /// Checks this node against the record that `peer` has of it.
     pub(crate) fn check_own(&self, peer: NodeId, record: &wire::PeerRecord) -> Result<(), Exclusion> {
-        if Uuid::parse_str(&record.store_id).is_ok_and(|store| store != self.me.store.0) {
-            return Err(Exclusion::Replaced { peer });
+        let own = KnownStore { id: self.me.store, epoch: self.me.epoch };
+        match KnownStore::from_wire(&record.store_id, record.store_epoch) {
+            Some(recorded) if !recorded.admits(own) => return Err(Exclusion::Replaced { peer }),
+            // An outdated record of another store. One of this store still has a valid batch number.
+            Some(recorded) if recorded.id != own.id => return Ok(()),
+            _ => {}
         }
         let synced = Synced { incarnation: record.incarnation, batch: record.synced_batch };
         if synced.is_missing_in(self.me.incarnation, self.start_batch) {
@@ -244,6 +293,7 @@ impl PeerRegistry {
             levels: Some(self.levels.to_wire()),
             start_batch: self.start_batch,
             target: self.record_of(target),
+            store_epoch: self.me.epoch.get(),
         }
     }
 
@@ -272,13 +322,14 @@ impl PeerRegistry {
         if !known(node) {
             return Err(Refused::Unknown(node.get()));
         }
-        let store = Uuid::parse_str(&hello.store_id)
-            .map(StoreId)
-            .map_err(|_| Refused::StoreId(hello.store_id.chars().take(64).collect()))?;
-        if let Some(ours) = self.stores.meet(node, store).map_err(Refused::Unrecorded)?
-            && ours != store
-        {
-            return Err(Refused::Store { node, theirs: store, ours });
+        let store = KnownStore::from_wire(&hello.store_id, hello.store_epoch)
+            .ok_or_else(|| Refused::StoreId(hello.store_id.chars().take(64).collect()))?;
+        let known = self.meet(node, store).map_err(Refused::Unrecorded)?;
+        if known.id != store.id {
+            return Err(Refused::Store { node, theirs: store.id, ours: known.id });
+        }
+        if known.epoch != store.epoch {
+            return Err(Refused::Superseded(node));
         }
         // Only now: the records of a replaced store may be those of another cluster with the same id.
         if let Some(Err(exclusion)) = hello.target.as_ref().map(|record| self.check_own(node, record)) {
@@ -302,6 +353,7 @@ mod tests {
             cluster: ClusterId(Uuid::from_u128(1)),
             node: NodeId(node),
             store: StoreId(Uuid::from_u128(100 + u128::from(node))),
+            epoch: LogIndex(0),
             incarnation: 5,
         };
         PeerRegistry::new(
@@ -337,6 +389,43 @@ mod tests {
                 let newer = one.check(&two.hello(NodeId(1), wire::Lane::Data), |_| true);
                 assert_eq!(newer, Ok(NodeId(2)), "the newer directory is accepted again");
             }
+        }
+    }
+
+    /// Node 1 has recorded node 2 with store 7 at epoch 40, and with batch 100 as synced.
+    #[test]
+    fn the_store_with_the_higher_epoch_is_valid_on_both_sides() {
+        const ONE: NodeId = NodeId(1);
+        const TWO: NodeId = NodeId(2);
+        let store = |id, epoch| KnownStore { id: StoreId(Uuid::from_u128(id)), epoch: LogIndex(epoch) };
+        let replaced = || Err(Exclusion::Replaced { peer: ONE });
+        let old_copy = Err(Exclusion::OldCopy { peer: ONE, found: 1, synced: 100 });
+        // Node 2's store and start batch; a part of node 1's refusal and its batch afterwards; node 2's own check.
+        for (case, own, start_batch, refusal, batch, verdict) in [
+            ("a restart", store(7, 40), 100, None, 100, Ok(())),
+            ("a new store", store(8, 50), 1, None, 0, Ok(())),
+            ("a store that has returned", store(7, 50), 100, None, 100, Ok(())),
+            ("an old copy that has returned", store(7, 50), 1, Some("runs on an old copy"), 100, old_copy),
+            ("an equal epoch", store(8, 40), 100, Some("it is known with store"), 100, replaced()),
+            ("an earlier store", store(6, 0), 100, Some("it is known with store"), 100, replaced()),
+            ("an earlier registration", store(7, 30), 100, Some("was superseded"), 100, replaced()),
+        ] {
+            let (one, mut two) = (registry(1), registry(2));
+            one.meet(TWO, store(7, 40)).unwrap();
+            let synced = Synced { incarnation: 4, batch: 100 };
+            one.check_packet(TWO, LogIndex(40), synced).unwrap();
+            (two.me.store, two.me.epoch, two.start_batch) = (own.id, own.epoch, start_batch);
+            assert_eq!(two.check_own(ONE, &one.record_of(TWO).unwrap()), verdict, "{case}");
+
+            let refused =
+                one.check(&two.hello(ONE, wire::Lane::Data), |_| true).err().map(|why| why.to_string());
+            assert_eq!(refused.is_some(), refusal.is_some(), "{case}: {refused:?}");
+            assert!(refused.as_deref().unwrap_or("").contains(refusal.unwrap_or("")), "{case}: {refused:?}");
+            let is_newer = own.epoch > LogIndex(40);
+            assert_eq!(one.stores.of(TWO), Some(if is_newer { own } else { store(7, 40) }), "{case}");
+            let old_stream = one.check_packet(TWO, LogIndex(40), synced);
+            assert_eq!(old_stream.err(), is_newer.then_some(Refused::Superseded(TWO)), "{case}");
+            assert_eq!(one.batches.of(TWO).batch, batch, "{case}");
         }
     }
 

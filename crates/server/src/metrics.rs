@@ -12,7 +12,10 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::{Registry, Unit};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
+
+/// Shared by all starts in this process, because healing restarts the node with new metrics.
+static HEALS: LazyLock<Counter> = LazyLock::new(Counter::default);
 
 /// Label of the listeners: `client`, `peer` or `http`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -145,6 +148,12 @@ flotilla_types::metrics! {
         register_with_unit("flotilla_server_peer_received", "Bytes of frames received from peers", Unit::Bytes);
     damaged_shards: Gauge =
         register("flotilla_server_damaged_shards", "Shards with corrupt data on this disk, including those found before a restart");
+    heals: Counter =
+        register("flotilla_server_heals", "Heals that this process has started by registering a new or returning store"), Counter::clone(&HEALS);
+    heal_waiting: Gauge =
+        register("flotilla_server_heal_waiting", "1 if this node is quarantined and waits for the command flotilla node heal");
+    quarantined_bytes: Gauge =
+        register_with_unit("flotilla_server_quarantined", "Size of the quarantined stores that are kept until their replicas are rebuilt", Unit::Bytes);
     peer_refused: Counter = register("flotilla_server_peer_refused", "Peer handshakes rejected");
 }
 

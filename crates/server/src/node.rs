@@ -4,8 +4,10 @@ mod admission;
 mod blocking;
 mod context;
 mod error;
+mod heal;
 mod peers;
 mod ports;
+mod quarantine;
 mod records;
 mod services;
 mod start;
@@ -16,6 +18,7 @@ mod watch;
 
 pub use error::StartError;
 pub use ports::Addresses;
+pub use quarantine::Quarantine;
 pub use storage::Startup;
 
 use crate::config::Config;
@@ -29,6 +32,7 @@ use flotilla_broker::store::Store;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 /// A node that runs.
@@ -45,12 +49,23 @@ pub struct Node {
     pages: Pages,
     store: Option<Arc<dyn Store>>,
     transport: Arc<PeerTransport>,
+    /// Notified when healing requires a restart.
+    restart: Arc<Notify>,
     /// The client listener and what watches the broker.
     tasks: JoinSet<()>,
     /// The http listener: answers until the end.
     probes: JoinSet<()>,
     /// Raft and its traffic. `None` only while stopping.
     peer_runtime: Option<tokio::runtime::Runtime>,
+}
+
+/// Why a running node must start again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Restart {
+    /// A peer has shown that this node has lost data.
+    Excluded(Exclusion),
+    /// A quarantined node has registered a store, or its data directory has changed.
+    Healing,
 }
 
 impl Node {
@@ -60,18 +75,31 @@ impl Node {
         Box::pin(start::start(config, startup.into())).await
     }
 
-    /// Waits until a peer that was unreachable at the start shows that this node has lost data.
-    pub async fn excluded(&self) -> Exclusion {
-        self.transport.registry().excluded().await
+    /// Waits until the node must start again.
+    pub async fn needs_restart(&self) -> Restart {
+        tokio::select! {
+            exclusion = self.transport.registry().excluded() => Restart::Excluded(exclusion),
+            () = self.restart.notified() => Restart::Healing,
+        }
     }
 
-    /// Leaves consensus at once, records why, and stops. Returns how to start the node again.
-    pub async fn quarantine(self, exclusion: Exclusion) -> Startup {
+    /// Stops, and returns how to start the node again. An excluded node first leaves consensus and records why.
+    pub async fn stop_for(self, restart: Restart) -> Startup {
+        let Restart::Excluded(exclusion) = restart else {
+            self.stop().await;
+            return Startup::Existing;
+        };
         self.transport.stop();
-        let (data_dir, store) = (self.data_dir.clone(), self.transport.registry().me().store);
-        let why = blocking(move || exclusion.record(&data_dir, store)).await;
+        let registry = self.transport.registry();
+        let (data_dir, id, start_batch) =
+            (self.data_dir.clone(), registry.me().store, registry.start_batch());
+        let quarantine = blocking(move || Quarantine::record(&data_dir, &exclusion, id, start_batch)).await;
+        let store = self.store.clone();
         self.stop().await;
-        Startup::Quarantined(why)
+        if let Some(store) = store {
+            release(store).await;
+        }
+        Startup::Quarantined(quarantine)
     }
 
     /// Returns once clients may be sent here, or `limit` has passed: whether it is ready.
@@ -105,6 +133,22 @@ impl Node {
         }
     }
 }
+
+/// Waits for aborted tasks to drop the closed store, which unlocks the data directory for healing.
+async fn release(store: Arc<dyn Store>) {
+    let unused = async {
+        while Arc::strong_count(&store) > 1 {
+            tokio::time::sleep(RELEASE_INTERVAL).await;
+        }
+    };
+    if tokio::time::timeout(RELEASE_TIMEOUT, unused).await.is_err() {
+        tracing::warn!("the closed store is still in use; healing may require a restart of the process");
+    }
+    blocking(move || drop(store)).await;
+}
+
+const RELEASE_INTERVAL: Duration = Duration::from_millis(10);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Its tasks have been told to end; this is how long they may take to hear it.
 const PEER_RUNTIME_STOP: Duration = Duration::from_secs(1);

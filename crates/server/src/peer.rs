@@ -10,6 +10,7 @@ pub(crate) mod discovery;
 mod frames;
 mod link;
 mod queue;
+mod register;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ use link::{Arrived, Link};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
+use tokio::sync::Notify;
 
 /// Bounds and waits of the links; see [`crate::config::Peer`].
 pub type Settings = crate::config::Peer;
@@ -40,6 +42,8 @@ pub struct PeerTransport {
     pub(crate) shared: Arc<Shared>,
     links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
     runtime: tokio::runtime::Handle,
+    /// Notified by `flotilla node heal`. Set only on a quarantined node that can heal.
+    heal_requests: OnceLock<Arc<Notify>>,
 }
 
 /// What all links share.
@@ -81,7 +85,12 @@ impl PeerTransport {
         runtime: tokio::runtime::Handle,
     ) -> Arc<Self> {
         let shared = Shared { registry, settings, tls, metrics, random, inbound: OnceLock::new() };
-        Arc::new(Self { shared: Arc::new(shared), links: RwLock::default(), runtime })
+        Arc::new(Self {
+            shared: Arc::new(shared),
+            links: RwLock::default(),
+            runtime,
+            heal_requests: OnceLock::new(),
+        })
     }
 
     /// Connects the links; to be called once. `inbound` receives frames and states of peers; the caller keeps it.

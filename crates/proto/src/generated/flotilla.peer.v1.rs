@@ -30,7 +30,60 @@ pub struct ProbeResponse {
     /// An encoded flotilla.v1.Health message.
     #[prost(bytes = "bytes", tag = "6")]
     pub health: ::prost::bytes::Bytes,
+    /// See Hello.store_epoch.
+    #[prost(uint64, tag = "7")]
+    pub store_epoch: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegisterRequest {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub node_id: u32,
+    #[prost(uint32, tag = "3")]
+    pub target_node_id: u32,
+    #[prost(string, tag = "4")]
+    pub store_id: ::prost::alloc::string::String,
+    /// The last batch number of a store that the caller had before, or 0 for an empty store.
+    #[prost(uint64, tag = "5")]
+    pub last_batch: u64,
+    /// The highest synced batch number that any peer has recorded for the store being replaced.
+    #[prost(uint64, tag = "6")]
+    pub replaced_batch: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegisterResponse {
+    #[prost(enumeration = "RegisterOutcome", tag = "1")]
+    pub outcome: i32,
+    /// The remaining fields are set only if the store is registered.
+    #[prost(uint64, tag = "2")]
+    pub store_epoch: u64,
+    /// The generation of the store's replica of the controller.
+    #[prost(uint32, tag = "3")]
+    pub controller_generation: u32,
+    /// The cluster's feature level.
+    #[prost(uint32, tag = "4")]
+    pub level: u32,
+    /// The callee's records of all nodes but the caller, including itself. A new store adopts them.
+    #[prost(message, repeated, tag = "5")]
+    pub records: ::prost::alloc::vec::Vec<NodeRecord>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeRecord {
+    #[prost(uint32, tag = "1")]
+    pub node_id: u32,
+    #[prost(message, optional, tag = "2")]
+    pub record: ::core::option::Option<PeerRecord>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealRequest {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub target_node_id: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealResponse {}
 /// What one node has recorded about another.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerRecord {
@@ -42,6 +95,9 @@ pub struct PeerRecord {
     /// The incarnation of the process that reported synced_batch.
     #[prost(uint64, tag = "3")]
     pub incarnation: u64,
+    /// See Hello.store_epoch.
+    #[prost(uint64, tag = "4")]
+    pub store_epoch: u64,
 }
 /// The handshake, which identifies the sender, the receiver and the cluster. Any mismatch is
 /// rejected.
@@ -51,7 +107,8 @@ pub struct Hello {
     pub cluster_id: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub node_id: u32,
-    /// Identifies the data directory. A known node ID with a different store ID is rejected.
+    /// Identifies the data directory. A known node ID with a different store ID is rejected, unless
+    /// store_epoch is higher than the recorded one.
     #[prost(string, tag = "3")]
     pub store_id: ::prost::alloc::string::String,
     #[prost(uint32, tag = "4")]
@@ -72,6 +129,10 @@ pub struct Hello {
     /// The sender's record of the receiver.
     #[prost(message, optional, tag = "10")]
     pub target: ::core::option::Option<PeerRecord>,
+    /// The controller's log index at which the store replaced another. Of two stores of one node, the
+    /// one with the higher epoch is valid. 0 for a node's first store and in older builds.
+    #[prost(uint64, tag = "11")]
+    pub store_epoch: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FeatureLevels {
@@ -118,6 +179,9 @@ pub struct Frame {
     /// The sender's feature level. The receiver adopts it before processing the frame.
     #[prost(uint32, tag = "7")]
     pub level: u32,
+    /// The generation of the replica that a request is for. Any other replica rejects the request.
+    #[prost(uint32, tag = "8")]
+    pub generation: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EntryTrace {
@@ -151,6 +215,40 @@ pub struct ForwardRequest {
 pub struct ForwardResponse {
     #[prost(bytes = "bytes", tag = "1")]
     pub response: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RegisterOutcome {
+    Unspecified = 0,
+    Registered = 1,
+    /// The store is not empty and cannot return: its replicas were rebuilt, or it is an old copy.
+    Outdated = 2,
+    /// The cluster's feature level does not support replacing a store.
+    LevelTooLow = 3,
+}
+impl RegisterOutcome {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "REGISTER_OUTCOME_UNSPECIFIED",
+            Self::Registered => "REGISTER_OUTCOME_REGISTERED",
+            Self::Outdated => "REGISTER_OUTCOME_OUTDATED",
+            Self::LevelTooLow => "REGISTER_OUTCOME_LEVEL_TOO_LOW",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REGISTER_OUTCOME_UNSPECIFIED" => Some(Self::Unspecified),
+            "REGISTER_OUTCOME_REGISTERED" => Some(Self::Registered),
+            "REGISTER_OUTCOME_OUTDATED" => Some(Self::Outdated),
+            "REGISTER_OUTCOME_LEVEL_TOO_LOW" => Some(Self::LevelTooLow),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -721,6 +819,55 @@ pub mod discovery_client {
                 .insert(GrpcMethod::new("flotilla.peer.v1.Discovery", "Probe"));
             self.inner.unary(req, path, codec).await
         }
+        /// Registers a store with the controller on behalf of the caller, which has no usable store.
+        /// Retries are safe. Fails with UNAVAILABLE if the callee is not serving or the controller has no
+        /// majority, and with ALREADY_EXISTS while the caller's previous process is connected.
+        pub async fn register(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RegisterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.peer.v1.Discovery/Register",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.peer.v1.Discovery", "Register"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Allows a quarantined node to heal. Fails with FAILED_PRECONDITION if it has nothing to heal.
+        pub async fn heal(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HealRequest>,
+        ) -> std::result::Result<tonic::Response<super::HealResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.peer.v1.Discovery/Heal",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.peer.v1.Discovery", "Heal"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -742,6 +889,21 @@ pub mod discovery_server {
             &self,
             request: tonic::Request<super::ProbeRequest>,
         ) -> std::result::Result<tonic::Response<super::ProbeResponse>, tonic::Status>;
+        /// Registers a store with the controller on behalf of the caller, which has no usable store.
+        /// Retries are safe. Fails with UNAVAILABLE if the callee is not serving or the controller has no
+        /// majority, and with ALREADY_EXISTS while the caller's previous process is connected.
+        async fn register(
+            &self,
+            request: tonic::Request<super::RegisterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterResponse>,
+            tonic::Status,
+        >;
+        /// Allows a quarantined node to heal. Fails with FAILED_PRECONDITION if it has nothing to heal.
+        async fn heal(
+            &self,
+            request: tonic::Request<super::HealRequest>,
+        ) -> std::result::Result<tonic::Response<super::HealResponse>, tonic::Status>;
     }
     /// Discovery is available from process start, even on an empty or quarantined node. Older builds do
     /// not implement it.
@@ -849,6 +1011,94 @@ pub mod discovery_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ProbeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.peer.v1.Discovery/Register" => {
+                    #[allow(non_camel_case_types)]
+                    struct RegisterSvc<T: Discovery>(pub Arc<T>);
+                    impl<
+                        T: Discovery,
+                    > tonic::server::UnaryService<super::RegisterRequest>
+                    for RegisterSvc<T> {
+                        type Response = super::RegisterResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RegisterRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Discovery>::register(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RegisterSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.peer.v1.Discovery/Heal" => {
+                    #[allow(non_camel_case_types)]
+                    struct HealSvc<T: Discovery>(pub Arc<T>);
+                    impl<T: Discovery> tonic::server::UnaryService<super::HealRequest>
+                    for HealSvc<T> {
+                        type Response = super::HealResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HealRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Discovery>::heal(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HealSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -6,11 +6,14 @@
 use super::files;
 use flotilla_types::{Mutant, NodeId, planted};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+const FILE: &str = "peer-batches";
+
 /// A synced batch, and the process that reported it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Synced {
     pub(crate) incarnation: u64,
     pub(crate) batch: u64,
@@ -35,12 +38,17 @@ pub(crate) struct KnownBatches {
 
 impl KnownBatches {
     pub(crate) fn open(data_dir: &Path) -> Result<Self, String> {
-        let path = data_dir.join("peer-batches");
+        let path = data_dir.join(FILE);
         let text = files::read(&path)?.unwrap_or_default();
         let known = text.lines().map(parse).collect::<Option<BTreeMap<_, _>>>();
         let known =
             known.ok_or_else(|| format!("{} is damaged: delete it and start again", path.display()))?;
         Ok(Self { path: Some(path), reported: Mutex::new(known.clone()), saved: Mutex::new(known) })
+    }
+
+    /// Writes the file of a new store.
+    pub(crate) fn create(data_dir: &Path, known: &BTreeMap<NodeId, Synced>) -> Result<(), String> {
+        write(&data_dir.join(FILE), known)
     }
 
     pub(crate) fn of(&self, node: NodeId) -> Synced {
@@ -57,19 +65,29 @@ impl KnownBatches {
         }
     }
 
+    /// Durably removes the number of a peer whose store was replaced. Blocks.
+    pub(crate) fn reset(&self, node: NodeId) -> Result<(), String> {
+        self.reported.lock().remove(&node);
+        self.save()
+    }
+
     /// Writes the file if anything has changed. Blocks.
     pub(crate) fn save(&self) -> Result<(), String> {
         let mut saved = self.saved.lock();
         let reported = self.reported.lock().clone();
         let Some(path) = self.path.as_ref().filter(|_| reported != *saved) else { return Ok(()) };
-        let mut text = String::new();
-        for (node, Synced { incarnation, batch }) in &reported {
-            text += &format!("{node} {incarnation} {batch}\n");
-        }
-        files::write(path, &text)?;
+        write(path, &reported)?;
         *saved = reported;
         Ok(())
     }
+}
+
+fn write(path: &Path, known: &BTreeMap<NodeId, Synced>) -> Result<(), String> {
+    let mut text = String::new();
+    for (node, Synced { incarnation, batch }) in known {
+        text += &format!("{node} {incarnation} {batch}\n");
+    }
+    files::write(path, &text)
 }
 
 fn parse(line: &str) -> Option<(NodeId, Synced)> {

@@ -6,16 +6,17 @@ mod decision;
 use super::blocking::blocking;
 use super::context::Context;
 use super::error::StartError;
+use super::quarantine::Quarantine;
 use crate::config::{Config, InitialNode};
 use crate::http::{Pages, Readiness};
-use crate::identity::{Exclusion, Identity, KnownStores, PeerRegistry, origin};
+use crate::identity::{Exclusion, Identity, KnownStore, KnownStores, PeerRegistry, origin};
 use crate::peer::PeerTransport;
 use crate::peer::discovery::{DiscoveryService, NodeState, Prober};
 use decision::{Decision, Directory, MAJORITY_AFTER, Reply, decide};
 use flotilla_broker::store::{Expected, NodeLevel};
 use flotilla_proto::peer::v1 as wire;
 use flotilla_tls::NodeTls;
-use flotilla_types::{Clock, FeatureLevel, LevelRange, Mutant, NodeId, StoreId, planted};
+use flotilla_types::{Clock, FeatureLevel, LevelRange, LogIndex, Mutant, NodeId, StoreId, planted};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,47 +49,49 @@ impl<'a> Admission<'a> {
         &self,
         expected: &Expected,
         needs_all: bool,
-    ) -> Result<Option<String>, StartError> {
+    ) -> Result<Option<Quarantine>, StartError> {
         if self.peers().is_empty() || planted(Mutant::NodeIdReuse) {
             return Ok(None);
         }
         let (data_dir, expected) = (&self.config.data_dir, expected.clone());
         let Some(store) = blocking(move || expected.reserve_store_id()).await? else { return Ok(None) };
-        if let Some(why) = Exclusion::recorded(data_dir, store).map_err(StartError::System)? {
-            return Ok(Some(why));
+        if let Some(quarantine) = Quarantine::recorded(data_dir, store, 0).map_err(StartError::System)? {
+            return Ok(Some(quarantine));
         }
         let initial = self.config.initial_nodes.iter().map(|node| node.node_id).collect();
         self.discovery.set(NodeState::Empty { store, initial });
-        let me =
-            Identity { cluster: self.config.cluster_id, node: self.config.node_id, store, incarnation: 0 };
-        let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
-        let registry = PeerRegistry::new(me, KnownStores::default(), level);
+        let registry = self.empty_registry(store);
         let directory = if needs_all { Directory::Empty } else { Directory::EmptyWithMajority };
         let replies = match self.wait(directory, &registry).await {
             Ok(replies) => replies,
-            Err(exclusion) => return Ok(Some(exclusion.record(data_dir, store))),
+            Err(exclusion) => return Ok(Some(Quarantine::record(data_dir, &exclusion, store, 0))),
         };
         self.discovery.set(NodeState::Opening);
         // Once a peer has a store, another empty node may be a founder that has lost its directory.
         let is_first =
             replies.iter().all(|(_, reply)| matches!(reply, Reply::Empty(_) | Reply::Unreachable(_)));
         let founders = replies.into_iter().filter_map(|(node, reply)| match reply {
-            Reply::Empty(store) if is_first => Some((node, store)),
+            Reply::Empty(store) if is_first => Some((node, KnownStore { id: store, epoch: LogIndex(0) })),
             _ => None,
         });
         KnownStores::create(&data_dir.join("peers"), &founders.collect()).map_err(StartError::System)?;
         Ok(None)
     }
 
+    /// Checks briefly whether an empty directory without `--init` belongs to a node that has lost its store. Writes
+    /// nothing, here or on a peer.
+    pub async fn before_refusing(&self) -> Option<Quarantine> {
+        let store = StoreId(uuid::Uuid::nil());
+        let exclusion = self.wait(Directory::Missing, &self.empty_registry(store)).await.err()?;
+        Some(Quarantine::excluded(&self.config.data_dir, &exclusion, store, 0))
+    }
+
     /// Waits until the open store may be used for consensus.
     pub async fn before_consensus(
         &self,
         transport: &Arc<PeerTransport>,
-    ) -> Result<Option<String>, StartError> {
+    ) -> Result<Option<Quarantine>, StartError> {
         let (data_dir, store) = (&self.config.data_dir, transport.registry().me().store);
-        if let Some(why) = Exclusion::recorded(data_dir, store).map_err(StartError::System)? {
-            return Ok(Some(why));
-        }
         self.discovery.set(NodeState::Starting(Arc::clone(transport)));
         if self.peers().is_empty() {
             return Ok(None);
@@ -96,7 +99,8 @@ impl<'a> Admission<'a> {
         let is_copy = origin::is_copy(data_dir).map_err(StartError::System)?;
         let directory = if is_copy == Some(true) { Directory::Copied } else { Directory::Original };
         if let Err(exclusion) = self.wait(directory, transport.registry()).await {
-            return Ok(Some(exclusion.record(data_dir, store)));
+            let start_batch = transport.registry().start_batch();
+            return Ok(Some(Quarantine::record(data_dir, &exclusion, store, start_batch)));
         }
         // A node must start on a full disk too.
         if is_copy != Some(false)
@@ -105,6 +109,14 @@ impl<'a> Admission<'a> {
             tracing::warn!("{error}");
         }
         Ok(None)
+    }
+
+    /// The registry for probes before a store exists.
+    fn empty_registry(&self, store: StoreId) -> PeerRegistry {
+        let (cluster, node) = (self.config.cluster_id, self.config.node_id);
+        let me = Identity { cluster, node, store, epoch: LogIndex(0), incarnation: 0 };
+        let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
+        PeerRegistry::new(me, KnownStores::default(), level)
     }
 
     fn peers(&self) -> Vec<&InitialNode> {
@@ -163,7 +175,7 @@ impl<'a> Admission<'a> {
 
     fn report_wait(&self, directory: Directory, nodes: &str) {
         let why = match directory {
-            Directory::Original => return,
+            Directory::Original | Directory::Missing => return,
             Directory::Empty | Directory::EmptyWithMajority => format!(
                 "the data directory is empty; waiting for {nodes} to confirm that the cluster is new: start all initial nodes"
             ),
@@ -185,7 +197,8 @@ fn unreachable_nodes(replies: &[(NodeId, Reply)]) -> Vec<NodeId> {
     unreachable.map(|(node, _)| *node).collect()
 }
 
-async fn close_connections(listener: &TcpListener) -> Infallible {
+/// Closes client connections while the node cannot serve them.
+pub(super) async fn close_connections(listener: &TcpListener) -> Infallible {
     tokio::time::sleep(CLIENT_TIMEOUT).await;
     loop {
         if listener.accept().await.is_err() {
@@ -223,7 +236,9 @@ fn interpret(registry: &PeerRegistry, peer: NodeId, response: &wire::ProbeRespon
         },
         wire::NodeState::Starting | wire::NodeState::Serving => {
             // The records of a replaced store may be those of another cluster with the same id.
-            if registry.record_of(peer).is_some_and(|known| known.store_id != response.store_id) {
+            let store = KnownStore::from_wire(&response.store_id, response.store_epoch);
+            if registry.stores().of(peer).is_some_and(|known| store.is_none_or(|store| !known.admits(store)))
+            {
                 return Reply::Unusable("its data directory was replaced");
             }
             match &response.caller {
@@ -255,6 +270,46 @@ fn interpret_handshake(peer: NodeId, handshake: Result<(), tonic::Status>) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// This node has store 7 at epoch 40, and has recorded store 1 at epoch 20 for the peer.
+    #[test]
+    fn outdated_records_neither_exclude_this_node_nor_disqualify_a_peer() {
+        let peer = NodeId(1);
+        let id = |number| StoreId(uuid::Uuid::from_u128(number));
+        let cluster = flotilla_types::ClusterId(uuid::Uuid::nil());
+        let me = Identity { cluster, node: NodeId(2), store: id(7), epoch: LogIndex(40), incarnation: 1 };
+        let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
+        let registry = PeerRegistry::new(me, KnownStores::default(), level);
+        registry.meet(peer, KnownStore { id: id(1), epoch: LogIndex(20) }).unwrap();
+        let excludes = || Reply::Excludes(Exclusion::Replaced { peer });
+        let unusable = || Reply::Unusable("its data directory was replaced");
+        // The peer's store, and its record of this node.
+        for (theirs, ours, expected) in [
+            ((1, 20), (7, 40), Reply::Accepts),
+            ((1, 20), (6, 0), Reply::Accepts),
+            ((1, 20), (8, 40), excludes()),
+            ((1, 20), (8, 50), excludes()),
+            ((1, 20), (7, 50), excludes()),
+            ((2, 30), (7, 40), Reply::Accepts),
+            ((2, 30), (8, 50), excludes()),
+            ((2, 20), (8, 50), unusable()),
+            ((1, 0), (8, 50), unusable()),
+        ] {
+            let caller = wire::PeerRecord {
+                store_id: id(ours.0).to_string(),
+                store_epoch: ours.1,
+                ..Default::default()
+            };
+            let response = wire::ProbeResponse {
+                state: wire::NodeState::Serving.into(),
+                store_id: id(theirs.0).to_string(),
+                store_epoch: theirs.1,
+                caller: Some(caller),
+                ..Default::default()
+            };
+            assert_eq!(interpret(&registry, peer, &response, false), expected, "{theirs:?} {ours:?}");
+        }
+    }
 
     #[test]
     fn refusals_of_older_builds_are_recognized() {

@@ -34,7 +34,7 @@ impl Peers {
             .build()
             .map_err(StartError::system)?;
         let service = PeerService::default();
-        let discovery = DiscoveryService::new(config.cluster_id, config.node_id);
+        let discovery = DiscoveryService::new(config.cluster_id, config.node_id, Handle::current());
         let routes =
             Routes::new(service.clone().into_server()).add_service(DiscoveryServer::new(discovery.clone()));
         let mut settings = grpc::transport::Settings::peer(&config.peer, &config.limits);

@@ -1,12 +1,12 @@
-//! Saves what a restart must not forget: the peers' synced batches, and this node's damaged shards.
+//! Saves what a restart must not forget: the peers' stores and synced batches, and this node's damaged shards.
 
 use super::blocking::blocking;
-use crate::identity::files;
+use crate::identity::{KnownStore, PeerRegistry, files};
 use crate::metrics::Metrics;
 use crate::peer::PeerTransport;
 use crate::shutdown::{Phase, Phases};
 use flotilla_broker::Broker;
-use flotilla_types::ShardId;
+use flotilla_types::{NodeId, ShardId};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -41,11 +41,16 @@ pub(super) async fn run(
         let damage = broker.damaged_shards();
         metrics.damaged_shards.set(damage.len() as i64);
         let has_changed = damage != saved_damage;
-        if is_last || tick.is_multiple_of(TICKS_PER_SAVE) || (has_changed && !is_failing) {
+        let stores = newer_stores(&broker, transport.registry());
+        let is_urgent = has_changed || !stores.is_empty();
+        if is_last || tick.is_multiple_of(TICKS_PER_SAVE) || (is_urgent && !is_failing) {
             let text = has_changed.then(|| serde_json::to_string(&damage).expect("numbers are valid keys"));
             let (path, transport) = (data_dir.join(DAMAGED_FILE), Arc::clone(&transport));
             let saved = blocking(move || {
                 text.map_or(Ok(()), |text| files::write(&path, &text))?;
+                for (node, store) in stores {
+                    transport.registry().meet(node, store)?;
+                }
                 transport.registry().batches().save()
             })
             .await;
@@ -60,4 +65,13 @@ pub(super) async fn run(
             return;
         }
     }
+}
+
+/// The stores that the controller has registered for other nodes, where they supersede this node's records.
+fn newer_stores(broker: &Broker, registry: &PeerRegistry) -> Vec<(NodeId, KnownStore)> {
+    let routes = broker.routes();
+    let stores = routes.stores.iter().map(|(node, &(id, epoch))| (*node, KnownStore { id, epoch }));
+    stores
+        .filter(|(node, store)| *node != broker.node() && registry.stores().is_newer(*node, *store))
+        .collect()
 }

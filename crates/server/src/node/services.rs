@@ -1,5 +1,6 @@
 //! Starts the client port, the HTTP port and the node's background tasks.
 
+use super::admission::close_connections;
 use super::context::Context;
 use super::error::StartError;
 use super::{ports, watch};
@@ -10,6 +11,8 @@ use crate::grpc;
 use crate::http;
 use crate::listener::OnClosed;
 use crate::peer::PeerTransport;
+use crate::peer::discovery::DiscoveryService;
+use crate::shutdown::Phase;
 use crate::telemetry::export;
 use flotilla_broker::{Broker, NodeSpec};
 use flotilla_otlp::Outgoing;
@@ -73,6 +76,7 @@ pub(super) async fn serve_clients(
     socket: TcpListener,
     broker: &Arc<Broker>,
     transport: &Arc<PeerTransport>,
+    discovery: &DiscoveryService,
     authenticator: Option<Authenticator>,
     tasks: &mut JoinSet<()>,
 ) -> Result<(), StartError> {
@@ -102,16 +106,26 @@ pub(super) async fn serve_clients(
         let broker = Arc::clone(broker);
         move |remote| broker.client_closed(&remote.to_string())
     });
-    tasks.spawn(grpc::transport::serve(
-        socket,
-        routes,
-        settings,
-        phases.clone(),
-        metrics.clone(),
-        Arc::clone(clock),
-    ));
-    tasks.spawn(watch::readiness(Arc::clone(broker), context.pages.clone(), health, phases.clone()));
+    let (pages, discovery) = (context.pages.clone(), discovery.clone());
+    tasks.spawn(watch::readiness(Arc::clone(broker), discovery, pages, health, phases.clone()));
+    let (broker, phases, metrics, clock) =
+        (Arc::clone(broker), phases.clone(), metrics.clone(), Arc::clone(clock));
+    tasks.spawn(async move {
+        // Without metadata, a new store would report that topics and tokens do not exist.
+        tokio::select! {
+            biased;
+            () = wait_for_metadata(&broker) => {}
+            () = phases.reached(Phase::Draining) => return,
+            never = close_connections(&socket) => match never {},
+        }
+        grpc::transport::serve(socket, routes, settings, phases, metrics, clock).await;
+    });
     Ok(())
+}
+
+async fn wait_for_metadata(broker: &Broker) {
+    // The sender lives in the broker, so the wait cannot fail.
+    broker.watch_routes().wait_for(|_| broker.has_metadata()).await.ok();
 }
 
 /// Exports spans and metrics to the configured collectors.

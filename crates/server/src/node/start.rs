@@ -4,23 +4,25 @@ use super::Node;
 use super::admission::Admission;
 use super::context::Context;
 use super::error::StartError;
+use super::heal::{cleanup, cooldown};
 use super::peers::Peers;
 use super::ports::{self, Addresses};
 use super::services::{self, AuthSources};
 use super::storage::{self, Startup, Storage};
-use super::{records, watch};
+use super::{heal, records, watch};
 use crate::config::{AuthMode, Config, InitialNode};
 use crate::http::Readiness;
 use crate::peer::PeerTransport;
 use crate::peer::discovery::NodeState;
 use flotilla_broker::store::Store;
-use flotilla_broker::{Broker, BrokerObserver, NodeInfo, NodeSpec, OnFatal, Parts, Serving};
+use flotilla_broker::{Broker, BrokerObserver, NodeInfo, NodeSpec, OnFatal, Parts, Registration, Serving};
 use flotilla_raft::{Host, Inbound, Transport};
 use flotilla_types::ShardId;
 use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::net::TcpListener;
+use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 pub(super) async fn start(config: Config, startup: Startup) -> Result<Node, StartError> {
@@ -38,7 +40,8 @@ pub(super) async fn start(config: Config, startup: Startup) -> Result<Node, Star
     let admission = Admission::new(&context, &peers.discovery, &clients);
     let storage = storage::open(&context, &admission, startup).await?;
     storage::check_permissions(config);
-    let info = node_info(config, &addresses);
+    let registration = storage.as_ref().map(|open| open.registration).unwrap_or_default();
+    let info = node_info(config, &addresses, registration);
     let known_peers = storage::peer_registry(&context, &storage).map_err(StartError::System)?;
     let transport = peers.transport(&context, known_peers, &info.initial);
     let storage = storage::admit(storage, &admission, &transport).await?;
@@ -54,21 +57,39 @@ pub(super) async fn start(config: Config, startup: Startup) -> Result<Node, Star
     if let Some(damage) = damage {
         start_serving(&context, damage, &peers, &broker, &transport, &mut tasks);
     }
+    let restart = Arc::new(Notify::new());
+    if let Err(quarantine) = &storage {
+        let expected = Startup::Existing.expected(config);
+        heal::start(&context, quarantine, expected, &transport, &peers.discovery, &restart, &mut tasks);
+    }
+    let (data_dir, store) = (config.data_dir.clone(), transport.registry().me().store);
+    let (metrics, phases) = (context.metrics.clone(), context.phases.clone());
+    tasks.spawn(cleanup::run(data_dir, store, Arc::clone(&broker), metrics, phases));
     let authenticator = auth.start(&context, &broker, &mut tasks);
     services::export_telemetry(&context, spans, registry, &mut tasks);
     services::reload_certificates(&context, own, &mut tasks);
-    services::serve_clients(&context, clients, &broker, &transport, authenticator, &mut tasks).await?;
+    services::serve_clients(
+        &context,
+        clients,
+        &broker,
+        &transport,
+        &peers.discovery,
+        authenticator,
+        &mut tasks,
+    )
+    .await?;
     tasks.spawn(watch::peers(Arc::clone(&broker), Arc::clone(&transport), context.phases.clone()));
     report_started(&context, &addresses, &storage);
     Ok(Node {
         broker,
         addresses,
-        quarantined: storage.as_ref().err().cloned(),
+        quarantined: storage.as_ref().err().map(|quarantine| quarantine.why.clone()),
         data_dir: context.config.data_dir,
         phases: context.phases,
         pages: context.pages,
-        store: storage.ok().map(|store| store as Arc<dyn Store>),
+        store: storage.ok().map(|open| open.store as Arc<dyn Store>),
         transport,
+        restart,
         tasks,
         probes,
         peer_runtime: peers.into_runtime(),
@@ -95,8 +116,8 @@ async fn start_raft(
     let on_fatal = Box::new(|why: &str| -> () { crate::exit::fatal(why) }) as OnFatal;
     let observer = BrokerObserver::new(&config.broker, metrics, on_fatal).traced(context.tracer.clone());
     let store = match storage {
-        Ok(store) => Arc::clone(store),
-        Err(why) => return Ok(Raft { observer, serving: Err(why.clone()) }),
+        Ok(open) => Arc::clone(&open.store),
+        Err(quarantine) => return Ok(Raft { observer, serving: Err(quarantine.why.clone()) }),
     };
     store.metrics().register(registry);
     let store = store as Arc<dyn Store>;
@@ -159,12 +180,13 @@ fn start_serving(
     broker.restore_damage(damage.clone());
     peers.discovery.set(NodeState::Serving(Arc::clone(&transport), Arc::clone(&broker)));
     let (data_dir, metrics) = (context.config.data_dir.clone(), context.metrics.clone());
+    tasks.spawn(cooldown::run(data_dir.clone(), Arc::clone(&context.clock), context.phases.clone()));
     tasks.spawn(records::run(data_dir, damage, broker, transport, metrics, context.phases.clone()));
 }
 
 fn report_started(context: &Context, at: &Addresses, storage: &Storage) {
-    if let Err(why) = storage {
-        context.pages.set(Readiness::Not(format!("quarantined: {why}")));
+    if let Err(quarantine) = storage {
+        context.pages.set(Readiness::Not(format!("quarantined: {}", quarantine.why)));
     }
     tracing::info!(
         node = %context.config.node_id, client = %at.client, peer = %at.peer, http = %at.http,
@@ -173,7 +195,7 @@ fn report_started(context: &Context, at: &Addresses, storage: &Storage) {
 }
 
 /// Describes this node and the initial nodes. A node that is not listed advertises its bound addresses.
-fn node_info(config: &Config, addresses: &Addresses) -> NodeInfo {
+fn node_info(config: &Config, addresses: &Addresses, registration: Registration) -> NodeInfo {
     let listed = config.initial_nodes.iter().find(|node| node.node_id == config.node_id).cloned();
     let own = spec(&listed.unwrap_or_else(|| InitialNode {
         node_id: config.node_id,
@@ -193,7 +215,7 @@ fn node_info(config: &Config, addresses: &Addresses) -> NodeInfo {
     } else {
         config.initial_nodes.iter().map(spec).collect()
     };
-    NodeInfo { id: config.node_id, cluster: config.cluster_id, initial, own }
+    NodeInfo { id: config.node_id, cluster: config.cluster_id, initial, own, registration }
 }
 
 fn spec(node: &InitialNode) -> NodeSpec {

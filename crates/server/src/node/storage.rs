@@ -4,27 +4,33 @@ use super::admission::Admission;
 use super::blocking::blocking;
 use super::context::Context;
 use super::error::StartError;
+use super::heal::journal;
+use super::quarantine::{Loss, Quarantine};
 use crate::config::Config;
-use crate::identity::{Identity, KnownBatches, KnownStores, PeerRegistry};
+use crate::identity::{Identity, KnownBatches, KnownStores, PeerRegistry, registration};
 use crate::peer::PeerTransport;
 use crate::peer::discovery::NodeState;
 use crate::permissions;
-use flotilla_broker::store::{Expected, NodeLevel, OpenMode, Opened, RocksStore, Store};
-use flotilla_types::{FeatureLevel, LevelRange, StoreId};
+use flotilla_broker::Registration;
+use flotilla_broker::store::aside::Replaceable;
+use flotilla_broker::store::{
+    Expected, NodeLevel, OpenError, OpenMode, Opened, ReplicaRecord, RocksStore, Store,
+};
+use flotilla_types::{Clock, FeatureLevel, Generation, LevelRange, LogIndex, ShardId, StoreId};
 use std::path::Path;
 use std::sync::Arc;
 
 /// What a node does with its data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Startup {
-    /// Opens its store, and refuses an empty directory.
+    /// Opens its store, and refuses an empty directory unless a peer knows this node with another store.
     Existing,
     /// In an empty directory, creates a store once all initial nodes have confirmed that this is safe.
     InitAll,
     /// The same, but a majority is enough when the other nodes have been unreachable for 30 s.
     InitMajority,
-    /// Does not touch the directory, and stays quarantined for this reason.
-    Quarantined(String),
+    /// Does not open the store, and stays quarantined until it can heal.
+    Quarantined(Quarantine),
 }
 
 impl From<OpenMode> for Startup {
@@ -47,31 +53,80 @@ impl Startup {
     }
 }
 
-/// The open store, or the reason why the node is quarantined.
-pub(super) type Storage = Result<Arc<RocksStore>, String>;
+/// A store that may be used.
+pub(super) struct OpenStore {
+    pub store: Arc<RocksStore>,
+    pub registration: Registration,
+}
 
-/// Opens the store. Before it creates one, it waits for the other initial nodes to confirm that this is safe.
+/// The open store, or the reason why the node is quarantined.
+pub(super) type Storage = Result<OpenStore, Quarantine>;
+
+/// Opens the store. It creates one only if the controller has registered it, or the other initial nodes have confirmed
+/// that the cluster is new.
 pub(super) async fn open(
     context: &Context,
     admission: &Admission<'_>,
     startup: Startup,
 ) -> Result<Storage, StartError> {
-    let expected = startup.expected(&context.config);
+    let mut expected = startup.expected(&context.config);
     let needs_all = startup == Startup::InitAll;
-    let quarantined = match startup {
-        Startup::Quarantined(why) => Some(why),
-        _ if expected.makes_store() => admission.before_creating(&expected, needs_all).await?,
-        _ => None,
-    };
-    if let Some(why) = quarantined {
-        return Ok(Err(why));
+    if let Startup::Quarantined(quarantine) = startup {
+        return Ok(Err(quarantine));
     }
-    let (settings, clock) = (context.config.store.clone(), Arc::clone(&context.clock));
+    let directory = expected.clone();
+    if blocking(move || journal::resume(&directory)).await? {
+        expected.mode = OpenMode::Init;
+    } else if expected.makes_store()
+        && let Some(quarantine) = admission.before_creating(&expected, needs_all).await?
+    {
+        return Ok(Err(quarantine));
+    }
+    let (config, clock, directory) = (context.config.clone(), Arc::clone(&context.clock), expected.clone());
+    match blocking(move || open_store(&config, &directory, clock)).await {
+        Err(error @ StartError::Store(OpenError::Empty(_))) if expected.has_only_own_files() => {
+            admission.before_refusing().await.map(Err).ok_or(error)
+        }
+        opened => opened,
+    }
+}
+
+/// Blocks. A store that turns out to be quarantined is closed again.
+fn open_store(config: &Config, expected: &Expected, clock: Arc<dyn Clock>) -> Result<Storage, StartError> {
     let on_fatal = Arc::new(|why: &str| -> () { crate::exit::fatal(why) });
-    Ok(match blocking(move || RocksStore::open(&settings, &expected, on_fatal, clock)).await? {
-        Opened::Sound(store) => Ok(Arc::new(store)),
-        Opened::Quarantined(quarantine) => Err(quarantine.to_string()),
+    let store = match RocksStore::open(&config.store, expected, on_fatal, clock)? {
+        Opened::Sound(store) => store,
+        Opened::Quarantined(damage) => return damaged(config, expected, damage.to_string()).map(Err),
+    };
+    let (data_dir, id, last_batch) = (&expected.path, store.identity().store, store.start_batch());
+    if let Some(quarantine) = Quarantine::recorded(data_dir, id, last_batch).map_err(StartError::System)? {
+        return Ok(Err(quarantine));
+    }
+    // A first store that has returned can have a later generation of the controller, and then needs its registration.
+    let record = store.shard_marks(ShardId::CONTROLLER).ok().and_then(|marks| marks.record);
+    let has_returned = record.is_some_and(|record| record != ReplicaRecord::Live(Generation::FIRST));
+    let saved = registration::load(data_dir, id).map_err(StartError::System)?;
+    Ok(match saved.filter(|saved| !has_returned || saved.epoch > LogIndex(0)) {
+        Some(registration) => Ok(OpenStore { store: Arc::new(store), registration }),
+        None => {
+            let why = format!("{} is missing or damaged", data_dir.join("registration").display());
+            Err(Quarantine::new(data_dir, why, Some(Loss::Unregistered { store: id, last_batch })))
+        }
     })
+}
+
+/// A damaged store may be replaced only if the node has peers, and the store is its own.
+fn damaged(config: &Config, expected: &Expected, why: String) -> Result<Quarantine, StartError> {
+    if config.initial_nodes.iter().all(|node| node.node_id == config.node_id) {
+        return Ok(Quarantine { why, loss: None });
+    }
+    match Replaceable::lock(expected).and_then(|directory| directory.check_owner(&config.store)) {
+        Ok(()) => Ok(Quarantine { why, loss: Some(Loss::Unusable) }),
+        Err(error @ (OpenError::WrongIdentity { .. } | OpenError::TooNew { .. })) => {
+            Ok(Quarantine::new(&expected.path, format!("{why}; it is not replaced, because {error}"), None))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Checks the permissions of the data directory and of the files with secrets or trusted keys.
@@ -90,10 +145,11 @@ pub(super) fn peer_registry(context: &Context, storage: &Storage) -> Result<Peer
     let me = Identity {
         cluster: *cluster_id,
         node: *node_id,
-        store: storage.as_ref().map_or(StoreId(uuid::Uuid::nil()), |store| store.identity().store),
+        store: storage.as_ref().map_or(StoreId(uuid::Uuid::nil()), |open| open.store.identity().store),
+        epoch: storage.as_ref().map_or(LogIndex(0), |open| open.registration.epoch),
         incarnation: context.random.bits(),
     };
-    let Ok(store) = storage else {
+    let Ok(OpenStore { store, .. }) = storage else {
         let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
         return Ok(PeerRegistry::new(me, KnownStores::default(), level));
     };
@@ -108,17 +164,17 @@ pub(super) async fn admit(
     admission: &Admission<'_>,
     transport: &Arc<PeerTransport>,
 ) -> Result<Storage, StartError> {
-    let (why, store) = match storage {
-        Err(why) => (why, None),
-        Ok(store) => match admission.before_consensus(transport).await? {
-            None => return Ok(Ok(store)),
-            Some(why) => (why, Some(store as Arc<dyn Store>)),
+    let (quarantine, store) = match storage {
+        Err(quarantine) => (quarantine, None),
+        Ok(open) => match admission.before_consensus(transport).await? {
+            None => return Ok(Ok(open)),
+            Some(quarantine) => (quarantine, Some(open.store)),
         },
     };
-    admission.discovery.set(NodeState::Quarantined);
-    admission.discovery.set_reason(&why);
+    admission.discovery.set(NodeState::Quarantined(Arc::clone(transport)));
+    admission.discovery.set_reason(&quarantine.why);
     if let Some(store) = store {
         blocking(move || store.close()).await.map_err(StartError::system)?;
     }
-    Ok(Err(why))
+    Ok(Err(quarantine))
 }

@@ -21,6 +21,7 @@ mod access;
 mod cluster_id;
 mod exposed;
 mod groups;
+mod heal;
 mod identity;
 mod limits;
 mod queue;

@@ -3,6 +3,7 @@
 use crate::grpc::report_health;
 use crate::http::{Pages, Readiness};
 use crate::peer::PeerTransport;
+use crate::peer::discovery::DiscoveryService;
 use crate::shutdown::{Phase, Phases};
 use flotilla_broker::Broker;
 use std::sync::Arc;
@@ -13,21 +14,25 @@ use tonic_health::server::HealthReporter;
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Keeps the probe's page and the health service true until the node drains.
-pub(super) async fn readiness(broker: Arc<Broker>, pages: Pages, health: HealthReporter, phases: Phases) {
+pub(super) async fn readiness(
+    broker: Arc<Broker>,
+    discovery: DiscoveryService,
+    pages: Pages,
+    health: HealthReporter,
+    phases: Phases,
+) {
     let mut routes = broker.watch_routes();
     while phases.now() < Phase::Draining {
         let ready = broker.is_ready();
         let readiness = match broker.quarantined() {
-            Some(why) => Readiness::Not(format!("quarantined: {why}")),
+            // This reason includes the state of healing.
+            Some(_) => Readiness::Not(format!("quarantined: {}", discovery.reason())),
             None if ready => match (broker.disk_error(), broker.coordinator_error()) {
                 (None, None) => Readiness::Ready,
                 (Some(why), _) => Readiness::ReadyBut(format!("disk: {why}")),
                 (None, Some(why)) => Readiness::ReadyBut(format!("coordinators: {why}")),
             },
-            None => Readiness::Not(match broker.controller_error() {
-                Some(why) => format!("this node's replica of the controller has stopped: {why}"),
-                None => "the cluster's controller has no leader that is reachable from this node".to_owned(),
-            }),
+            None => Readiness::Not(why_not_ready(&broker)),
         };
         if pages.set(readiness.clone()) {
             report_health(&health, ready).await;
@@ -44,6 +49,22 @@ pub(super) async fn readiness(broker: Arc<Broker>, pages: Pages, health: HealthR
     }
     pages.set(Readiness::Not("stopping".to_owned()));
     report_health(&health, false).await;
+}
+
+fn why_not_ready(broker: &Broker) -> String {
+    if let Some(why) = broker.controller_error() {
+        return format!("this node's replica of the controller has stopped: {why}");
+    }
+    if !broker.has_metadata() {
+        return "rebuilding the replica of the controller".to_owned();
+    }
+    match broker.rebuilding_replicas() {
+        count if count == 0 || broker.routes().controller.is_none() => {
+            "the cluster's controller has no leader that is reachable from this node".to_owned()
+        }
+        1 => "rebuilding 1 replica".to_owned(),
+        count => format!("rebuilding {count} replicas"),
+    }
 }
 
 /// Tells the transport of every node of the cluster, as the controller names them.

@@ -1,7 +1,8 @@
-//! The probe: a node's state, and its record of the caller. Served from the start of the process, in every state.
+//! The calls that work without a store: probes, the registration of a store, and requests to heal. They are served from
+//! the start of the process, in every state.
 
 use super::link::{PACKET_MAX_BYTES, endpoint};
-use super::{PeerTransport, Settings};
+use super::{PeerTransport, Settings, register};
 use crate::grpc::cluster::health_to_wire;
 use crate::identity::PeerRegistry;
 use flotilla_broker::Broker;
@@ -19,13 +20,17 @@ use parking_lot::RwLock;
 use prost::Message;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 /// How long a health check waits for the reason of a node without a connection.
 const REASON_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a quarantined node waits for a peer's health check, which waits for slow nodes itself.
 const HEALTH_WAIT: Duration = Duration::from_millis(4500);
+/// The time limit of a request to heal, which the node only has to acknowledge.
+const HEAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How far this node's start has come.
 #[derive(Clone, Debug)]
@@ -40,7 +45,7 @@ pub(crate) enum NodeState {
     /// The store is open, and consensus has not started.
     Starting(Arc<PeerTransport>),
     Serving(Arc<PeerTransport>, Arc<Broker>),
-    Quarantined,
+    Quarantined(Arc<PeerTransport>),
 }
 
 /// Serves `flotilla.peer.v1.Discovery`. Clones share the state.
@@ -50,11 +55,13 @@ pub(crate) struct DiscoveryService {
     node: NodeId,
     /// With the reason why the node is out of service, if there is one.
     state: Arc<RwLock<(NodeState, String)>>,
+    /// The broker's runtime.
+    runtime: Handle,
 }
 
 impl DiscoveryService {
-    pub(crate) fn new(cluster: ClusterId, node: NodeId) -> Self {
-        Self { cluster, node, state: Arc::new(RwLock::new((NodeState::Opening, String::new()))) }
+    pub(crate) fn new(cluster: ClusterId, node: NodeId, runtime: Handle) -> Self {
+        Self { cluster, node, state: Arc::new(RwLock::new((NodeState::Opening, String::new()))), runtime }
     }
 
     pub(crate) fn set(&self, state: NodeState) {
@@ -65,6 +72,21 @@ impl DiscoveryService {
     pub(crate) fn set_reason(&self, reason: &str) -> bool {
         std::mem::replace(&mut self.state.write().1, reason.to_owned()) != reason
     }
+
+    /// Why the node is out of service.
+    pub(crate) fn reason(&self) -> String {
+        self.state.read().1.clone()
+    }
+
+    /// The state and the reason, if the request is addressed to this node.
+    fn state_for(&self, cluster_id: &str, target_node_id: u32) -> Result<(NodeState, String), Status> {
+        let (cluster, node) = (self.cluster, self.node);
+        if cluster_id != cluster.to_string() || target_node_id != node.get() {
+            let message = format!("the address belongs to node {node} of cluster {cluster}");
+            return Err(Status::failed_precondition(message));
+        }
+        Ok(self.state.read().clone())
+    }
 }
 
 #[tonic::async_trait]
@@ -74,15 +96,11 @@ impl Discovery for DiscoveryService {
         request: Request<wire::ProbeRequest>,
     ) -> Result<Response<wire::ProbeResponse>, Status> {
         let request = request.into_inner();
-        let (cluster, node) = (self.cluster, self.node);
-        if request.cluster_id != cluster.to_string() || request.target_node_id != node.get() {
-            let message = format!("the address belongs to node {node} of cluster {cluster}");
-            return Err(Status::failed_precondition(message));
-        }
-        let (state, reason) = self.state.read().clone();
+        let (state, reason) = self.state_for(&request.cluster_id, request.target_node_id)?;
         let mut response = wire::ProbeResponse { reason, ..wire::ProbeResponse::default() };
         if let NodeState::Starting(transport) | NodeState::Serving(transport, _) = &state {
             response.store_id = transport.registry().me().store.to_string();
+            response.store_epoch = transport.registry().me().epoch.get();
             response.caller = transport.registry().record_of(NodeId(request.node_id));
         }
         let state = match state {
@@ -102,11 +120,44 @@ impl Discovery for DiscoveryService {
                 }
                 wire::NodeState::Serving
             }
-            NodeState::Quarantined => wire::NodeState::Quarantined,
+            NodeState::Quarantined(_) => wire::NodeState::Quarantined,
         };
         response.set_state(state);
         Ok(Response::new(response))
     }
+
+    async fn register(
+        &self,
+        request: Request<wire::RegisterRequest>,
+    ) -> Result<Response<wire::RegisterResponse>, Status> {
+        let request = request.into_inner();
+        let (state, _) = self.state_for(&request.cluster_id, request.target_node_id)?;
+        let NodeState::Serving(transport, broker) = state else {
+            return Err(Status::unavailable("the node is starting or quarantined"));
+        };
+        register::handle(request, &transport, broker, &self.runtime).await.map(Response::new)
+    }
+
+    async fn heal(
+        &self,
+        request: Request<wire::HealRequest>,
+    ) -> Result<Response<wire::HealResponse>, Status> {
+        let request = request.into_inner();
+        match self.state_for(&request.cluster_id, request.target_node_id)? {
+            (NodeState::Quarantined(transport), _) if transport.approve_heal() => {
+                Ok(Response::new(wire::HealResponse {}))
+            }
+            (_, reason) => Err(nothing_to_heal(self.node, &reason)),
+        }
+    }
+}
+
+/// `reason` is why the node is out of service, if it is.
+fn nothing_to_heal(node: NodeId, reason: &str) -> Status {
+    Status::failed_precondition(match reason {
+        "" => format!("node {node} is not quarantined or waiting to heal"),
+        reason => format!("node {node} is not waiting to heal: {reason}"),
+    })
 }
 
 /// Sends probes, each on a new connection.
@@ -125,16 +176,12 @@ impl Prober<'_> {
         address: &str,
         health: bool,
     ) -> Result<wire::ProbeResponse, Status> {
-        let me = self.registry.me();
-        let request = wire::ProbeRequest {
-            cluster_id: me.cluster.to_string(),
-            node_id: me.node.get(),
-            target_node_id: node.get(),
-            health,
-        };
-        let channel = self.connect(address).await?;
-        let mut client = DiscoveryClient::new(channel).max_decoding_message_size(PACKET_MAX_BYTES);
-        Ok(client.probe(request).await?.into_inner())
+        let mut client = self.client(address).await?;
+        Ok(client.probe(probe_request(self.registry, node, health)).await?.into_inner())
+    }
+
+    async fn client(self, address: &str) -> Result<DiscoveryClient<Channel>, Status> {
+        Ok(DiscoveryClient::new(self.connect(address).await?).max_decoding_message_size(PACKET_MAX_BYTES))
     }
 
     /// Sends a hello with an empty call, which is the only way to learn whether an older build accepts this store.
@@ -162,7 +209,7 @@ impl Prober<'_> {
 impl PeerTransport {
     /// The reason that a running node gives for staying out of consensus.
     pub(super) async fn probe_reason(&self, node: NodeId) -> Option<String> {
-        let response = tokio::time::timeout(REASON_TIMEOUT, self.probe(node, false)).await.ok()??;
+        let response = tokio::time::timeout(REASON_TIMEOUT, self.probe(node, false)).await.ok()?.ok()?;
         Some(response.reason).filter(|reason| !reason.is_empty())
     }
 
@@ -175,7 +222,7 @@ impl PeerTransport {
         }
         let first = async {
             while let Some(response) = probes.next().await {
-                if let Some(response) = response.filter(|response| !response.health.is_empty()) {
+                if let Some(response) = response.ok().filter(|response| !response.health.is_empty()) {
                     return v1::Health::decode(response.health).ok();
                 }
             }
@@ -184,16 +231,104 @@ impl PeerTransport {
         tokio::time::timeout(HEALTH_WAIT, first).await.ok()?
     }
 
-    async fn probe(&self, node: NodeId, health: bool) -> Option<wire::ProbeResponse> {
-        let addresses = self.links.read().get(&node)?.places();
+    /// Probes `node`. Fails with `UNIMPLEMENTED` if it runs an older build.
+    pub(crate) async fn probe(&self, node: NodeId, health: bool) -> Result<wire::ProbeResponse, Status> {
+        let request = &probe_request(self.registry(), node, health);
+        self.call_discovery(node, |mut client| async move { client.probe(request.clone()).await }).await
+    }
+
+    /// Requests the registration of `store` as this node's store, through `peer`. `last_batch` is 0 for an empty store.
+    pub(crate) async fn register(
+        &self,
+        peer: NodeId,
+        store: StoreId,
+        last_batch: u64,
+        replaced_batch: u64,
+    ) -> Result<wire::RegisterResponse, Status> {
+        let me = self.registry().me();
+        let request = &wire::RegisterRequest {
+            cluster_id: me.cluster.to_string(),
+            node_id: me.node.get(),
+            target_node_id: peer.get(),
+            store_id: store.to_string(),
+            last_batch,
+            replaced_batch,
+        };
+        self.call_discovery(peer, |mut client| async move { client.register(request.clone()).await }).await
+    }
+
+    /// Allows `node`, which may be this node, to heal. Fails with `NOT_FOUND` if it is unknown, `UNAVAILABLE` if it is
+    /// not running, `FAILED_PRECONDITION` if it is not waiting to heal, and `UNIMPLEMENTED` if it runs an older build.
+    pub(crate) async fn request_heal(&self, node: NodeId) -> Result<(), Status> {
+        let me = self.registry().me();
+        if node == me.node {
+            return if self.approve_heal() { Ok(()) } else { Err(nothing_to_heal(node, "")) };
+        }
+        let request = &wire::HealRequest { cluster_id: me.cluster.to_string(), target_node_id: node.get() };
+        let call = self.call_discovery(node, |mut client| async move { client.heal(request.clone()).await });
+        let result = tokio::time::timeout(HEAL_TIMEOUT, call).await;
+        let status = match result.unwrap_or_else(|_| Err(Status::unavailable("the request timed out"))) {
+            Ok(_) => return Ok(()),
+            Err(status) => status,
+        };
+        Err(match status.code() {
+            Code::NotFound | Code::FailedPrecondition => status,
+            Code::Unimplemented => {
+                Status::unimplemented(format!("node {node} runs an older build that cannot heal: upgrade it"))
+            }
+            _ => Status::unavailable(format!(
+                "node {node} is not running or is unreachable: {}",
+                status.message()
+            )),
+        })
+    }
+
+    /// Starts to accept requests to heal this node. Each one notifies the result.
+    pub(crate) fn accept_heal_requests(&self) -> Arc<Notify> {
+        Arc::clone(self.heal_requests.get_or_init(Arc::default))
+    }
+
+    /// Returns false if this node does not accept requests to heal.
+    fn approve_heal(&self) -> bool {
+        let Some(requests) = self.heal_requests.get() else { return false };
+        requests.notify_one();
+        true
+    }
+
+    /// Tries each address of `node`. A failure of the call takes precedence over a failure to connect.
+    async fn call_discovery<T, F>(
+        &self,
+        node: NodeId,
+        call: impl Fn(DiscoveryClient<Channel>) -> F,
+    ) -> Result<T, Status>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let addresses = self.links.read().get(&node).map(|link| link.places()).unwrap_or_default();
         let shared = &self.shared;
         let prober =
             Prober { registry: &shared.registry, settings: &shared.settings, tls: shared.tls.as_ref() };
+        let (mut failed, mut unreachable) = (None, None);
         for address in addresses {
-            if let Ok(response) = prober.probe(node, &address, health).await {
-                return Some(response);
+            match prober.client(&address).await {
+                Ok(client) => match call(client).await {
+                    Ok(response) => return Ok(response.into_inner()),
+                    Err(status) => failed = failed.or(Some(status)),
+                },
+                Err(status) => unreachable = unreachable.or(Some(status)),
             }
         }
-        None
+        let unknown = || Status::not_found(format!("node {node} does not exist"));
+        Err(failed.or(unreachable).unwrap_or_else(unknown))
+    }
+}
+
+fn probe_request(registry: &PeerRegistry, node: NodeId, health: bool) -> wire::ProbeRequest {
+    let me = registry.me();
+    wire::ProbeRequest {
+        cluster_id: me.cluster.to_string(),
+        node_id: me.node.get(),
+        target_node_id: node.get(),
+        health,
     }
 }

@@ -1,5 +1,6 @@
 //! One peer: its address, its two lanes, and the tasks that keep them connected.
 
+use crate::identity::Refused;
 use crate::metrics::LinkLabels;
 use crate::peer::connection_log::ConnectionLog;
 use crate::peer::queue::Queue;
@@ -10,9 +11,9 @@ use flotilla_proto::peer::v1 as wire;
 use flotilla_proto::peer::v1::peer_client::PeerClient;
 use flotilla_raft::{Lane, PeerState};
 use flotilla_tls::ConnectError;
-use flotilla_types::NodeId;
 use flotilla_types::error::with_causes;
 use flotilla_types::trace::TraceContext;
+use flotilla_types::{LogIndex, NodeId};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -331,7 +332,9 @@ impl Keeper {
                 Err(why) => reasons.push(why),
             }
         }
-        let Some((address, (_converses, mut receipts))) = found else { return Err(Some(reasons.join("; "))) };
+        let Some((address, (_converses, mut receipts, epoch))) = found else {
+            return Err(Some(reasons.join("; ")));
+        };
 
         let stands = Stands { link: &link, queue: &queue, shared: &self.shared };
         *link.greeted.lock() = Some(address.clone());
@@ -353,13 +356,16 @@ impl Keeper {
         let why = tokio::select! {
             why = ended => why,
             refused = self.shared.registry.levels().outdated(self.peer) => refused.to_string(),
+            () = self.shared.registry.stores().superseded(self.peer, epoch) => {
+                Refused::Superseded(self.peer).to_string()
+            }
         };
         drop(stands);
         Ok(why)
     }
 
     /// Connects to `address` and exchanges hellos. The stream of packets ends when the sender that is returned with the
-    /// receipts is dropped.
+    /// receipts is dropped. Also returns the epoch of the peer's store.
     async fn greet(
         &self,
         link: &Link,
@@ -367,7 +373,7 @@ impl Keeper {
         address: &str,
         likeliest: bool,
         labels: &LinkLabels,
-    ) -> Result<(oneshot::Sender<()>, tonic::Streaming<wire::Receipt>), String> {
+    ) -> Result<(oneshot::Sender<()>, tonic::Streaming<wire::Receipt>, LogIndex), String> {
         let settings = &self.shared.settings;
         let (converses, ended) = oneshot::channel::<()>();
         let tls = self.shared.tls.as_ref().map(|tls| tls.connector(address));
@@ -400,13 +406,13 @@ impl Keeper {
                 .ok_or("the peer did not respond to the handshake")?;
             let expected = |node: NodeId| node == self.peer;
             self.shared.registry.check(&hello, expected).map_err(|refused| refused.to_string())?;
-            Ok::<_, String>(receipts)
+            Ok::<_, String>((receipts, LogIndex(hello.store_epoch)))
         };
-        let receipts =
+        let (receipts, epoch) =
             tokio::time::timeout(settings.connect_timeout, connect).await.unwrap_or_else(|_| {
                 Err(format!("no handshake from {address} within {:?}", settings.connect_timeout))
             })?;
-        Ok((converses, receipts))
+        Ok((converses, receipts, epoch))
     }
 
     /// The hello, then whatever waits.

@@ -8,8 +8,8 @@ use flotilla_broker::Broker;
 use flotilla_proto::peer::v1 as wire;
 use flotilla_proto::peer::v1::peer_server::{Peer, PeerServer};
 use flotilla_raft::Lane;
-use flotilla_types::NodeId;
 use flotilla_types::trace::Carried;
+use flotilla_types::{LogIndex, NodeId};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use std::sync::{Arc, OnceLock};
@@ -110,6 +110,7 @@ impl Peer for PeerService {
             hello: Some(shared.registry.hello(from, hello.map_or(wire::Lane::Control, wire::Hello::lane))),
         };
         let incarnation = hello.map_or(0, |hello| hello.incarnation);
+        let epoch = LogIndex(hello.map_or(0, |hello| hello.store_epoch));
         let arrived = transport.arrive(from);
         // The answer's stream reads the packets: it is dropped with its connection, and nothing is left behind.
         let receipts = futures::stream::unfold(Some((packets, Some(greeting), arrived)), move |state| {
@@ -126,16 +127,13 @@ impl Peer for PeerService {
                         inbound.room(from).await;
                     }
                     match packets.message().await {
-                        Ok(Some(packet)) => match shared.registry.levels().check(from) {
-                            Ok(()) => {
-                                let synced = Synced { incarnation, batch: packet.synced_batch };
-                                shared.registry.batches().record(from, synced);
-                                deliver(&shared, from, lane, packet);
-                            }
-                            Err(refused) => {
+                        Ok(Some(packet)) => {
+                            let synced = Synced { incarnation, batch: packet.synced_batch };
+                            if let Err(refused) = shared.registry.check_packet(from, epoch, synced) {
                                 return Some((Err(Status::failed_precondition(refused.to_string())), None));
                             }
-                        },
+                            deliver(&shared, from, lane, packet);
+                        }
                         Ok(None) => return None,
                         Err(status) => return Some((Err(status), None)),
                     }

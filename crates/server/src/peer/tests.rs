@@ -9,7 +9,7 @@ use flotilla_tls::Port;
 use flotilla_types::random::Seeded;
 use flotilla_types::time::SystemClock;
 use flotilla_types::trace::Carried;
-use flotilla_types::{ClusterId, FeatureLevel, ShardId, StoreId};
+use flotilla_types::{ClusterId, FeatureLevel, LogIndex, ShardId, StoreId};
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 mod levels;
+mod stores;
 mod tls;
 
 /// Keeps what arrives.
@@ -80,6 +81,7 @@ fn end_at(
         cluster: ClusterId(Uuid::from_u128(cluster)),
         node: NodeId(node),
         store: StoreId(Uuid::from_u128(u128::from(node) + 100)),
+        epoch: LogIndex(0),
         incarnation: 1,
     };
     let metrics = Metrics::default();

@@ -8,6 +8,9 @@ use std::time::Duration;
 pub(super) const MAJORITY_AFTER: Duration = Duration::from_secs(30);
 /// How long a node with a store waits for peers that are opening theirs, and may then expose it as an old copy.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an empty directory without `--init` waits for a peer that knows this node. The process then exits, and its
+/// supervisor repeats the check.
+const MISSING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// This node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +19,8 @@ pub(super) enum Directory {
     Empty,
     /// With a bare `--init`.
     EmptyWithMajority,
+    /// Empty, without `--init`. To proceed is to refuse the directory.
+    Missing,
     Original,
     /// Any peer may be the only one that knows of later writes.
     Copied,
@@ -28,7 +33,7 @@ pub(super) enum Reply {
     Opening,
     /// It waits to create the cluster with this node, and will have this store.
     Empty(StoreId),
-    /// It has a store and has recorded this node's.
+    /// It has a store and has recorded this node's, or an earlier one.
     Accepts,
     /// It has a store, and no objection.
     NoRecord,
@@ -59,6 +64,9 @@ pub(super) fn decide(directory: Directory, replies: &[(NodeId, Reply)], waited: 
     let is_missing = |reply: &Reply| match directory {
         Directory::Empty | Directory::EmptyWithMajority => {
             !is_founder && !matches!(reply, Reply::Empty(_) | Reply::NoRecord)
+        }
+        Directory::Missing => {
+            matches!(reply, Reply::Opening | Reply::Unreachable(_)) && waited < MISSING_TIMEOUT
         }
         Directory::Original => *reply == Reply::Opening && waited < OPENING_TIMEOUT,
         Directory::Copied => !matches!(reply, Reply::Accepts | Reply::NoRecord),
@@ -92,7 +100,7 @@ fn describe(reply: &Reply) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::Directory::{Copied, Empty, EmptyWithMajority, Original};
+    use super::Directory::{Copied, Empty, EmptyWithMajority, Missing, Original};
     use super::*;
 
     #[test]
@@ -119,6 +127,10 @@ mod tests {
             (EmptyWithMajority, vec![empty(), down(), down()], 3600, "wait"),
             (EmptyWithMajority, vec![empty(), quarantined()], 3600, "wait"),
             (EmptyWithMajority, vec![excludes(), empty()], 3600, "stay out"),
+            (Missing, vec![empty(), Reply::NoRecord], 0, "proceed"),
+            (Missing, vec![down(), Reply::Opening], 2, "wait"),
+            (Missing, vec![down(), Reply::Opening], 3, "proceed"),
+            (Missing, vec![down(), excludes()], 0, "stay out"),
             (Original, vec![down(), down()], 0, "proceed"),
             (Original, vec![Reply::Opening, Reply::Accepts], 9, "wait"),
             (Original, vec![Reply::Opening, Reply::Accepts], 10, "proceed"),

@@ -1,0 +1,207 @@
+//! One round of requests to register a store: probes all peers, then tries each serving peer in turn.
+
+use crate::identity::{KnownStore, Synced};
+use crate::peer::PeerTransport;
+use flotilla_broker::Registration;
+use flotilla_proto::peer::v1 as wire;
+use flotilla_raft::Transport as _;
+use flotilla_types::{FeatureLevel, Generation, LogIndex, NodeId, StoreId};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tonic::{Code, Status};
+
+/// Longer than a peer's own retries. The outcome is unknown after a timeout, and the next round repeats the request.
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// What peers have recorded, by node.
+pub(super) type Records = BTreeMap<NodeId, (KnownStore, Synced)>;
+
+pub(super) enum Response {
+    Registered(Registered),
+    /// The store is not empty and cannot return.
+    Outdated,
+    Blocked(Obstacle),
+}
+
+pub(super) struct Registered {
+    pub registration: Registration,
+    /// The serving peer's records of the other nodes.
+    pub peers: Records,
+    /// A peer that would still refuse the store.
+    pub disputed_by: Option<NodeId>,
+}
+
+/// Why no store can be registered now, in ascending order of relevance to the operator.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Obstacle {
+    NoMajority,
+    OlderBuild(NodeId),
+    LevelTooLow,
+    Refused(String),
+}
+
+impl Obstacle {
+    fn of(peer: NodeId, status: &Status) -> Self {
+        match status.code() {
+            Code::Unimplemented => Self::OlderBuild(peer),
+            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => Self::NoMajority,
+            _ => Self::Refused(status.message().to_owned()),
+        }
+    }
+
+    /// The obstacle and its remedy. `node` is the node that heals.
+    pub fn describe(&self, node: NodeId) -> String {
+        let finalize = format!("run `flotilla cluster upgrade finalize --without {node}`");
+        let restore = "stop this node and mount or put back its original data directory";
+        match self {
+            Self::NoMajority => format!(
+                "waiting to heal: the controller has no majority without this node; start the other nodes, or {restore}"
+            ),
+            Self::OlderBuild(peer) => format!(
+                "waiting to heal: node {peer} runs an older build; upgrade the other nodes and {finalize}, or {restore}"
+            ),
+            Self::LevelTooLow => format!(
+                "waiting to heal: the cluster is below feature level {}; upgrade the other nodes and {finalize}, or \
+                 {restore}",
+                FeatureLevel::GENERATIONS
+            ),
+            Self::Refused(why) => format!("waiting to heal: {why}"),
+        }
+    }
+}
+
+/// `last_batch` is 0 for an empty store.
+pub(super) async fn register(transport: &PeerTransport, store: StoreId, last_batch: u64) -> Response {
+    let (mut obstacle, mut serving, mut own) = (Obstacle::NoMajority, Vec::new(), Records::new());
+    let mut probes = Vec::new();
+    for peer in transport.peers() {
+        probes.push(call(peer, transport.shared.settings.connect_timeout, transport.probe(peer, false)));
+    }
+    for (peer, result) in futures::future::join_all(probes).await {
+        match result {
+            Ok(response) => {
+                own.extend(response.caller.as_ref().and_then(parse).map(|record| (peer, record)));
+                if response.state() == wire::NodeState::Serving {
+                    serving.push(peer);
+                }
+            }
+            Err(status) if status.code() == Code::Unimplemented => {
+                obstacle = obstacle.max(Obstacle::OlderBuild(peer));
+            }
+            Err(_) => {}
+        }
+    }
+    for peer in serving {
+        let request = transport.register(peer, store, last_batch, replaced_batch(&own));
+        let found = match call(peer, REGISTER_TIMEOUT, request).await.1 {
+            Ok(response) => match response.outcome() {
+                wire::RegisterOutcome::Registered => {
+                    return Response::Registered(accept(&response, store, &own));
+                }
+                wire::RegisterOutcome::Outdated if last_batch > 0 => return Response::Outdated,
+                wire::RegisterOutcome::LevelTooLow => Obstacle::LevelTooLow,
+                wire::RegisterOutcome::Outdated | wire::RegisterOutcome::Unspecified => {
+                    Obstacle::Refused(format!("node {peer} returned an unexpected response"))
+                }
+            },
+            Err(status) => Obstacle::of(peer, &status),
+        };
+        obstacle = obstacle.max(found);
+    }
+    Response::Blocked(obstacle)
+}
+
+async fn call<T>(
+    peer: NodeId,
+    limit: Duration,
+    request: impl Future<Output = Result<T, Status>>,
+) -> (NodeId, Result<T, Status>) {
+    let result = tokio::time::timeout(limit, request).await;
+    (peer, result.unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out"))))
+}
+
+fn parse(record: &wire::PeerRecord) -> Option<(KnownStore, Synced)> {
+    let store = KnownStore::from_wire(&record.store_id, record.store_epoch)?;
+    Some((store, Synced { incarnation: record.incarnation, batch: record.synced_batch }))
+}
+
+/// The highest batch that any peer has recorded for this node's store with the highest epoch.
+fn replaced_batch(own: &Records) -> u64 {
+    let newest = own.values().map(|(store, _)| *store).max_by_key(|store| store.epoch);
+    // Batch numbers continue when a store returns, so a record of an earlier epoch of the same store counts.
+    let is_newest = |store: &KnownStore| {
+        newest.is_some_and(|newest| store.epoch == newest.epoch || store.id == newest.id)
+    };
+    own.values().filter(|(store, _)| is_newest(store)).map(|(_, synced)| synced.batch).max().unwrap_or(0)
+}
+
+/// `own` has each peer's record of this node from before the registration.
+fn accept(response: &wire::RegisterResponse, store: StoreId, own: &Records) -> Registered {
+    let registration = Registration {
+        epoch: LogIndex(response.store_epoch),
+        controller_generation: Generation(response.controller_generation),
+        level: FeatureLevel(response.level),
+    };
+    let peers = response
+        .records
+        .iter()
+        .filter_map(|peer| Some((NodeId(peer.node_id), parse(peer.record.as_ref()?)?)));
+    let registered = KnownStore { id: store, epoch: registration.epoch };
+    let disputed_by = own.iter().find(|(_, (known, _))| !known.admits(registered)).map(|(peer, _)| *peer);
+    Registered { registration, peers: peers.collect(), disputed_by }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use uuid::Uuid;
+
+    /// The records of nodes 1, 2 and so on, each as store, epoch and batch.
+    fn records(records: &[(u128, u64, u64)]) -> Records {
+        let record = |&(id, epoch, batch): &(u128, u64, u64)| {
+            let store = KnownStore { id: StoreId(Uuid::from_u128(id)), epoch: LogIndex(epoch) };
+            (store, Synced { incarnation: 1, batch })
+        };
+        (1..).map(NodeId).zip(records.iter().map(record)).collect()
+    }
+
+    #[test]
+    fn the_replaced_batch_is_that_of_the_newest_store() {
+        for (own, expected) in [
+            (vec![], 0),
+            (vec![(7, 0, 90), (7, 0, 100)], 100),
+            (vec![(7, 0, 100), (8, 40, 5)], 5),
+            (vec![(7, 0, 100), (8, 40, 500), (7, 50, 0)], 100),
+        ] {
+            assert_eq!(replaced_batch(&records(&own)), expected, "{own:?}");
+        }
+    }
+
+    #[test]
+    fn a_registration_is_disputed_only_by_a_peer_that_would_refuse_it() {
+        for (store_epoch, own, expected) in [
+            (50, vec![(8, 40, 5), (7, 50, 5)], None),
+            (0, vec![(7, 0, 5)], None),
+            (0, vec![(7, 0, 5), (8, 0, 5)], Some(NodeId(2))),
+        ] {
+            let response = wire::RegisterResponse { store_epoch, ..wire::RegisterResponse::default() };
+            let registered = accept(&response, StoreId(Uuid::from_u128(7)), &records(&own));
+            assert_eq!(registered.disputed_by, expected, "{own:?}");
+        }
+    }
+
+    #[test]
+    fn each_obstacle_names_its_remedy() {
+        let of = |status: Status| Obstacle::of(NodeId(1), &status);
+        let finalize = "`flotilla cluster upgrade finalize --without 2`";
+        for (obstacle, parts) in [
+            (of(Status::unavailable("no leader")), ["has no majority", "put back its original"]),
+            (of(Status::unimplemented("")), ["node 1 runs an older build", finalize]),
+            (Obstacle::LevelTooLow, ["below feature level 3", finalize]),
+            (of(Status::already_exists("stop that process")), ["waiting to heal", "stop that process"]),
+        ] {
+            let text = obstacle.describe(NodeId(2));
+            assert!(parts.iter().all(|part| text.contains(part)), "{text}");
+        }
+    }
+}
