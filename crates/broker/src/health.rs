@@ -1,7 +1,11 @@
 //! Whether the cluster is well, check by check, as this node sees it.
 
 mod clock;
+mod heal_request;
 mod queues;
+
+pub use heal_request::HealError;
+pub(crate) use heal_request::check_heal_request;
 
 use crate::admin::Admin;
 use crate::admin::partitions::PartitionState;
@@ -223,7 +227,8 @@ fn check_leaders(states: &[PartitionState]) -> Check {
 
 fn check_replicas(states: &[PartitionState]) -> Check {
     let bad = states.iter().filter(|state| state.is_under_replicated());
-    let words = ("all replicas are online and in sync", "have a replica that is offline or out of sync");
+    let words =
+        ("all replicas are online and in sync", "have a replica that is missing, offline or out of sync");
     check_partitions("under_replicated", bad, Status::Degraded, words)
 }
 

@@ -6,8 +6,8 @@ use crate::exit::Failed;
 use crate::output::Output;
 use crate::session::Session;
 use crate::{
-    access, cert, cluster, completion_script, consume, dead_letters, groups, load, produce, profile, queue,
-    quota, retries, token, topics, trace, transactions,
+    access, cert, cluster, completion_script, consume, dead_letters, groups, load, node, produce, profile,
+    queue, quota, retries, token, topics, trace, transactions,
 };
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory, Parser, Subcommand};
@@ -56,6 +56,9 @@ pub enum Command {
     /// Check cluster health and manage partition leaders and upgrades
     #[command(subcommand)]
     Cluster(cluster::Command),
+    /// Manage individual nodes
+    #[command(subcommand)]
+    Node(node::Command),
     /// Create, list, rotate and revoke authentication tokens
     #[command(subcommand)]
     Token(token::Command),
@@ -124,6 +127,7 @@ async fn dispatch(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Txn(command) => transactions::run(session, command).await,
         Command::Trace(arguments) => trace::run(session, arguments).await,
         Command::Cluster(command) => cluster::run(session, command).await,
+        Command::Node(command) => node::run(session, command).await,
         Command::Token(command) => token::run(session, command).await,
         Command::Access(command) => access::run(session, command).await,
         Command::Quota(command) => quota::run(session, command).await,

@@ -165,6 +165,9 @@ impl Failed {
                 Some("an administrator can grant access with `flotilla access grant`")
             }
             Reason::PermissionDenied => Some("authenticate with --token-file, FLOTILLA_TOKEN or a profile"),
+            Reason::NotFound | Reason::LeaderNotAvailable if is_about("node") => {
+                Some("`flotilla cluster nodes` lists the nodes")
+            }
             Reason::LeaderNotAvailable => Some(
                 "check that a node is running at that address; set the address with --endpoints, FLOTILLA_ENDPOINTS or a profile",
             ),

@@ -23,6 +23,7 @@ use std::sync::Arc;
 mod access;
 mod features;
 mod log_time;
+mod nodes;
 mod traces;
 mod view;
 

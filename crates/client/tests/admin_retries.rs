@@ -3,7 +3,7 @@
 use crate::mock::Mock;
 use crate::mock::groups::GroupFault;
 use flotilla_client::groups::admin::SeekTo;
-use flotilla_client::types::{Failure, Offset, PartitionId, Reason};
+use flotilla_client::types::{Action, Failure, NodeId, Offset, PartitionId, Reason};
 use flotilla_client::{Client, Options};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,5 +37,22 @@ async fn a_partition_error_of_a_trim_after_a_lost_response_has_an_unknown_outcom
         mock.with_group(|group| group.admin_faults.extend(first));
         let failed = admin.trim("orders", &[(PartitionId(0), Offset(1))]).await.unwrap();
         assert_eq!(failed[0].1.is_outcome_unknown(), is_unknown);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_to_heal_is_retried_only_after_a_quarantined_node_has_refused_it() {
+    let mock = Mock::start(3, 1);
+    let admin = Client::connect(mock.endpoints(), Options::default()).await.unwrap().admin();
+    let quarantined = Failure::new(Reason::StorageFailure, "by script");
+    let not_running = Failure::new(Reason::LeaderNotAvailable, "by script").action(Action::Fail);
+    for (fault, is_unknown) in [
+        (GroupFault::Refuse(quarantined), None),
+        (GroupFault::Refuse(not_running), Some(false)),
+        (GroupFault::Lose, Some(true)),
+    ] {
+        mock.with_group(|group| group.admin_faults.push_back(fault));
+        let result = admin.heal_node(NodeId(2)).await;
+        assert_eq!(result.err().map(|error| error.is_outcome_unknown()), is_unknown);
     }
 }

@@ -11,6 +11,7 @@ pub mod cluster;
 mod cluster_id;
 mod features;
 pub mod groups;
+mod heal;
 pub mod later;
 pub mod log;
 mod produce;

@@ -30,7 +30,7 @@ pub enum Command {
         /// List only partitions without a leader
         #[arg(long, conflicts_with_all = ["under_replicated", "node"])]
         leaderless: bool,
-        /// List only partitions with an unreachable or lagging replica
+        /// List only partitions with a missing, unreachable or lagging replica
         #[arg(long, conflicts_with = "node")]
         under_replicated: bool,
         /// List only partitions with a replica on this node

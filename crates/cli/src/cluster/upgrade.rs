@@ -71,7 +71,6 @@ fn with_hint(error: Error, output: Output) -> Failed {
     let hint = match error.reason() {
         // A hinted error has no reason and metadata in JSON.
         _ if output.is_json() => return error.into(),
-        Some(Reason::NotFound) => "`flotilla cluster nodes` lists the nodes",
         Some(Reason::UnsupportedVersion) if error.metadata().is_empty() => {
             "all nodes run a build from before feature levels, so the cluster is at level 0; upgrade one node first"
         }

@@ -141,6 +141,7 @@ fn flags_mean_what_the_pages_say() {
         "flotilla cluster health --watch --exit-when-healthy --timeout 60s",
         "flotilla cluster partitions --under-replicated -o wide",
         "flotilla cluster reset-time --dry-run -o json",
+        "flotilla node heal 2 -o json",
         "flotilla cluster upgrade -o json",
         "flotilla cluster upgrade finalize --without 3,4 --without 5 -o json",
         "flotilla bench e2e load --rate 1000 --duration 5s --warm-up 1s -o json",
@@ -173,5 +174,13 @@ fn flags_mean_what_the_pages_say() {
     ] {
         let parsed = Cli::try_parse_from(line.split(' '));
         assert!(parsed.is_ok(), "{line}: {}", parsed.err().map(|e| e.to_string()).unwrap_or_default());
+    }
+}
+
+#[test]
+fn an_invalid_node_id_is_refused_with_the_valid_range() {
+    for id in ["0", "2147483648"] {
+        let error = Cli::try_parse_from(["flotilla", "node", "heal", id]).unwrap_err().to_string();
+        assert!(error.contains(&format!("{id} is not in 1..=2147483647")), "{error}");
     }
 }

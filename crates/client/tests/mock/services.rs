@@ -187,6 +187,11 @@ impl ClusterService for Node {
         }
         Ok(Response::new(v1::Features { detail: format!("from node {}", self.node), ..Default::default() }))
     }
+    async fn heal_node(&self, _: Request<v1::HealNodeRequest>) -> Answer<v1::HealNodeResponse> {
+        let fault = self.cluster.group.lock().admin_faults.pop_front();
+        super::transactions::suffer(fault).await?;
+        Ok(Response::new(v1::HealNodeResponse {}))
+    }
     async fn reset_log_time(&self, _: Request<v1::ResetLogTimeRequest>) -> Answer<v1::ResetLogTimeResponse> {
         Err(Status::unimplemented("not here"))
     }

@@ -118,6 +118,9 @@ pub struct Frame {
     /// The sender's feature level. The receiver adopts it before processing the frame.
     #[prost(uint32, tag = "7")]
     pub level: u32,
+    /// The generation of the replica that a request is for. Any other replica rejects the request.
+    #[prost(uint32, tag = "8")]
+    pub generation: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EntryTrace {

@@ -2730,6 +2730,13 @@ pub struct RemoveNodeRequest {
     #[prost(int32, tag = "1")]
     pub node_id: i32,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealNodeRequest {
+    #[prost(int32, tag = "1")]
+    pub node_id: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealNodeResponse {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MoveProgress {
     #[prost(int32, tag = "1")]
@@ -3241,6 +3248,34 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "RemoveNode"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Requests that a node that is quarantined, or waiting with an empty data directory, rebuilds its
+        /// replicas from its peers. Returns when the node has accepted the request; the health check
+        /// `healing` reports the progress. A quarantined node accepts only a request for itself, and
+        /// otherwise returns STORAGE_FAILURE; retry on another node. Requires feature level 3.
+        pub async fn heal_node(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HealNodeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HealNodeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/HealNode",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "HealNode"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Streams cluster events, such as leader changes and group rebalances.
         pub async fn watch_events(
             &mut self,
@@ -3456,6 +3491,17 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::RemoveNodeRequest>,
         ) -> std::result::Result<tonic::Response<Self::RemoveNodeStream>, tonic::Status>;
+        /// Requests that a node that is quarantined, or waiting with an empty data directory, rebuilds its
+        /// replicas from its peers. Returns when the node has accepted the request; the health check
+        /// `healing` reports the progress. A quarantined node accepts only a request for itself, and
+        /// otherwise returns STORAGE_FAILURE; retry on another node. Requires feature level 3.
+        async fn heal_node(
+            &self,
+            request: tonic::Request<super::HealNodeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HealNodeResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the WatchEvents method.
         type WatchEventsStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::Event, tonic::Status>,
@@ -3976,6 +4022,49 @@ pub mod cluster_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/HealNode" => {
+                    #[allow(non_camel_case_types)]
+                    struct HealNodeSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::HealNodeRequest>
+                    for HealNodeSvc<T> {
+                        type Response = super::HealNodeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::HealNodeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::heal_node(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = HealNodeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -2,7 +2,7 @@
 
 use crate::grpc::admin::partition_to_wire;
 use crate::grpc::call::Changes;
-use crate::grpc::{Api, count, features, spans, status};
+use crate::grpc::{Api, count, features, heal, spans, status};
 use crate::shutdown::Phase;
 use flotilla_broker::admin;
 use flotilla_broker::health::{self, Health};
@@ -129,6 +129,20 @@ impl Cluster for Api {
 
     async fn remove_node(&self, _: Request<v1::RemoveNodeRequest>) -> Result<Response<Moves>, Status> {
         Err(status::comes_later("flotilla.v1.Cluster/RemoveNode", ""))
+    }
+
+    async fn heal_node(
+        &self,
+        request: Request<v1::HealNodeRequest>,
+    ) -> Result<Response<v1::HealNodeResponse>, Status> {
+        let (context, node) =
+            self.calls.accept("HealNode", request, |wire| convert::node_id("node_id", wire.node_id))?;
+        let deliver = async {
+            self.transport.request_heal(node).await.map_err(|status| heal::error_from_status(node, &status))
+        };
+        let work =
+            async { self.broker.heal_node(&context, node, deliver).await.map(|()| v1::HealNodeResponse {}) };
+        self.calls.unary("HealNode", &context, Changes::State, work).await
     }
 
     async fn get_trace(

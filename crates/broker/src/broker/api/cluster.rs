@@ -7,11 +7,14 @@ use crate::admin::{
     UpdateTopic,
 };
 use crate::broker::Broker;
+use crate::broker::audit;
 use crate::broker::needs::{cluster, topic};
 use crate::context::Context;
 use crate::events::{Event, kind};
-use crate::health::{self, Health};
+use crate::health::{self, HealError, Health};
+use crate::metrics;
 use crate::routes::Routes;
+use flotilla_types::error::Describe;
 use flotilla_types::{NodeId, Operation, PartitionId, ShardId, TopicId, TopicName};
 use futures::StreamExt;
 use futures::stream::{BoxStream, unfold};
@@ -59,6 +62,28 @@ impl Broker {
         list_partitions(list: ListPartitions) -> Result<PartitionPage, admin::Error>, needs [];
         /// The feature level of the cluster and the levels that its nodes support.
         get_features() -> Result<Features, admin::Error>, needs [cluster(Operation::Describe)];
+    }
+
+    /// Authorizes and validates a request to heal `node`, and then awaits `deliver`, which sends it to that node.
+    pub async fn heal_node(
+        &self,
+        context: &Context,
+        node: NodeId,
+        deliver: impl Future<Output = Result<(), HealError>>,
+    ) -> Result<(), HealError> {
+        let needs = || [cluster(Operation::Alter)];
+        let permitted = self.core.permit(context, needs()).map_err(HealError::from);
+        let mut result = permitted.and_then(|()| health::check_heal_request(&self.core, node));
+        if result.is_ok() {
+            result = deliver.await;
+        }
+        if let Err(error) = &result {
+            metrics::count(&self.core.metrics.admin_errors, error.describe().reason);
+        }
+        if let Some(entry) = audit::Entry::new(context, "heal_node", needs()) {
+            entry.about(format!("node {node}")).log(context, result.as_ref().err());
+        }
+        result
     }
 
     /// The routing table without the topics that the caller may not describe. Fails if one of the `requested` topics is

@@ -160,6 +160,7 @@ fn cluster() -> Vec<Row> {
             &[("describe", "cluster")],
             Code::Ok,
         ),
+        row("Cluster/HealNode", v1::HealNodeRequest { node_id: 9 }, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/ListPartitions", v1::ListPartitionsRequest::default(), &[], Code::Ok),
         later("Cluster/MoveReplicas"),
         later("Cluster/RemoveNode"),
