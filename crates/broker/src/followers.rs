@@ -19,15 +19,29 @@ pub(crate) struct Followers {
 }
 
 impl Followers {
-    /// The replicas of one partition, with how long each has been behind.
-    pub fn note<'a>(&mut self, me: NodeId, replicas: impl Iterator<Item = (&'a ReplicaStatus, Duration)>) {
-        let mut missing = false;
-        for (replica, behind) in replicas.filter(|(replica, _)| replica.node != me) {
+    /// Adds one partition: its replication factor, the nodes whose replica is lost, and each replica with its lag.
+    pub fn note<'a>(
+        &mut self,
+        me: NodeId,
+        replication_factor: usize,
+        lost: &[NodeId],
+        replicas: impl Iterator<Item = (&'a ReplicaStatus, Duration)>,
+    ) {
+        let (mut voters, mut is_lagging) = (0, false);
+        for (replica, behind) in replicas {
+            if replica.node == me {
+                voters += usize::from(replica.voter);
+                continue;
+            }
             let most = self.peers.entry(replica.node).or_default();
             *most = (most.0.max(replica.lag), most.1.max(behind));
-            missing |= replica.voter && behind >= BEHIND;
+            if replica.voter && !lost.contains(&replica.node) {
+                voters += 1;
+                is_lagging |= behind >= BEHIND;
+            }
         }
-        self.under_replicated += i64::from(missing);
+        // A shard that has just lost its leadership reports no replicas.
+        self.under_replicated += i64::from(is_lagging || (1..replication_factor).contains(&voters));
     }
 
     /// Replaces what was shown.
@@ -86,8 +100,8 @@ mod tests {
         let seconds = Duration::from_secs;
         let (one, two) =
             ([replica(1, 0, true), replica(2, 7, true), replica(3, 5, true)], replica(3, 90, false));
-        followers.note(NodeId(1), one.iter().zip([seconds(60), seconds(2), seconds(11)]));
-        followers.note(NodeId(1), [(&two, seconds(30))].into_iter());
+        followers.note(NodeId(1), 3, &[], one.iter().zip([seconds(60), seconds(2), seconds(11)]));
+        followers.note(NodeId(1), 1, &[], [(&one[0], seconds(0)), (&two, seconds(30))].into_iter());
         followers.show(&metrics);
         assert_eq!(metrics.under_replicated_partitions.get(), 1);
         let entries = |peer| metrics.follower_lag_entries.get_or_create(&PeerLabel { peer }).get();
@@ -97,6 +111,26 @@ mod tests {
         Followers::default().show(&metrics);
         assert_eq!(metrics.under_replicated_partitions.get(), 0);
         assert!(metrics.follower_lag_entries.get(&PeerLabel { peer: 3 }).is_none(), "nobody is there");
+    }
+
+    #[test]
+    fn a_partition_with_fewer_voters_than_its_factor_is_under_replicated() {
+        // Which replicas vote, from node 1 on; the nodes with a lost replica; the metric at replication factor 3.
+        let cases = [
+            (vec![true, true, true], vec![], 0),
+            (vec![true, true, true, false], vec![], 0),
+            (vec![], vec![], 0),
+            (vec![true, true, true], vec![NodeId(3)], 1),
+            (vec![true, true], vec![], 1),
+            (vec![true, true, false], vec![], 1),
+        ];
+        for (votes, lost, expected) in cases {
+            let status = |(node, voter)| ReplicaStatus { node: NodeId(node), matched: None, lag: 0, voter };
+            let replicas: Vec<ReplicaStatus> = (1..).zip(votes).map(status).collect();
+            let mut followers = Followers::default();
+            followers.note(NodeId(1), 3, &lost, replicas.iter().map(|replica| (replica, Duration::ZERO)));
+            assert_eq!(followers.under_replicated, expected, "{replicas:?}, lost {lost:?}");
+        }
     }
 
     #[test]

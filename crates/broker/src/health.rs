@@ -2,6 +2,7 @@
 
 mod clock;
 mod heal_request;
+mod healing;
 mod queues;
 
 pub use heal_request::HealError;
@@ -36,7 +37,7 @@ pub enum Status {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `fsync_latency`, `raft_backlog`,
-    /// `broken_shards`, `orphans`, `quarantine`, `access`, `upgrade`, `clock`, `queues`.
+    /// `broken_shards`, `orphans`, `quarantine`, `healing`, `access`, `upgrade`, `clock`, `queues`.
     pub name: &'static str,
     /// How well.
     pub status: Status,
@@ -94,6 +95,7 @@ pub(crate) async fn health(admin: &Admin) -> Health {
         check_broken(&reports),
         check_orphans(&reports),
         check_quarantine(&reports, &out_of_service),
+        healing::check_healing(&routes),
         check_access(&reports),
         check_upgrade(admin),
         clock::check_clocks(&routes, &reports),

@@ -167,6 +167,10 @@ flotilla_types::metrics! {
         register("flotilla_orphan_shards", "Shards on disk that belong to no topic; never deleted automatically");
     quarantined: Gauge =
         register("flotilla_quarantined", "1 if this node is quarantined because its store may have lost data");
+    rebuilding_replicas: Gauge =
+        register("flotilla_rebuilding_replicas", "Replicas on this node that are being rebuilt from its peers; excludes lost shards");
+    lost_shards: Gauge =
+        register("flotilla_lost_shards", "Shards in the cluster that have no majority without replicas on lost data directories");
     feature_level: Gauge = register("flotilla_feature_level", "Feature level of the cluster, as this node has stored it");
     feature_level_supported: Gauge =
         register("flotilla_feature_level_supported", "Highest feature level that this node's build supports");
@@ -185,7 +189,7 @@ flotilla_types::metrics! {
     disk_size_bytes: Gauge = register_with_unit("flotilla_disk_size", "Size of the store's file system", Unit::Bytes);
     disk_used_bytes: Gauge = register_with_unit("flotilla_disk_used", "Disk space used by the store", Unit::Bytes);
     under_replicated_partitions: Gauge =
-        register("flotilla_under_replicated_partitions", "Partitions led by this node with a voter that has lagged for ten seconds");
+        register("flotilla_under_replicated_partitions", "Partitions led by this node with fewer voters than their replication factor, or with a voter that has lagged for ten seconds");
     follower_lag_entries: Newest<PeerLabel, Gauge> =
         register("flotilla_follower_lag_entries", "Maximum replica lag in log entries, by peer, among the partitions led by this node");
     follower_lag_seconds: Newest<PeerLabel, Fraction> =

@@ -4,7 +4,7 @@ use super::controller::{PreferLeader, TransferLeadership};
 use super::{Admin, Error};
 use crate::context::Context;
 use crate::forward::{Component, RequestError};
-use crate::routes::{PartitionRoute, Routes, TopicRoute};
+use crate::routes::{Healing, PartitionRoute, Routes, TopicRoute};
 use flotilla_types::{LogIndex, NodeId, Offset, Operation, PartitionId, Resource, ShardId, Term, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
@@ -26,6 +26,8 @@ pub struct PartitionState {
     pub term: Term,
     /// Every replica that intent names or the leader has.
     pub replicas: Vec<Replica>,
+    /// The number of nodes in its placement. During a move, this is the size of the target.
+    pub replication_factor: usize,
     /// First offset that is kept.
     pub log_start: Offset,
     /// First offset that is not decided.
@@ -64,7 +66,7 @@ pub enum Role {
     Follower,
     /// Copies, does not vote.
     Learner,
-    /// Intended, not there yet.
+    /// Placed but not a member yet, or lost with its store.
     Missing,
 }
 
@@ -74,7 +76,7 @@ pub enum Role {
 pub struct Filter {
     /// It has no leader, or its leader cannot be reached.
     pub leaderless: bool,
-    /// A replica is missing, unreachable, or far behind.
+    /// See [`PartitionState::is_under_replicated`].
     pub under_replicated: bool,
     /// A replica is on this node.
     pub node: Option<NodeId>,
@@ -141,11 +143,11 @@ pub struct PartitionPage {
 pub const LAG_MAX: Duration = Duration::from_secs(10);
 
 impl PartitionState {
-    /// Whether a replica that should be there is missing, unreachable or far behind.
+    /// Whether it has fewer voters than its replication factor, or a voter that is unreachable or far behind. The new
+    /// replicas of a move do not count until they vote.
     pub fn is_under_replicated(&self) -> bool {
-        self.replicas.iter().any(|replica| {
-            !replica.online || replica.lag > LAG_MAX || matches!(replica.role, Role::Missing | Role::Learner)
-        })
+        let voters = || self.replicas.iter().filter(|r| matches!(r.role, Role::Leader | Role::Follower));
+        voters().count() < self.replication_factor || voters().any(|r| !r.online || r.lag > LAG_MAX)
     }
 
     /// Whether it has no leader that can be reached.
@@ -253,7 +255,7 @@ impl Admin {
         let online = |node| routes.nodes.get(&node).is_some_and(|node| node.online);
         let state = |(topic, partition, placed): Placed<'_>| {
             let mut state = match known.get(&placed.shard) {
-                Some(state) => state.state(&topic.name, partition, online),
+                Some(state) => state.state(&topic.name, partition, placed.replicas.len(), online),
                 None => unknown_state(&topic.name, partition, placed),
             };
             let missing = placed.replicas.iter().filter(|n| !state.replicas.iter().any(|r| r.node == **n));
@@ -270,6 +272,9 @@ impl Admin {
                 };
                 state.replicas = placed.replicas.iter().map(|n| replica(*n, role(*n), online(*n))).collect();
             }
+            if let Some(healing) = routes.healing.get(&placed.shard) {
+                mark_lost(&mut state, healing);
+            }
             state
         };
         wanted.into_iter().map(state).collect()
@@ -278,6 +283,18 @@ impl Admin {
     /// Whether it has no leader that can be reached.
     pub(crate) fn is_leaderless(&self, placed: &PartitionRoute) -> bool {
         !placed.leader.is_some_and(|(node, _)| self.is_online(node))
+    }
+}
+
+/// A lost voter appears to be in sync until the leader removes it, because its node is online with another store.
+fn mark_lost(state: &mut PartitionState, healing: &Healing) {
+    for replica in state.replicas.iter_mut().filter(|replica| replica.role == Role::Follower) {
+        // Only the leader knows whether a rebuilt replica votes already.
+        if healing.lost.contains(&replica.node)
+            || (!state.known && healing.rebuilding.contains(&replica.node))
+        {
+            replica.role = Role::Missing;
+        }
     }
 }
 
@@ -293,6 +310,7 @@ fn unknown_state(topic: &TopicName, partition: PartitionId, placed: &PartitionRo
         leader: placed.leader.map(|(node, _)| node),
         term: placed.leader.map_or(Term(0), |(_, term)| term),
         replicas: Vec::new(),
+        replication_factor: placed.replicas.len(),
         log_start: Offset(0),
         last_stable: Offset(0),
         high_watermark: Offset(0),
@@ -355,5 +373,32 @@ mod tests {
         assert!(state.is_under_replicated());
         state.replicas[0].online = false;
         assert!(state.is_leaderless());
+    }
+
+    #[test]
+    fn a_rebuild_is_under_replicated_and_a_move_is_not() {
+        use Role::{Follower, Leader, Learner, Missing};
+        // The replication factor, the roles from node 1 on, the nodes with a lost replica, and the result.
+        let cases = [
+            (3, vec![Leader, Follower, Follower, Missing], vec![], false),
+            (3, vec![Leader, Follower, Follower, Learner], vec![], false),
+            (2, vec![Leader, Follower, Follower], vec![], false),
+            (3, vec![Leader, Follower, Follower], vec![NodeId(3)], true),
+            (3, vec![Leader, Follower, Missing], vec![], true),
+            (3, vec![Leader, Follower, Learner], vec![], true),
+            (3, vec![Leader, Follower, Follower, Learner], vec![NodeId(2)], true),
+        ];
+        for (factor, roles, lost, expected) in cases {
+            let replicas = (1..=factor).map(NodeId).collect();
+            let placed = PartitionRoute { shard: ShardId(1024), leader: None, replicas };
+            let mut state = unknown_state(&TopicName::new("t").unwrap(), PartitionId(0), &placed);
+            state.known = true;
+            // A replica that does not vote may be offline.
+            let member =
+                |(node, role): (u32, Role)| replica(NodeId(node), role, matches!(role, Leader | Follower));
+            state.replicas = (1..).zip(roles).map(member).collect();
+            mark_lost(&mut state, &Healing { rebuilding: lost.clone(), lost, is_lost: false });
+            assert_eq!(state.is_under_replicated(), expected, "{state:?}");
+        }
     }
 }

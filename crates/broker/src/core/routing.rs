@@ -3,6 +3,7 @@
 use super::Core;
 use crate::events::kind;
 use crate::routes::{Node, Routes, Source};
+use flotilla_machine::controller::{Controller, ReplicaSet};
 use flotilla_raft::KnownLeaders;
 use flotilla_types::{NodeId, ShardId, Term};
 use std::collections::BTreeMap;
@@ -41,15 +42,17 @@ impl Core {
     pub(crate) fn rebuild_routes(&self) {
         let Ok(serving) = self.serving() else { return };
         let Some(controller) = serving.host.shard(ShardId::CONTROLLER) else { return };
-        let leaders = self.leaders();
+        let mut leaders = self.leaders();
         let before = self.routes();
         let online = |node| self.is_online(node);
-        let source = Source { leaders: &leaders, online: &online };
         let mut routes = controller.read(|shard| {
             shard
                 .controller()
                 .filter(|controller| self.includes_registration(controller))
-                .map(|controller| Routes::build(&before, controller, &source))
+                .map(|controller| {
+                    remove_stale_leaders(&mut leaders, controller);
+                    Routes::build(&before, controller, &Source { leaders: &leaders, online: &online })
+                })
                 .unwrap_or_default()
         });
         if routes.nodes.is_empty() {
@@ -61,6 +64,7 @@ impl Core {
             self.note_leaders(&routes);
             self.tell_leaders(&before, &routes);
             self.publish(Arc::new(routes));
+            self.record_healing();
             if intent_changed {
                 self.intent_changed.notify_one();
                 self.topics_changed.notify_one();
@@ -169,5 +173,55 @@ impl Core {
         }
         self.metrics.leaderless_partitions.set(leaderless);
         self.metrics.leaders.set(led);
+    }
+
+    fn record_healing(&self) {
+        let lost = self.routes.load().healing.values().filter(|shard| shard.is_lost).count();
+        self.metrics.lost_shards.set(lost as i64);
+        self.metrics.rebuilding_replicas.set(self.rebuilding_replicas() as i64);
+    }
+
+    /// Whether the shard has no majority without its lost replicas. Its remaining replicas may still name a leader.
+    pub(crate) fn is_lost(&self, shard: ShardId) -> bool {
+        self.routes.load().healing.get(&shard).is_some_and(|shard| shard.is_lost)
+    }
+}
+
+/// Removes leaders that cannot serve since a store was replaced. Only an election would replace them, and their nodes
+/// are online. The controller is exempt: it had a leader when it registered the store.
+fn remove_stale_leaders(leaders: &mut KnownLeaders, controller: &Controller) {
+    for (shard, set) in controller.replica_sets() {
+        if *shard != ShardId::CONTROLLER && leaders.get(shard).is_some_and(|(node, _)| is_stale(set, *node)) {
+            leaders.remove(shard);
+        }
+    }
+}
+
+fn is_stale(set: &ReplicaSet, leader: NodeId) -> bool {
+    let is_lost =
+        set.members.iter().any(|member| member.id.node == leader && member.is_voter && member.is_lost());
+    is_lost || set.has_lost_majority()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flotilla_types::StoreId;
+
+    #[test]
+    fn a_leader_is_stale_while_its_replica_or_its_majority_is_lost() {
+        let (first, second) = (StoreId::from_number(1), StoreId::from_number(2));
+        // The replicas, and the nodes that cannot be the leader after node 1 has lost its store.
+        for (replicas, stale) in [(1, vec![1]), (2, vec![1, 2]), (3, vec![1])] {
+            let stale_in = |set: &ReplicaSet| -> Vec<u32> {
+                (1..=replicas).filter(|node| is_stale(set, NodeId(*node))).collect()
+            };
+            let mut set = ReplicaSet::new((1..=replicas).map(NodeId).collect());
+            assert!(stale_in(&set).is_empty());
+            set.replace_store(NodeId(1), first, None);
+            assert_eq!(stale_in(&set), stale);
+            set.replace_store(NodeId(1), second, Some(first));
+            assert!(stale_in(&set).is_empty(), "the first store has returned");
+        }
     }
 }
