@@ -59,7 +59,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning }
             exp_annotations:
-              summary: "Partitions are under-replicated: some replicas are out of sync."
+              summary: "Partitions are under-replicated: some replicas are missing or out of sync."
               runbook: docs/operating/alerts.md#flotillaunderreplicated
       - eval_time: 30m
         alertname: FlotillaShardBroken
@@ -332,3 +332,30 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 55m, exp_samples: [] }
+
+  - name: a rebuild of ten minutes, one of forty, and a lost shard whose data directory returns
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_rebuilding_replicas{node="1"}', values: '9x10 0x50' }
+      - { series: 'flotilla_rebuilding_replicas{node="2"}', values: '9x40 0x20' }
+      - { series: 'flotilla_lost_shards{node="1"}', values: '0x4 2x10 0x45' }
+      - { series: 'flotilla_lost_shards{node="2"}', values: '0x4 2x10 0x45' }
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: FlotillaShardsLost
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations:
+              summary: "Shards are unavailable because they have no majority without their lost replicas."
+              runbook: docs/operating/alerts.md#flotillashardslost
+      - eval_time: 31m
+        alertname: FlotillaRebuildSlow
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "2" }
+            exp_annotations:
+              summary: "A node has been rebuilding its replicas for 30 minutes."
+              runbook: docs/operating/alerts.md#flotillarebuildslow
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 3m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 29m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: [] }

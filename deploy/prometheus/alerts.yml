@@ -24,7 +24,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Partitions are under-replicated: some replicas are out of sync."
+          summary: "Partitions are under-replicated: some replicas are missing or out of sync."
           runbook: docs/operating/alerts.md#flotillaunderreplicated
       - alert: FlotillaShardBroken
         expr: 'sum(flotilla_broken_shards) > 0 or sum(flotilla_raft_shards_broken) > 0'
@@ -42,6 +42,22 @@ groups:
         annotations:
           summary: "A node is quarantined because its store may have lost data."
           runbook: docs/operating/alerts.md#flotillaquarantined
+      - alert: FlotillaRebuildSlow
+        expr: 'max by (node) (flotilla_rebuilding_replicas) > 0'
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node has been rebuilding its replicas for 30 minutes."
+          runbook: docs/operating/alerts.md#flotillarebuildslow
+      - alert: FlotillaShardsLost
+        expr: 'max(flotilla_lost_shards) > 0'
+        for: 0s
+        labels:
+          severity: critical
+        annotations:
+          summary: "Shards are unavailable because they have no majority without their lost replicas."
+          runbook: docs/operating/alerts.md#flotillashardslost
       - alert: FlotillaDamage
         expr: 'increase(flotilla_store_corrupt_rows_total[10m]) > 0 or increase(flotilla_corrupt_reads_total[10m]) > 0 or flotilla_server_damaged_shards > 0'
         for: 0s
