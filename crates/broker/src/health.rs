@@ -1,7 +1,12 @@
 //! Whether the cluster is well, check by check, as this node sees it.
 
 mod clock;
+mod heal_request;
+mod healing;
 mod queues;
+
+pub use heal_request::HealError;
+pub(crate) use heal_request::check_heal_request;
 
 use crate::admin::Admin;
 use crate::admin::partitions::PartitionState;
@@ -32,7 +37,7 @@ pub enum Status {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `fsync_latency`, `raft_backlog`,
-    /// `broken_shards`, `orphans`, `quarantine`, `access`, `upgrade`, `clock`, `queues`.
+    /// `broken_shards`, `orphans`, `quarantine`, `healing`, `access`, `upgrade`, `clock`, `queues`.
     pub name: &'static str,
     /// How well.
     pub status: Status,
@@ -90,6 +95,7 @@ pub(crate) async fn health(admin: &Admin) -> Health {
         check_broken(&reports),
         check_orphans(&reports),
         check_quarantine(&reports, &out_of_service),
+        healing::check_healing(&routes),
         check_access(&reports),
         check_upgrade(admin),
         clock::check_clocks(&routes, &reports),
@@ -223,7 +229,8 @@ fn check_leaders(states: &[PartitionState]) -> Check {
 
 fn check_replicas(states: &[PartitionState]) -> Check {
     let bad = states.iter().filter(|state| state.is_under_replicated());
-    let words = ("all replicas are online and in sync", "have a replica that is offline or out of sync");
+    let words =
+        ("all replicas are online and in sync", "have a replica that is missing, offline or out of sync");
     check_partitions("under_replicated", bad, Status::Degraded, words)
 }
 
