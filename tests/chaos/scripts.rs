@@ -88,7 +88,7 @@ async fn script_leader_wakes_behind_a_partition() {
 }
 
 /// A node loses its disk and is set up anew under its old name, then the leader dies: were the empty node
-/// believed, it would vote for a leader that lacks what was acknowledged.
+/// believed, it would vote for a leader that lacks what was acknowledged. Once the leader is back, the node heals.
 #[tokio::test(flavor = "multi_thread")]
 async fn script_an_empty_disk_under_an_old_name_does_not_vote() {
     if !capabilities::all_faults() {
@@ -107,9 +107,7 @@ async fn script_an_empty_disk_under_an_old_name_does_not_vote() {
     running.acknowledges(200, PROGRESS).await;
     history.fault(format!("node {robbed} comes back with an empty disk"));
     arena.cluster.node(robbed).kill();
-    let data = arena.cluster.node(robbed).data.clone();
-    let kept = data.with_file_name("kept");
-    std::fs::rename(&data, &kept).expect("on one file system");
+    std::fs::remove_dir_all(&arena.cluster.node(robbed).data).expect("the node is stopped");
     arena.cluster.node(robbed).start();
     tokio::time::sleep(Duration::from_secs(3)).await;
     history.fault(format!("leader {leader} killed, {third} goes on"));
@@ -120,10 +118,6 @@ async fn script_an_empty_disk_under_an_old_name_does_not_vote() {
     let before = history.acknowledged();
     tokio::time::sleep(Duration::from_secs(6)).await;
     assert_eq!(history.acknowledged(), before, "records were acknowledged with the help of an empty disk");
-    history.fault(format!("node {robbed} gets its disk back"));
-    arena.cluster.node(robbed).kill();
-    std::fs::remove_dir_all(&data).expect("nobody uses it");
-    std::fs::rename(&kept, &data).expect("on one file system");
     arena.heal(&history).await;
     running.acknowledges(300, PROGRESS).await;
     finish(arena, running, &[1, 2, 3]).await;

@@ -42,7 +42,7 @@ fn gap(events: &[Event], process: u32, from: u64, to: u64) -> Duration {
 }
 
 /// Sorted; the `percent`-th of a hundred.
-fn percentile(sorted: &[Duration], percent: usize) -> Duration {
+pub(crate) fn percentile(sorted: &[Duration], percent: usize) -> Duration {
     sorted[(sorted.len() * percent).div_ceil(100).saturating_sub(1)]
 }
 

@@ -8,18 +8,21 @@ use flotilla_tests::wire::Wire;
 use std::path::Path;
 use std::process::Command;
 
-fn produce(cluster: &Cluster, record: &str) {
+/// Keeps a node in quarantine, so that a test can observe it.
+const NO_HEALING: &str = "[heal]\nautomatic = false\n";
+
+pub(crate) fn produce(cluster: &Cluster, record: &str) {
     run(cluster, &["produce", "orders"], &format!("{record}\n")).succeeded();
 }
 
-async fn cluster_with_record() -> Cluster {
-    let cluster = Cluster::start(3, "").await;
+pub(crate) async fn cluster_with_record(settings: &str) -> Cluster {
+    let cluster = Cluster::start(3, settings).await;
     run(&cluster, &["topic", "create", "orders", "--replication-factor", "3"], "").succeeded();
     produce(&cluster, "first");
     cluster
 }
 
-async fn assert_recovers(cluster: &mut Cluster, records: &str) {
+pub(crate) async fn assert_recovers(cluster: &mut Cluster, records: &str) {
     cluster.start_all().await;
     run(cluster, &["cluster", "health", "--exit-when-healthy", "--timeout", "2m"], "").succeeded();
     let read = run(cluster, &["consume", "orders", "-o", "start", "--until-end"], "").succeeded();
@@ -27,7 +30,7 @@ async fn assert_recovers(cluster: &mut Cluster, records: &str) {
     cluster.assert_healthy();
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     assert!(
         Command::new("cp")
             .arg("-a")
@@ -39,12 +42,12 @@ fn copy(from: &Path, to: &Path) {
     );
 }
 
-fn replace(data: &Path, with: &Path) {
+pub(crate) fn replace(data: &Path, with: &Path) {
     std::fs::remove_dir_all(data).expect("within the test's directory");
     std::fs::rename(with, data).expect("within the test's directory");
 }
 
-async fn not_ready(cluster: &mut Cluster, id: u32, reason: &str) {
+pub(crate) async fn not_ready(cluster: &mut Cluster, id: u32, reason: &str) {
     until(reason, async || match cluster.node(id).get("/readyz") {
         Some((503, why)) if why.contains(reason) => Ok(()),
         other => Err(format!("{other:?}")),
@@ -67,7 +70,7 @@ async fn reported(cluster: &mut Cluster, at: u32, status: v1::health::Status, re
 /// The copy is taken while node 3 is down, so only node 1 can expose it.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_copy_forms_no_majority_with_a_node_that_is_behind() {
-    let mut cluster = cluster_with_record().await;
+    let mut cluster = cluster_with_record(NO_HEALING).await;
     let data = cluster.node(2).data.clone();
     let (old, newer) = (data.with_file_name("old"), data.with_file_name("newer"));
     cluster.node(3).kill();
@@ -104,7 +107,7 @@ async fn an_old_copy_forms_no_majority_with_a_node_that_is_behind() {
 /// Without `origin` the copy is like a disk snapshot, so it starts while no peer runs.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_node_quarantines_itself_when_a_peer_exposes_it() {
-    let mut cluster = cluster_with_record().await;
+    let mut cluster = cluster_with_record(NO_HEALING).await;
     let data = cluster.node(2).data.clone();
     let (old, newer) = (data.with_file_name("old"), data.with_file_name("newer"));
     cluster.node(3).kill();
@@ -130,7 +133,7 @@ async fn a_running_node_quarantines_itself_when_a_peer_exposes_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wiped_directories_create_no_second_cluster() {
-    let mut cluster = cluster_with_record().await;
+    let mut cluster = cluster_with_record("").await;
     let reason = "the data directory was lost or replaced";
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     for (id, init) in [(2, "--init=all"), (3, "--init")] {

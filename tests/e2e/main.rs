@@ -28,6 +28,8 @@ mod groups_rolling;
 mod groups_scale;
 mod groups_seek;
 mod groups_topics;
+mod healing;
+mod healing_time;
 mod identity;
 mod input;
 mod interop;

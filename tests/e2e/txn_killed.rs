@@ -29,12 +29,12 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-const INPUT: &str = "orders";
-const OUTPUT: &str = "totals";
+pub(crate) const INPUT: &str = "orders";
+pub(crate) const OUTPUT: &str = "totals";
 const GROUP: &str = "adding-up";
-const PARTITIONS: u32 = 4;
+pub(crate) const PARTITIONS: u32 = 4;
 const WORKERS: usize = 2;
-const WORKER: &str = env!("CARGO_BIN_EXE_flotilla-test-worker");
+pub(crate) const WORKER: &str = env!("CARGO_BIN_EXE_flotilla-test-worker");
 /// Members that died are out soon, so that the others need not wait for long.
 const SETTINGS: &str = "[broker.groups]\nsession_timeout = \"1500ms\"\nheartbeat_interval = \"300ms\"\n";
 /// After each blow something has to be committed again within this.
@@ -93,7 +93,7 @@ async fn fill(client: Client, mut allowed: watch::Receiver<u64>) {
 }
 
 /// Everything in a topic, as a reader of this isolation gets it: it has an end when nothing is open.
-async fn scan(client: &Client, topic: &str, isolation: Isolation) -> Vec<Vec<(u64, Vec<u8>)>> {
+pub(crate) async fn scan(client: &Client, topic: &str, isolation: Isolation) -> Vec<Vec<(u64, Vec<u8>)>> {
     let mut consumer = client.consumer(ConsumerOptions { isolation, ..ConsumerOptions::default() });
     let mut found = vec![Vec::new(); PARTITIONS as usize];
     for partition in (0..PARTITIONS).map(types::PartitionId) {
@@ -206,7 +206,7 @@ async fn until(along: &Along, results: u64, what: &str) {
 }
 
 /// Checks everything; how many aborted records there are.
-async fn judge(client: &Client, records: u64, live: Vec<Seen>, given_up: BTreeSet<u64>) -> usize {
+pub(crate) async fn judge(client: &Client, records: u64, live: Vec<Seen>, given_up: BTreeSet<u64>) -> usize {
     let input = scan(client, INPUT, Isolation::ReadCommitted).await;
     let input: Vec<u64> = input.into_iter().flatten().map(|(_, value)| decode(&value)).collect();
     assert_eq!(input.iter().collect::<BTreeSet<_>>().len() as u64, records, "each was acknowledged");

@@ -9,6 +9,7 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus, Stdio};
 use std::time::Duration;
+use uuid::Uuid;
 
 /// Where a node of a test listens and keeps its things.
 #[derive(Debug)]
@@ -21,11 +22,13 @@ pub struct Node {
     pub directory: PathBuf,
     /// The server's data directory.
     pub data: PathBuf,
-    /// The argument for a start without a store. The previous release knows only `--init`.
+    /// The argument for a start without a store, or empty for none. The previous release knows only `--init`.
     pub init: &'static str,
     binaries: Binaries,
     environment: Vec<(String, String)>,
     within: Vec<String>,
+    /// The store with which the node was last ready.
+    known_store: Option<Uuid>,
     child: Option<Child>,
 }
 
@@ -56,6 +59,7 @@ impl Node {
             binaries,
             environment,
             within: Vec::new(),
+            known_store: None,
             child: None,
         }
     }
@@ -108,11 +112,25 @@ impl Node {
         self.directory.join("node.toml")
     }
 
+    /// The store id in the file `identity`.
+    pub fn store_id(&self) -> Option<Uuid> {
+        let identity = std::fs::read(self.data.join("identity")).ok()?;
+        Uuid::from_slice(identity.get(32..48)?).ok()
+    }
+
+    /// Allows the node to become ready with another store than before. See [`Node::wait_ready`].
+    pub fn allow_new_store(&mut self) {
+        self.known_store = None;
+    }
+
     /// Starts the process; with [`Node::init`] where there is no store yet.
     pub fn start(&mut self) {
         assert!(self.child.is_none(), "node {} runs already", self.id);
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log()).expect("log file");
         let fresh = !["identity", "db"].iter().any(|name| self.data.join(name).exists());
+        if fresh {
+            self.allow_new_store();
+        }
         let mut command = match self.within.split_first() {
             Some((program, arguments)) => {
                 let mut command = binaries::command(Path::new(program));
@@ -124,7 +142,7 @@ impl Node {
         command
             .arg("--config")
             .arg(self.config())
-            .args(fresh.then_some(self.init))
+            .args((fresh && !self.init.is_empty()).then_some(self.init))
             .envs(self.environment.iter().map(|(k, v)| (k, v)))
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a file handle can be doubled"))
@@ -227,9 +245,16 @@ impl Node {
     }
 
     /// Waits until the node is ready; panics with the end of its log if it ends or does not get there.
+    ///
+    /// Also panics if the node has replaced its store unexpectedly: healing must not hide that a crash or a power cut
+    /// caused a quarantine.
     pub async fn wait_ready(&mut self, limit: Duration) {
         for _ in 0..limit.as_millis() / LOOK.as_millis() {
             if self.ready() {
+                let store = self.store_id();
+                let is_expected = self.known_store.is_none() || self.known_store == store;
+                assert!(is_expected, "node {} has replaced its store\n{}", self.id, self.log_end());
+                self.known_store = store;
                 return;
             }
             assert!(self.runs(), "node {} ended at start\n{}", self.id, self.log_end());

@@ -2,9 +2,10 @@
 
 use super::{Arena, Fault};
 use crate::binaries;
+use crate::command::flotilla;
 use crate::dice::Dice;
 use crate::history::History;
-use crate::wait::PROGRESS;
+use crate::wait::{PROGRESS, until};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -66,8 +67,8 @@ impl Arena {
         node.start();
     }
 
-    /// The bit is flipped back where the node refused to start with it, and in tables, which are never rewritten:
-    /// the operator finds the sound copy.
+    /// A node that detects the damage at startup heals. Damage that only a read detects is not repaired, so the bit of a
+    /// table is restored, as it is if the node exits.
     pub(super) async fn flips(
         &mut self,
         fault: Fault,
@@ -103,47 +104,61 @@ impl Arena {
         let (at, bit) = (dice.below(length), dice.below(8) as u8);
         let name = path.strip_prefix(&data).unwrap_or(&path).display().to_string();
         history.fault(format!("bit {bit} of byte {at} of {length} of node {node}'s {name} flips"));
-        flip(&path, at, bit);
+        // The handle refers to the damaged file even after a new store has reused its path.
+        let file = File::options().read(true).write(true).open(&path).expect("the file exists");
+        flip(&file, at, bit);
+        process.allow_new_store();
         process.start();
         tokio::time::sleep(hold).await;
-        let ready = self.cluster.node(node).ready();
-        if !ready || fault == Fault::FlipTable {
-            self.cluster.node(node).kill();
-            if path.exists() {
-                flip(&path, at, bit);
-            }
+        if fault == Fault::FlipTable || !process.runs() {
+            process.kill();
+            flip(&file, at, bit);
             std::fs::remove_file(data.join("damaged")).ok();
+            process.start();
         }
+        self.wait_healed(node).await;
     }
 
-    /// The copy is as good as one that a helpful person restored. Then the newer one is found and put back.
+    /// Starts the node on an outdated copy of its directory. Its peers detect the copy, and the node heals.
     pub(super) async fn brings_old_disk(&mut self, node: u32, hold: Duration, history: &History) {
         let process = self.cluster.node(node);
         let data = process.data.clone();
-        let (old, newer) = (data.with_file_name("old"), data.with_file_name("newer"));
-        std::fs::remove_dir_all(&old).ok();
+        let old = data.with_file_name("old");
         process.kill();
         copy(&data, &old);
         process.start();
         process.wait_ready(PROGRESS).await;
-        // The others have to have what this one has, or the old copy would be the loss of a majority's record.
+        // The node acknowledges records meanwhile, which makes the copy outdated.
         tokio::time::sleep(hold).await;
         let process = self.cluster.node(node);
         process.kill();
         history.fault(format!("node {node} comes back with its disk as it was {} ms ago", hold.as_millis()));
-        std::fs::rename(&data, &newer).expect("on one file system");
+        std::fs::remove_dir_all(&data).expect("the node is stopped");
         std::fs::rename(&old, &data).expect("on one file system");
+        process.allow_new_store();
         process.start();
-        tokio::time::sleep(hold).await;
-        let process = self.cluster.node(node);
-        process.kill();
-        std::fs::remove_dir_all(&data).expect("nobody uses it");
-        std::fs::rename(&newer, &data).expect("on one file system");
+        self.wait_healed(node).await;
+    }
+
+    /// Waits until the node is ready. After a repeated quarantine, runs the command that the node is waiting for.
+    async fn wait_healed(&mut self, node: u32) {
+        let command = format!("node heal {node}");
+        until("healing", async || {
+            let process = self.cluster.node(node);
+            assert!(process.runs(), "node {node} exited\n{}", process.log_end());
+            match process.get("/readyz") {
+                Some((200, _)) => Ok(()),
+                Some((_, why)) if why.contains("flotilla node heal") => {
+                    Err(format!("{why}: {:?}", flotilla(&self.cluster, &command, "")))
+                }
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await;
     }
 }
 
-fn flip(path: &Path, at: u64, bit: u8) {
-    let file = File::options().read(true).write(true).open(path).expect("it is there");
+fn flip(file: &File, at: u64, bit: u8) {
     let mut byte = [0];
     file.read_exact_at(&mut byte, at).expect("within the file");
     byte[0] ^= 1 << bit;
