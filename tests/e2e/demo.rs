@@ -44,7 +44,11 @@ fn demonstrated(jaeger: Option<&Path>) -> String {
     let told = String::from_utf8_lossy(&done.stdout);
     let progress = String::from_utf8_lossy(&done.stderr);
     assert!(done.status.success(), "{told}\n{progress}");
-    assert_eq!(told.matches("byte for byte").count(), 2, "by itself and by a group: {told}");
+    assert_eq!(
+        told.matches("byte for byte").count(),
+        3,
+        "after failover, by a group and after healing: {told}"
+    );
     for scene in [
         "Three consumers in group \"readers\" share",
         "was killed with SIGKILL. Its partitions",
@@ -57,6 +61,8 @@ fn demonstrated(jaeger: Option<&Path>) -> String {
         "Jobs 7 17 27 37 were redelivered",
         "Job 13 was dead-lettered after two attempts",
         "All 40 jobs completed",
+        "its data directory was deleted",
+        "rebuilt its replicas from the other nodes",
     ] {
         assert!(told.contains(scene), "{scene}: {told}");
     }
