@@ -1,8 +1,8 @@
 # A three-node cluster in the current namespace. Build the image from deploy/docker/Dockerfile.
 #
 #     kubectl apply -f deploy/kubernetes/flotilla.yaml
-#     kubectl set env statefulset/flotilla INIT=      # once all pods are ready; an empty volume then means
-#                                                     # lost data, and its node refuses to start
+#     kubectl set env statefulset/flotilla INIT=      # once all pods are ready; a node with an empty volume
+#                                                     # then heals from its peers, and never creates a cluster
 apiVersion: v1
 kind: ConfigMap
 metadata:
