@@ -136,6 +136,8 @@ async fn all_disks_are_replaced_in_turn_under_load() {
     .await;
     strikes::stable(&mut cluster, OUTPUT, PARTITIONS, PROGRESS).await;
     txn_killed::judge(&client, count as u64, Vec::new(), transactions.kill()).await;
+    let log = std::fs::read_to_string(cluster.node(3).log()).unwrap();
+    assert!(log.contains("deleted the quarantined store"), "{log}");
     cluster.assert_healthy();
 }
 
