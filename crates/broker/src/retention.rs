@@ -104,7 +104,8 @@ async fn retain_all(queues: &QueueManager, memories: &mut BTreeMap<ShardId, Memo
         let Some(shard) = queues.led(placed.shard) else { continue };
         let replicas = shard.replicas();
         let lags = queues.lags.note(placed.shard, &replicas, queues.clock.monotonic());
-        followers.note(queues.info.id, replicas.iter().zip(lags));
+        let lost = routes.healing.get(&placed.shard).map(|healing| &healing.lost[..]).unwrap_or_default();
+        followers.note(queues.info.id, placed.replicas.len(), lost, replicas.iter().zip(lags));
         let mut memory = before.remove(&placed.shard).unwrap_or_default();
         if let Err(error) = retain(queues, &shard, topic, &mut memory).await {
             tracing::warn!(shard = %placed.shard, %error, "retention postponed to the next round");

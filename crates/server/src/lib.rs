@@ -13,7 +13,7 @@
 //!
 //! - Every connection is counted before anything is read from it (`grpc::transport::tests`).
 //! - No frame of a node reaches Raft before its hello was checked (`identity::tests`, `peer::tests`).
-//! - A node that a peer knows to have lost data creates no store and leaves consensus (`node::admission::decision::tests`).
+//! - A node that a peer knows to have lost data leaves consensus until it has a registered store (`node::admission::decision::tests`).
 //! - Answers of one partition and producer come in send order (`grpc::produce::answers::tests`).
 //! - Every reason has exactly one status code (`grpc::status::tests`).
 

@@ -11,7 +11,6 @@ use uuid::Uuid;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     pub cluster: ClusterId,
-    /// A node id is never reused, so another store under the same id is a mistake.
     pub node: NodeId,
     /// The data directory, random.
     pub store: StoreId,

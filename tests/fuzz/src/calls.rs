@@ -58,6 +58,7 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Cluster/GetFeatures", false),
     ("/flotilla.v1.Cluster/UpdateFeatures", false),
     ("/flotilla.v1.Cluster/ResetLogTime", false),
+    ("/flotilla.v1.Cluster/HealNode", false),
 ];
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.

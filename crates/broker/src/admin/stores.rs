@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 /// A request to make `store` the store of `node`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RegisterStore {
+    /// The node that has lost its data.
     pub node: NodeId,
+    /// The id of its new or returning store.
     pub store: StoreId,
     /// The last batch in a store that the node had before. `None` for an empty store.
     pub last_batch: Option<u64>,

@@ -103,6 +103,7 @@ impl StateDto {
         &self,
         topic: &TopicName,
         partition: PartitionId,
+        replication_factor: usize,
         online: impl Fn(NodeId) -> bool,
     ) -> PartitionState {
         let replicas = self.replicas.iter().map(|replica| Replica {
@@ -120,6 +121,7 @@ impl StateDto {
             leader: self.leader,
             term: self.term,
             replicas: replicas.collect(),
+            replication_factor,
             log_start: self.log_start,
             last_stable: self.last_stable,
             high_watermark: self.high_watermark,

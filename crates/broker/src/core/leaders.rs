@@ -31,7 +31,7 @@ impl Core {
         if let Some(leadership) = own.as_ref().filter(|leadership| leadership.can_serve()) {
             return Some((self.info.id, leadership.term));
         }
-        let known = own.and_then(|leadership| leadership.known());
+        let known = own.and_then(|leadership| leadership.known()).filter(|_| !self.is_lost(shard));
         let newest = known.into_iter().chain(reported).max_by_key(|(_, term)| *term);
         newest.filter(|(node, _)| *node != self.info.id)
     }

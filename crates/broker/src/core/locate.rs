@@ -98,7 +98,7 @@ impl Core {
         placed: &PartitionRoute,
         leadership: Option<&Leadership>,
     ) -> RouteError {
-        let own = leadership.and_then(Leadership::known);
+        let own = leadership.and_then(Leadership::known).filter(|_| !self.is_lost(placed.shard));
         let newest = own.into_iter().chain(placed.leader).max_by_key(|(_, term)| *term);
         let leader = newest.filter(|(node, _)| *node != self.info.id);
         RouteError::NotLeader { topic: topic.clone(), partition, leader: routes.hint(leader) }

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 pub struct Registration {
     /// The controller's log index of the registration. Of two stores of a node, the one with the higher epoch is valid.
     pub epoch: LogIndex,
+    /// The generation of the node's replica of the controller.
     pub controller_generation: Generation,
     /// The cluster's feature level at that time.
     pub level: FeatureLevel,

@@ -89,7 +89,7 @@ pub enum Refusal {
     #[error("the cluster is {known}, not {given}")]
     ClusterMismatch { known: ClusterId, given: ClusterId },
     /// The id belongs to another data directory. Only `ReplaceStore` changes that.
-    #[error("node {node} has store {known}, not {given}: a new store needs a new node id")]
+    #[error("node {node} has store {known}, not {given}: a new store must be registered by healing")]
     StoreMismatch {
         node: NodeId,
         /// The store it registered with first.

@@ -341,6 +341,10 @@ fn control_answer(outcome: controller::Outcome) -> String {
         }
         O::FeatureSet { level } => format!("level {level}\n"),
         O::SettingSet | O::AccessSet => "set\n".to_owned(),
+        O::StoreRegistered { epoch, controller } => {
+            format!("epoch {epoch}, controller generation {controller}\n")
+        }
+        O::StoreOutdated => "store outdated\n".to_owned(),
         O::MembershipRecorded => "membership recorded\n".to_owned(),
         O::TokenCreated { id } => format!("token {id} made\n"),
         O::TokenRevoked { id } => format!("token {id} ended\n"),

@@ -89,7 +89,9 @@ fn a_log_that_is_gone_is_noticed() {
     let before = all_files(&path);
     let quarantine = quarantined(&path);
     assert!(matches!(quarantine.why, Defect::Behind { .. } | Defect::Database(_)), "{quarantine}");
-    assert!(quarantine.advice().contains("never start this node_id with an empty directory"));
+    assert!(
+        quarantine.advice().contains("moves the store aside and rebuilds its replicas from the other nodes")
+    );
     assert!(before == all_files(&path), "looking changes nothing");
     quarantined(&path);
 }
