@@ -103,15 +103,21 @@ struct Incoming {
 impl Host {
     /// Handles a request to a shard of this node.
     pub(crate) fn dispatch(self: &Arc<Self>, from: NodeId, kind: FrameKind, frame: Frame) {
-        // A request for another generation assumes a log and a vote that this replica does not have.
-        let is_addressed = |shard: &Arc<Shard>| {
-            shard.replica_id().generation == frame.generation || planted(Mutant::GenerationUnchecked)
-        };
-        let Some(shard) = self.shard(frame.shard).filter(|shard| !shard.is_stopped() && is_addressed(shard))
-        else {
+        let Some(shard) = self.shard(frame.shard).filter(|shard| !shard.is_stopped()) else {
             self.refuse(from, &frame, Refusal::UnknownShard);
             return;
         };
+        // A request for another generation assumes a log and a vote that this replica does not have. Candidates retry an
+        // unknown shard at short intervals, which is useless for a generation that was replaced.
+        let own = shard.replica_id().generation;
+        if frame.generation != own && !planted(Mutant::GenerationUnchecked) {
+            self.refuse(
+                from,
+                &frame,
+                if frame.generation < own { Refusal::Stopped } else { Refusal::UnknownShard },
+            );
+            return;
+        }
         if shard.broken().is_some() {
             self.refuse(from, &frame, Refusal::Stopped);
             return;
