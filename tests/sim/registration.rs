@@ -103,7 +103,7 @@ async fn register(cluster: &Cluster, dice: &mut Dice, request: RegisterStore) ->
                 return response;
             }
             Err(error) => {
-                cluster.trace.note(format_args!("store {store} of node {node} is not registered: {error}"))
+                cluster.trace.note(format_args!("store {store} of node {node} is not registered: {error}"));
             }
         }
     }

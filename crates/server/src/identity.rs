@@ -250,17 +250,14 @@ impl PeerRegistry {
     /// Checks this node against the record that `peer` has of it.
     pub(crate) fn check_own(&self, peer: NodeId, record: &wire::PeerRecord) -> Result<(), Exclusion> {
         let own = KnownStore { id: self.me.store, epoch: self.me.epoch };
-        match KnownStore::from_wire(&record.store_id, record.store_epoch) {
-            Some(recorded) if !recorded.admits(own) => return Err(Exclusion::Replaced { peer }),
-            // An outdated record of another store. One of this store still has a valid batch number.
-            Some(recorded) if recorded.id != own.id => return Ok(()),
-            _ => {}
-        }
+        let recorded = KnownStore::from_wire(&record.store_id, record.store_epoch).unwrap_or(own);
+        // The batch number of this store is valid in any epoch. It is checked first, because a replaced store may return
+        // and an old copy must not.
         let synced = Synced { incarnation: record.incarnation, batch: record.synced_batch };
-        if synced.is_missing_in(self.me.incarnation, self.start_batch) {
+        if recorded.id == own.id && synced.is_missing_in(self.me.incarnation, self.start_batch) {
             return Err(Exclusion::OldCopy { peer, found: self.start_batch, synced: synced.batch });
         }
-        Ok(())
+        if recorded.admits(own) { Ok(()) } else { Err(Exclusion::Replaced { peer }) }
     }
 
     /// Waits until a hello shows that this node must leave consensus.
@@ -399,13 +396,14 @@ mod tests {
         const TWO: NodeId = NodeId(2);
         let store = |id, epoch| KnownStore { id: StoreId(Uuid::from_u128(id)), epoch: LogIndex(epoch) };
         let replaced = || Err(Exclusion::Replaced { peer: ONE });
-        let old_copy = Err(Exclusion::OldCopy { peer: ONE, found: 1, synced: 100 });
+        let old_copy = || Err(Exclusion::OldCopy { peer: ONE, found: 1, synced: 100 });
         // Node 2's store and start batch; a part of node 1's refusal and its batch afterwards; node 2's own check.
         for (case, own, start_batch, refusal, batch, verdict) in [
             ("a restart", store(7, 40), 100, None, 100, Ok(())),
             ("a new store", store(8, 50), 1, None, 0, Ok(())),
             ("a store that has returned", store(7, 50), 100, None, 100, Ok(())),
-            ("an old copy that has returned", store(7, 50), 1, Some("runs on an old copy"), 100, old_copy),
+            ("an old copy that has returned", store(7, 50), 1, Some("runs on an old copy"), 100, old_copy()),
+            ("a copy from before its return", store(7, 30), 1, Some("was superseded"), 100, old_copy()),
             ("an equal epoch", store(8, 40), 100, Some("it is known with store"), 100, replaced()),
             ("an earlier store", store(6, 0), 100, Some("it is known with store"), 100, replaced()),
             ("an earlier registration", store(7, 30), 100, Some("was superseded"), 100, replaced()),

@@ -120,7 +120,9 @@ impl Healer {
                     );
                     loss = Loss::Unusable;
                 }
-                Err(Failure::Disputed(why)) => (loss, dispute) = (Loss::Unusable, Some(why)),
+                Err(Failure::Disputed(why)) => {
+                    (loss, dispute, is_approved) = (Loss::Unusable, Some(why), false)
+                }
                 Err(Failure::Blocked(why)) => {
                     self.report(&why);
                     tokio::time::sleep(backoff).await;
