@@ -222,8 +222,7 @@ impl Ledger {
     fn check_promotions(&self, shard: ShardId, history: &History, leader: NodeId, membership: &Membership) {
         let [old, new] = membership.configs.as_slice() else { return };
         let Some(preceding) = history.applied.get(&leader).copied() else { return };
-        // A leader that was removed can add itself again before it steps down. Its log has the entry, synced or not.
-        for id in new.difference(old).filter(|id| id.node != leader) {
+        for id in new.difference(old) {
             // A deposed leader can try to promote a learner that its successor has removed.
             let is_valid = |replica: &Replica| replica.is_deleted || replica.has_entry(shard, preceding);
             if !history.replicas.get(id).is_some_and(is_valid) {

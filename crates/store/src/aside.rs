@@ -63,7 +63,7 @@ impl Replaceable {
                 .and_then(|db| db.get_cf(reader::family(&db, family::LOG), IDENTITY_KEY));
             match row.map(|row| Identity::decode(&row.unwrap_or_default())) {
                 Ok(Ok(identity)) => return check_identity(&identity, &self.expected),
-                Err(error) if database::is_transient(&error.to_string()) => {
+                Err(error) if database::is_transient(error.as_ref()) => {
                     return Err(OpenError::Database { path, why: error.to_string() });
                 }
                 _ => {}

@@ -31,7 +31,8 @@ pub(super) fn next_step(
     caught_up: &BTreeSet<ReplicaId>,
 ) -> Option<Step> {
     let Membership { voters, learners, .. } = membership;
-    if !membership.is_committed {
+    // A leader that has removed itself is about to step down.
+    if !membership.is_committed || !voters.contains(&leader) {
         return None;
     }
     if membership.is_joint {
@@ -131,6 +132,7 @@ mod tests {
             // A move back, also while an old replica is down.
             (&[&[1, 2, 4], &[1, 2, 3]], ["1,2,3", "4#1", "1,2", "remove learners 4#1"]),
             (&[&[1, 2, 4], &[1, 2, 3]], ["1,2,4#1", "", "1,2,4#1", "add learners 3"]),
+            (&[&[2, 3], &[1, 2, 3]], ["2,3", "", "1,2,3", "wait"]),
         ];
         for (moves, [voters, learners, caught_up, expected]) in cases {
             assert_eq!(
