@@ -121,7 +121,7 @@ impl Healer {
                     loss = Loss::Unusable;
                 }
                 Err(Failure::Disputed(why)) => {
-                    (loss, dispute, is_approved) = (Loss::Unusable, Some(why), false)
+                    (loss, dispute, is_approved) = (Loss::Unusable, Some(why), false);
                 }
                 Err(Failure::Blocked(why)) => {
                     self.report(&why);

@@ -267,9 +267,8 @@ impl PeerTransport {
         let request = &wire::HealRequest { cluster_id: me.cluster.to_string(), target_node_id: node.get() };
         let call = self.call_discovery(node, |mut client| async move { client.heal(request.clone()).await });
         let result = tokio::time::timeout(HEAL_TIMEOUT, call).await;
-        let status = match result.unwrap_or_else(|_| Err(Status::unavailable("the request timed out"))) {
-            Ok(_) => return Ok(()),
-            Err(status) => status,
+        let Err(status) = result.unwrap_or_else(|_| Err(Status::unavailable("the request timed out"))) else {
+            return Ok(());
         };
         Err(match status.code() {
             Code::NotFound | Code::FailedPrecondition => status,
