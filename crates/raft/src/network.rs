@@ -67,13 +67,13 @@ pub(crate) struct Matched(Mutex<BTreeMap<ReplicaId, MatchState>>);
 pub(crate) struct PeersWithoutShard(Mutex<BTreeSet<ReplicaId>>);
 
 impl PeersWithoutShard {
-    /// Notes the answer to a heartbeat.
-    fn note(&self, peer: ReplicaId, answer: &Result<Answer, CallError>) {
+    /// Records the response to an append request. Accepted entries count too, because they suppress heartbeats.
+    fn note(&self, peer: ReplicaId, lane: Lane, answer: &Result<Answer, CallError>) {
         match answer {
             Ok(_) => {
                 self.0.lock().remove(&peer);
             }
-            Err(CallError::Refused(_)) => {
+            Err(CallError::Refused(_)) if lane == Lane::Control => {
                 self.0.lock().insert(peer);
             }
             Err(_) => {}

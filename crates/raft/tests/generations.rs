@@ -151,6 +151,30 @@ async fn a_learner_is_not_caught_up_while_it_lacks_many_bytes_in_few_entries() {
     wait_until_caught_up(&leader, learner).await;
 }
 
+/// It has refused a heartbeat, and steady writes suppress all later ones.
+#[tokio::test(start_paused = true)]
+async fn a_learner_that_starts_late_catches_up_under_steady_writes() {
+    let (cluster, leader) = start().await;
+    change(&leader, SetVoters(first([NodeId(1), NodeId(2)]))).await.unwrap();
+    cluster.host(REBUILT.node).remove_replica(SHARD, Generation::FIRST).await.unwrap();
+    change(&leader, AddLearners([REBUILT].into())).await.unwrap();
+    // Each start meets another point between two heartbeats and two attempts to replicate.
+    for (delay_ms, generation) in (500..).step_by(37).zip(7..17) {
+        let id = ReplicaId { generation: Generation(generation), ..REBUILT };
+        tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+        start_replica(&cluster, id).await.unwrap();
+        for _ in 0..300 {
+            cluster.append(SHARD, b"y").await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        assert!(leader.caught_up(&leader.membership()).contains(&id), "{id}");
+        change(&leader, RemoveLearners([id].into())).await.unwrap();
+        cluster.host(id.node).remove_replica(SHARD, id.generation).await.unwrap();
+        let next = ReplicaId { generation: id.generation.next(), ..id };
+        change(&leader, AddLearners([next].into())).await.unwrap();
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_change_that_was_planned_for_an_earlier_membership_is_refused() {
     let (_cluster, leader) = start().await;

@@ -338,7 +338,8 @@ async fn start_node(
         transport: Arc::new(net.raft.transport(id, ids, process.clone())),
         forward: Arc::new(Calls { net, from: id, process: process.clone() }),
         clock,
-        random: Arc::new(Seeded::new(u64::from(id.get()))),
+        // Peers send their complete leader table only to an incarnation that they do not know.
+        random: Arc::new(Seeded::new(u64::from(id.get()) | registration.epoch.get() << 32)),
     };
     let (host, broker) = setup.start().await.unwrap();
     Running { broker, host, process, store: memory }

@@ -187,9 +187,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         answer: Result<Answer, CallError>,
     ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
         let Network { shard, observer, matched, links, .. } = &self.peer;
-        if self.lane == Lane::Control {
-            self.peer.peers_without_shard.note(self.to, &answer);
-        }
+        self.peer.peers_without_shard.note(self.to, self.lane, &answer);
         if let Some(listed) = &sent.listed {
             links.spans.replicated(*shard, self.to.node, listed, not_taken(&answer));
         }

@@ -75,7 +75,10 @@ async fn a_lost_partition_has_no_leader_although_its_node_is_online() {
     assert_eq!(broker.routes().healing.len(), 3, "the controller, the coordinator and the partition");
 
     cluster.restart_on(WIPED, MemoryStore::new(identity), registration).await;
-    let is_rebuilt = |routes: &Routes| routes.healing.len() == 1 && routes.nodes[&WIPED].online;
+    let is_rebuilt = |routes: &Routes| {
+        let is_led = routes.placed().all(|placed| placed.shard == lost.shard || placed.leader.is_some());
+        routes.healing.len() == 1 && routes.nodes[&WIPED].online && is_led
+    };
     cluster.until("the rebuild", |cluster| cluster.brokers().all(|node| is_rebuilt(&node.routes()))).await;
     for node in cluster.brokers() {
         assert_eq!(node.routes().of_shard(lost.shard).unwrap().2.leader, None);
