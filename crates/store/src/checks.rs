@@ -2,8 +2,8 @@
 //!
 //! 1. The marker can be read, and the database's last batch is not behind it.
 //! 2. Identity file and database agree.
-//! 3. For each shard: its marks are valid, its log begins behind the purge point, the log's end is valid and
-//!    has no hole, and nothing is applied that the log never had.
+//! 3. For each shard: its marks are valid, its log begins behind the purge point, the log's last id is valid, its
+//!    end has no hole, and nothing is applied that the log never had.
 //!
 //! Entries between the two ends of a log were checked when they were written, and are again when they are
 //! read.
@@ -153,6 +153,10 @@ fn verify_shard(reader: &Reader, log: &LogRows, shard: ShardId) -> Result<Tail, 
     if let (Some(first), Some(last)) = (first, last) {
         let from = first.max(LogIndex((last.index.get() + 1).saturating_sub(END_ROWS)));
         let end = match log.read(shard, from..last.index.next(), END_BYTES) {
+            Err(error) if is_repairable(log, shard, &error) => {
+                tracing::warn!(%error, "an entry is damaged and requires a copy from another replica");
+                Vec::new()
+            }
             Err(error @ ReadError::Corrupt { .. }) => return Err(Defect::Row(error)),
             other => other?,
         };
@@ -168,6 +172,12 @@ fn verify_shard(reader: &Reader, log: &LogRows, shard: ShardId) -> Result<Tail, 
         }
         _ => Ok(Tail { last, purged, applied: applied.map(|id| id.index) }),
     }
+}
+
+/// Whether the error is that of an entry that exists but is damaged. The log still ends at the right id, so the replica can
+/// vote safely. A missing entry indicates lost writes instead.
+fn is_repairable(log: &LogRows, shard: ShardId, error: &ReadError) -> bool {
+    error.damaged_entry().is_some_and(|index| log.read(shard, index..index.next(), 0).is_err())
 }
 
 /// A sync that takes longer than this delays every shard.

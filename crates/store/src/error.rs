@@ -23,8 +23,8 @@ pub enum WriteError {
 /// Why a read failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// The bytes on disk are not those that were written. Do not serve the row; the replica has to be
-    /// rebuilt.
+    /// The bytes on disk are not those that were written. Do not serve the row. An entry can be
+    /// [repaired](crate::Write::Repair); for any other row, the replica has to be rebuilt.
     #[error("shard {shard}: {what} at {index:?} is corrupt: {why}", index = index.map(LogIndex::get))]
     Corrupt {
         shard: ShardId,
@@ -36,6 +36,19 @@ pub enum ReadError {
     /// An I/O error that proves nothing about the data, such as a lack of file descriptors. A retry may succeed.
     #[error("shard {shard}: reading {what} failed: {why}")]
     Io { shard: ShardId, what: &'static str, why: String },
+}
+
+impl ReadError {
+    /// The `what` of an error in a log entry.
+    pub const ENTRY: &'static str = "a log entry";
+
+    /// The index of the log entry that is damaged or missing, if that is the cause.
+    pub fn damaged_entry(&self) -> Option<LogIndex> {
+        match self {
+            Self::Corrupt { index, what, .. } if *what == Self::ENTRY => *index,
+            _ => None,
+        }
+    }
 }
 
 /// Why a store was not opened. Nothing was changed on disk. A store that must not be used is

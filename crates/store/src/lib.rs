@@ -20,6 +20,7 @@
 //! - After a sync that failed, or hangs, nothing more is written until the process restarts
 //!   (`tests::failures`).
 //! - What was acknowledged is there after a start, or the store is quarantined (`tests::damage`).
+//! - A repair never restores an entry that was purged, truncated or destroyed (`tests::repair`).
 
 #![allow(missing_docs, reason = "an internal crate: a comment says what the name cannot")]
 
@@ -90,11 +91,11 @@ pub use interface::{Applied, DiskUsage, Permit, Purged, ReplicaRecord, ShardMark
 pub use level::{NodeLevel, RaiseError};
 #[cfg(feature = "rocks")]
 pub use log_writer::OnFatal;
-pub use memory::MemoryStore;
+pub use memory::{Damage, MemoryStore};
 pub use metrics::Metrics;
 #[cfg(feature = "rocks")]
 pub use opening::{Expected, OpenMode, Opened};
 pub use quarantine::{Defect, Quarantine};
 #[cfg(feature = "rocks")]
 pub use rocks::RocksStore;
-pub use write::{Done, EntryKind, LogRow, Write, Written};
+pub use write::{Done, EntryKind, LogRow, Precondition, Write, Written};

@@ -27,7 +27,7 @@ const READ_AHEAD: usize = 256 << 10;
 const REMOVED_SINGLY: u64 = 64;
 /// A read begins anew when a segment was removed under it, at most so many times.
 const TRIES_MAX: usize = 8;
-const WHAT: &str = "a log entry";
+const WHAT: &str = ReadError::ENTRY;
 
 impl LogRows {
     pub fn new(reader: Reader, segments: Arc<Segments>) -> Self {
@@ -122,7 +122,7 @@ impl LogRows {
             let index = self.index_of(shard, key)?;
             if let Some(before) = rows.last().filter(|row| row.id.index.next() != index) {
                 let why = format!("the entry after {} is missing: the log has a gap", before.id.index);
-                return Err(self.reader.corrupt(shard, Some(index), WHAT, why));
+                return Err(self.reader.corrupt(shard, Some(before.id.index.next()), WHAT, why));
             }
             let (row, extent) = self.decode(shard, index, value)?;
             bytes += value.len() + extent.map_or(0, |extent| extent.len);
@@ -133,8 +133,22 @@ impl LogRows {
             rows.push(row);
             iterator.next();
         }
-        iterator.status().map_err(|error| self.reader.failed(shard, WHAT, &error))?;
-        Ok(Some(rows))
+        let Err(error) = iterator.status() else { return Ok(Some(rows)) };
+        // RocksDB does not report the key of a damaged blob or block. It belongs to the entry that was to be read next.
+        let next = match rows.last() {
+            Some(row) => row.id.index.next(),
+            None => self
+                .reader
+                .marks(shard)?
+                .purged
+                .map_or(range.start, |purged| purged.upto.next().max(range.start)),
+        };
+        Err(match self.reader.failed(shard, WHAT, &error) {
+            ReadError::Corrupt { why, .. } => {
+                ReadError::Corrupt { shard, index: Some(next), what: WHAT, why }
+            }
+            error @ ReadError::Io { .. } => error,
+        })
     }
 
     /// `None` = the segment was removed.

@@ -285,6 +285,16 @@ impl LogWriter {
                 let place = (shard, *segment);
                 self.log.rewrite(batch, place, *upto, rows, before.purged).map_err(text)?;
             }
+            Write::Repair { row, precondition, .. } => {
+                let id_at = |index: LogIndex| match fresh.get(&(shard, index)) {
+                    Some(term) => Some(LogId { term: *term, index }),
+                    None => self.log.last_below(shard, Some(index.next())).ok().flatten(),
+                };
+                // The payload is stored with the row. Its damaged copy in a segment is reclaimed like a purged one.
+                if before.allows_repair(row.id.index, *precondition, id_at) {
+                    self.log.put(batch, shard, row, None);
+                }
+            }
             Write::Create { generation, .. } => {
                 batch.put_cf(
                     log,

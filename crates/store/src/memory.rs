@@ -35,6 +35,15 @@ pub struct MemoryStore {
     inner: Arc<Mutex<Inner>>,
 }
 
+/// Rows of a shard that fail their checksum. See [`MemoryStore::set_damaged`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Damage {
+    Entry(LogIndex),
+    Vote,
+    State,
+    Index,
+}
+
 #[derive(Default)]
 struct Inner {
     /// Submitted writes that are not written yet.
@@ -183,6 +192,32 @@ impl MemoryStore {
         self.inner.lock().read_error = why.map(str::to_owned);
     }
 
+    /// Damages rows or restores them. The damage survives a crash, and ends when the rows are repaired or removed.
+    pub fn set_damaged(&self, shard: ShardId, damage: Damage, is_damaged: bool) {
+        let mut inner = self.inner.lock();
+        inner.written.set_damaged(shard, damage, is_damaged);
+        inner.synced.set_damaged(shard, damage, is_damaged);
+    }
+
+    /// All damage that remains.
+    pub fn damage(&self) -> Vec<(ShardId, Damage)> {
+        self.inner.lock().written.damage()
+    }
+
+    /// Fails if these rows are damaged.
+    fn verify(&self, shard: ShardId, rows: Damage) -> Result<(), ReadError> {
+        if !self.inner.lock().written.is_damaged(shard, rows) {
+            return Ok(());
+        }
+        let (index, what) = match rows {
+            Damage::Entry(index) => (Some(index), ReadError::ENTRY),
+            Damage::Vote => (None, "the vote"),
+            Damage::State => (None, "a state row"),
+            Damage::Index => (None, "an index row"),
+        };
+        Err(ReadError::Corrupt { shard, index, what, why: "its checksum does not match".to_owned() })
+    }
+
     fn read<T>(&self, shard: ShardId, read: impl FnOnce(&Tables) -> T) -> Result<T, ReadError> {
         let inner = self.inner.lock();
         match &inner.read_error {
@@ -250,30 +285,37 @@ impl Store for MemoryStore {
         range: Range<LogIndex>,
         max_bytes: usize,
     ) -> Result<Vec<LogRow>, ReadError> {
-        self.read(shard, |tables| tables.log(shard, range, max_bytes))
+        let rows = self.read(shard, |tables| tables.log(shard, range, max_bytes))?;
+        rows.iter().try_for_each(|row| self.verify(shard, Damage::Entry(row.id.index)))?;
+        Ok(rows)
     }
 
     fn log_row(&self, shard: ShardId, index: LogIndex) -> Result<Option<LogRow>, ReadError> {
-        self.read(shard, |tables| tables.log(shard, index..index.next(), 0).pop())
+        Ok(self.log(shard, index..index.next(), 0)?.pop())
     }
 
     fn shard_marks(&self, shard: ShardId) -> Result<ShardMarks, ReadError> {
+        self.verify(shard, Damage::Vote)?;
         self.read(shard, |tables| tables.marks(shard))
     }
 
     fn state(&self, shard: ShardId) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
+        self.verify(shard, Damage::State)?;
         self.read(shard, |tables| tables.state(shard))
     }
 
     fn index_floor(&self, shard: ShardId, offset: Offset) -> Result<Option<IndexRow>, ReadError> {
+        self.verify(shard, Damage::Index)?;
         self.read(shard, |tables| tables.index_floor(shard, offset))
     }
 
     fn index_range(&self, shard: ShardId, from: Offset, max_rows: usize) -> Result<Vec<IndexRow>, ReadError> {
+        self.verify(shard, Damage::Index)?;
         self.read(shard, |tables| tables.index_range(shard, from, max_rows))
     }
 
     fn index_at_time(&self, shard: ShardId, time: TimestampMs) -> Result<Option<IndexRow>, ReadError> {
+        self.verify(shard, Damage::Index)?;
         self.read(shard, |tables| tables.index_at_time(shard, time))
     }
 

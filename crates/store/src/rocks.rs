@@ -306,7 +306,12 @@ impl Store for RocksStore {
                 self.read(|| self.reader.marks(shard))?.purged.map_or(LogIndex(0), |purged| purged.upto);
             if purged.next() < found {
                 let why = format!("all entries from {start} on are missing: the log has a gap");
-                return Err(self.reader.corrupt(shard, Some(found), "a log entry", why));
+                return Err(self.reader.corrupt(
+                    shard,
+                    Some(start.max(purged.next())),
+                    ReadError::ENTRY,
+                    why,
+                ));
             }
         }
         Ok(rows)

@@ -1,7 +1,7 @@
 //! The beginning and end of each shard's log, to refuse a write that would leave a hole.
 
-use crate::write::{LogRow, Write};
-use flotilla_types::{LogId, LogIndex, ShardId, Term};
+use crate::write::{LogRow, Precondition, Write};
+use flotilla_types::{LogId, LogIndex, Mutant, ShardId, Term, planted};
 use std::collections::BTreeMap;
 
 /// The positions of one shard's log.
@@ -19,6 +19,25 @@ impl Tail {
     /// The end of the log: its last row, or the purge point.
     pub fn end(&self) -> Option<LogIndex> {
         self.last.map(|id| id.index).max(self.purged)
+    }
+
+    /// Whether a [`Write::Repair`] of the entry at `index` takes effect. `id_at` looks up an entry of the log.
+    pub fn allows_repair(
+        &self,
+        index: LogIndex,
+        precondition: Precondition,
+        id_at: impl FnOnce(LogIndex) -> Option<LogId>,
+    ) -> bool {
+        let Some(last) = self.last.filter(|last| index <= last.index && Some(index) > self.purged) else {
+            return false;
+        };
+        let is_unchanged = match precondition {
+            Precondition::Applied => Some(index) <= self.applied,
+            Precondition::Contains(id) => {
+                (index..=last.index).contains(&id.index) && id_at(id.index) == Some(id)
+            }
+        };
+        is_unchanged || planted(Mutant::RepairAfterTruncate)
     }
 }
 
@@ -86,7 +105,7 @@ impl Tails {
                 tail.applied = Some(applied.index);
                 purge(tail, applied.index);
             }
-            Write::Vote { .. } | Write::Create { .. } | Write::Rewrite { .. } => {}
+            Write::Vote { .. } | Write::Create { .. } | Write::Rewrite { .. } | Write::Repair { .. } => {}
             Write::Destroy { .. } => {
                 self.0.remove(&shard);
             }

@@ -4,6 +4,7 @@ mod damage;
 mod failures;
 mod io_errors;
 mod opening;
+mod repair;
 mod retention;
 mod segments;
 mod twins;

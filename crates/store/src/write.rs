@@ -117,6 +117,9 @@ pub enum Write {
         /// All entries of the shard up to `upto` whose payloads are in the segment.
         rows: Vec<LogRow>,
     },
+    /// Replaces a damaged or missing entry with a copy from another replica. Has no effect if the entry is purged or the
+    /// precondition is false, so it may be submitted at any time, also during a `Destroy`. Synced.
+    Repair { shard: ShardId, row: LogRow, precondition: Precondition },
     /// Removes every row of the shard. Nothing else of the shard may be submitted until `done`. Synced.
     Destroy {
         shard: ShardId,
@@ -125,6 +128,15 @@ pub enum Write {
     },
     /// Records the generation of a new replica, before any of its other rows. Synced.
     Create { shard: ShardId, generation: Generation },
+}
+
+/// Proves, at the time of a [`Write::Repair`], that no truncation has replaced the damaged entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Precondition {
+    /// The entry is applied.
+    Applied,
+    /// The log contains this entry, which is the damaged one or a later one.
+    Contains(LogId),
 }
 
 impl Write {
@@ -137,6 +149,7 @@ impl Write {
             | Self::Apply { shard, .. }
             | Self::Install { shard, .. }
             | Self::Rewrite { shard, .. }
+            | Self::Repair { shard, .. }
             | Self::Create { shard, .. }
             | Self::Destroy { shard, .. } => *shard,
         }
@@ -162,6 +175,7 @@ impl Write {
         ROW + match self {
             Self::Append { rows, .. } | Self::Rewrite { rows, .. } => rows.iter().map(LogRow::weight).sum(),
             Self::Truncate { .. } | Self::Create { .. } | Self::Destroy { .. } => 0,
+            Self::Repair { row, .. } => row.weight(),
             Self::Purge { mark, .. } => mark.len(),
             Self::Vote { vote, .. } => vote.len(),
             Self::Apply { changes, membership, checkpoint, .. } => {

@@ -71,6 +71,10 @@ mutants! {
     GenerationReused = "generation_reused": "a new store takes over the Raft ids of the store that it replaces",
     RegistrationIgnored = "registration_ignored": "a new store acts on the controller's state from before its registration",
     OldCopyRestored = "old_copy_restored": "an old copy of a lost store gets that store's replicas back",
+    RepairUnverified = "repair_unverified": "an entry from a peer is written without verifying its checksums",
+    RepairIgnoresTerm = "repair_ignores_term": "a damaged entry is replaced by any entry with the same index",
+    RepairAfterTruncate = "repair_after_truncate": "a repair overwrites an entry that has replaced the damaged one",
+    RebuildWithoutMajority = "rebuild_without_majority": "a damaged replica is rebuilt although the others are not an intact majority",
 }
 
 /// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] is not a mutant's name, because a

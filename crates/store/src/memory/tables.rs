@@ -1,11 +1,12 @@
 //! The rows of the store in memory: one small map per shard and kind.
 
+use super::Damage;
 use crate::interface::{Applied, Purged, ReplicaRecord, ShardMarks};
 use crate::tails::{Tail, Tails};
 use crate::write::{LogRow, Write};
 use bytes::Bytes;
 use flotilla_types::{IndexRow, LogId, LogIndex, Offset, ShardId, TimestampMs};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 #[derive(Clone, Debug, Default)]
@@ -21,9 +22,23 @@ struct Shard {
     purged: Option<Purged>,
     applied: Option<Applied>,
     record: Option<ReplicaRecord>,
+    damage: BTreeSet<Damage>,
 }
 
 impl Shard {
+    fn tail(&self) -> Tail {
+        Tail {
+            last: self.log.values().next_back().map(|row| row.id),
+            purged: self.purged.as_ref().map(|purged| purged.upto),
+            applied: self.applied.as_ref().map(|applied| applied.id.index),
+        }
+    }
+
+    /// Drops the damage of entries that the log does not contain.
+    fn prune_damage(&mut self) {
+        self.damage.retain(|damage| !matches!(damage, Damage::Entry(index) if !self.log.contains_key(index)));
+    }
+
     fn is_empty(&self) -> bool {
         self.log.is_empty()
             && self.index.is_empty()
@@ -74,23 +89,44 @@ impl Tables {
                 shard.applied = Some(Applied { id: *applied, membership: membership.clone() });
             }
             Write::Rewrite { .. } => {}
+            Write::Repair { row, precondition, .. } => {
+                let id_at = |index: LogIndex| shard.log.get(&index).map(|found| found.id);
+                if shard.tail().allows_repair(row.id.index, *precondition, id_at) {
+                    shard.log.insert(row.id.index, row.clone());
+                    shard.damage.remove(&Damage::Entry(row.id.index));
+                }
+            }
             Write::Create { generation, .. } => shard.record = Some(ReplicaRecord::Live(*generation)),
             Write::Destroy { tombstone, .. } => {
                 *shard = Shard { record: tombstone.map(ReplicaRecord::Removed), ..Shard::default() };
             }
         }
+        shard.prune_damage();
         self.0.retain(|id, shard| *id != write.shard() || !shard.is_empty());
+    }
+
+    pub fn set_damaged(&mut self, shard: ShardId, damage: Damage, is_damaged: bool) {
+        let Some(shard) = self.0.get_mut(&shard) else { return };
+        if is_damaged {
+            shard.damage.insert(damage);
+        } else {
+            shard.damage.remove(&damage);
+        }
+        shard.prune_damage();
+    }
+
+    pub fn is_damaged(&self, shard: ShardId, damage: Damage) -> bool {
+        self.0.get(&shard).is_some_and(|shard| shard.damage.contains(&damage))
+    }
+
+    pub fn damage(&self) -> Vec<(ShardId, Damage)> {
+        self.0.iter().flat_map(|(id, shard)| shard.damage.iter().map(move |damage| (*id, *damage))).collect()
     }
 
     pub fn tails(&self) -> Tails {
         let mut tails = Tails::default();
         for (id, shard) in &self.0 {
-            let tail = Tail {
-                last: shard.log.values().next_back().map(|row| row.id),
-                purged: shard.purged.as_ref().map(|purged| purged.upto),
-                applied: shard.applied.as_ref().map(|applied| applied.id.index),
-            };
-            tails.set(*id, tail);
+            tails.set(*id, shard.tail());
         }
         tails
     }

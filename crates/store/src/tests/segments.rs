@@ -111,7 +111,8 @@ fn a_segment_that_is_missing_or_cut_off_is_noticed_at_the_start() {
     let mut flipped = whole.clone();
     flipped[whole.len() / 2] ^= 1;
     std::fs::write(&segment, flipped).unwrap();
-    assert!(matches!(quarantined(&path).why, Defect::Row(_)));
+    let error = reopen(&path).log(SHARD, LogIndex(1)..LogIndex(10), usize::MAX).unwrap_err();
+    assert_eq!(error.damaged_entry(), Some(LogIndex(5)), "a flipped bit is left to the repair: {error}");
     std::fs::write(&segment, &whole).unwrap();
     assert_eq!(payloads(&reopen(&path), SHARD), expected_payloads(1..=9, 2 * KIB));
 }
