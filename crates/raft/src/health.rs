@@ -1,9 +1,10 @@
-//! Why a shard stopped on this node, if it did, and retries of reads that fail with an I/O error. All parts of the shard
-//! share it; the first reason stays.
+//! Why a shard stopped on this node, if it did, and retries of reads that fail with an I/O error or a damaged entry. All
+//! parts of the shard share it; the first reason stays.
 
+use crate::observer::Observer;
 use flotilla_store::ReadError;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 const BACKOFF_MIN: Duration = Duration::from_millis(10);
@@ -12,15 +13,27 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 pub(crate) const APPLY_RETRY_MAX: Duration = Duration::from_secs(60);
 
 /// Healthy until the first failure is recorded.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Health {
     broken: OnceLock<String>,
     /// A shard that starts or stops does not retry: other shards wait for it.
     is_running: AtomicBool,
     had_io_error: AtomicBool,
+    /// Repairs damaged entries.
+    observer: Option<Arc<dyn Observer>>,
+}
+
+impl std::fmt::Debug for Health {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Health").field("broken", &self.broken).finish_non_exhaustive()
+    }
 }
 
 impl Health {
+    pub fn new(observer: Arc<dyn Observer>) -> Self {
+        Self { observer: Some(observer), ..Self::default() }
+    }
+
     /// Records that the shard cannot go on here. The rest of the node can.
     pub fn break_down(&self, why: String) {
         let _ = self.broken.set(why);
@@ -48,7 +61,8 @@ impl Health {
         self.had_io_error.load(Ordering::Acquire) && self.broken().is_none()
     }
 
-    /// Retries `read` after I/O errors for up to `limit`, because consensus treats each storage error as final.
+    /// Retries `read` after I/O errors for up to `limit`, because consensus treats each storage error as final. A damaged
+    /// entry is retried until it is repaired or the shard stops.
     pub async fn retry<T>(
         &self,
         limit: Duration,
@@ -57,6 +71,11 @@ impl Health {
         let (mut waited, mut backoff) = (Duration::ZERO, BACKOFF_MIN);
         loop {
             match read() {
+                Err(error) if self.request_repair(&error) => {
+                    if !self.is_running.load(Ordering::Acquire) {
+                        return Err(error.to_string());
+                    }
+                }
                 Err(error @ ReadError::Io { .. })
                     if waited < limit && self.is_running.load(Ordering::Acquire) =>
                 {
@@ -70,5 +89,12 @@ impl Health {
             waited += backoff;
             backoff = (backoff * 2).min(BACKOFF_MAX);
         }
+    }
+
+    /// Returns whether the error is that of a damaged entry, and the observer will try to repair it.
+    fn request_repair(&self, error: &ReadError) -> bool {
+        let (ReadError::Corrupt { shard, .. } | ReadError::Io { shard, .. }) = error;
+        let request = self.observer.as_ref().zip(error.damaged_entry());
+        request.is_some_and(|(observer, index)| observer.repair(*shard, index))
     }
 }

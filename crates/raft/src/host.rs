@@ -203,7 +203,7 @@ impl Host {
         generation: Generation,
         voters: Option<Vec<NodeId>>,
     ) -> Result<Arc<Shard>, Error> {
-        let health = Arc::new(Health::default());
+        let health = Arc::new(Health::new(self.observer.clone()));
         let broken = |why: String| self.start_error(id, &health, why);
         let (store, spans) = (self.store.clone(), self.links.spans.clone());
         let log =

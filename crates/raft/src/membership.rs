@@ -100,6 +100,12 @@ impl Shard {
         membership.replicas().filter(|replica| *replica == self.replica_id() || is_fit(replica)).collect()
     }
 
+    /// Leader only: the replica on `node`, if it has lost entries that it acknowledged in this term.
+    pub fn reverted_on(&self, node: NodeId) -> Option<ReplicaId> {
+        let term = self.leadership().term.0;
+        self.membership().on(node).filter(|replica| self.matched.is_reverted(*replica, term))
+    }
+
     /// Leader only: applies `change` if the membership is still `from`.
     pub async fn change_membership(&self, from: &Membership, change: &MembershipChange) -> Result<(), Error> {
         let ids =

@@ -4,7 +4,7 @@ use crate::status::Leadership;
 use bytes::Bytes;
 use flotilla_machine::{Command, Outcome};
 use flotilla_types::trace::{Journey, Tracer};
-use flotilla_types::{IndexRow, LogId, NodeId, ShardId};
+use flotilla_types::{IndexRow, LogId, LogIndex, NodeId, ShardId};
 
 /// An entry that was just applied on this node.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +42,13 @@ pub trait Observer: Send + Sync + 'static {
 
     /// The shard stopped on this node, for good: raise an alarm. The rest of the node goes on.
     fn broken(&self, shard: ShardId, why: &str);
+
+    /// A read found a damaged entry. Return true to repair it in the store: the read is then retried, and this is called
+    /// again after each failure. Otherwise the shard breaks.
+    fn repair(&self, shard: ShardId, index: LogIndex) -> bool {
+        let _ = (shard, index);
+        false
+    }
 
     /// The replica on `peer` lost entries that it had acknowledged: raise an alarm. This leader sends it no
     /// more entries.
