@@ -26,6 +26,7 @@ use crate::produce::Writer;
 use crate::queue::{self, QueueManager};
 use crate::quotas::Quotas;
 use crate::reconcile::Reconciler;
+use crate::repair::Repairer;
 use crate::retention::keep_retention;
 use crate::transactions::TransactionCoordinator;
 use arc_swap::ArcSwap;
@@ -72,6 +73,7 @@ pub struct Broker {
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) queues: Arc<QueueManager>,
+    pub(crate) repairer: Arc<Repairer>,
     writer: Arc<Writer>,
     tasks: Mutex<JoinSet<()>>,
 }
@@ -97,7 +99,7 @@ impl Broker {
                 groups: broker.groups.local.clone(),
                 stored: Mutex::default(),
             });
-            core.start_controller(&serving).await?;
+            broker.repairer.start_repaired_controller(&serving).await?;
             core.look_at_disk().await;
             core.rebuild_routes();
             reconciler.reconcile_once().await;
@@ -119,6 +121,7 @@ impl Broker {
             tasks.spawn_on(broker.groups.clone().run_housekeeping(), on);
             tasks.spawn_on(once_compared(clock(), broker.transactions.clone().keep_transactions()), on);
             tasks.spawn_on(broker.queues.clone().run_maintenance(), on);
+            tasks.spawn_on(broker.repairer.clone().run(), on);
         } else {
             core.metrics.quarantined.set(1);
             core.publish_initial_routes();
@@ -220,7 +223,8 @@ impl Broker {
         });
         core.trims.dead_letters.get_or_init(|| Arc::<QueueManager>::downgrade(&queues));
         let writer = Arc::new(Writer { core: core.clone(), transactions: transactions.clone() });
-        Self { core, admin, reader, groups, transactions, queues, writer, tasks: Mutex::default() }
+        let repairer = Arc::new(Repairer::new(admin.clone()));
+        Self { core, admin, reader, groups, transactions, queues, repairer, writer, tasks: Mutex::default() }
     }
 
     /// Waits until no produce is in flight, within the limit.

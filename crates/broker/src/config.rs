@@ -101,6 +101,28 @@ pub struct Config {
     pub groups: GroupsConfig,
     /// Queue groups.
     pub queues: QueuesConfig,
+    /// Background verification of stored data.
+    pub scrub: ScrubConfig,
+    /// Whether damaged replicas are rebuilt. Not a setting of this table: the server copies `heal.automatic`.
+    #[serde(skip)]
+    pub rebuild_damaged: bool,
+}
+
+/// The `[broker.scrub]` table.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ScrubConfig {
+    /// Time between the starts of two background scrubs. Default 7d. 0 disables them.
+    #[serde(with = "flotilla_types::duration")]
+    pub period: Duration,
+    /// Read rate of all scrubs on this node. Default 8MiB, which covers 4.6 TiB in the default period.
+    pub bytes_per_second: ByteSize,
+}
+
+impl Default for ScrubConfig {
+    fn default() -> Self {
+        Self { period: Duration::from_secs(7 * 24 * 3600), bytes_per_second: ByteSize(8 << 20) }
+    }
 }
 
 /// The `[broker.groups]` table: consumer groups, on whichever node coordinates them.
@@ -207,6 +229,8 @@ impl Default for Config {
             disk: DiskConfig::default(),
             groups: GroupsConfig::default(),
             queues: QueuesConfig::default(),
+            scrub: ScrubConfig::default(),
+            rebuild_damaged: true,
         }
     }
 }
@@ -322,6 +346,10 @@ impl Config {
             let value = flotilla_types::duration::format(reconnect);
             let expected = "at least 10ms, or 0 to turn it off";
             return Err(InvalidConfig { key: "groups.reconnect_timeout", value, expected });
+        }
+        if self.scrub.bytes_per_second.0 == 0 {
+            let value = self.scrub.bytes_per_second.to_string();
+            return Err(InvalidConfig { key: "scrub.bytes_per_second", value, expected: "at least 1" });
         }
         let grace = self.queues.reconnect_grace;
         if grace > RECONNECT_GRACE_MAX {

@@ -226,8 +226,15 @@ impl Core {
 
     /// Bytes of this shard on this disk are wrong: says so, and hands leadership to another replica.
     pub(crate) fn suspect(&self, shard: ShardId, why: &str) {
-        let news = self.suspects.lock().insert(shard, why.to_owned()).is_none();
-        let Some(handle) = self.shard(shard).filter(|_| news) else { return };
+        let is_new = self.suspects.lock().insert(shard, why.to_owned()).is_none();
+        if is_new {
+            self.resign(shard);
+        }
+    }
+
+    /// Transfers the leadership of a damaged replica, if it has it, in the background.
+    pub(crate) fn resign(&self, shard: ShardId) {
+        let Some(handle) = self.shard(shard) else { return };
         let own = self.info.id;
         self.runtime.spawn(async move {
             let replicas = handle.replicas();

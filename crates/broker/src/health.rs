@@ -1,6 +1,7 @@
 //! Whether the cluster is well, check by check, as this node sees it.
 
 mod clock;
+mod damage;
 mod heal_request;
 mod healing;
 mod queues;
@@ -280,7 +281,7 @@ fn check_backlog(reports: &BTreeMap<NodeId, NodeReport>, limit: u64) -> Check {
 }
 
 fn check_broken(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
-    let mut lines = Vec::new();
+    let mut lines = damage::controller_remedies(reports);
     for report in reports.values() {
         let node = report.node;
         for (shard, why) in report.broken.iter().chain(&report.suspect) {

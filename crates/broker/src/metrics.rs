@@ -157,6 +157,12 @@ flotilla_types::metrics! {
     tail_bytes: Gauge = register_with_unit("flotilla_tail", "Size of the in-memory cache of recent batches", Unit::Bytes);
     tail_evicted: Counter = register("flotilla_tail_evicted", "Batches evicted from the in-memory cache");
     corrupt_reads: Counter = register("flotilla_corrupt_reads", "Reads from disk whose checksum did not match");
+    repaired_entries: Counter = register("flotilla_repaired_entries", "Damaged log entries that were replaced with a copy from another replica");
+    repair_failures: Counter = register("flotilla_repair_failures", "Failed attempts to repair a damaged log entry");
+    replica_rebuilds: Counter = register("flotilla_replica_rebuilds", "Rebuilds of damaged replicas that this node has requested");
+    scrub_bytes: Counter = register_with_unit("flotilla_scrub", "Bytes that scrubs have verified", Unit::Bytes);
+    scrubs: Counter = register("flotilla_scrubs", "Completed background scrubs");
+    scrub_overdue: Gauge = register("flotilla_scrub_overdue", "1 if the background scrub has been running for longer than its period");
     shards: Gauge = register("flotilla_shards", "Shards that run on this node");
     leaders: Gauge = register("flotilla_leaders", "Shards that this node leads");
     leaderless_partitions: Gauge =

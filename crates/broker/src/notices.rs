@@ -1,5 +1,6 @@
 //! What the shards of this node make known, for all its parts.
 
+use crate::damage::DamagedEntries;
 use crate::events::Events;
 use flotilla_types::{NodeId, ShardId};
 use parking_lot::Mutex;
@@ -16,6 +17,7 @@ pub(crate) struct Notices {
     pub broken: Mutex<BTreeMap<ShardId, String>>,
     /// Shards in which corrupt data was found before this start, and why.
     pub earlier_damage: Mutex<BTreeMap<ShardId, String>>,
+    pub damaged_entries: DamagedEntries,
     /// Replicas that lost what they had acknowledged, and why.
     pub reverted: Mutex<BTreeMap<(ShardId, NodeId), String>>,
 }

@@ -12,7 +12,7 @@ use crate::{groups, transactions};
 use flotilla_machine::{Command, Outcome};
 use flotilla_raft::{AppliedEntry, Host, Leadership, Observer};
 use flotilla_types::trace::{Journey, Stage, TraceContext, Tracer};
-use flotilla_types::{Clock, IndexRow, NodeId, Offset, ShardId};
+use flotilla_types::{Clock, IndexRow, LogIndex, NodeId, Offset, ShardId};
 use std::sync::{Arc, OnceLock, Weak};
 
 /// Called when this process must not go on. It does not return to normal work.
@@ -146,6 +146,11 @@ impl Observer for BrokerObserver {
         let mut broken = self.notices.broken.lock();
         broken.insert(shard, why.to_owned());
         self.metrics.broken_shards.set(broken.len() as i64);
+    }
+
+    fn repair(&self, shard: ShardId, index: LogIndex) -> bool {
+        self.notices.damaged_entries.report(shard, index);
+        true
     }
 
     fn reverted(&self, shard: ShardId, peer: NodeId, why: &str) {

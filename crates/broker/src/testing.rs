@@ -116,7 +116,12 @@ pub struct Node {
 /// Housekeeping by hand: tests call the rounds they want.
 pub fn config() -> Config {
     let never = Duration::from_secs(3600);
-    Config { retention_interval: never, admission_wait: Duration::from_millis(20), ..Config::default() }
+    Config {
+        retention_interval: never,
+        admission_wait: Duration::from_millis(20),
+        rebuild_damaged: false,
+        ..Config::default()
+    }
 }
 
 impl Node {

@@ -89,6 +89,7 @@ mod groups;
 mod node;
 mod queues;
 mod records;
+mod repair;
 mod transactions;
 
 pub use groups::{AnyGroup, GroupList, GroupType, ListedGroup};

@@ -1,6 +1,7 @@
 //! This node's membership and damage, for probes, readiness and health.
 
 use super::Core;
+use crate::damage::is_corruption;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,18 +25,19 @@ impl Core {
         self.notices.broken.lock().get(&ShardId::CONTROLLER).cloned()
     }
 
-    /// Shards with corrupt data on this disk, found since the start or before it.
+    /// Shards with corrupt data on this disk, found since the start or before it, and not repaired yet.
     pub fn damaged_shards(&self) -> BTreeMap<ShardId, String> {
         let mut damaged = self.suspect_shards();
         // A shard that is broken for another reason breaks again after a restart, or has been repaired by it.
         let broken = self.notices.broken.lock().clone();
-        damaged.extend(broken.into_iter().filter(|(_, why)| why.contains(" is corrupt: ")));
+        damaged.extend(broken.into_iter().filter(|(_, why)| is_corruption(why)));
         damaged
     }
 
     /// Damaged shards that still run.
     pub(crate) fn suspect_shards(&self) -> BTreeMap<ShardId, String> {
         let mut suspects = self.notices.earlier_damage.lock().clone();
+        suspects.extend(self.notices.damaged_entries.unrepaired());
         suspects.extend(self.suspects.lock().clone());
         suspects
     }

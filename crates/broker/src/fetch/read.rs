@@ -7,6 +7,12 @@ use crate::metrics::SourceLabel;
 use flotilla_raft::Shard;
 use flotilla_store::ReadError;
 use flotilla_types::{Offset, ShardId};
+use std::time::Duration;
+
+/// How long one read waits for repairs of damaged entries. After that the client retries.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(2);
+/// Most repairs that one read waits for.
+const REPAIRS_MAX: usize = 16;
 
 /// Readers that take so much at a time read on: the next answer is read ahead of them.
 const AHEAD_FROM: usize = 512 << 10;
@@ -90,12 +96,32 @@ impl Reader {
                 return Ok(ahead);
             }
         }
+        let (started, mut repairs) = (self.clock.monotonic(), 0);
+        loop {
+            let read = self.read_source(request).await;
+            let Err(Error::Store(error)) = &read else { return read };
+            let Some(index) = error.damaged_entry() else { return read };
+            self.metrics.corrupt_reads.inc();
+            let timeout = REPAIR_TIMEOUT.saturating_sub(self.clock.monotonic().since(started));
+            let is_repaired = self.notices.damaged_entries.await_repair(request.shard, index, timeout).await;
+            if !is_repaired || repairs == REPAIRS_MAX {
+                return read;
+            }
+            repairs += 1;
+        }
+    }
+
+    async fn read_source(&self, request: ReadRequest) -> Result<Stored, Error> {
         let store = self.serving().map_err(crate::routes::RouteError::Quarantined)?.store.clone();
         let source = self.source.clone();
         let work = move || source.read(&*store, request);
         let read = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))?;
-        if let Err(Error::Corrupt { .. } | Error::Store(ReadError::Corrupt { .. })) = &read {
-            self.corrupt_read(request.shard, read.as_ref().err());
+        match &read {
+            Err(Error::Store(error)) if error.damaged_entry().is_some() => {}
+            Err(error @ (Error::Corrupt { .. } | Error::Store(ReadError::Corrupt { .. }))) => {
+                self.corrupt_read(request.shard, Some(error));
+            }
+            _ => {}
         }
         read
     }

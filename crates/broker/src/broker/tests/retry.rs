@@ -230,6 +230,10 @@ async fn every_request_follows_its_retry_rule() {
 
     table.one_node::<PollEvents>(&*broker).await;
 
+    table.one_node::<crate::repair::entry::FetchEntry>(&*broker.repairer).await;
+    table.one_node::<crate::repair::rebuild::GetIntegrity>(&*broker.repairer).await;
+    table.one_node::<crate::repair::request::ScrubNode>(&*broker.repairer).await;
+
     assert!(table.wrong.is_empty(), "{:#?}", table.wrong);
     assert_covers_all_requests(&table.covered);
 }

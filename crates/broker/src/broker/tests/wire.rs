@@ -25,6 +25,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.transactions();
     samples.queues();
     samples.events();
+    samples.repair();
     samples.failure();
     assert_covers_all_requests(&samples.covered);
     let lines: Vec<String> =
@@ -279,6 +280,21 @@ impl Samples {
         self.add("Queue.Letters", GetLetters { shard, list: of(list) }, page);
         self.add("Queue.Finish", Finish { group: group(), shard, offsets: of([3, 4]) }, ());
         self.add("Queue.Reopen", Reopen { group: group(), shard, offsets: of([3, 4]) }, [4]);
+    }
+
+    fn repair(&mut self) {
+        use crate::repair::entry::FetchEntry;
+        use crate::repair::rebuild::GetIntegrity;
+        use crate::repair::request::ScrubNode;
+        let copy = json!({
+            "term": 3, "kind": 1, "header": "AQID", "payload": "BAUG", "checksum": 7, "is_applied": true, "next_term": 4,
+        });
+        self.add("FetchEntry", of::<FetchEntry>(json!({"shard": 1024, "index": 9})), copy);
+        self.add("Integrity", of::<GetIntegrity>(json!({"shard": 1024})), json!({"marks": [[4096, "ab"]]}));
+        let cursor = json!({"shard": 1024, "position": {"Log": {"next": 5, "end": 9}}});
+        let scrubbed = json!({"shard": 1024, "bytes": 4096, "repaired": 1, "damage": "checksum"});
+        let slice = json!({"shards": [scrubbed], "next": cursor, "remaining": 2});
+        self.add("Scrub", of::<ScrubNode>(json!({"shards": [1024], "from": cursor})), slice);
     }
 
     fn events(&mut self) {

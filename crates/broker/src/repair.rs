@@ -1,0 +1,109 @@
+//! Finds and repairs damage in this node's replicas.
+//!
+//! | module | task |
+//! | --- | --- |
+//! | `entry` | replaces a damaged log entry with a verified copy from a peer |
+//! | `rebuild` | requests a new generation for a replica with other damage |
+//! | `scrub` | reads all stored data at a limited rate |
+//! | `schedule` | scrubs periodically, and after a restart with known damage |
+//! | `request` | scrubs all nodes for an operator |
+//!
+//! Entries are repaired through the store alone, so a replica that cannot start can be repaired and can serve copies.
+
+pub(crate) mod entry;
+pub(crate) mod rebuild;
+pub(crate) mod request;
+mod schedule;
+mod scrub;
+
+pub use request::{ScrubPage, ScrubbedReplica};
+pub use schedule::ScrubProgress;
+
+use crate::admin::{self, Admin};
+use crate::core::Core;
+use crate::forward::{Component, Handler, Peers};
+use flotilla_store::Store;
+use flotilla_types::{LogId, Monotonic, NodeId, ShardId};
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::ops::Deref;
+use std::sync::Arc;
+
+/// The requests between nodes that this component handles.
+pub(crate) const HANDLERS: &[Handler<Repairer>] = &[
+    Handler::of::<entry::FetchEntry>(),
+    Handler::of::<rebuild::GetIntegrity>(),
+    Handler::of::<request::ScrubNode>(),
+];
+
+pub(crate) struct Repairer {
+    admin: Arc<Admin>,
+    /// Held during the repair of an entry, so that a scrub and a reader do not both repair it.
+    repairing: tokio::sync::Mutex<()>,
+    /// When the rate limit allows the next read. All scrubs share it.
+    next_read_at: Mutex<Monotonic>,
+    pub progress: Mutex<ScrubProgress>,
+}
+
+impl Deref for Repairer {
+    type Target = Core;
+
+    fn deref(&self) -> &Core {
+        &self.admin
+    }
+}
+
+impl Component for Repairer {
+    type Error = admin::Error;
+
+    fn peers(&self) -> &Peers {
+        &self.peers
+    }
+}
+
+impl Repairer {
+    pub fn new(admin: Arc<Admin>) -> Self {
+        Self {
+            admin,
+            repairing: tokio::sync::Mutex::new(()),
+            next_read_at: Mutex::default(),
+            progress: Mutex::default(),
+        }
+    }
+
+    /// Runs all background tasks. Never returns.
+    pub async fn run(self: Arc<Self>) {
+        tokio::join!(self.run_repairs(), self.run_rebuilds(), self.run_rechecks(), self.run_scrubs());
+    }
+
+    /// Reads from the store on the pool.
+    async fn with_store<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&dyn Store) -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let store = self.serving()?.store.clone();
+        self.pool.run(move || read(&*store)).await.map_err(|full| full.to_string())
+    }
+
+    /// The last entry that this node's replica has applied, if it has started.
+    fn applied(&self, shard: ShardId) -> Option<LogId> {
+        self.shard(shard)?.progress().applied
+    }
+
+    /// The other nodes that have a replica of the shard, or will get one.
+    fn other_replicas(&self, shard: ShardId) -> BTreeSet<NodeId> {
+        let routes = self.routes();
+        let placed = routes.placed().filter(|placed| placed.shard == shard);
+        let mut nodes: BTreeSet<NodeId> = placed.flat_map(|placed| placed.replicas.iter().copied()).collect();
+        if let Some(running) = self.shard(shard) {
+            nodes.extend(running.membership().replicas().map(|replica| replica.node));
+        } else if shard == ShardId::CONTROLLER {
+            nodes.extend(self.transport.peers());
+        }
+        nodes.remove(&self.info.id);
+        nodes
+    }
+}
+
+#[cfg(test)]
+mod tests;

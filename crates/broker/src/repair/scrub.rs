@@ -1,0 +1,208 @@
+//! Reads a node's replicas at a limited rate, so that the store verifies every checksum.
+//!
+//! A scrub runs in short slices, and its [`Cursor`] is all of its state. It holds no snapshot of the store, so retention
+//! continues, and a read from a purged position starts at the first retained entry.
+
+use super::Repairer;
+use flotilla_store::{ReadError, Store};
+use flotilla_types::{LogId, LogIndex, Monotonic, Offset, ShardId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Length of a slice. The last read or repair of a slice may end later.
+const SLICE: Duration = Duration::from_secs(1);
+/// Bytes of entries in one read.
+const READ_BYTES: usize = 1 << 20;
+/// Index rows in one read.
+const READ_ROWS: usize = 4096;
+/// The approximate size of an index row on disk.
+const INDEX_ROW_BYTES: usize = 64;
+/// Each read counts at least this much against the rate limit, for its seek.
+const READ_COST_MIN: usize = 16 << 10;
+
+/// Where a scrub continues. Shards are scrubbed in the order of their ids.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Cursor {
+    shard: ShardId,
+    position: Position,
+}
+
+/// A position within a shard. `end` is the end of the log when its scrub started, so that writes cannot prolong it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Position {
+    #[default]
+    Start,
+    Log {
+        next: LogIndex,
+        end: LogIndex,
+    },
+    Index {
+        next: Offset,
+        end: LogIndex,
+    },
+    Checkpoints {
+        next: LogIndex,
+    },
+    State,
+}
+
+/// The result of one slice.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Slice {
+    pub shards: Vec<ScrubbedShard>,
+    /// `None` after the last shard.
+    pub next: Option<Cursor>,
+    /// Shards that are not completely scrubbed yet.
+    pub remaining: u64,
+}
+
+/// The part of one shard that a slice has read.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ScrubbedShard {
+    pub shard: ShardId,
+    pub bytes: u64,
+    pub repaired: u64,
+    /// The damage that remains. Set only when the scrub of the shard ends.
+    pub damage: Option<String>,
+}
+
+impl Repairer {
+    /// Scrubs this node's replicas, or only those in `only`, for one slice.
+    pub(super) async fn scrub_slice(&self, only: Option<&BTreeSet<ShardId>>, from: Cursor) -> Slice {
+        let end = self.clock.monotonic().plus(SLICE);
+        let mut pending = self.local_shards().split_off(&from.shard);
+        pending.retain(|shard| only.is_none_or(|only| only.contains(shard)));
+        let mut slice = Slice { shards: Vec::new(), next: None, remaining: pending.len() as u64 };
+        for shard in pending {
+            let mut scrubbed = ScrubbedShard { shard, ..ScrubbedShard::default() };
+            let mut next = Some(if shard == from.shard { from.position } else { Position::Start });
+            while let Some(position) = next
+                && self.await_rate_limit(end).await
+            {
+                next = self.scrub_step(position, &mut scrubbed).await;
+            }
+            if let Some(position) = next {
+                slice.shards.push(scrubbed);
+                slice.next = Some(Cursor { shard, position });
+                break;
+            }
+            let damage = scrubbed.damage.take().or_else(|| self.remaining_damage(shard));
+            slice.shards.push(ScrubbedShard { damage, ..scrubbed });
+            slice.remaining -= 1;
+        }
+        slice
+    }
+
+    /// The shards that run here or have failed to start.
+    fn local_shards(&self) -> BTreeSet<ShardId> {
+        let mut shards: BTreeSet<ShardId> = self.notices.broken.lock().keys().copied().collect();
+        if let Ok(serving) = self.serving() {
+            shards.extend(serving.host.shards().iter().map(|shard| shard.id()));
+        }
+        shards
+    }
+
+    fn remaining_damage(&self, shard: ShardId) -> Option<String> {
+        self.clear_started();
+        let unrepaired = self.notices.damaged_entries.unrepaired().remove(&shard);
+        let suspect = self.suspects.lock().get(&shard).cloned();
+        let broken = self.notices.broken.lock().get(&shard).cloned();
+        unrepaired.or(suspect).or(broken)
+    }
+
+    /// Performs one read, and returns the next position in the shard.
+    async fn scrub_step(&self, position: Position, scrubbed: &mut ScrubbedShard) -> Option<Position> {
+        let (shard, applied) = (scrubbed.shard, self.applied(scrubbed.shard));
+        let read = self.with_store(move |store| read_at(store, shard, position, applied)).await;
+        let bytes = if let Ok(Ok((bytes, _))) = &read { *bytes } else { 0 };
+        self.charge_read(bytes);
+        scrubbed.bytes += bytes as u64;
+        let error = match read {
+            Ok(Ok((_, next))) => return next,
+            Ok(Err(error)) => error,
+            // The pool is full.
+            Err(_) => return Some(position),
+        };
+        if let Some(index) = error.damaged_entry() {
+            if self.repair_entry(shard, index).await {
+                scrubbed.repaired += 1;
+                return Some(position);
+            }
+            if let Position::Log { next, end } = position {
+                return Some(Position::Log { next: index.max(next).next(), end });
+            }
+        } else if matches!(error, ReadError::Corrupt { .. }) {
+            self.suspect(shard, &error.to_string());
+        }
+        tracing::error!(%shard, %error, "cannot scrub the rest of a replica");
+        scrubbed.damage = Some(error.to_string());
+        None
+    }
+
+    /// Waits until the next read is allowed. Returns false if the slice ends first.
+    async fn await_rate_limit(&self, end: Monotonic) -> bool {
+        let now = self.clock.monotonic();
+        let allowed_at = now.max(*self.next_read_at.lock());
+        tokio::time::sleep(allowed_at.min(end).since(now)).await;
+        allowed_at < end
+    }
+
+    fn charge_read(&self, bytes: usize) {
+        self.metrics.scrub_bytes.inc_by(bytes as u64);
+        let rate = self.config.scrub.bytes_per_second.0.max(1);
+        let cost = Duration::from_secs_f64(bytes.max(READ_COST_MIN) as f64 / rate as f64);
+        let mut next_read_at = self.next_read_at.lock();
+        *next_read_at = (*next_read_at).max(self.clock.monotonic()).plus(cost);
+    }
+}
+
+/// Reads at a position. Returns the number of bytes and the next position.
+fn read_at(
+    store: &dyn Store,
+    shard: ShardId,
+    position: Position,
+    applied: Option<LogId>,
+) -> Result<(usize, Option<Position>), ReadError> {
+    Ok(match position {
+        Position::Start => {
+            // The marks include the last entry, which may be damaged. They are verified at the end.
+            let last = store.shard_marks(shard).ok().and_then(|marks| marks.last).or(applied);
+            let end = last.map_or(LogIndex(0), |last| last.index.next());
+            (0, Some(Position::Log { next: LogIndex(0), end }))
+        }
+        Position::Log { next, end } => {
+            let rows = store.log(shard, next..end, READ_BYTES)?;
+            let following = match rows.last() {
+                Some(last) => Position::Log { next: last.id.index.next(), end },
+                None => Position::Index { next: Offset(0), end },
+            };
+            (rows.iter().map(flotilla_store::LogRow::weight).sum(), Some(following))
+        }
+        Position::Index { next, end } => {
+            let rows = store.index_range(shard, next, READ_ROWS)?;
+            let following = match rows.last().filter(|last| rows.len() == READ_ROWS && last.log_index < end) {
+                Some(last) => Position::Index { next: last.base_offset.next(), end },
+                None => Position::Checkpoints { next: LogIndex(0) },
+            };
+            (rows.len() * INDEX_ROW_BYTES, Some(following))
+        }
+        Position::Checkpoints { next } => {
+            match store.checkpoints(shard)?.into_iter().find(|at| *at >= next) {
+                Some(at) => {
+                    let bytes = store.checkpoint(shard, at)?.map_or(0, |checkpoint| checkpoint.len());
+                    (bytes, Some(Position::Checkpoints { next: at.next() }))
+                }
+                None => (0, Some(Position::State)),
+            }
+        }
+        Position::State => {
+            // Damage in the last entry is reported by its repair.
+            match store.shard_marks(shard) {
+                Ok(_) | Err(ReadError::Corrupt { what: ReadError::ENTRY, .. }) => {}
+                Err(error) => return Err(error),
+            }
+            (store.state(shard)?.iter().map(|(key, value)| key.len() + value.len()).sum(), None)
+        }
+    })
+}
