@@ -2918,6 +2918,54 @@ pub mod features {
         }
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScrubRequest {
+    /// If empty, all topics, the coordinators and the controller are scrubbed.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Empty in the first request.
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScrubResponse {
+    /// What this call has read. A large replica appears in several responses; add up its numbers.
+    #[prost(message, repeated, tag = "1")]
+    pub replicas: ::prost::alloc::vec::Vec<scrub_response::Replica>,
+    /// The nodes that did not respond. Later calls omit them.
+    #[prost(message, repeated, tag = "2")]
+    pub skipped_nodes: ::prost::alloc::vec::Vec<scrub_response::SkippedNode>,
+    /// The number of replicas that are not completely scrubbed yet.
+    #[prost(int64, tag = "3")]
+    pub remaining_replicas: i64,
+    #[prost(string, tag = "4")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `ScrubResponse`.
+pub mod scrub_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Replica {
+        /// The name of the log: `orders/3`, `coordinator 2` or `controller`.
+        #[prost(string, tag = "1")]
+        pub log: ::prost::alloc::string::String,
+        #[prost(int32, tag = "2")]
+        pub node_id: i32,
+        #[prost(int64, tag = "3")]
+        pub checked_bytes: i64,
+        #[prost(int64, tag = "4")]
+        pub repaired_entries: i64,
+        /// Describes the damage that remains. Empty if there is none.
+        #[prost(string, tag = "5")]
+        pub damage: ::prost::alloc::string::String,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct SkippedNode {
+        #[prost(int32, tag = "1")]
+        pub node_id: i32,
+        #[prost(string, tag = "2")]
+        pub reason: ::prost::alloc::string::String,
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResetLogTimeRequest {
     /// If true, only list the logs that are ahead of the cluster time.
@@ -3397,6 +3445,28 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "ResetLogTime"));
             self.inner.unary(req, path, codec).await
         }
+        /// Verifies the checksums of stored data on all nodes, and repairs damaged entries. Each call works
+        /// for about a second; repeat it with `next_page_token` until that is empty. Retries are safe.
+        pub async fn scrub(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ScrubRequest>,
+        ) -> std::result::Result<tonic::Response<super::ScrubResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/Scrub",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Cluster", "Scrub"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3544,6 +3614,12 @@ pub mod cluster_server {
             tonic::Response<super::ResetLogTimeResponse>,
             tonic::Status,
         >;
+        /// Verifies the checksums of stored data on all nodes, and repairs damaged entries. Each call works
+        /// for about a second; repeat it with `next_page_token` until that is empty. Retries are safe.
+        async fn scrub(
+            &self,
+            request: tonic::Request<super::ScrubRequest>,
+        ) -> std::result::Result<tonic::Response<super::ScrubResponse>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct ClusterServer<T> {
@@ -4278,6 +4354,49 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ResetLogTimeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/Scrub" => {
+                    #[allow(non_camel_case_types)]
+                    struct ScrubSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::ScrubRequest>
+                    for ScrubSvc<T> {
+                        type Response = super::ScrubResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ScrubRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::scrub(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ScrubSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
