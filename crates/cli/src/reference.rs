@@ -49,6 +49,7 @@ const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Node", &crate::cluster::NODE, &["cluster nodes"]),
     ("Upgrade status", &crate::cluster::upgrade::NODE, &["cluster upgrade"]),
     ("Time reset", &crate::cluster::reset_time::LOG, &["cluster reset-time"]),
+    ("Scrubbed replica", &crate::cluster::scrub::REPLICA, &["cluster scrub"]),
     ("Heal request", &crate::node::HEAL, &["node heal"]),
     ("Token", &crate::token::TOKEN, &["token list"]),
     ("New token", &crate::token::NEW, &["token create", "token rotate"]),

@@ -24,12 +24,14 @@ mod access;
 mod features;
 mod log_time;
 mod nodes;
+mod scrub;
 mod traces;
 mod view;
 
 pub use access::{AccessRule, NewToken, TokenInfo};
 pub use features::{Features, UpgradeState};
 pub use log_time::LogTimeReset;
+pub use scrub::{ScrubReport, ScrubbedReplica};
 pub use traces::{KeptTrace, NodeKept, NodeTrace, TraceEvent, TraceSpan};
 pub use view::{Check, Cluster, Health, HealthStatus, Node, PartitionState, Replica, ReplicaRole, Topic};
 

@@ -16,6 +16,7 @@ pub mod later;
 pub mod log;
 mod produce;
 pub mod queue;
+mod scrub;
 mod spans;
 pub mod status;
 pub mod transactions;

@@ -9,6 +9,7 @@ mod peers;
 mod ports;
 mod quarantine;
 mod records;
+mod scrub;
 mod services;
 mod start;
 mod storage;

@@ -59,6 +59,7 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Cluster/UpdateFeatures", false),
     ("/flotilla.v1.Cluster/ResetLogTime", false),
     ("/flotilla.v1.Cluster/HealNode", false),
+    ("/flotilla.v1.Cluster/Scrub", false),
 ];
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.

@@ -1,6 +1,7 @@
 //! `flotilla cluster`.
 
 pub(crate) mod reset_time;
+pub(crate) mod scrub;
 pub(crate) mod upgrade;
 
 use crate::args::{OutputArgument, duration};
@@ -56,6 +57,8 @@ pub enum Command {
     Upgrade(upgrade::Arguments),
     /// Reset log time to the cluster time after an incorrect clock has advanced it
     ResetTime(reset_time::Arguments),
+    /// Verify stored data and repair damaged entries (exit code 10 if damage remains)
+    Scrub(scrub::Arguments),
 }
 
 /// `flotilla cluster health`.
@@ -106,6 +109,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
         Command::Health(arguments) => health(session, &arguments).await,
         Command::ResetTime(arguments) => reset_time::run(session, &arguments).await,
+        Command::Scrub(arguments) => scrub::run(session, &arguments).await,
         Command::Upgrade(arguments) => upgrade::run(session, arguments).await,
         Command::Nodes { output } => {
             let printer = output.printer(&NODE)?;

@@ -141,6 +141,7 @@ fn flags_mean_what_the_pages_say() {
         "flotilla cluster health --watch --exit-when-healthy --timeout 60s",
         "flotilla cluster partitions --under-replicated -o wide",
         "flotilla cluster reset-time --dry-run -o json",
+        "flotilla cluster scrub orders -o json",
         "flotilla node heal 2 -o json",
         "flotilla cluster upgrade -o json",
         "flotilla cluster upgrade finalize --without 3,4 --without 5 -o json",

@@ -46,6 +46,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("cluster upgrade hold", ""),
     ("cluster upgrade finalize", ""),
     ("cluster reset-time", ""),
+    ("cluster scrub", ""),
     ("node heal", "2"),
     ("token create", "billing"),
     ("token list", ""),

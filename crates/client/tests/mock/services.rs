@@ -192,6 +192,9 @@ impl ClusterService for Node {
         super::transactions::suffer(fault).await?;
         Ok(Response::new(v1::HealNodeResponse {}))
     }
+    async fn scrub(&self, _: Request<v1::ScrubRequest>) -> Answer<v1::ScrubResponse> {
+        Err(Status::unimplemented("not here"))
+    }
     async fn reset_log_time(&self, _: Request<v1::ResetLogTimeRequest>) -> Answer<v1::ResetLogTimeResponse> {
         Err(Status::unimplemented("not here"))
     }

@@ -2,7 +2,7 @@
 
 use crate::grpc::admin::partition_to_wire;
 use crate::grpc::call::Changes;
-use crate::grpc::{Api, count, features, heal, spans, status};
+use crate::grpc::{Api, count, features, heal, scrub, spans, status};
 use crate::shutdown::Phase;
 use flotilla_broker::admin;
 use flotilla_broker::health::{self, Health};
@@ -181,6 +181,12 @@ impl Cluster for Api {
         let (context, validate_only) = (self.calls.context(&request), request.get_ref().validate_only);
         let work = async { self.broker.reset_log_time(&context, validate_only).await.map(reset_to_wire) };
         self.calls.unary("ResetLogTime", &context, Changes::State, work).await
+    }
+
+    async fn scrub(&self, request: Request<v1::ScrubRequest>) -> Result<Response<v1::ScrubResponse>, Status> {
+        let (context, (topic, token)) = self.calls.accept("Scrub", request, scrub::from_wire)?;
+        let work = async { self.broker.scrub(&context, topic.as_ref(), &token).await.map(scrub::to_wire) };
+        self.calls.unary("Scrub", &context, Changes::Nothing, work).await
     }
 
     type WatchEventsStream = BoxStream<'static, Result<v1::Event, Status>>;

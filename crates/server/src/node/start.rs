@@ -9,7 +9,7 @@ use super::peers::Peers;
 use super::ports::{self, Addresses};
 use super::services::{self, AuthSources};
 use super::storage::{self, Startup, Storage};
-use super::{heal, records, watch};
+use super::{heal, records, scrub, watch};
 use crate::config::{AuthMode, Config, InitialNode};
 use crate::http::Readiness;
 use crate::peer::PeerTransport;
@@ -162,7 +162,9 @@ async fn start_broker(
         is_exposed,
         max_batch_bytes: context.config.limits.message_bytes.get(),
     };
-    let broker = Broker::start(context.config.broker.clone(), parts).await?;
+    let rebuild_damaged = context.config.heal.automatic;
+    let config = flotilla_broker::Config { rebuild_damaged, ..context.config.broker.clone() };
+    let broker = Broker::start(config, parts).await?;
     peers.service.answer_with(Arc::clone(&broker) as Arc<dyn crate::peer::Answer>);
     Ok(broker)
 }
@@ -181,6 +183,7 @@ fn start_serving(
     peers.discovery.set(NodeState::Serving(Arc::clone(&transport), Arc::clone(&broker)));
     let (data_dir, metrics) = (context.config.data_dir.clone(), context.metrics.clone());
     tasks.spawn(cooldown::run(data_dir.clone(), Arc::clone(&context.clock), context.phases.clone()));
+    tasks.spawn(scrub::run(data_dir.clone(), Arc::clone(&broker), context.phases.clone()));
     tasks.spawn(records::run(data_dir, damage, broker, transport, metrics, context.phases.clone()));
 }
 

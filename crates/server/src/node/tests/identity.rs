@@ -32,16 +32,29 @@ async fn an_empty_node_that_the_cluster_does_not_list_stays_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn known_damage_is_reported_after_a_restart() {
-    let Dev { node, channel: old, data } = dev().await;
+async fn known_damage_is_reported_after_a_restart_until_a_scrub_finds_none() {
+    let stall_scrub = |config: &mut Config| config.broker.scrub.bytes_per_second.0 = 1;
+    let Dev { node, channel: old, data } = dev_with(stall_scrub).await;
     drop(old);
     let deleted = ShardId(999_999);
     let damage = [ShardId::CONTROLLER, deleted].map(|shard| (shard, format!("a wrong checksum in {shard}")));
     node.broker.restore_damage(damage.into());
     node.stop().await;
-    let node = Node::start(config(&copied(data.path())), OpenMode::Existing).await.unwrap();
+    let copy = copied(data.path());
+    let mut stalled = config(&copy);
+    stall_scrub(&mut stalled);
+    let node = Node::start(stalled, OpenMode::Existing).await.unwrap();
     let broken = check(&node, "broken_shards").await;
     assert_eq!(broken.status(), v1::health::Status::Degraded);
-    assert_eq!(broken.detail, "shard 0 on node 1: a wrong checksum in 0");
+    let remedy = "the controller's replica on node 1 is damaged: if this persists, stop the node, move its data \
+                  directory away and start it again, so that it heals";
+    assert_eq!(broken.detail, format!("{remedy}; shard 0 on node 1: a wrong checksum in 0"));
+    node.stop().await;
+    let second = tempfile::tempdir().unwrap();
+    std::fs::rename(&copy, second.path().join("data")).unwrap();
+    let node = Node::start(config(&copied(second.path())), OpenMode::Existing).await.unwrap();
+    while check(&node, "broken_shards").await.status() != v1::health::Status::Healthy {
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
     node.stop().await;
 }

@@ -165,6 +165,7 @@ fn cluster() -> Vec<Row> {
         later("Cluster/MoveReplicas"),
         later("Cluster/RemoveNode"),
         row("Cluster/ResetLogTime", v1::ResetLogTimeRequest::default(), &[("alter", "cluster")], Code::Ok),
+        row("Cluster/Scrub", v1::ScrubRequest::default(), &[("alter", "cluster")], Code::Ok),
         row("Cluster/TransferLeadership", transfer, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/UpdateFeatures", finalize, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/WatchEvents", v1::WatchEventsRequest::default(), &[("describe", "cluster")], Code::Ok),
