@@ -49,6 +49,7 @@ mod queue_deposed;
 mod queue_killed;
 mod queue_poison;
 mod queue_retention;
+mod repair;
 mod restart;
 mod shipped;
 mod stop;

@@ -46,8 +46,6 @@ struct State {
     fails: bool,
     /// One of so many reads gives other bytes than were written, which their checksum tells; 0 = none.
     bad_reads: u64,
-    /// A read of the current life did.
-    had_bad_reads: bool,
     /// Free bytes, if they are few.
     free: Option<u64>,
     status: Status,
@@ -76,7 +74,6 @@ impl Disk {
             slow: (Duration::ZERO, now()),
             fails: false,
             bad_reads: 0,
-            had_bad_reads: false,
             free: None,
             status: Status::Registered(Registration::default()),
             last_batch: 0,
@@ -89,6 +86,11 @@ impl Disk {
     /// The id of the store.
     pub fn store_id(&self) -> StoreId {
         self.store.identity().store
+    }
+
+    /// The stored rows, without the faults of a mounted disk.
+    pub fn rows(&self) -> &MemoryStore {
+        &self.store
     }
 
     /// The number of the last batch that was written.
@@ -119,7 +121,6 @@ impl Disk {
     /// The disk as one life of its node sees it. Writes end with that life.
     #[expect(clippy::disallowed_methods, reason = "the disk works beside its node")]
     pub fn mount(self: &Arc<Self>, life: &Arc<Life>, build: LevelRange, ledger: Arc<Ledger>) -> Arc<Mounted> {
-        self.state.lock().had_bad_reads = false;
         let level = NodeLevel::in_memory(build, self.level());
         *self.level.lock() = level.clone();
         let mounted = Arc::new(Mounted {
@@ -198,11 +199,6 @@ impl Disk {
         self.state.lock().bad_reads = one_of;
     }
 
-    /// Whether a read was damaged since the disk was last mounted.
-    pub fn had_bad_reads(&self) -> bool {
-        self.state.lock().had_bad_reads
-    }
-
     /// This much is free, if it is little.
     pub fn fill(&self, free_percent: Option<u64>) {
         self.state.lock().free = free_percent.map(|percent| TOTAL / 100 * percent);
@@ -245,11 +241,15 @@ impl Disk {
         if one_of == 0 || state.dice.below(one_of) != 0 {
             return Ok(());
         }
-        state.had_bad_reads = true;
         drop(state);
         self.trace.note(format_args!("node {} shard {shard} reads a flipped bit", self.node));
         self.trace.sometimes("a read of the disk failed", 1);
-        Err(ReadError::Corrupt { shard, index, what: "entry", why: "simulated flipped bit".to_owned() })
+        Err(ReadError::Corrupt {
+            shard,
+            index,
+            what: ReadError::ENTRY,
+            why: "simulated flipped bit".to_owned(),
+        })
     }
 }
 

@@ -55,8 +55,10 @@ struct Replica {
 impl Replica {
     fn has_entry(&self, shard: ShardId, entry: LogId) -> bool {
         let purged = self.store.shard_marks(shard).ok().and_then(|marks| marks.purged);
-        let row = self.store.log_row(shard, entry.index).ok().flatten();
-        purged.is_some_and(|purged| purged.upto >= entry.index) || row.is_some_and(|row| row.id == entry)
+        // Only applied entries are damaged.
+        let is_stored =
+            self.store.log_row(shard, entry.index).map_or(true, |row| row.is_some_and(|row| row.id == entry));
+        purged.is_some_and(|purged| purged.upto >= entry.index) || is_stored
     }
 }
 
@@ -109,6 +111,10 @@ impl Ledger {
         write: &Write,
         done: Done,
     ) -> Done {
+        // The store ignores a repair of a deleted replica.
+        if matches!(write, Write::Repair { .. }) {
+            return done;
+        }
         let (shard, node) = (write.shard(), store.identity().node);
         let mut shards = self.shards.lock();
         let history = shards.entry(shard).or_default();

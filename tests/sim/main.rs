@@ -24,6 +24,7 @@ mod clock;
 mod cluster;
 mod disk;
 mod entropy;
+mod flips;
 mod leases;
 mod ledger;
 mod life;

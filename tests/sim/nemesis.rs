@@ -113,27 +113,19 @@ impl Nemesis {
         }
         self.cluster.await_started().await;
         crate::builds::upgrade_all(&self.cluster).await;
-        self.mend();
+        self.check_broken();
         losses::recover(&self.cluster).await;
         self.cluster.trace.note(format_args!("healed"));
         self.record.add(u32::MAX, Stage::Ok, Operation::Healed {});
     }
 
-    /// Restarts the nodes on which a damaged read has stopped a shard or prevented its start, as an operator would.
-    fn mend(&self) {
+    /// A damaged read must not stop a shard.
+    fn check_broken(&self) {
         for id in self.cluster.ids() {
             let Some((broker, host)) = self.cluster.running(id) else { continue };
-            // The host does not list a shard that failed to start.
             let broken = host.shards().iter().find_map(|shard| Some((shard.id(), shard.broken()?)));
-            let broken = broken
-                .or_else(|| broker.controller_error().map(|why| (ShardId::CONTROLLER, why)))
-                .or_else(|| broker.damaged_shards().pop_first());
-            let Some((shard, why)) = broken else { continue };
-            if self.cluster.disk(id).had_bad_reads() {
-                self.cluster.trace.sometimes("a shard broke on a node and came back with a restart", 1);
-                self.cluster.end(id, End::Process);
-                self.cluster.start_node(id);
-            } else {
+            let broken = broken.or_else(|| broker.controller_error().map(|why| (ShardId::CONTROLLER, why)));
+            if let Some((shard, why)) = broken {
                 self.cluster.find(format!("shard {shard} broke on node {id}: {why}"));
             }
         }
@@ -328,7 +320,7 @@ impl Nemesis {
             Undo::Room(node) => self.cluster.disk(node).fill(None),
             Undo::Reads(node) => {
                 self.cluster.disk(node).damage_reads(0);
-                self.mend();
+                self.check_broken();
             }
         }
     }

@@ -56,6 +56,7 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
 
     let mut clients = Clients::start(&cluster, &record, &log, &transacted);
     clients.start_workers(&cluster, &queue, &log, &deliveries);
+    let _flips = crate::flips::start(&cluster);
     Nemesis::new(cluster.clone(), record.clone(), log.clone()).run(params.unsafe_for).await;
     let committed = trace.at();
     tokio::time::sleep(params.healed_for).await;
@@ -84,6 +85,7 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
         let wrong = leases::audit(&admin, (&queue, &log), stored, deliveries).await;
         wrong.into_iter().for_each(|what| cluster.find(what));
     }
+    crate::flips::audit(&cluster).await;
     crate::placement::audit(&cluster).await;
     audit::replicas(&cluster).await;
     crate::builds::audit(&cluster);

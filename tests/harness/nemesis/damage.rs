@@ -67,8 +67,8 @@ impl Arena {
         node.start();
     }
 
-    /// A node that detects the damage at startup heals. Damage that only a read detects is not repaired, so the bit of a
-    /// table is restored, as it is if the node exits.
+    /// A node that detects the damage at startup heals. A corrupt table also fails RocksDB's compactions, which a repair
+    /// cannot prevent, so its bit is restored, as it is if the node exits.
     pub(super) async fn flips(
         &mut self,
         fault: Fault,
