@@ -217,6 +217,20 @@ tests:
               summary: "Corrupt data was read from a disk."
               runbook: docs/operating/alerts.md#flotilladamage
 
+  - name: a scrub that takes longer than its period
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_scrub_overdue{node="1"}', values: '1x30 0x90' }
+      - { series: 'flotilla_scrub_overdue{node="2"}', values: '1x120' }
+    alert_rule_test:
+      - eval_time: 90m
+        alertname: FlotillaScrubOverdue
+        exp_alerts:
+          - exp_labels: { severity: warning, node: '2' }
+            exp_annotations:
+              summary: "A scrub has not completed within its period."
+              runbook: docs/operating/alerts.md#flotillascruboverdue
+
   - name: a sound cluster, a group that reads late and catches up, and a leader that moved
     interval: 15s
     input_series:

@@ -66,6 +66,14 @@ groups:
         annotations:
           summary: "Corrupt data was read from a disk."
           runbook: docs/operating/alerts.md#flotilladamage
+      - alert: FlotillaScrubOverdue
+        expr: 'flotilla_scrub_overdue > 0'
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "A scrub has not completed within its period."
+          runbook: docs/operating/alerts.md#flotillascruboverdue
       - alert: FlotillaSlowSync
         expr: 'histogram_quantile(0.99, sum by (le, node) (rate(flotilla_store_sync_seconds_bucket[5m]))) > 0.05'
         for: 5m
