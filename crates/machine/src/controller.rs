@@ -5,7 +5,10 @@ mod access;
 mod command;
 mod coordinators;
 mod features;
+mod move_records;
 mod moves;
+mod node_changes;
+mod node_states;
 mod nodes;
 mod outcome;
 mod placement;
@@ -20,6 +23,8 @@ pub use access::{Access, EVERYBODY, Token};
 pub use command::{Command, NodeSpec};
 pub use coordinators::PlacedCoordinator;
 pub use features::CLUSTER_FEATURE;
+pub use move_records::{Move, MoveReason, PlannedMove};
+pub use node_states::NodeState;
 pub use nodes::{NODES_MAX, Node};
 pub use outcome::{Outcome, Refusal};
 pub use placement::{PlacedPartition, Replica};
@@ -38,6 +43,8 @@ use flotilla_types::{
     ChangeSet, ClusterId, FeatureLevel, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId, ShardId,
     TopicId, TopicName,
 };
+use move_records::MoveRecords;
+use node_states::NodeStates;
 use nodes::Nodes;
 use replica_sets::ReplicaSets;
 use settings::Settings;
@@ -61,6 +68,8 @@ pub struct Controller {
     access: Access,
     replica_sets: ReplicaSets,
     stores: StoreHistories,
+    node_states: NodeStates,
+    moves: MoveRecords,
 }
 
 /// The part that every command changes.
@@ -238,7 +247,9 @@ impl Controller {
         if self.head.cluster.is_none() {
             return Err(Refusal::NotBootstrapped);
         }
-        let Self { head, nodes, topics, features, settings, coordinators, access, replica_sets, .. } = self;
+        let Self {
+            head, nodes, topics, features, settings, coordinators, access, replica_sets, moves, ..
+        } = self;
         match command {
             Command::Bootstrap { cluster, .. } => Ok(Outcome::Bootstrapped { cluster: *cluster }),
             Command::PlaceCoordinators { placement, now: _ } => {
@@ -248,6 +259,16 @@ impl Controller {
             Command::ReplaceStore { node, store, last_batch, replaced_batch } => {
                 self.replace_store(at, (*node, *store), (*last_batch, *replaced_batch), changes)
             }
+            Command::JoinNode { node, store } => self.join_node(at, node, *store, changes),
+            Command::SetNodeState { nodes, state } => self.set_node_state(nodes, *state, changes),
+            Command::RemoveNode { node } => self.remove_node(at, *node, changes),
+            Command::PlaceController { voters } => self.place_controller(at, voters, changes),
+            Command::StartMoves { moves, now } => self.start_moves(at, moves, *now, changes),
+            Command::Unpin { shard } => {
+                moves.unpin(*shard, changes);
+                Ok(Outcome::ReplicasPlaced { shard: *shard })
+            }
+            Command::RebuildReplica { shard, replica } => self.rebuild_replica(at, *shard, *replica, changes),
             Command::UpdateNode { node } => nodes.update(node, changes),
             Command::RetireNode { node } => nodes.retire(*node, topics.replicas_on(*node), changes),
             Command::CreateTopic { name, config, labels, placement, now, request } => {
@@ -262,6 +283,7 @@ impl Controller {
             Command::DeleteTopic { topic } => topics.delete(at, *topic, changes).inspect(|outcome| {
                 if let Outcome::TopicDeleted { shards, .. } = outcome {
                     replica_sets.delete(shards, changes);
+                    moves.delete(shards, changes);
                 }
             }),
             Command::PlaceReplicas { shard, from, replicas } => {
@@ -271,6 +293,9 @@ impl Controller {
             Command::MoveReplicas { shard, from, to } => self.move_replicas(at, *shard, (from, to), changes),
             Command::ReportMembership { reports } => {
                 replica_sets.record(at, reports, changes);
+                for report in reports.iter().filter(|report| !replica_sets.is_moving(report.shard)) {
+                    moves.finish(report.shard, changes);
+                }
                 Ok(Outcome::MembershipRecorded)
             }
             Command::AllocateProducerIds { count } => allocate(&mut head.next_producer, *count),
@@ -321,6 +346,8 @@ impl Controller {
         self.access.rows(out);
         self.replica_sets.rows(out);
         self.stores.rows(out);
+        self.node_states.rows(out);
+        self.moves.rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -331,6 +358,8 @@ impl Controller {
             RowKind::PlacedCoordinator => self.coordinators.load(row),
             RowKind::ReplicaSet => self.replica_sets.load(row),
             RowKind::StoreHistory => self.stores.load(row),
+            RowKind::NodeState => self.node_states.load(row),
+            RowKind::ShardMove => self.moves.load(row),
             RowKind::Feature => self.features.load(row),
             RowKind::Setting => self.settings.load(row),
             RowKind::Token | RowKind::AccessRule | RowKind::Quota => self.access.load(row),

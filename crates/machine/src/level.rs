@@ -16,6 +16,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 1..=7 | 32..=49 | 64..=78 | 96..=102 | 112..=114, ..] => FeatureLevel::BASE,
         [1, 8..=9, ..] => FeatureLevel::RETENTION,
         [1, 50..=52, ..] => FeatureLevel::GENERATIONS,
+        [1, 53..=59, ..] => FeatureLevel::NODES,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -34,6 +35,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(1..=2 | 16..=27 | 32..=41 | 64..=73 | 96..=98)) => FeatureLevel::BASE,
         ([1, ..], Some(28..=29)) => FeatureLevel::RETENTION,
         ([1, ..], Some(42..=43)) => FeatureLevel::GENERATIONS,
+        ([1, ..], Some(44..=45)) => FeatureLevel::NODES,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

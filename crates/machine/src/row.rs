@@ -31,7 +31,9 @@
 //! | 40 access rule | principal, 0, resource | operations | when granted or revoked |
 //! | 41 quota | principal | limits | when set |
 //! | 42 replica set | shard | generations of the replicas, those that leave, the first voters | by its moves; absent until the first |
-//! | 43 store history | node id | when its store was last replaced, and earlier stores that may return | by `ReplaceStore` |
+//! | 43 store history | node id | when its store was last replaced, and earlier stores that may return | by `ReplaceStore` and `JoinNode` |
+//! | 44 node state | node id | whether it drains or is removed, and when it was last removed | by its changes; absent until the first |
+//! | 45 shard move | shard | origin, reason and start of the running move; whether the shard is pinned | by `StartMoves`, until the move ends and the shard is not pinned |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -83,6 +85,8 @@ pub enum RowKind {
     Quota = 41,
     ReplicaSet = 42,
     StoreHistory = 43,
+    NodeState = 44,
+    ShardMove = 45,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -99,7 +103,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 41] = [
+    const ALL: [Self; 43] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -128,6 +132,8 @@ impl RowKind {
         Self::Quota,
         Self::ReplicaSet,
         Self::StoreHistory,
+        Self::NodeState,
+        Self::ShardMove,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,

@@ -21,8 +21,10 @@ impl FeatureLevel {
     pub const RETENTION: Self = Self(2);
     /// Replicas have generations, so they can be moved and rebuilt.
     pub const GENERATIONS: Self = Self(3);
+    /// Nodes can join, drain and be removed, and the controller records why each shard moves.
+    pub const NODES: Self = Self(4);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::GENERATIONS;
+    pub const LATEST: Self = Self::NODES;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

@@ -71,6 +71,8 @@ mutants! {
     GenerationReused = "generation_reused": "a new store takes over the Raft ids of the store that it replaces",
     RegistrationIgnored = "registration_ignored": "a new store acts on the controller's state from before its registration",
     OldCopyRestored = "old_copy_restored": "an old copy of a lost store gets that store's replicas back",
+    NodeRemovedEarly = "node_removed_early": "a node is removed while shards still need its leaving replicas",
+    RemovedNodeRejoins = "removed_node_rejoins": "a removed node joins again without approval",
 }
 
 /// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] is not a mutant's name, because a

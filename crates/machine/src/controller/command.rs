@@ -1,12 +1,14 @@
 //! Commands for the controller. A command that may be proposed again, because its answer was lost, gives the
 //! same answer again.
 
+use super::move_records::PlannedMove;
+use super::node_states::NodeState;
 use super::replica_set::MembershipReport;
 use crate::encoding::{Bad, Field, Reader, fields};
 use flotilla_types::topic::TopicConfig;
 use flotilla_types::{
-    ClusterId, NodeId, Operations, Quota, ResourcePattern, ShardId, StoreId, TimestampMs, TokenHash, TokenId,
-    TopicId, TopicName,
+    ClusterId, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId, TimestampMs,
+    TokenHash, TokenId, TopicId, TopicName,
 };
 use std::collections::BTreeMap;
 
@@ -33,6 +35,20 @@ pub enum Command {
         /// The highest batch that the current store is known to have synced. A copy with less cannot return.
         replaced_batch: u64,
     },
+    /// Adds a node with an empty store, under a new id or that of a removed node. It gets a replica of the controller.
+    JoinNode { node: NodeSpec, store: StoreId },
+    /// Starts or cancels the drain or removal of nodes, or approves nodes that are not members.
+    SetNodeState { nodes: Vec<NodeId>, state: NodeState },
+    /// Completes the removal of a node that has no replicas and no vote. Its store is never accepted again.
+    RemoveNode { node: NodeId },
+    /// Selects the controller's voters. All other nodes keep a replica that does not vote.
+    PlaceController { voters: Vec<NodeId> },
+    /// Starts all of these moves, or none. A manual move pins its shard.
+    StartMoves { moves: Vec<PlannedMove>, now: TimestampMs },
+    /// Allows the balancer to move a shard again.
+    Unpin { shard: ShardId },
+    /// Replaces a damaged replica with a new generation on the same node.
+    RebuildReplica { shard: ShardId, replica: ReplicaId },
     /// Changes a node's addresses and rack.
     UpdateNode { node: NodeSpec },
     /// Removes a node without replicas permanently: its id is never accepted again.
@@ -165,6 +181,13 @@ mod kind {
     pub const MOVE_REPLICAS: u8 = 50;
     pub const REPORT_MEMBERSHIP: u8 = 51;
     pub const REPLACE_STORE: u8 = 52;
+    pub const JOIN_NODE: u8 = 53;
+    pub const SET_NODE_STATE: u8 = 54;
+    pub const REMOVE_NODE: u8 = 55;
+    pub const PLACE_CONTROLLER: u8 = 56;
+    pub const START_MOVES: u8 = 57;
+    pub const UNPIN: u8 = 58;
+    pub const REBUILD_REPLICA: u8 = 59;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -191,6 +214,13 @@ impl Command {
             Self::ReplaceStore { node, store, last_batch, replaced_batch } => {
                 put!(out, kind::REPLACE_STORE, node, store, last_batch, replaced_batch);
             }
+            Self::JoinNode { node, store } => put!(out, kind::JOIN_NODE, node, store),
+            Self::SetNodeState { nodes, state } => put!(out, kind::SET_NODE_STATE, nodes, state),
+            Self::RemoveNode { node } => put!(out, kind::REMOVE_NODE, node),
+            Self::PlaceController { voters } => put!(out, kind::PLACE_CONTROLLER, voters),
+            Self::StartMoves { moves, now } => put!(out, kind::START_MOVES, moves, now),
+            Self::Unpin { shard } => put!(out, kind::UNPIN, shard),
+            Self::RebuildReplica { shard, replica } => put!(out, kind::REBUILD_REPLICA, shard, replica),
             Self::UpdateNode { node } => put!(out, kind::UPDATE_NODE, node),
             Self::RetireNode { node } => put!(out, kind::RETIRE_NODE, node),
             Self::CreateTopic { name, config, labels, placement, now, request } => {
@@ -232,6 +262,13 @@ impl Command {
             kind::BOOTSTRAP => take!(r, Bootstrap { cluster, nodes }),
             kind::REGISTER_NODE => take!(r, RegisterNode { node, store }),
             kind::REPLACE_STORE => take!(r, ReplaceStore { node, store, last_batch, replaced_batch }),
+            kind::JOIN_NODE => take!(r, JoinNode { node, store }),
+            kind::SET_NODE_STATE => take!(r, SetNodeState { nodes, state }),
+            kind::REMOVE_NODE => take!(r, RemoveNode { node }),
+            kind::PLACE_CONTROLLER => take!(r, PlaceController { voters }),
+            kind::START_MOVES => take!(r, StartMoves { moves, now }),
+            kind::UNPIN => take!(r, Unpin { shard }),
+            kind::REBUILD_REPLICA => take!(r, RebuildReplica { shard, replica }),
             kind::UPDATE_NODE => take!(r, UpdateNode { node }),
             kind::RETIRE_NODE => take!(r, RetireNode { node }),
             kind::CREATE_TOPIC => {

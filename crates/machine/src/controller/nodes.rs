@@ -25,7 +25,7 @@ pub struct Node {
     pub rack: Option<String>,
     /// Its data directory, once it has registered.
     pub store: Option<StoreId>,
-    /// Removed permanently: the node has no replicas, and its id is never accepted again.
+    /// The node was removed and has no replicas. Its id can join again with another store.
     pub retired: bool,
 }
 
@@ -94,6 +94,25 @@ impl Nodes {
         Ok(Outcome::NodeKnown { node })
     }
 
+    /// Adds a node that is not a member.
+    pub fn join(&mut self, spec: &NodeSpec, store: StoreId, changes: &mut ChangeSet) -> Result<(), Refusal> {
+        check_spec(spec)?;
+        let node = spec.id;
+        match self.0.get(&node) {
+            Some(known) if !known.retired => {
+                return Err(Refusal::WrongNodeState { node, why: "is already a member" });
+            }
+            Some(known) if known.store == Some(store) => return Err(Refusal::NodeRetired { node }),
+            None if self.0.len() >= NODES_MAX => {
+                return Err(Refusal::LimitReached { what: "nodes", limit: NODES_MAX as u64 });
+            }
+            _ => {}
+        }
+        self.check_store_unused(node, store)?;
+        self.put(node, Node::new(spec, Some(store)), changes);
+        Ok(())
+    }
+
     pub fn replace_store(
         &mut self,
         node: NodeId,
@@ -150,11 +169,15 @@ impl Nodes {
     }
 }
 
-fn check_spec(spec: &NodeSpec) -> Result<(), Refusal> {
-    let expected = "expected 1 to 2147483647";
-    if !(1..=i32::MAX as u32).contains(&spec.id.get()) {
-        return Err(invalid("node_id", spec.id.to_string(), expected));
+pub(super) fn check_id(node: NodeId) -> Result<(), Refusal> {
+    if !(1..=i32::MAX as u32).contains(&node.get()) {
+        return Err(invalid("node_id", node.to_string(), "expected 1 to 2147483647"));
     }
+    Ok(())
+}
+
+fn check_spec(spec: &NodeSpec) -> Result<(), Refusal> {
+    check_id(spec.id)?;
     let rack = spec.rack.as_deref().map(|rack| ("rack", rack));
     for (field, text) in [("peer", &*spec.peer), ("client", &*spec.client)].into_iter().chain(rack) {
         if text.is_empty() || text.len() > TEXT_MAX || !text.bytes().all(|b| b.is_ascii_graphic()) {

@@ -54,6 +54,8 @@ pub enum Outcome {
         shard: ShardId,
     },
     MembershipRecorded,
+    MovesStarted,
+    NodeStateSet,
     CoordinatorsPlaced {
         /// Their shards, by number.
         shards: Vec<ShardId>,
@@ -101,8 +103,8 @@ pub enum Refusal {
     StoreTaken { store: StoreId, owner: NodeId, given: NodeId },
     #[error("node {node} is unknown")]
     NodeUnknown { node: NodeId },
-    /// The node was removed permanently; its id is never used again.
-    #[error("node {node} is retired, its id cannot be used again")]
+    /// Only `JoinNode` accepts its id again.
+    #[error("node {node} was removed from the cluster")]
     NodeRetired { node: NodeId },
     /// Move its replicas away first.
     #[error("node {node} still hosts {replicas} replicas")]
@@ -125,6 +127,11 @@ pub enum Refusal {
     /// The replicas have moved since the command was planned.
     #[error("replicas of shard {shard} are not where the plan expects them")]
     PlacementChanged { shard: ShardId },
+    /// The node's state does not allow the command.
+    #[error("node {node} {why}")]
+    WrongNodeState { node: NodeId, why: &'static str },
+    #[error("cannot rebuild a replica of shard {shard}: {why}")]
+    NotRebuildable { shard: ShardId, why: &'static str },
     /// Levels never fall: state of the higher one may exist.
     #[error("feature {name} has level {current} and cannot be lowered to {given}")]
     FeatureLevelFalls { name: String, current: u32, given: u32 },
@@ -144,6 +151,8 @@ impl Describe for Refusal {
             | Self::StoreTaken { .. }
             | Self::NodeRetired { .. }
             | Self::NodeInUse { .. }
+            | Self::WrongNodeState { .. }
+            | Self::NotRebuildable { .. }
             | Self::Invalid { .. }
             | Self::InvalidConfig(_)
             | Self::PartitionCountChanged { .. }

@@ -16,7 +16,7 @@ pub struct ReplicaSet {
     /// The first voters. A replica of the first generation may start late, and must initialize the shard with these.
     pub founders: Vec<NodeId>,
     pub members: Vec<Member>,
-    /// The leader has not yet reported a membership that equals [`ReplicaSet::target`].
+    /// The leader has not yet reported a membership that equals [`ReplicaSet::target`] and [`ReplicaSet::observers`].
     pub is_moving: bool,
 }
 fields!(ReplicaSet { version, generation, founders, members, is_moving });
@@ -40,6 +40,10 @@ pub enum MemberState {
     Rebuilding,
     /// It is in this store, which its node no longer has. It will be removed if the shard has a majority without it.
     Lost(StoreId),
+    /// It is or will become a permanent learner. Only the controller has such replicas.
+    Observer,
+    /// It has corrupt data and runs until it is removed. Its successor is on the same node.
+    Damaged,
 }
 
 impl Field for MemberState {
@@ -52,6 +56,8 @@ impl Field for MemberState {
                 out.push(3);
                 store.put(out);
             }
+            Self::Observer => out.push(4),
+            Self::Damaged => out.push(5),
         }
     }
 
@@ -61,6 +67,8 @@ impl Field for MemberState {
             1 => Ok(Self::Leaving),
             2 => Ok(Self::Rebuilding),
             3 => Field::take(reader).map(Self::Lost),
+            4 => Ok(Self::Observer),
+            5 => Ok(Self::Damaged),
             _ => Err(Bad("an unknown replica state")),
         }
     }
@@ -84,6 +92,11 @@ impl Member {
     pub fn is_lost(&self) -> bool {
         matches!(self.state, MemberState::Lost(_))
     }
+
+    /// Whether it must leave the membership regardless of the target, which makes room for a successor on its node.
+    pub fn is_replaced(&self) -> bool {
+        self.is_lost() || self.state == MemberState::Damaged
+    }
 }
 
 impl ReplicaSet {
@@ -103,7 +116,13 @@ impl ReplicaSet {
         self.members.iter().filter(|member| member.is_target()).map(|member| member.id).collect()
     }
 
-    /// The replica that `node` must run.
+    /// The learners at the end of the move.
+    pub fn observers(&self) -> BTreeSet<ReplicaId> {
+        let observers = self.members.iter().filter(|member| member.state == MemberState::Observer);
+        observers.map(|member| member.id).collect()
+    }
+
+    /// The replica that `node` must run. A damaged replica precedes its successor.
     pub fn member_on(&self, node: NodeId) -> Option<&Member> {
         self.members.iter().find(|member| member.id.node == node && !member.is_lost())
     }
@@ -125,7 +144,7 @@ impl ReplicaSet {
     /// Makes `nodes` the target. A node without a replica gets one of a new generation.
     pub fn move_to(&mut self, nodes: &[NodeId]) {
         let before = self.target();
-        for member in self.members.iter_mut().filter(|member| !member.is_lost()) {
+        for member in self.members.iter_mut().filter(|member| !member.is_replaced()) {
             if !nodes.contains(&member.id.node) {
                 member.state = MemberState::Leaving;
             } else if !member.is_target() {
@@ -133,7 +152,7 @@ impl ReplicaSet {
             }
         }
         for node in nodes {
-            if self.member_on(*node).is_none() {
+            if !self.members.iter().any(|member| member.id.node == *node && !member.is_replaced()) {
                 self.add(*node, MemberState::Placed);
             }
         }
@@ -146,21 +165,61 @@ impl ReplicaSet {
         if planted(Mutant::GenerationReused) {
             return;
         }
-        let mut is_target = false;
-        if let Some(current) =
-            self.members.iter_mut().find(|member| member.id.node == node && !member.is_lost())
-        {
-            is_target = current.is_target();
+        let mut successor = None;
+        for current in self.members.iter_mut().filter(|member| member.id.node == node && !member.is_lost()) {
+            successor = match current.state {
+                MemberState::Placed | MemberState::Rebuilding => Some(MemberState::Rebuilding),
+                MemberState::Observer => Some(MemberState::Observer),
+                MemberState::Leaving | MemberState::Damaged | MemberState::Lost(_) => successor,
+            };
             current.state = MemberState::Lost(old);
             self.is_moving = true;
         }
         let state = returning.map(MemberState::Lost);
-        match self.members.iter_mut().rfind(|member| member.id.node == node && Some(member.state) == state) {
-            Some(returned) if is_target => returned.state = MemberState::Rebuilding,
-            // The shard may need its vote to complete the move.
-            Some(returned) => returned.state = MemberState::Leaving,
-            None if is_target => self.add(node, MemberState::Rebuilding),
-            None => {}
+        let mut returned =
+            self.members.iter_mut().filter(|member| member.id.node == node && Some(member.state) == state);
+        match (returned.next_back(), successor) {
+            // Without a successor it leaves, but the shard may need its vote to complete the move.
+            (Some(latest), _) => {
+                latest.state = successor.unwrap_or(MemberState::Leaving);
+                // The store has an earlier replica too if it was lost during a rebuild.
+                returned.for_each(|earlier| earlier.state = MemberState::Damaged);
+            }
+            (None, Some(state)) => self.add(node, state),
+            (None, None) => {}
+        }
+    }
+
+    /// Makes the replicas on `nodes` the voters, and all others observers. No replica is created.
+    pub fn select_voters(&mut self, nodes: &[NodeId]) {
+        let before = self.target();
+        for member in self.members.iter_mut().filter(|member| !member.is_replaced()) {
+            if !nodes.contains(&member.id.node) {
+                member.state = MemberState::Observer;
+            } else if !member.is_target() {
+                member.state = MemberState::Placed;
+            }
+        }
+        self.is_moving |= self.target() != before;
+    }
+
+    pub fn add_observer(&mut self, node: NodeId) {
+        self.add(node, MemberState::Observer);
+        self.is_moving = true;
+    }
+
+    /// The leader removes a learner that the set does not list.
+    pub fn remove_observer(&mut self, node: NodeId) {
+        self.members.retain(|member| member.id.node != node);
+        self.is_moving = true;
+    }
+
+    /// Marks a replica as damaged, and places a new generation on its node.
+    pub fn rebuild(&mut self, id: ReplicaId) {
+        if let Some(member) = self.members.iter_mut().find(|member| member.id == id) {
+            member.state = MemberState::Damaged;
+            self.add(id.node, MemberState::Rebuilding);
+            self.is_moving = true;
         }
     }
 
@@ -180,8 +239,9 @@ impl ReplicaSet {
             if member.is_voter && member.state == MemberState::Rebuilding {
                 member.state = MemberState::Placed;
             }
-            member.is_target() || member.is_voter || learners.contains(&member.id)
+            let stays = member.is_target() || member.state == MemberState::Observer;
+            stays || member.is_voter || learners.contains(&member.id)
         });
-        self.is_moving = *voters != self.target() || !learners.is_empty();
+        self.is_moving = *voters != self.target() || *learners != self.observers();
     }
 }

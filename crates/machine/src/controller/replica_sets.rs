@@ -15,6 +15,10 @@ impl ReplicaSets {
         &self.0
     }
 
+    pub fn is_moving(&self, shard: ShardId) -> bool {
+        self.0.get(&shard).is_some_and(|set| set.is_moving)
+    }
+
     /// Changes a shard's set, and writes its row if it differs. `nodes` are the replicas of a shard that has no row.
     pub fn update(
         &mut self,

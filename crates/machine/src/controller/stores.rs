@@ -23,6 +23,16 @@ struct StoreHistory {
 fields!(StoreHistory { epoch, former });
 
 impl StoreHistories {
+    /// Starts the history of a node that has joined.
+    pub fn start(&mut self, at: LogIndex, node: NodeId, changes: &mut ChangeSet) {
+        self.put(node, StoreHistory { epoch: at, former: BTreeMap::new() }, changes);
+    }
+
+    fn put(&mut self, node: NodeId, history: StoreHistory, changes: &mut ChangeSet) {
+        row::put(changes, RowKind::StoreHistory, &node.get().to_be_bytes(), &history);
+        self.0.insert(node, history);
+    }
+
     pub fn rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
         out.extend(
             self.0
@@ -38,7 +48,7 @@ impl StoreHistories {
 }
 
 impl Controller {
-    /// The log index of the command that registered the node's current store, or 0 for its first store. Of two stores of
+    /// The log index of the command that registered the node's current store, or 0 for a founder's first store. Of two stores of
     /// one node, the one with the higher epoch is valid.
     pub fn store_epoch(&self, node: NodeId) -> LogIndex {
         self.stores.0.get(&node).map_or(LogIndex(0), |history| history.epoch)
@@ -75,12 +85,11 @@ impl Controller {
         }
         history.former.insert(old, replaced_batch);
         history.epoch = at;
-        row::put(changes, RowKind::StoreHistory, &node.get().to_be_bytes(), &history);
-        self.stores.0.insert(node, history);
+        self.stores.put(node, history, changes);
         Ok(self.registered(node))
     }
 
-    fn registered(&self, node: NodeId) -> Outcome {
+    pub(super) fn registered(&self, node: NodeId) -> Outcome {
         let member = self.replica_sets().get(&ShardId::CONTROLLER).and_then(|set| set.member_on(node));
         let controller = member.map_or(Generation::FIRST, |member| member.id.generation);
         Outcome::StoreRegistered { epoch: self.store_epoch(node), controller }
@@ -96,8 +105,8 @@ impl Controller {
     }
 
     /// The shards with a replica on `node`, each with its placement. Every node has a replica of the controller.
-    fn shards_on(&self, node: NodeId) -> Vec<(ShardId, Vec<NodeId>)> {
-        let members = self.nodes().iter().filter(|(_, node)| !node.retired).map(|(id, _)| *id).collect();
+    pub(super) fn shards_on(&self, node: NodeId) -> Vec<(ShardId, Vec<NodeId>)> {
+        let members = self.members();
         let placed =
             self.placements().map(|(shard, replicas)| (shard, replicas.iter().map(|r| r.node).collect()));
         let has_replica = |(shard, nodes): &(ShardId, Vec<NodeId>)| match self.replica_sets().get(shard) {

@@ -1,0 +1,160 @@
+//! Why each shard is moving and where it came from, and which shards are pinned. Moves work without these records; they
+//! serve operators and the planner.
+
+use crate::encoding::{Bad, Field, Reader, fields};
+use crate::outcome::Broken;
+use crate::row::{self, Row, RowKind};
+use bytes::Bytes;
+use flotilla_types::{ChangeSet, NodeId, ShardId, TimestampMs};
+use std::collections::BTreeMap;
+
+/// Why a shard moves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MoveReason {
+    /// An operator chose the nodes.
+    Manual,
+    /// A node is draining or being removed.
+    Drain,
+    /// The number of replicas changes.
+    ReplicationFactor,
+    /// An earlier move is reverted.
+    Cancel,
+    /// A node has been unreachable for too long.
+    NodeDown,
+    /// The replicas can be spread over more racks.
+    Racks,
+    /// A node's disk is too full.
+    DiskUsage,
+    /// The nodes have uneven numbers of replicas or bytes.
+    Balance,
+}
+
+impl Field for MoveReason {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push(match self {
+            Self::Manual => 0,
+            Self::Drain => 1,
+            Self::ReplicationFactor => 2,
+            Self::Cancel => 3,
+            Self::NodeDown => 4,
+            Self::Racks => 5,
+            Self::DiskUsage => 6,
+            Self::Balance => 7,
+        });
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        match u8::take(reader)? {
+            0 => Ok(Self::Manual),
+            1 => Ok(Self::Drain),
+            2 => Ok(Self::ReplicationFactor),
+            3 => Ok(Self::Cancel),
+            4 => Ok(Self::NodeDown),
+            5 => Ok(Self::Racks),
+            6 => Ok(Self::DiskUsage),
+            7 => Ok(Self::Balance),
+            _ => Err(Bad("an unknown reason for a move")),
+        }
+    }
+}
+
+/// A request to move one partition or coordinator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlannedMove {
+    pub shard: ShardId,
+    /// The placement when the move was planned. The command is refused if it has changed since.
+    pub from: Vec<NodeId>,
+    /// The first is the preferred leader.
+    pub to: Vec<NodeId>,
+    pub reason: MoveReason,
+}
+
+fields!(PlannedMove { shard, from, to, reason });
+
+/// A running move. Its target is the shard's placement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Move {
+    /// The placement before the shard started to move. A change of the target keeps it.
+    pub origin: Vec<NodeId>,
+    pub reason: MoveReason,
+    pub started_at: TimestampMs,
+}
+
+fields!(Move { origin, reason, started_at });
+
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Record {
+    running: Option<Move>,
+    is_pinned: bool,
+}
+
+fields!(Record { running, is_pinned });
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct MoveRecords(BTreeMap<ShardId, Record>);
+
+impl MoveRecords {
+    pub fn running(&self, shard: ShardId) -> Option<&Move> {
+        self.0.get(&shard)?.running.as_ref()
+    }
+
+    pub fn is_pinned(&self, shard: ShardId) -> bool {
+        self.0.get(&shard).is_some_and(|record| record.is_pinned)
+    }
+
+    /// Records a move that has changed the shard's target replicas.
+    pub fn start(&mut self, planned: &PlannedMove, now: TimestampMs, changes: &mut ChangeSet) {
+        self.update(planned.shard, changes, |record| {
+            let origin = record.running.take().map_or_else(|| planned.from.clone(), |earlier| earlier.origin);
+            record.running = Some(Move { origin, reason: planned.reason, started_at: now });
+        });
+    }
+
+    pub fn finish(&mut self, shard: ShardId, changes: &mut ChangeSet) {
+        self.update(shard, changes, |record| record.running = None);
+    }
+
+    pub fn pin(&mut self, shard: ShardId, changes: &mut ChangeSet) {
+        self.update(shard, changes, |record| record.is_pinned = true);
+    }
+
+    pub fn unpin(&mut self, shard: ShardId, changes: &mut ChangeSet) {
+        self.update(shard, changes, |record| record.is_pinned = false);
+    }
+
+    pub fn delete(&mut self, shards: &[ShardId], changes: &mut ChangeSet) {
+        for shard in shards {
+            self.update(*shard, changes, |record| *record = Record::default());
+        }
+    }
+
+    /// A record without content has no row.
+    fn update(&mut self, shard: ShardId, changes: &mut ChangeSet, change: impl FnOnce(&mut Record)) {
+        let before = self.0.get(&shard).cloned().unwrap_or_default();
+        let mut record = before.clone();
+        change(&mut record);
+        if record == before {
+            return;
+        }
+        if record == Record::default() {
+            row::delete(changes, RowKind::ShardMove, &shard.get().to_be_bytes());
+            self.0.remove(&shard);
+        } else {
+            row::put(changes, RowKind::ShardMove, &shard.get().to_be_bytes(), &record);
+            self.0.insert(shard, record);
+        }
+    }
+
+    pub fn rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        out.extend(
+            self.0
+                .iter()
+                .map(|(shard, record)| row::row(RowKind::ShardMove, &shard.get().to_be_bytes(), record)),
+        );
+    }
+
+    pub fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
+        self.0.insert(ShardId(row.id_u32()?), row.value()?);
+        Ok(())
+    }
+}

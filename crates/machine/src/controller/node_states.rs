@@ -1,0 +1,89 @@
+//! The state that an operator has requested for each node. A member without a row is active.
+
+use crate::encoding::{Bad, Field, Reader, fields};
+use crate::outcome::Broken;
+use crate::row::{self, Row, RowKind};
+use bytes::Bytes;
+use flotilla_types::{ChangeSet, LogIndex, NodeId};
+use std::collections::BTreeMap;
+
+/// A node's relation to the cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NodeState {
+    /// It may receive replicas.
+    #[default]
+    Active,
+    /// Its replicas move to other nodes, and it remains a member.
+    Draining,
+    /// It is removed once its replicas have moved.
+    Removing,
+    /// It is no longer a member.
+    Removed,
+    /// It is not a member, and an operator has allowed it to join.
+    Approved,
+}
+
+impl Field for NodeState {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push(match self {
+            Self::Active => 0,
+            Self::Draining => 1,
+            Self::Removing => 2,
+            Self::Removed => 3,
+            Self::Approved => 4,
+        });
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        match u8::take(reader)? {
+            0 => Ok(Self::Active),
+            1 => Ok(Self::Draining),
+            2 => Ok(Self::Removing),
+            3 => Ok(Self::Removed),
+            4 => Ok(Self::Approved),
+            _ => Err(Bad("an unknown node state")),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct NodeRecord {
+    pub state: NodeState,
+    /// The log index of the last removal. It outlasts a later join, so that the earlier store stays rejected.
+    pub removed_at: Option<LogIndex>,
+}
+
+fields!(NodeRecord { state, removed_at });
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct NodeStates(BTreeMap<NodeId, NodeRecord>);
+
+impl NodeStates {
+    pub fn all(&self) -> &BTreeMap<NodeId, NodeRecord> {
+        &self.0
+    }
+
+    /// Changes a node's record, and writes its row if it differs.
+    pub fn update(&mut self, node: NodeId, changes: &mut ChangeSet, change: impl FnOnce(&mut NodeRecord)) {
+        let before = self.0.get(&node).copied().unwrap_or_default();
+        let mut record = before;
+        change(&mut record);
+        if record != before {
+            row::put(changes, RowKind::NodeState, &node.get().to_be_bytes(), &record);
+            self.0.insert(node, record);
+        }
+    }
+
+    pub fn rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        out.extend(
+            self.0
+                .iter()
+                .map(|(node, record)| row::row(RowKind::NodeState, &node.get().to_be_bytes(), record)),
+        );
+    }
+
+    pub fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
+        self.0.insert(NodeId(row.id_u32()?), row.value()?);
+        Ok(())
+    }
+}
