@@ -5,14 +5,19 @@ pub(crate) mod access;
 pub(crate) mod clocks;
 pub(crate) mod controller;
 mod error;
+mod join;
 pub(crate) mod log_time;
 mod mask;
 pub(crate) mod moves;
+mod node_list;
+pub(crate) mod nodes;
 pub mod partitions;
 pub(crate) mod placement;
+mod progress;
 pub(crate) mod reports;
 mod request;
 mod routing;
+mod stop_check;
 mod stores;
 mod upgrade;
 mod validate;
@@ -20,8 +25,14 @@ mod wire;
 
 pub use access::{AccessPage, ListAccess, NewToken, Rule, TokenInfo};
 pub use error::Error;
+pub use join::{JoinNode, Joined};
 pub use log_time::LogTimeReset;
+pub use moves::MovePartition;
+pub use node_list::{ControllerRole, NodeDescription, NodeStatus};
+pub use nodes::{ChangeNodes, NodeAction, NodePlan};
+pub use progress::{MoveProgress, MoveScope};
 pub use request::{CreateTopic, ListTopics, Topic, TopicPage, Trim, TrimFailed, UpdateTopic};
+pub use stop_check::StopCheck;
 pub use stores::RegisterStore;
 pub use upgrade::{FeatureUpdate, Features, UpgradeState};
 
@@ -69,6 +80,10 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<moves::MoveReplicas>(),
     Handler::of::<moves::ReportMembership>(),
     Handler::of::<RegisterStore>(),
+    Handler::of::<JoinNode>(),
+    Handler::of::<ChangeNodes>(),
+    Handler::of::<MovePartition>(),
+    Handler::of::<moves::RebuildReplica>(),
 ];
 
 /// Topics, partitions and their leaders, as administrators ask about them and change them.
@@ -77,6 +92,8 @@ pub(crate) struct Admin {
     /// Producer ids from the controller that were not given out yet.
     producer_ids: Mutex<(ProducerId, u32)>,
     upgrade: upgrade::Upgrade,
+    /// Serializes decisions about nodes and moves on the controller's leader, so that each sees the result of the last.
+    pub(crate) placement_decision: Mutex<()>,
 }
 
 impl Deref for Admin {
@@ -89,7 +106,12 @@ impl Deref for Admin {
 
 impl Admin {
     pub fn new(core: Arc<Core>) -> Self {
-        Self { core, producer_ids: Mutex::default(), upgrade: upgrade::Upgrade::default() }
+        Self {
+            core,
+            producer_ids: Mutex::default(),
+            upgrade: upgrade::Upgrade::default(),
+            placement_decision: Mutex::default(),
+        }
     }
 
     pub async fn create_topic(&self, context: &Context, create: CreateTopic) -> Result<Topic, Error> {

@@ -12,7 +12,7 @@ use crate::admin::Admin;
 use crate::admission::Admission;
 use crate::clock::ClusterClock;
 use crate::config::Config;
-use crate::core::{Core, NodeInfo, Serving, Trims};
+use crate::core::{Core, NodeInfo, Serving, Silences, Trims};
 use crate::disk::Disk;
 use crate::fetch::Reader;
 use crate::followers::LagClock;
@@ -160,8 +160,8 @@ impl Broker {
         } else {
             Pool::threads(config.pool_threads as usize, config.pool_queue as usize, metrics.clone())
         };
-        let cluster_clock =
-            Arc::new(ClusterClock::new(clock, config.max_clock_skew, info.initial.len() == 1));
+        let is_alone = transport.peers().iter().all(|node| *node == info.id);
+        let cluster_clock = Arc::new(ClusterClock::new(clock, config.max_clock_skew, is_alone));
         let peers =
             Peers::new(info.id, forward, cluster_clock.clone(), config.forward_timeout, metrics.clone());
         let core = Arc::new(Core {
@@ -179,6 +179,7 @@ impl Broker {
             metrics,
             pool,
             lags: LagClock::default(),
+            silent_since: Silences::default(),
             draining: watch::Sender::new(false),
             runtime: Handle::current(),
             intent_changed: Notify::new(),

@@ -95,6 +95,8 @@ pub struct Config {
     /// Default 5s.
     #[serde(with = "flotilla_types::duration")]
     pub max_clock_skew: Duration,
+    /// Whether a new node must be approved with `flotilla node add` before it joins. Default false.
+    pub join_listed_only: bool,
     /// When the disk counts as full.
     pub disk: DiskConfig,
     /// Consumer groups.
@@ -204,6 +206,7 @@ impl Default for Config {
             default_replication: 3,
             finalize_delay: Duration::from_secs(3600),
             max_clock_skew: Duration::from_secs(5),
+            join_listed_only: false,
             disk: DiskConfig::default(),
             groups: GroupsConfig::default(),
             queues: QueuesConfig::default(),

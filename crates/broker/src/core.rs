@@ -13,12 +13,14 @@ mod paging;
 mod permit;
 mod registration;
 mod routing;
+mod silence;
 mod spans;
 mod trim;
 
 pub(crate) use coordinator::{Coordinated, CoordinatorLeader};
 pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub use registration::Registration;
+pub(crate) use silence::Silences;
 pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues};
 
 use crate::admission::Admission;
@@ -54,8 +56,7 @@ pub struct NodeInfo {
     pub id: NodeId,
     /// The cluster it was configured for.
     pub cluster: ClusterId,
-    /// Every node of the initial list, this one included, the same on all of them. They vote in the
-    /// controller.
+    /// The nodes that create the cluster, the same on all of them. A node that has joined lists only itself.
     pub initial: Vec<NodeSpec>,
     /// This node as it is reached now.
     pub own: NodeSpec,
@@ -89,6 +90,7 @@ pub(crate) struct Core {
     pub(crate) disk: Disk,
     pub(crate) notices: Arc<Notices>,
     pub(crate) lags: LagClock,
+    pub(crate) silent_since: Silences,
     pub(crate) draining: watch::Sender<bool>,
     pub(crate) runtime: Handle,
     /// Wakes `reconcile` before its time.
@@ -210,6 +212,7 @@ impl Core {
             peer: spec.peer.clone(),
             rack: spec.rack.clone().unwrap_or_default(),
             online: self.is_online(spec.id),
+            is_draining: false,
         }
     }
 

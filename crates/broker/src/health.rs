@@ -3,6 +3,7 @@
 mod clock;
 mod heal_request;
 mod healing;
+mod moves;
 mod queues;
 
 pub use heal_request::HealError;
@@ -37,7 +38,7 @@ pub enum Status {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `fsync_latency`, `raft_backlog`,
-    /// `broken_shards`, `orphans`, `quarantine`, `healing`, `access`, `upgrade`, `clock`, `queues`.
+    /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`.
     pub name: &'static str,
     /// How well.
     pub status: Status,
@@ -96,6 +97,7 @@ pub(crate) async fn health(admin: &Admin) -> Health {
         check_orphans(&reports),
         check_quarantine(&reports, &out_of_service),
         healing::check_healing(&routes),
+        moves::check_moves(admin, &reports),
         check_access(&reports),
         check_upgrade(admin),
         clock::check_clocks(&routes, &reports),
@@ -123,7 +125,7 @@ fn check_nodes(
     let problems: Vec<String> = [
         ("no response from", silent),
         ("out of service (see quarantine)", running),
-        ("in initial_nodes but not a member (nodes cannot be added)", non_members),
+        ("in initial_nodes but not a member (start it with `join`)", non_members),
     ]
     .into_iter()
     .filter(|(_, nodes)| !nodes.is_empty())
@@ -418,7 +420,7 @@ mod tests {
         reports.values_mut().for_each(|report| report.non_members = vec![NodeId(4)]);
         let nodes = check_nodes(&[NodeId(2)], &reports, &BTreeMap::new());
         assert_eq!(nodes.status, Status::Degraded);
-        assert!(nodes.detail.ends_with("not a member (nodes cannot be added): 4"), "{nodes:?}");
+        assert!(nodes.detail.ends_with("not a member (start it with `join`): 4"), "{nodes:?}");
     }
 
     #[test]

@@ -38,6 +38,7 @@ mod followers;
 pub mod forward;
 pub mod groups;
 pub mod health;
+mod layout;
 pub mod metrics;
 mod moves;
 pub mod newest;

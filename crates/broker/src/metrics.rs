@@ -169,6 +169,12 @@ flotilla_types::metrics! {
         register("flotilla_quarantined", "1 if this node is quarantined because its store may have lost data");
     rebuilding_replicas: Gauge =
         register("flotilla_rebuilding_replicas", "Replicas on this node that are being rebuilt from its peers; excludes lost shards");
+    draining_nodes: Gauge =
+        register("flotilla_draining_nodes", "Nodes that are draining, drained or being removed; reported by the controller's leader");
+    moving_shards: Gauge =
+        register("flotilla_moving_shards", "Partitions and coordinators that are moving to other nodes; reported by the controller's leader");
+    blocked_moves: Gauge =
+        register("flotilla_blocked_moves", "Partitions and coordinators that must move but cannot; reported by the controller's leader");
     lost_shards: Gauge =
         register("flotilla_lost_shards", "Shards in the cluster that have no majority without replicas on lost data directories");
     feature_level: Gauge = register("flotilla_feature_level", "Feature level of the cluster, as this node has stored it");

@@ -1,14 +1,15 @@
-//! Runs where the controller leads: sets up the cluster, balances leaders. It proposes and asks, never more.
+//! Runs where the controller leads: sets up the cluster, applies changes of its nodes, and balances leaders.
 
 mod balance;
+mod nodes;
 
 use crate::admin::Admin;
 use crate::admin::controller::TransferLeadership;
 use crate::admin::partitions::Role;
 use crate::admin::placement::{self, Candidate};
 use crate::admin::reports::NodeReport;
-use crate::disk::DiskState;
 use crate::forward::Component;
+use crate::layout::COORDINATOR_REPLICAS;
 use crate::routes::PartitionRoute;
 use balance::{Led, NodeView};
 use flotilla_machine::controller::Command;
@@ -17,8 +18,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Replicas of a coordinator, or all nodes if they are fewer.
-const COORDINATOR_REPLICAS: u32 = 3;
 /// Until the cluster is set up, the planner looks this often.
 const SETUP_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -29,6 +28,9 @@ pub(crate) async fn keep_planning(admin: Arc<Admin>) {
         let routes = admin.routes();
         if leads.is_none() {
             online_since.clear();
+            // This node may become the leader, and then needs to know for how long others have been unreachable.
+            admin.silences();
+            nodes::record(&admin, None);
         } else if routes.cluster.is_none() {
             set_up(&admin).await;
         } else {
@@ -68,9 +70,15 @@ async fn place_coordinators(admin: &Admin) {
         .routes()
         .nodes
         .iter()
-        .map(|(id, node)| Candidate { node: *id, rack: node.rack.clone(), replicas: 0, leaders: 0 })
+        .map(|(id, node)| Candidate {
+            node: *id,
+            rack: node.rack.clone(),
+            replicas: 0,
+            leaders: 0,
+            is_online: true,
+        })
         .collect::<Vec<_>>();
-    let replication = COORDINATOR_REPLICAS.min(candidates.len() as u32);
+    let replication = COORDINATOR_REPLICAS.min(candidates.len()) as u32;
     let count = admin.config.groups.coordinators;
     let Some(placement) = placement::place(&candidates, count, replication) else { return };
     match admin.command(Command::PlaceCoordinators { placement, now: admin.clock.wall() }).await {
@@ -92,14 +100,12 @@ async fn plan_once(admin: &Admin, online_since: &mut BTreeMap<NodeId, Monotonic>
             tracing::debug!(node = %id, "node cannot be reached");
         }
     }
+    if let Err(error) = nodes::plan_nodes(admin).await {
+        tracing::warn!(%error, "cannot apply changes of the nodes yet");
+    }
     if admin.config.balance_moves > 0 {
         balance(admin, now, online_since).await;
     }
-}
-
-/// Whether a node may lead: its disk has room, and it serves data.
-fn has_room(report: &NodeReport) -> bool {
-    report.disk == DiskState::Normal && report.quarantine.is_none()
 }
 
 /// Moves leaders toward the replicas that are preferred and away from nodes without room, a few at a time.
@@ -107,7 +113,7 @@ async fn balance(admin: &Admin, now: Monotonic, online_since: &BTreeMap<NodeId, 
     let routes = admin.routes();
     // Without the partitions: there may be very many, and mostly none has to move.
     let nodes = admin.gather(online_since.keys().copied(), Some(&BTreeSet::new())).await;
-    let is_full = |node: &NodeId| nodes.get(node).is_some_and(|report| !has_room(report));
+    let is_full = |node: &NodeId| nodes.get(node).is_some_and(|report| !report.has_room());
     let is_off = |placed: &PartitionRoute| {
         placed.leader.is_some_and(|(node, _)| Some(&node) != placed.replicas.first() || is_full(&node))
     };
@@ -117,7 +123,7 @@ async fn balance(admin: &Admin, now: Monotonic, online_since: &BTreeMap<NodeId, 
     let reports = admin.gather(online_since.keys().copied(), None).await;
     let views = online_since.iter().map(|(node, since)| {
         let settled = now.since(*since) >= admin.config.balance_delay;
-        (*node, NodeView { settled, room: reports.get(node).is_some_and(has_room) })
+        (*node, NodeView { settled, room: reports.get(node).is_some_and(NodeReport::has_room) })
     });
     let views: BTreeMap<NodeId, NodeView> = views.collect();
     let placed: BTreeMap<ShardId, _> = routes.placed().map(|p| (p.shard, p)).collect();

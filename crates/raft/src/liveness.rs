@@ -203,6 +203,11 @@ impl Table {
         }
     }
 
+    /// Forgets the peers that were removed from the cluster, which would never confirm another version.
+    pub fn retain_peers(&mut self, peers: &[NodeId]) {
+        self.peers.retain(|peer, _| peers.contains(peer));
+    }
+
     /// The connections to a peer are lost. Returns true if the peer was alive until now.
     pub fn lose(&mut self, peer: NodeId) -> bool {
         self.peers.get_mut(&peer).is_some_and(|state| {

@@ -52,6 +52,8 @@ impl Host {
             self.resume_shards_with(peer, "peer is not responding");
             self.peer_silent(peer, silence);
         }
+        let peers = self.links.transport.peers();
+        self.links.table.lock().retain_peers(&peers);
         if let Some(idle) = self.links.config.quiesce_after() {
             self.offer_quiesce(idle);
         }

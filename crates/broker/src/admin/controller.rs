@@ -6,7 +6,7 @@ use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, mask, validate};
 use crate::core::DropCause;
 use crate::disk::DiskState;
 use crate::forward::{LeaderRequest, RequestError, Retry, Wire, declare_request};
-use flotilla_machine::controller::{Command, Controller, NodeSpec, Outcome, Refusal};
+use flotilla_machine::controller::{Command, Controller, NodeSpec, NodeState, Outcome, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{Proposal, ProposeError, Shard};
 use flotilla_types::error::Describe;
@@ -71,15 +71,16 @@ declare_request! {
     retry: |request| if request.validate_only { Retry::Safe } else { Retry::InDoubt },
     handle: |request, admin: &Admin| -> TopicResponse {
         let UpdateTopicRequest { topic, id, fields, validate_only } = request;
-        let Topic { name, partition_count, config, labels, .. } = topic;
-        let update = UpdateTopic { name, id, fields, config, labels, partition_count, validate_only };
+        let Topic { name, partition_count, replication_factor, config, labels, .. } = topic;
+        let update = UpdateTopic { name, id, fields, config, labels, partition_count, replication_factor, validate_only };
         admin.update_here(&update).await
     }
 }
 
 impl UpdateTopicRequest {
     pub fn new(update: &UpdateTopic) -> Self {
-        let topic = requested(&update.name, update.partition_count, &update.config, &update.labels);
+        let mut topic = requested(&update.name, update.partition_count, &update.config, &update.labels);
+        topic.replication_factor = update.new_replication_factor().unwrap_or(0);
         Self { topic, id: update.id, fields: update.fields.clone(), validate_only: update.validate_only }
     }
 }
@@ -179,12 +180,8 @@ impl Admin {
         if self.disk.state() != DiskState::Normal {
             return Err(Error::DiskFull(self.info.id.get()));
         }
-        let (existing, candidates, usable) = look(&controller, |intent| {
-            (
-                intent.topics().get(&wanted.name).map(|topic| topic.request),
-                self.candidates(intent),
-                usable(intent),
-            )
+        let (existing, candidates) = look(&controller, |intent| {
+            (intent.topics().get(&wanted.name).map(|topic| topic.request), self.candidates(intent))
         })?;
         if existing.is_some_and(|made_by| made_by != request) {
             return Err(Error::Exists(wanted.name.to_string()));
@@ -192,7 +189,7 @@ impl Admin {
         let partition_count =
             if wanted.partition_count == 0 { self.config.default_partitions } else { wanted.partition_count };
         let replication = match wanted.replication_factor {
-            0 => self.config.default_replication.min(usable).max(1),
+            0 => self.config.default_replication.min(candidates.len() as u32).max(1),
             asked => asked,
         };
         let placement = place(&candidates, partition_count, replication)?;
@@ -221,6 +218,7 @@ impl Admin {
     }
 
     async fn update_here(&self, update: &UpdateTopic) -> Result<TopicResponse, Error> {
+        let _decision = self.placement_decision.lock().await;
         let controller = self.confirmed_controller().await?;
         let (current, candidates) = look(&controller, |intent| {
             (intent.topics().get(&update.name).cloned(), self.candidates(intent))
@@ -235,13 +233,17 @@ impl Admin {
         let before = current.partitions.len() as u32;
         let after = count.unwrap_or(before);
         check_count(&config, before, after)?;
-        let replicas = current.partitions.first().map_or(1, |placed| placed.replicas.len() as u32);
+        let factor = update.new_replication_factor();
+        let moves = factor.map(|factor| self.plan_factor(&current, factor)).transpose()?;
+        let replicas =
+            factor.unwrap_or(current.partitions.first().map_or(1, |placed| placed.replicas.len() as u32));
         let placement = place(&candidates, after - before, replicas)?;
         if !update.validate_only {
             if config != current.config || labels != current.labels {
                 let (config, labels) = (config.clone(), labels.clone());
                 self.command(Command::UpdateTopic { topic: current.id, config, labels }).await?;
             }
+            self.start_moves(moves.unwrap_or_default()).await?;
             if after > before {
                 let from = before;
                 self.command(Command::AddPartitions { topic: current.id, from, placement }).await?;
@@ -436,7 +438,7 @@ impl Admin {
         version.flatten().unwrap_or_default()
     }
 
-    /// Where replicas can go: nodes that are part of the cluster and reachable from here.
+    /// Where new replicas can go: the active nodes.
     fn candidates(&self, intent: &Controller) -> Vec<Candidate> {
         let mut loads: BTreeMap<NodeId, (u32, u32)> = BTreeMap::new();
         for topic in intent.topics().values() {
@@ -448,10 +450,17 @@ impl Admin {
                 }
             }
         }
-        let usable = intent.nodes().iter().filter(|(id, node)| !node.retired && self.is_online(**id));
+        let usable =
+            intent.nodes().iter().filter(|(id, _)| intent.node_state(**id) == Some(NodeState::Active));
         let candidate = |(id, node): (&NodeId, &flotilla_machine::controller::Node)| {
             let (replicas, leaders) = loads.get(id).copied().unwrap_or_default();
-            Candidate { node: *id, rack: node.rack.clone().unwrap_or_default(), replicas, leaders }
+            Candidate {
+                node: *id,
+                rack: node.rack.clone().unwrap_or_default(),
+                replicas,
+                leaders,
+                is_online: self.is_online(*id),
+            }
         };
         usable.map(candidate).collect()
     }
@@ -477,12 +486,15 @@ fn requested(
 }
 
 fn place(candidates: &[Candidate], partitions: u32, replication: u32) -> Result<Vec<Vec<NodeId>>, Error> {
-    placement::place(candidates, partitions, replication)
-        .ok_or(Error::NotEnoughNodes { wanted: replication, nodes: candidates.len() as u32 })
-}
-
-fn usable(intent: &Controller) -> u32 {
-    intent.nodes().values().filter(|node| !node.retired).count() as u32
+    placement::place(candidates, partitions, replication).ok_or_else(|| {
+        let (wanted, nodes) = (replication, candidates.len() as u32);
+        let online = candidates.iter().filter(|candidate| candidate.is_online).count() as u32;
+        if nodes < wanted {
+            Error::NotEnoughNodes { wanted, nodes }
+        } else {
+            Error::NotEnoughOnline { wanted, online }
+        }
+    })
 }
 
 pub(super) fn look<T>(controller: &Shard, look: impl FnOnce(&Controller) -> T) -> Result<T, Error> {

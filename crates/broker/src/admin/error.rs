@@ -44,13 +44,24 @@ pub enum Error {
         asked: String,
     },
     /// More replicas than nodes to hold them.
-    #[error("replication factor {wanted} exceeds the number of reachable nodes, {nodes}")]
+    #[error("replication factor {wanted} exceeds the number of active nodes, {nodes}")]
     NotEnoughNodes {
         /// Asked for.
         wanted: u32,
-        /// Reachable nodes.
+        /// Nodes that are not draining.
         nodes: u32,
     },
+    /// Too few nodes are online for a majority of the replicas.
+    #[error("replication factor {wanted} requires {} active nodes to be online, but only {online} can be reached", wanted / 2 + 1)]
+    NotEnoughOnline {
+        /// The replication factor.
+        wanted: u32,
+        /// Active nodes that are online.
+        online: u32,
+    },
+    /// The node must be approved before it joins.
+    #[error("{0}")]
+    NotApproved(String),
     /// No room on the disk.
     #[error("disk is nearly full on node {0}")]
     DiskFull(u32),
@@ -146,7 +157,8 @@ impl Describe for Error {
                 Failure::new(Reason::NotFound, message).with("resource", "topic").with("topic_id", found)
             }
             Self::Exists(_) => Failure::new(Reason::AlreadyExists, message).with("resource", "topic"),
-            Self::NotEnoughNodes { .. } => {
+            Self::NotApproved(_) => Failure::new(Reason::PermissionDenied, message),
+            Self::NotEnoughNodes { .. } | Self::NotEnoughOnline { .. } => {
                 Failure::new(Reason::NotEnoughReplicas, message).retry_after(Duration::from_secs(1))
             }
             Self::DiskFull(_) => Failure::new(Reason::DiskFull, message).retry_after(Duration::from_secs(5)),

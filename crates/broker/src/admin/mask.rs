@@ -4,7 +4,7 @@ use super::{Error, UpdateTopic};
 use flotilla_types::topic::{SETTINGS, TopicConfig};
 use std::collections::BTreeMap;
 
-const WHOLE: [&str; 3] = ["config", "labels", "partition_count"];
+const WHOLE: [&str; 4] = ["config", "labels", "partition_count", "replication_factor"];
 
 /// Refuses names of fields that do not exist or cannot be changed.
 pub(crate) fn check(fields: &[String]) -> Result<(), Error> {
@@ -36,6 +36,11 @@ pub(crate) fn merge(
 }
 
 impl UpdateTopic {
+    /// The replication factor that the update sets; `None` if it leaves the factor unchanged.
+    pub(crate) fn new_replication_factor(&self) -> Option<u32> {
+        self.fields.iter().any(|field| field == "replication_factor").then_some(self.replication_factor)
+    }
+
     /// The partition count that the update sets; `None` if it leaves the count unchanged.
     pub(crate) fn new_partition_count(&self) -> Option<u32> {
         let is_named = self.fields.iter().any(|field| field == "partition_count");
@@ -57,6 +62,7 @@ mod tests {
             config: TopicConfig { max_batch_bytes: Some(2048), ..TopicConfig::default() },
             labels: BTreeMap::from([("a".to_owned(), "b".to_owned())]),
             partition_count,
+            replication_factor: 0,
             validate_only: false,
         }
     }

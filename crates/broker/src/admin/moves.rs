@@ -1,13 +1,50 @@
 //! Requests to the controller that start a move and record its progress.
 
 use super::controller::{Version, look};
+use super::nodes::unknown_node;
 use super::routing::ControllerLeader;
 use super::{Admin, Error};
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
-use flotilla_machine::controller::{Command, MembershipReport};
-use flotilla_types::{FeatureLevel, LogIndex, NodeId, ReplicaId, ShardId};
+use flotilla_machine::controller::{Command, MembershipReport, MoveReason, PlannedMove, Topic};
+use flotilla_types::{FeatureLevel, LogIndex, NodeId, PartitionId, ReplicaId, ShardId, TopicName};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+
+/// An operator's request to move a partition. It pins the partition, and retries are safe.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MovePartition {
+    /// The partition's topic.
+    pub topic: TopicName,
+    /// The partition's number.
+    pub partition: PartitionId,
+    /// As many nodes as the replication factor, the preferred leader first. May be empty with `unpin`.
+    pub to: Vec<NodeId>,
+    /// Allow the balancer to move the partition again.
+    pub unpin: bool,
+    /// Check the request, but change nothing.
+    pub validate_only: bool,
+}
+
+declare_request! {
+    type MovePartition;
+    wire: Wire::new("MovePartition", "Done"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |request| if request.validate_only { Retry::Safe } else { Retry::InDoubt },
+    handle: |request, admin: &Admin| -> Version { admin.move_partition_here(request).await }
+}
+
+declare_request! {
+    /// Replaces a damaged replica with a new generation on the same node.
+    struct RebuildReplica { shard: ShardId, replica: ReplicaId }
+    wire: Wire::new("RebuildReplica", "Done"),
+    leader: ControllerLeader = |_| ControllerLeader,
+    retry: |_| Retry::InDoubt,
+    handle: |request, admin: &Admin| -> Version {
+        admin.command(Command::RebuildReplica { shard: request.shard, replica: request.replica }).await?;
+        Ok(admin.done())
+    }
+}
 
 declare_request! {
     struct MoveReplicas { shard: ShardId, to: Vec<NodeId> }
@@ -57,7 +94,107 @@ impl Admin {
     async fn move_here(&self, shard: ShardId, to: Vec<NodeId>) -> Result<Version, Error> {
         let from = look(&*self.confirmed_controller().await?, |controller| controller.placement(shard))?;
         let from = from.ok_or_else(|| Error::NotFound { what: "shard", name: shard.to_string() })?;
-        self.command(Command::MoveReplicas { shard, from, to }).await?;
+        if self.require_level(FeatureLevel::NODES).is_ok() {
+            self.start_moves(vec![PlannedMove { shard, from, to, reason: MoveReason::Manual }]).await?;
+        } else {
+            self.command(Command::MoveReplicas { shard, from, to }).await?;
+        }
         Ok(self.done())
+    }
+
+    pub async fn move_partition(&self, context: &Context, request: MovePartition) -> Result<(), Error> {
+        let moved = async {
+            self.require_level(FeatureLevel::NODES).map_err(Error::remote)?;
+            let version = self.call(request.clone()).await?.version;
+            if !request.validate_only {
+                tracing::info!(topic = %request.topic, partition = %request.partition, client = %context.client, "partition move requested");
+                self.await_version(version, self.config.create_wait).await;
+            }
+            Ok(())
+        };
+        self.counted(moved.await)
+    }
+
+    async fn move_partition_here(&self, request: MovePartition) -> Result<Version, Error> {
+        let MovePartition { topic, partition, to, unpin, validate_only } = request;
+        let _decision = self.placement_decision.lock().await;
+        let placed = look(&*self.confirmed_controller().await?, |controller| {
+            let partitions = &controller.topics().get(&topic)?.partitions;
+            Some(partitions.get(partition.get() as usize).cloned())
+        })?;
+        let placed = placed.ok_or_else(|| Error::NotFound { what: "topic", name: topic.to_string() })?;
+        let placed = placed
+            .ok_or_else(|| Error::NotFound { what: "partition", name: format!("{topic}/{partition}") })?;
+        let (shard, from) = (placed.shard, placed.nodes().collect::<Vec<_>>());
+        let is_move = !(unpin && to.is_empty());
+        if is_move {
+            self.check_destinations(shard, &from, &to).await?;
+        }
+        if is_move && !validate_only {
+            self.start_moves(vec![PlannedMove { shard, from, to, reason: MoveReason::Manual }]).await?;
+        }
+        if unpin && !validate_only {
+            self.command(Command::Unpin { shard }).await?;
+        }
+        Ok(self.done())
+    }
+
+    /// Refuses a manual move that could not complete with the nodes as they are now.
+    async fn check_destinations(&self, shard: ShardId, from: &[NodeId], to: &[NodeId]) -> Result<(), Error> {
+        let factor = from.len();
+        if to.len() != factor || to.iter().collect::<BTreeSet<_>>().len() != factor {
+            let ids: Vec<u32> = to.iter().take(2 * factor).map(|node| node.get()).collect();
+            let expected = format!(
+                "expected {factor} different nodes; to change their number, use `flotilla topic update --replication-factor`"
+            );
+            return Err(Error::invalid("node_ids", ids, expected));
+        }
+        // A repeated request only resumes the display of progress.
+        if from == to {
+            return Ok(());
+        }
+        let mut layout = self.layout()?;
+        let name = self.routes().shard_name(shard);
+        for id in to {
+            let members: Vec<NodeId> = layout.nodes.keys().copied().collect();
+            if !layout.nodes.get(id).ok_or_else(|| unknown_node(*id, &members))?.is_active() {
+                return Err(Error::Refused(format!(
+                    "cannot move {name}: node {id} is draining; choose another node, or run `flotilla node drain {id} --cancel`"
+                )));
+            }
+        }
+        self.check_disks(&mut layout).await;
+        layout.plan(shard, to.to_vec(), MoveReason::Manual);
+        layout
+            .blocker(shard)
+            .map_or(Ok(()), |blocker| Err(Error::Refused(format!("cannot move {name}: {blocker}"))))
+    }
+
+    /// The moves that give each partition of a topic `factor` replicas.
+    pub(super) fn plan_factor(&self, topic: &Topic, factor: u32) -> Result<Vec<PlannedMove>, Error> {
+        let mut layout = self.layout()?;
+        let mut moves = Vec::new();
+        for placed in &topic.partitions {
+            let to =
+                layout.shards.get(&placed.shard).and_then(|shard| layout.resized(shard, factor as usize));
+            let to = to.filter(|_| factor as usize <= layout.active_nodes().max(placed.replicas.len()));
+            let to = to.ok_or_else(|| {
+                let expected =
+                    format!("expected at most the number of active nodes, {}", layout.active_nodes());
+                Error::invalid("replication_factor", factor, expected)
+            })?;
+            moves.extend(layout.plan(placed.shard, to, MoveReason::ReplicationFactor));
+        }
+        Ok(moves)
+    }
+
+    /// Proposes moves to the controller, which must be led here.
+    pub(crate) async fn start_moves(&self, moves: Vec<PlannedMove>) -> Result<(), Error> {
+        let shards = moves.len();
+        if shards > 0 {
+            self.command(Command::StartMoves { moves, now: self.clock.wall() }).await?;
+            tracing::info!(shards, "moves started");
+        }
+        Ok(())
     }
 }

@@ -16,15 +16,18 @@ pub(crate) struct Candidate {
     pub replicas: u32,
     /// Partitions of which it is the preferred leader.
     pub leaders: u32,
+    /// An offline node gets a replica only if there are too few others, and creates it when it returns.
+    pub is_online: bool,
 }
 
 /// The nodes of each of `partitions` new partitions, preferred leader first. `None` if there are fewer
-/// candidates than replicas.
+/// candidates than replicas, or too few online for a majority.
 pub(crate) fn place(candidates: &[Candidate], partitions: u32, replication: u32) -> Option<Vec<Vec<NodeId>>> {
     if partitions == 0 {
         return Some(Vec::new());
     }
-    if replication == 0 || candidates.len() < replication as usize {
+    let online = candidates.iter().filter(|candidate| candidate.is_online).count();
+    if replication == 0 || candidates.len() < replication as usize || online * 2 <= replication as usize {
         return None;
     }
     let mut load: Vec<Candidate> = candidates.to_vec();
@@ -38,14 +41,16 @@ pub(crate) fn place(candidates: &[Candidate], partitions: u32, replication: u32)
                 .min_by_key(|at| {
                     let c = &load[*at];
                     let crowded = !c.rack.is_empty() && racks.contains(&c.rack);
-                    (crowded, c.replicas, c.leaders, c.node)
+                    (!c.is_online, crowded, c.replicas, c.leaders, c.node)
                 })
                 .expect("there are at least as many candidates as replicas");
             racks.insert(load[next].rack.clone());
             chosen.push(next);
         }
         // The node that leads least is preferred as leader; the others keep their order.
-        let leader = (0..chosen.len()).min_by_key(|at| (load[chosen[*at]].leaders, *at)).unwrap_or(0);
+        let leader = (0..chosen.len())
+            .min_by_key(|at| (!load[chosen[*at]].is_online, load[chosen[*at]].leaders, *at))
+            .unwrap_or(0);
         let first = chosen.remove(leader);
         chosen.insert(0, first);
         load[first].leaders += 1;

@@ -56,6 +56,16 @@ pub(crate) struct NodeReport {
     /// Records that queue groups keep past their retention time, in the partitions that were requested.
     #[serde(default)]
     pub past_retention: Vec<(ShardId, GroupId, u64)>,
+    /// The version of its build. Absent from older nodes.
+    #[serde(default)]
+    pub version: String,
+}
+
+impl NodeReport {
+    /// Whether the node may lead and receive replicas: its disk has room, and it serves data.
+    pub fn has_room(&self) -> bool {
+        self.disk == DiskState::Normal && self.quarantine.is_none()
+    }
 }
 
 declare_request! {
@@ -83,6 +93,7 @@ impl Admin {
         NodeReport {
             past_retention: past_retention.collect(),
             node: self.info.id,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             led: led.iter().filter(|shard| wanted(shard.id())).filter_map(|s| self.led_state(s)).collect(),
             disk: self.disk.state(),
             disk_free: usage.free,

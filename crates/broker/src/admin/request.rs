@@ -67,7 +67,7 @@ pub struct TopicPage {
 }
 
 /// Changes to a topic. `fields` names what is taken from the other values: `config` or `config.<name>`,
-/// `labels`, `partition_count`. Empty = all of config and labels, and the partition count if it is not 0.
+/// `labels`, `partition_count`, `replication_factor`. Empty = all of config and labels, and the partition count if it is not 0.
 #[derive(Clone, Debug)]
 pub struct UpdateTopic {
     /// Which topic.
@@ -82,6 +82,8 @@ pub struct UpdateTopic {
     pub labels: BTreeMap<String, String>,
     /// New count; never fewer than there are.
     pub partition_count: u32,
+    /// The new number of replicas of each partition. It applies only if `fields` names it.
+    pub replication_factor: u32,
     /// Check, but change nothing.
     pub validate_only: bool,
 }

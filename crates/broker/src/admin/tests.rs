@@ -43,6 +43,7 @@ async fn a_topic_is_made_described_changed_and_deleted() {
         config: TopicConfig { retention: Some(Retention::Unlimited), ..TopicConfig::default() },
         labels: BTreeMap::new(),
         partition_count: 5,
+        replication_factor: 0,
         validate_only: false,
     };
     let changed = broker.update_topic(&context(), update.clone()).await.unwrap();

@@ -22,6 +22,13 @@ pub(crate) fn create(core: &Core, create: &CreateTopic) -> Result<(), Error> {
 /// infinity as null, which the leader would apply as a reset.
 pub(crate) fn update(core: &Core, update: &UpdateTopic) -> Result<(), Error> {
     mask::check(&update.fields)?;
+    if let Some(factor) = update.new_replication_factor() {
+        if !(1..=limits::REPLICATION_MAX).contains(&factor) {
+            let expected = format!("expected 1 to {}", limits::REPLICATION_MAX);
+            return Err(Error::invalid("replication_factor", factor, expected));
+        }
+        core.require_level(FeatureLevel::NODES).map_err(Error::remote)?;
+    }
     let (selected, ..) = mask::merge(update, &TopicConfig::default(), &BTreeMap::new());
     settings(core, &selected)
 }

@@ -12,11 +12,15 @@ impl Core {
         &leadership.voters | &leadership.learners
     }
 
-    /// Nodes in this node's `initial_nodes` that the cluster was created without.
+    /// Nodes in this node's `initial_nodes` that the cluster was created without, and that have never joined.
     pub(crate) fn non_members(&self) -> Vec<NodeId> {
         let members = self.members();
         let listed = self.info.initial.iter().map(|node| node.id);
-        listed.filter(|node| !members.is_empty() && !members.contains(node)).collect()
+        let routes = self.routes();
+        let is_known = |node: &NodeId| {
+            members.contains(node) || routes.nodes.contains_key(node) || routes.removals.contains_key(node)
+        };
+        listed.filter(|node| !members.is_empty() && *node != self.info.id && !is_known(node)).collect()
     }
 
     /// Why this node's replica of the controller has stopped. Its metadata is then no longer updated.

@@ -10,7 +10,7 @@ use flotilla_store::ReplicaRecord;
 use flotilla_types::{FeatureLevel, Generation, LogIndex, Mutant, ShardId, planted};
 use serde::{Deserialize, Serialize};
 
-/// The controller's response to a store that replaces another. A node's first store has the default.
+/// The controller's response to a store that joins or replaces another. A founder's first store has the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
     /// The controller's log index of the registration. Of two stores of a node, the one with the higher epoch is valid.

@@ -39,26 +39,35 @@ pub(super) fn next_step(
         return Some(Step::Change(MembershipChange::LeaveJoint));
     }
     let target = set.target();
-    let strays = learners - &target;
-    if !strays.is_empty() {
-        return Some(Step::Change(MembershipChange::RemoveLearners(strays)));
+    let wanted = &target | &set.observers();
+    let unwanted = learners - &wanted;
+    if !unwanted.is_empty() {
+        return Some(Step::Change(MembershipChange::RemoveLearners(unwanted)));
     }
-    // A lost voter leaves first. That costs no availability, and makes room for its successor on the same node.
-    let lost: BTreeSet<ReplicaId> =
-        set.members.iter().filter(|member| member.is_lost()).map(|member| member.id).collect();
+    // A lost or damaged voter leaves first, which makes room for its successor on the same node.
+    let replaced = set.members.iter().filter(|member| member.is_replaced());
+    let replaced: BTreeSet<ReplicaId> = replaced.map(|member| member.id).collect();
     let can_commit = |voters: &BTreeSet<ReplicaId>| (voters & caught_up).len() * 2 > voters.len();
-    if !voters.is_disjoint(&lost) {
-        let next = voters - &lost;
-        return (next.contains(&leader) && can_commit(&next))
-            .then_some(Step::Change(MembershipChange::SetVoters(next)));
+    if !voters.is_disjoint(&replaced) {
+        let next = voters - &replaced;
+        if !can_commit(&next) {
+            return None;
+        }
+        if next.contains(&leader) {
+            return Some(Step::Change(MembershipChange::SetVoters(next)));
+        }
+        let is_lost = set.members.iter().any(|member| member.id == leader && member.is_lost());
+        let successor = next.intersection(caught_up).next().filter(|_| !is_lost);
+        return successor.map(|id| Step::TransferLeadership(id.node));
     }
+    // A voter that becomes an observer leaves the membership, and is then added again here.
     let missing: BTreeSet<ReplicaId> =
-        target.iter().copied().filter(|id| membership.on(id.node).is_none()).collect();
+        wanted.into_iter().filter(|id| membership.on(id.node).is_none()).collect();
     if !missing.is_empty() {
         return Some(Step::Change(MembershipChange::AddLearners(missing)));
     }
     let staying = voters & &target;
-    let next = &staying | &(learners & caught_up);
+    let next = &staying | &(&(learners & &target) & caught_up);
     // Voters are swapped in one change, so that the shard never has less redundancy than before or after the move.
     let is_ready = next == target || staying == *voters;
     if next == *voters || !is_ready || !can_commit(&next) {

@@ -1,7 +1,7 @@
 //! Makes the table anew whenever intent or a leader changes, sharing what stayed the same.
 
 use super::{Healing, Node, PartitionRoute, Routes, TopicRoute};
-use flotilla_machine::controller::{Controller, Member, MemberState, ReplicaSet, Topic};
+use flotilla_machine::controller::{Controller, Member, MemberState, NodeState, ReplicaSet, Topic};
 use flotilla_raft::KnownLeaders;
 use flotilla_types::{LogIndex, NodeId, ShardId, TopicName};
 use std::collections::BTreeMap;
@@ -28,6 +28,7 @@ impl Routes {
                     peer: node.peer.clone(),
                     rack: node.rack.clone().unwrap_or_default(),
                     online: (source.online)(*id),
+                    is_draining: controller.node_state(*id) != Some(NodeState::Active),
                 };
                 (*id, node)
             })
@@ -63,6 +64,7 @@ impl Routes {
                 .iter()
                 .filter_map(|(shard, set)| Some((*shard, healing(set)?)))
                 .collect(),
+            removals: controller.removals(),
             stores: controller
                 .nodes()
                 .iter()

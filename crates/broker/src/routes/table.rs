@@ -34,8 +34,11 @@ pub struct Routes {
     pub access: Arc<Access>,
     /// The shards, including the controller, with a replica that is lost or being rebuilt.
     pub healing: BTreeMap<ShardId, Healing>,
-    /// The current store and its epoch, for each node whose store was replaced.
+    /// The current store and its epoch, for each node that has joined or whose store was replaced.
     pub stores: BTreeMap<NodeId, (StoreId, LogIndex)>,
+    /// The controller's log index of each node's last removal. A store of that node with a lower epoch must be rejected.
+    /// A node that is also in `nodes` has joined again with another store.
+    pub removals: BTreeMap<NodeId, LogIndex>,
 }
 
 /// The state of a shard after the store of one of its nodes was replaced.
@@ -60,6 +63,8 @@ pub struct Node {
     pub rack: String,
     /// Whether this node reaches it now.
     pub online: bool,
+    /// Whether it is draining or being removed.
+    pub is_draining: bool,
 }
 
 /// A topic.
@@ -174,6 +179,16 @@ impl Routes {
     pub fn coordinator_of(&self, group: &GroupId) -> Option<&PartitionRoute> {
         let shard = group.coordinator(self.coordinators.len() as u32)?;
         self.coordinators.iter().find(|placed| placed.shard == shard)
+    }
+
+    /// How messages name a shard.
+    pub fn shard_name(&self, shard: ShardId) -> String {
+        match self.of_shard(shard) {
+            Some((topic, partition, _)) => format!("partition {}/{partition}", topic.name),
+            None if shard == ShardId::CONTROLLER => "the controller".to_owned(),
+            None if shard.is_partition() => format!("shard {shard}"),
+            None => format!("coordinator {shard}"),
+        }
     }
 
     /// The partition that a shard carries.

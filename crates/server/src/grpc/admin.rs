@@ -252,6 +252,8 @@ fn update_from_wire(wire: v1::UpdateTopicRequest) -> Result<UpdateTopic, Invalid
         config: convert::admin::config_from_wire(&topic.config.unwrap_or_default())?,
         labels: topic.labels.into_iter().collect(),
         partition_count: count("topic.partition_count", topic.partition_count)?,
+        // An update that does not select the factor has always ignored it, even if it is negative.
+        replication_factor: topic.replication_factor.max(0).unsigned_abs(),
         validate_only: wire.validate_only,
     })
 }

@@ -3,7 +3,8 @@
 use crate::access::Denied;
 use crate::admin::partitions::{ListPartitions, PartitionPage, PartitionState};
 use crate::admin::{
-    self, CreateTopic, FeatureUpdate, Features, ListTopics, LogTimeReset, Topic, TopicPage, Trim, TrimFailed,
+    self, ChangeNodes, CreateTopic, FeatureUpdate, Features, ListTopics, LogTimeReset, MovePartition,
+    MoveProgress, MoveScope, NodeDescription, NodePlan, StopCheck, Topic, TopicPage, Trim, TrimFailed,
     UpdateTopic,
 };
 use crate::broker::Broker;
@@ -39,6 +40,12 @@ impl Broker {
         /// Starts to move a partition or a coordinator to the nodes `to`, the preferred leader first. A move back cancels it.
         move_replicas(shard: ShardId, to: Vec<NodeId>) -> Result<(), admin::Error>,
             needs [cluster(Operation::Alter)], about shard;
+        /// Starts to move a partition to the nodes that an operator has chosen.
+        move_partition(request: MovePartition) -> Result<(), admin::Error>, needs [cluster(Operation::Alter)],
+            about format!("{}/{}{}", request.topic, request.partition, dry_run(request.validate_only));
+        /// Starts or cancels the drain or removal of nodes, or approves nodes.
+        change_nodes(request: ChangeNodes) -> Result<NodePlan, admin::Error>, needs [cluster(Operation::Alter)],
+            about format!("{request}{}", dry_run(request.validate_only));
         /// Holds or finalizes an upgrade, and returns the state afterwards.
         update_features(update: FeatureUpdate) -> Result<Features, admin::Error>,
             needs [cluster(Operation::Alter)], about &update;
@@ -60,6 +67,12 @@ impl Broker {
         list_topics(list: ListTopics) -> Result<TopicPage, admin::Error>, needs [];
         /// Lists partitions with the state that their leaders report.
         list_partitions(list: ListPartitions) -> Result<PartitionPage, admin::Error>, needs [];
+        /// Lists the members, and the nodes that are removed or approved.
+        list_nodes() -> Result<Vec<NodeDescription>, admin::Error>, needs [cluster(Operation::Describe)];
+        /// Checks whether every shard keeps a caught-up majority if these nodes stop.
+        check_stop(nodes: &BTreeSet<NodeId>) -> Result<StopCheck, admin::Error>, needs [cluster(Operation::Describe)];
+        /// The work that is left of a drain, a move or a change of the replication factor.
+        move_progress(scope: &MoveScope) -> Result<MoveProgress, admin::Error>, needs [cluster(Operation::Describe)];
         /// The feature level of the cluster and the levels that its nodes support.
         get_features() -> Result<Features, admin::Error>, needs [cluster(Operation::Describe)];
     }
@@ -151,4 +164,8 @@ impl Broker {
     pub fn permit_cluster(&self, context: &Context) -> Result<(), Denied> {
         self.core.permit(context, [cluster(Operation::Describe)])
     }
+}
+
+fn dry_run(validate_only: bool) -> &'static str {
+    if validate_only { " (dry run)" } else { "" }
 }

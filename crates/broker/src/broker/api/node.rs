@@ -1,6 +1,6 @@
 //! The state of this node, for the server's own use. Nothing here is authorized.
 
-use crate::admin::{self, RegisterStore};
+use crate::admin::{self, JoinNode, Joined, RegisterStore};
 use crate::broker::Broker;
 use crate::core::Registration;
 use crate::health::{self, Health};
@@ -58,6 +58,11 @@ impl Broker {
     /// empty and cannot return, because its replicas were rebuilt or it is an old copy.
     pub async fn register_store(&self, request: RegisterStore) -> Result<Option<Registration>, admin::Error> {
         self.admin.register_store(request).await
+    }
+
+    /// Adds a node to the cluster on its behalf. Retries with the same store are safe.
+    pub async fn join_node(&self, request: JoinNode) -> Result<Joined, admin::Error> {
+        self.admin.join_node(request).await
     }
 
     /// Restores [`Broker::damaged_shards`] after a restart.

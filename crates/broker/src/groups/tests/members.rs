@@ -170,6 +170,7 @@ async fn topics_that_grow_or_are_made_come_to_the_group() {
         config: TopicConfig::default(),
         labels: BTreeMap::new(),
         partition_count: 3,
+        replication_factor: 0,
         validate_only: false,
     };
     node.broker.update_topic(&context(), grow).await.unwrap();

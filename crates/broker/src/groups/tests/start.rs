@@ -45,6 +45,7 @@ async fn add_partition(node: &Node, topic: &str) {
         config: TopicConfig::default(),
         labels: BTreeMap::new(),
         partition_count: 2,
+        replication_factor: 0,
         validate_only: false,
     };
     node.broker.update_topic(&context(), update).await.unwrap();

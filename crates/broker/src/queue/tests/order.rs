@@ -128,6 +128,7 @@ async fn partitions_are_not_added_while_a_group_with_key_order_has_unsettled_rec
                 config: TopicConfig::default(),
                 labels: BTreeMap::new(),
                 partition_count,
+                replication_factor: 0,
                 validate_only,
             };
             let refusal =

@@ -187,6 +187,7 @@ async fn a_partition_that_was_added_keeps_its_records_for_the_group() {
         config: TopicConfig::default(),
         labels: std::collections::BTreeMap::new(),
         partition_count: 2,
+        replication_factor: 0,
         validate_only: false,
     };
     node.broker.update_topic(&context(), update).await.unwrap();

@@ -1,0 +1,89 @@
+//! Checks whether every shard keeps a caught-up majority if some nodes stop.
+
+use super::nodes::{check_count, unknown_node};
+use super::partitions::Role;
+use super::wire::StateDto;
+use super::{Admin, Error};
+use crate::context::Context;
+use crate::layout::ShardLayout;
+use flotilla_types::{NodeId, ShardId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The maximum number of shards that a result describes.
+const REASONS_MAX: usize = 20;
+/// A replica that has lagged for longer would delay commits noticeably if the majority needed it.
+const LAG_MAX: Duration = Duration::from_secs(1);
+/// The same in entries. The time alone is zero for a replica that has not been observed before.
+const LAG_MAX_ENTRIES: u64 = 1024;
+
+/// Whether a set of nodes can stop without making a shard unavailable.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StopCheck {
+    /// The number of shards that would have no caught-up majority. The nodes can stop if it is 0.
+    pub shards: u64,
+    /// Describes the first of them.
+    pub reasons: Vec<String>,
+}
+
+impl Admin {
+    pub async fn check_stop(&self, _context: &Context, nodes: &BTreeSet<NodeId>) -> Result<StopCheck, Error> {
+        self.counted(self.try_check_stop(nodes).await)
+    }
+
+    async fn try_check_stop(&self, nodes: &BTreeSet<NodeId>) -> Result<StopCheck, Error> {
+        check_count(nodes)?;
+        // Without a leader of the controller the local state must do, and the result then names the controller.
+        let is_fresh = self.freshen().await.is_ok();
+        let layout = self.layout()?;
+        let members: Vec<NodeId> = layout.nodes.keys().copied().collect();
+        let states = self.read_controller(flotilla_machine::controller::Controller::node_states)?;
+        if let Some(unknown) = nodes.iter().find(|node| !states.contains_key(node)) {
+            return Err(unknown_node(*unknown, &members));
+        }
+        let reports = self.gather(members.into_iter().filter(|node| layout.is_online(*node)), None).await;
+        let led: BTreeMap<ShardId, &StateDto> =
+            reports.values().flat_map(|report| &report.led).map(|state| (state.shard, state)).collect();
+        let stays = |id: ShardId, node: &NodeId| {
+            !nodes.contains(node) && reports.get(node).is_some_and(|report| !report.broken.contains_key(&id))
+        };
+
+        let mut problems = Vec::new();
+        let controller = &layout.controller;
+        let remaining = controller.voters.iter().filter(|node| stays(ShardId::CONTROLLER, node)).count();
+        if !is_fresh {
+            problems.push((ShardId::CONTROLLER, "has no leader".to_owned()));
+        } else if remaining < controller.quorum {
+            problems.push((ShardId::CONTROLLER, too_few(remaining, controller.quorum)));
+        }
+        for (id, shard) in layout.shards_on(nodes) {
+            let problem = match led.get(&id) {
+                Some(state) => check_shard(shard, state, |node| stays(id, node)),
+                None => Some("has no leader".to_owned()),
+            };
+            problems.extend(problem.map(|problem| (id, problem)));
+        }
+        let routes = self.routes();
+        let reasons = problems
+            .iter()
+            .take(REASONS_MAX)
+            .map(|(id, problem)| format!("{} {problem}", routes.shard_name(*id)));
+        Ok(StopCheck { shards: problems.len() as u64, reasons: reasons.collect() })
+    }
+}
+
+/// A voter counts only if both the leader and the controller list it, because either may be ahead during a move.
+fn check_shard(shard: &ShardLayout, state: &StateDto, stays: impl Fn(&NodeId) -> bool) -> Option<String> {
+    let voters = || state.replicas.iter().filter(|replica| replica.role != Role::Learner);
+    let caught_up = voters().filter(|replica| {
+        Duration::from_millis(replica.lag_ms) <= LAG_MAX && replica.lag_entries <= LAG_MAX_ENTRIES
+    });
+    let remaining =
+        caught_up.filter(|replica| shard.voters.contains(&replica.node) && stays(&replica.node)).count();
+    let quorum = shard.quorum.max(voters().count() / 2 + 1);
+    (remaining < quorum).then(|| too_few(remaining, quorum))
+}
+
+fn too_few(remaining: usize, quorum: usize) -> String {
+    format!("would keep {remaining} of the {quorum} caught-up voters that it needs")
+}

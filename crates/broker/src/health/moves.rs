@@ -1,0 +1,42 @@
+//! The health check `moves`: draining nodes, and moves that cannot continue.
+
+use super::{Check, Status, check};
+use crate::admin::Admin;
+use crate::admin::reports::NodeReport;
+use flotilla_types::{NodeId, ShardId};
+use std::collections::{BTreeMap, BTreeSet};
+
+const NAME: &str = "moves";
+
+pub(super) fn check_moves(admin: &Admin, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
+    let mut layout = match admin.layout() {
+        Ok(layout) => layout,
+        Err(error) => return check(NAME, Status::Degraded, error.to_string()),
+    };
+    for (id, node) in &mut layout.nodes {
+        node.has_room = reports.get(id).is_none_or(NodeReport::has_room);
+    }
+    let moving = layout.shards.values().filter(|shard| shard.reason.is_some()).count();
+    let mut details = vec![format!("moving shards: {moving}")];
+    details.extend(layout.leaving_nodes().into_iter().map(|node| {
+        format!("node {node} is {}", if layout.is_drained(node) { "drained" } else { "draining" })
+    }));
+    let blocked = layout.blocked();
+    let Some((first, blocker)) = blocked.first() else {
+        return check(NAME, Status::Healthy, details.join("; "));
+    };
+
+    let routes = admin.routes();
+    details.push(format!(
+        "blocked shards: {}, such as {}: {blocker}",
+        blocked.len(),
+        routes.shard_name(*first)
+    ));
+    let blocked: BTreeSet<ShardId> = blocked.iter().map(|(shard, _)| *shard).collect();
+    let partitions = routes.partitions().filter(|(_, _, placed)| blocked.contains(&placed.shard));
+    let partitions = partitions.map(|(topic, partition, _)| (topic.name.clone(), partition));
+    Check {
+        partitions: partitions.take(Check::PARTITIONS_MAX).collect(),
+        ..check(NAME, Status::Degraded, details.join("; "))
+    }
+}

@@ -1,0 +1,1 @@
+//! Plans on layouts that are built by hand.

@@ -1,0 +1,60 @@
+//! Applies changes of the set of nodes: moves replicas, selects the controller's voters, and completes removals.
+
+use crate::admin::{Admin, Error};
+use crate::layout::Layout;
+use flotilla_machine::controller::Command;
+use flotilla_types::FeatureLevel;
+
+/// No further shard starts to move while this many do.
+const MOVING_MAX: usize = 256;
+
+pub(super) async fn plan_nodes(admin: &Admin) -> Result<(), Error> {
+    if admin.require_level(FeatureLevel::NODES).is_err() {
+        return Ok(());
+    }
+    let mut layout = admin.layout()?;
+    if !has_work(admin, &mut layout.clone()) {
+        record(admin, Some(&layout));
+        return Ok(());
+    }
+    admin.check_disks(&mut layout).await;
+    record(admin, Some(&layout));
+    let _decision = admin.placement_decision.lock().await;
+    // An operator may have cancelled a drain while the reports were collected.
+    let disks = layout.nodes;
+    let mut layout = admin.layout()?;
+    for (id, node) in &mut layout.nodes {
+        node.has_room = disks.get(id).is_none_or(|node| node.has_room);
+    }
+    // A removal changes the controller's replicas, which the next one must wait for.
+    if let Some(&node) = layout.removable_nodes().first() {
+        admin.command(Command::RemoveNode { node }).await?;
+        tracing::info!(%node, "node removed from the cluster");
+    }
+    if let Some(voters) = layout.controller_voters(admin.info.id) {
+        let names = voters.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        admin.command(Command::PlaceController { voters }).await?;
+        tracing::info!(voters = names, "selected the controller's voters");
+    }
+    admin.start_moves(layout.required_moves(MOVING_MAX)).await
+}
+
+/// A stable cluster needs no reports from its nodes.
+fn has_work(admin: &Admin, layout: &mut Layout) -> bool {
+    let leaving = layout.leaving_nodes();
+    layout.shards.values().any(|shard| shard.reason.is_some() || !shard.hosts.is_disjoint(&leaving))
+        || !layout.removable_nodes().is_empty()
+        || layout.controller_voters(admin.info.id).is_some()
+        || !layout.required_moves(MOVING_MAX).is_empty()
+}
+
+/// Only the controller's leader reports these metrics, so that their sum over all nodes is correct.
+pub(super) fn record(admin: &Admin, layout: Option<&Layout>) {
+    let count = |count: fn(&Layout) -> usize| layout.map_or(0, count) as i64;
+    let metrics = &admin.metrics;
+    metrics.draining_nodes.set(count(|layout| layout.leaving_nodes().len()));
+    metrics
+        .moving_shards
+        .set(count(|layout| layout.shards.values().filter(|shard| shard.reason.is_some()).count()));
+    metrics.blocked_moves.set(count(|layout| layout.blocked().len()));
+}
