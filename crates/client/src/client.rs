@@ -52,6 +52,9 @@ impl Client {
     /// immediately if an endpoint is malformed or if the token, the TLS handshake or a certificate is
     /// rejected. Other errors are retried until [`Options::call_timeout`] expires.
     ///
+    /// The client follows the cluster as nodes join and leave. It keeps the bootstrap endpoints, and resolves
+    /// their names again for each new connection.
+    ///
     /// The client is pinned to the first cluster that it reaches. If an endpoint or an advertised address
     /// belongs to a different cluster, now or later, the call fails with [`Error::is_wrong_cluster`] before
     /// the request is sent.

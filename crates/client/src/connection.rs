@@ -4,6 +4,7 @@
 use crate::cluster_id::{ClusterPin, ConnectOnce};
 use crate::config::Options;
 use crate::error::{Error, Result};
+use crate::resolver::Resolver;
 use crate::retry::Backoff;
 use crate::token::{Authorization, AuthorizedChannel};
 use flotilla_tls::{ClientTls, ConnectError, Ended, TlsError};
@@ -67,6 +68,8 @@ pub(crate) struct Pool {
     tls: Option<Arc<ClientTls>>,
     authorization: Option<Arc<Authorization>>,
     slots: Mutex<HashMap<(String, Lane), Arc<SharedSlot>>>,
+    /// Per endpoint, how many of its host's addresses the next connection tries last.
+    rotations: Mutex<HashMap<String, usize>>,
 }
 
 type SharedSlot = tokio::sync::Mutex<Slot>;
@@ -93,6 +96,7 @@ impl Pool {
             tls,
             authorization,
             slots: Mutex::new(HashMap::new()),
+            rotations: Mutex::new(HashMap::new()),
         }
     }
 
@@ -139,6 +143,7 @@ impl Pool {
             // The node is reachable, and the next caller must get the same error instead of a retriable one.
             Err(error) if error.is_wrong_cluster() || error.is_about_access() => {}
             Err(_) => {
+                self.rotate(endpoint);
                 let backoff = slot.backoff.pause(&*self.options.random, None);
                 slot.not_before = Some(self.options.clock.monotonic().plus(backoff));
             }
@@ -149,11 +154,12 @@ impl Pool {
     /// Connects, and checks that the node belongs to the client's cluster.
     async fn open(&self, endpoint: &str, lane: Lane, number: u64) -> Result<Connection> {
         let settings = self.endpoint(endpoint, lane)?;
+        let rotation = self.rotations.lock().get(endpoint).copied().unwrap_or(0);
         let tls = self.tls.as_ref().map(|tls| tls.connector(endpoint));
         let is_closed = Arc::new(AtomicBool::new(false));
         let connected = match &tls {
             None => {
-                let mut tcp = HttpConnector::new();
+                let mut tcp = HttpConnector::new_with_resolver(Resolver { rotation });
                 tcp.set_nodelay(true);
                 tcp.set_connect_timeout(Some(self.options.connect_timeout));
                 settings.connect_with_connector(ConnectOnce::new(tcp, &is_closed)).await
@@ -183,9 +189,39 @@ impl Pool {
 
     /// Forgets a connection that failed; clones of it stay valid.
     pub(crate) async fn discard(&self, endpoint: &str, lane: Lane, failed: &Connection) {
-        let shared = self.slot(endpoint, lane);
+        let shared = self.slots.lock().get(&(endpoint.to_owned(), lane)).cloned();
+        let Some(shared) = shared else { return };
         let mut slot = shared.lock().await;
         slot.connection.take_if(|current| current.number == failed.number);
+    }
+
+    /// Drops all connections to an endpoint. Calls in flight continue.
+    pub(crate) fn remove(&self, endpoint: &str) {
+        self.slots.lock().retain(|(known, _), _| known != endpoint);
+        self.rotations.lock().remove(endpoint);
+    }
+
+    /// Drops all connections to an endpoint, and starts the next one with another address of its host.
+    pub(crate) fn switch_address(&self, endpoint: &str) {
+        self.slots.lock().retain(|(known, _), _| known != endpoint);
+        self.rotate(endpoint);
+    }
+
+    fn rotate(&self, endpoint: &str) {
+        *self.rotations.lock().entry(endpoint.to_owned()).or_default() += 1;
+    }
+
+    /// Whether the endpoint has been used on this lane since it was last removed.
+    pub(crate) fn contains(&self, endpoint: &str, lane: Lane) -> bool {
+        self.slots.lock().contains_key(&(endpoint.to_owned(), lane))
+    }
+
+    /// Whether the last attempt to connect to the endpoint failed on some lane.
+    pub(crate) fn has_failed(&self, endpoint: &str) -> bool {
+        let slots = self.slots.lock();
+        slots.iter().any(|((known, _), slot)| {
+            known == endpoint && slot.try_lock().is_ok_and(|slot| slot.not_before.is_some())
+        })
     }
 
     fn endpoint(&self, endpoint: &str, lane: Lane) -> Result<Endpoint> {

@@ -65,6 +65,7 @@ mod produce_stream;
 pub mod producer;
 pub mod queue;
 pub mod record;
+mod resolver;
 mod retry;
 mod routes;
 mod task;

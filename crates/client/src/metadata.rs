@@ -4,6 +4,8 @@
 //! A node that hangs neither ends its watch nor answers. So the watch ends when pings are not answered, a
 //! request goes to the next node when one is slow, and producers that wait long for a leader ask whether it
 //! still leads. A node that names no controller may be cut off from the cluster, so other nodes are tried too.
+//!
+//! The node list follows the newest metadata. The seeds are kept, in case all known nodes are replaced.
 
 use crate::config::Options;
 use crate::connection::{Lane, Pool};
@@ -13,10 +15,12 @@ use crate::routes::{Routes, TopicRoute};
 use crate::token::AuthorizedChannel;
 use flotilla_proto::v1;
 use flotilla_proto::v1::cluster_client::ClusterClient;
-use flotilla_types::{LeaderHint, Monotonic, PartitionId, Reason};
+use flotilla_types::{LeaderHint, Monotonic, PartitionId, Reason, TopicName};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
+use std::collections::HashSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -33,6 +37,8 @@ const NEXT_AFTER: Duration = Duration::from_millis(200);
 pub(crate) const LEADER_CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A topic that no node knows may have been made a moment ago.
 const TOPIC_WAIT: Duration = Duration::from_secs(2);
+/// The watch leaves a node that names no controller after this time without an update.
+const CUT_OFF_WAIT: Duration = Duration::from_secs(2);
 
 /// How long a new client waits for the cluster ids of all nodes. A slower node is checked before its first call.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
@@ -41,6 +47,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct Metadata {
     seeds: Vec<String>,
+    /// The seeds that have left the node list at some time.
+    removed_seeds: Mutex<HashSet<String>>,
     pool: Arc<Pool>,
     options: Options,
     routes: watch::Sender<Arc<Routes>>,
@@ -53,7 +61,15 @@ impl Metadata {
     pub(crate) fn new(seeds: Vec<String>, pool: Arc<Pool>, options: Options) -> Self {
         let routes = watch::Sender::new(Arc::new(Routes::default()));
         let leader_checked = Mutex::new(options.clock.monotonic());
-        Self { seeds, pool, options, routes, wanted: Notify::new(), leader_checked }
+        Self {
+            seeds,
+            removed_seeds: Mutex::default(),
+            pool,
+            options,
+            routes,
+            wanted: Notify::new(),
+            leader_checked,
+        }
     }
 
     /// The routes now.
@@ -89,16 +105,41 @@ impl Metadata {
         })
     }
 
+    /// Merges a response, and drops the connections to endpoints that leave the node list.
     fn merge(&self, news: v1::Metadata, whole: bool) {
-        self.routes.send_if_modified(|routes| Arc::make_mut(routes).merge(news, whole));
+        let mut removed = Vec::new();
+        self.routes.send_if_modified(|routes| {
+            removed.extend(routes.nodes.values().cloned());
+            let has_changed = Arc::make_mut(routes).merge(news, whole);
+            removed.retain(|endpoint: &String| !routes.has_endpoint(endpoint));
+            has_changed
+        });
+        for endpoint in removed {
+            self.pool.remove(&endpoint);
+            if self.is_seed(&endpoint) {
+                self.removed_seeds.lock().insert(endpoint);
+            }
+        }
     }
 
-    /// The nodes to ask: those that are known, then the seeds, from a random one on.
+    fn is_seed(&self, endpoint: &str) -> bool {
+        self.seeds.iter().any(|seed| seed == endpoint)
+    }
+
+    /// The known nodes and the seeds, starting at a random one. Seeds that are not in the node list come last if their
+    /// node was removed or is unreachable.
     pub(crate) fn endpoints(&self) -> Vec<String> {
         let routes = self.routes();
         let mut endpoints: Vec<String> = routes.nodes.values().filter(|e| !e.is_empty()).cloned().collect();
+        let mut last = Vec::new();
         for seed in &self.seeds {
-            if !endpoints.contains(seed) {
+            if endpoints.contains(seed) || last.contains(seed) {
+                continue;
+            }
+            let is_removed = self.removed_seeds.lock().contains(seed);
+            if is_removed || self.pool.has_failed(seed) {
+                last.push(seed.clone());
+            } else {
                 endpoints.push(seed.clone());
             }
         }
@@ -106,7 +147,21 @@ impl Metadata {
             let start = self.options.random.below(endpoints.len() as u64) as usize;
             endpoints.rotate_left(start);
         }
+        endpoints.append(&mut last);
         endpoints
+    }
+
+    /// Whether a response comes from a node that is connected to the controller and does not lag behind this client.
+    fn is_up_to_date(&self, metadata: &v1::Metadata) -> bool {
+        names_controller(metadata) && self.routes().is_current(metadata)
+    }
+
+    /// A seed's host name may resolve to many nodes. If this one is cut off or removed, the next connection tries another.
+    fn leave_if_cut_off(&self, endpoint: &str, metadata: &v1::Metadata) {
+        let is_name = || endpoint.parse::<SocketAddr>().is_err();
+        if !names_controller(metadata) && is_name() && !self.routes().has_endpoint(endpoint) {
+            self.pool.switch_address(endpoint);
+        }
     }
 
     /// Fails if a seed or an advertised address leads to another cluster, whichever node later calls would use.
@@ -148,7 +203,7 @@ impl Metadata {
             tokio::select! {
                 answer = asked.next() => match answer {
                     Some(Ok(news)) => {
-                        let is_current = names_controller(&news);
+                        let is_current = self.is_up_to_date(&news);
                         self.merge(news, true);
                         if is_current {
                             return Ok(());
@@ -177,15 +232,27 @@ impl Metadata {
     }
 
     async fn ask_at(&self, endpoint: &str) -> Result<v1::Metadata> {
+        self.get_metadata(endpoint, Vec::new()).await
+    }
+
+    /// Requests the routes of these topics from one node. An empty list requests all topics.
+    async fn get_metadata(&self, endpoint: &str, topics: Vec<String>) -> Result<v1::Metadata> {
         let connection = self.pool.connect(endpoint, Lane::Metadata).await?;
-        let answer = client(&connection).get_metadata(v1::GetMetadataRequest::default()).await;
+        let is_named = !topics.is_empty();
+        let answer = client(&connection).get_metadata(v1::GetMetadataRequest { topics }).await;
         match answer {
-            Ok(news) => self.check_cluster(endpoint, news.get_ref()).map(|()| news.into_inner()),
+            Ok(response) => {
+                let metadata = response.into_inner();
+                self.check_cluster(endpoint, &metadata)?;
+                self.leave_if_cut_off(endpoint, &metadata);
+                Ok(metadata)
+            }
             Err(status) => {
                 self.pool.discard(endpoint, Lane::Metadata, &connection).await;
                 let trouble = connection.trouble().map(|trouble| Error::of_tls(&trouble, "connection ended"));
                 let error = trouble.unwrap_or_else(|| Error::from_status(&status));
-                Err(error.context(format!("metadata from {endpoint}")))
+                let is_about_topic = is_named && error.is_about_access();
+                Err(if is_about_topic { error } else { error.context(format!("metadata from {endpoint}")) })
             }
         }
     }
@@ -208,28 +275,39 @@ impl Metadata {
         }
     }
 
-    /// Why a topic has no route. Metadata of all topics leaves out those that the caller may not see; where it is asked
-    /// for by name, a node says so.
+    /// Why a topic has no route. Only a node with up-to-date metadata can report that it does not exist. The request names
+    /// the topic, because a response for all topics omits those that the caller may not describe.
     async fn missing(&self, topic: &str) -> Error {
-        let asked = async {
-            for endpoint in self.endpoints() {
-                match self.pool.connect(&endpoint, Lane::Metadata).await {
-                    Ok(connection) => {
-                        let request = v1::GetMetadataRequest { topics: vec![topic.to_owned()] };
-                        let status = client(&connection).get_metadata(request).await.err();
-                        return status.map(|status| Error::from_status(&status));
-                    }
-                    Err(error) if error.is_wrong_cluster() => return Some(error),
-                    Err(_) => {}
-                }
-            }
-            None
+        let unknown = || {
+            let message = format!("topic {topic:?} does not exist");
+            Error::fatal(Reason::UnknownTopicOrPartition, message).with("topic", topic)
         };
-        let refused = tokio::time::timeout(ASK_TIMEOUT, asked).await.ok().flatten();
-        let refused = refused.filter(|error| error.is_about_access() || error.is_wrong_cluster());
-        refused.unwrap_or_else(|| {
-            Error::fatal(Reason::UnknownTopicOrPartition, format!("topic {topic:?} does not exist"))
-                .with("topic", topic)
+        if TopicName::new(topic).is_err() {
+            return unknown();
+        }
+        let endpoints = self.endpoints();
+        let mut responses = FuturesUnordered::new();
+        for endpoint in &endpoints {
+            responses.push(self.get_metadata(endpoint, vec![topic.to_owned()]));
+        }
+        let mut timeout = std::pin::pin!(tokio::time::sleep(ASK_TIMEOUT));
+        let mut refusal = None;
+        loop {
+            let response = tokio::select! {
+                response = responses.next() => response,
+                () = &mut timeout => None,
+            };
+            match response {
+                Some(Ok(metadata)) if metadata.topics.iter().any(|route| route.topic == topic) => {}
+                Some(Ok(metadata)) if self.is_up_to_date(&metadata) => return unknown(),
+                Some(Err(error)) if is_refusal(&error) => refusal = Some(error),
+                Some(_) => {}
+                None => break,
+            }
+        }
+        refusal.unwrap_or_else(|| {
+            let message = format!("cannot look up topic {topic:?}: no node has returned current metadata");
+            Error::retriable(Reason::LeaderNotAvailable, message).with("topic", topic)
         })
     }
 
@@ -260,10 +338,15 @@ impl Metadata {
         let mut backoff = Backoff::default();
         loop {
             let begun = self.options.clock.monotonic();
+            let nodes = self.routes().nodes.clone();
             for endpoint in self.endpoints() {
                 match self.follow_at(&endpoint).await {
                     Ok(()) => backoff.reset(),
                     Err(error) => tracing::debug!(%endpoint, %error, "failed to start the metadata watch"),
+                }
+                // The remaining endpoints may belong to removed nodes.
+                if self.routes().nodes != nodes {
+                    break;
                 }
             }
             // The pause counts from the round's start: when a long watch ends, leaders are about to change.
@@ -287,16 +370,24 @@ impl Metadata {
         let mut first = true;
         let mut had_controller = false;
         loop {
-            match watch.message().await {
+            // A node that was removed while it was cut off never sends another update.
+            let message = tokio::select! {
+                message = watch.message() => message,
+                () = tokio::time::sleep(CUT_OFF_WAIT), if !first && !had_controller => return Ok(()),
+            };
+            match message {
                 Ok(Some(news)) => {
                     self.check_cluster(endpoint, &news)?;
+                    self.leave_if_cut_off(endpoint, &news);
                     let has_controller = names_controller(&news);
-                    // A quarantined node has no metadata, and its watch would never report any.
+                    // A quarantined or removed node has no metadata, and its watch would never report any.
                     if !has_controller && news.metadata_epoch == 0 {
                         return Err(Error::retriable(Reason::LeaderNotAvailable, "the node has no metadata"));
                     }
+                    let was_listed = self.routes().has_endpoint(endpoint);
                     self.merge(news, std::mem::take(&mut first));
-                    if had_controller && !has_controller {
+                    let is_removed = was_listed && !self.routes().has_endpoint(endpoint);
+                    if is_removed || (had_controller && !has_controller) {
                         return Ok(());
                     }
                     had_controller = has_controller;
@@ -324,6 +415,11 @@ impl Metadata {
 /// False for a node that is cut off from the cluster, whose routes may be outdated.
 fn names_controller(metadata: &v1::Metadata) -> bool {
     metadata.controller_node_id != 0
+}
+
+/// Whether the error is caused by the client's credentials or endpoints.
+fn is_refusal(error: &Error) -> bool {
+    error.is_about_access() || error.is_wrong_cluster()
 }
 
 fn client(connection: &crate::connection::Connection) -> ClusterClient<AuthorizedChannel> {

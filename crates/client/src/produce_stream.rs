@@ -58,7 +58,14 @@ impl ProduceStreams {
 
     /// The stream to a node, opened now if there is none. After an error nothing was sent.
     pub(crate) async fn to(&self, endpoint: &str) -> Result<Arc<ProduceStream>> {
-        let slot = Arc::clone(self.open.lock().entry(endpoint.to_owned()).or_default());
+        let slot = {
+            let mut open = self.open.lock();
+            // Drops the streams to removed nodes. A slot that another task holds may not be in the pool yet.
+            open.retain(|known, slot| {
+                Arc::strong_count(slot) > 1 || self.pool.contains(known, Lane::Produce)
+            });
+            Arc::clone(open.entry(endpoint.to_owned()).or_default())
+        };
         let mut slot = slot.lock().await;
         if let Some(stream) = slot.as_ref().filter(|stream| stream.is_alive()) {
             return Ok(Arc::clone(stream));

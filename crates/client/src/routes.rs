@@ -34,6 +34,16 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
+    /// Whether `metadata` is at least as new as these routes.
+    pub(crate) fn is_current(&self, metadata: &v1::Metadata) -> bool {
+        metadata.metadata_epoch >= self.epoch
+    }
+
+    /// Whether a node of the cluster has this endpoint.
+    pub(crate) fn has_endpoint(&self, endpoint: &str) -> bool {
+        self.nodes.values().any(|known| known == endpoint)
+    }
+
     /// A topic, if it exists.
     pub(crate) fn topic(&self, topic: &str) -> Option<&Arc<TopicRoute>> {
         self.topics.get(topic)
@@ -48,10 +58,10 @@ impl Routes {
     /// Returns whether anything changed.
     pub(crate) fn merge(&mut self, news: v1::Metadata, whole: bool) -> bool {
         let before = self.clone();
-        let current = news.metadata_epoch >= self.epoch;
+        let current = self.is_current(&news);
         if current {
             self.epoch = news.metadata_epoch;
-            if whole || !news.nodes.is_empty() {
+            if !news.nodes.is_empty() {
                 self.nodes = news
                     .nodes
                     .into_iter()
@@ -79,7 +89,7 @@ impl Routes {
 
     fn merge_topic(&mut self, name: TopicName, news: v1::metadata::TopicRoute, current: bool) {
         let known = self.topics.get(&name).filter(|known| known.topic_id == news.topic_id);
-        if known.is_none() && !current && self.topics.contains_key(&name) {
+        if known.is_none() && !current {
             return; // a deleted topic's route, from a node that lags
         }
         let mut partitions = known.map(|known| known.partitions.clone()).unwrap_or_default();
@@ -87,7 +97,14 @@ impl Routes {
         partitions.resize_with(count, Leadership::default);
         for (partition, leader) in partitions.iter_mut().zip(&news.leaders) {
             let term = Term(u64::try_from(leader.leader_epoch).unwrap_or(0));
-            partition.hear(leader_from_wire(leader), term);
+            let mut leader = leader_from_wire(leader);
+            // A node that lags can know the latest leader, but under its previous address.
+            if let Some(leader) = leader.as_mut().filter(|_| !current)
+                && let Some(endpoint) = self.nodes.get(&leader.node)
+            {
+                leader.endpoint.clone_from(endpoint);
+            }
+            partition.hear(leader, term);
         }
         let route = TopicRoute { topic_id: news.topic_id, partitions };
         self.topics.insert(name, Arc::new(route));
@@ -169,5 +186,27 @@ mod tests {
         assert_eq!(node(&routes), Some(2));
         assert!(routes.merge(news(7, &[]), true));
         assert!(routes.topic("t").is_none());
+        assert!(!routes.merge(news(6, &[("t", "b", &[leader(2, 1)])]), true), "the topic stays deleted");
+    }
+
+    #[test]
+    fn outdated_metadata_changes_no_node_and_no_address() {
+        let at = |epoch, endpoint: &str| {
+            let leader = v1::Leader { endpoint: endpoint.to_owned(), ..leader(1, 7) };
+            let node = v1::Node { node_id: 1, endpoint: endpoint.to_owned(), ..v1::Node::default() };
+            v1::Metadata { nodes: vec![node], ..news(epoch, &[("t", "a", &[leader])]) }
+        };
+        let mut routes = Routes::default();
+        routes.merge(at(5, "old:1"), true);
+        assert!(routes.merge(at(6, "new:1"), true));
+        let leader = routes.leadership("t", PartitionId(0)).unwrap().leader.as_ref().unwrap();
+        assert_eq!(leader.endpoint, "new:1");
+        for (source, metadata) in [
+            ("a node that lags", at(5, "old:1")),
+            ("a removed node", v1::Metadata { topics: Vec::new(), ..at(0, "old:1") }),
+            ("a response without nodes", v1::Metadata { nodes: Vec::new(), ..at(6, "new:1") }),
+        ] {
+            assert!(!routes.merge(metadata, true), "{source}");
+        }
     }
 }

@@ -16,6 +16,7 @@ mod group_sessions;
 mod groups;
 mod isolated_nodes;
 mod kept_traces;
+mod membership;
 mod mock;
 mod news;
 mod process;

@@ -2,6 +2,7 @@
 
 use super::partition;
 use super::shared::Shared;
+use crate::error::Class;
 use crate::task::Owned;
 use flotilla_types::{PartitionId, TopicName};
 use std::sync::Arc;
@@ -27,6 +28,8 @@ pub(super) async fn run(shared: Arc<Shared>, topic: TopicName) {
                     partitions.push(Owned::spawn(partition::run(Arc::clone(&shared), key)));
                 }
             }
+            // No node has current metadata. The lookup has already waited, so this does not spin.
+            Err(error) if error.class() == Class::Retriable && !error.is_about_access() => continue,
             Err(error) => {
                 leave(&shared, &topic, &mut partitions).await;
                 if !std::mem::replace(&mut is_told, true) {

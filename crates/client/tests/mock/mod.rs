@@ -120,6 +120,8 @@ pub struct Cluster {
     pub watch_is_silent: std::sync::atomic::AtomicBool,
     /// Nodes that are cut off from the cluster, and so name no controller.
     pub isolated: Mutex<HashSet<usize>>,
+    /// The metadata epoch, and the nodes that are not in the cluster. Those respond without metadata.
+    pub membership: Mutex<(i64, HashSet<usize>)>,
     /// The node of each `GetMetadata` request.
     pub metadata_requests: Mutex<Vec<usize>>,
     /// The node of each watch that has sent its first message.
@@ -164,6 +166,7 @@ impl Mock {
             upgraded: Mutex::default(),
             watch_is_silent: Default::default(),
             isolated: Mutex::default(),
+            membership: Mutex::new((1, HashSet::new())),
             metadata_requests: Mutex::default(),
             metadata_watches: Mutex::default(),
             group: Mutex::default(),
@@ -211,6 +214,16 @@ impl Mock {
 
     pub fn clear_script(&self) {
         self.cluster.faults.lock().clear();
+    }
+
+    /// Makes exactly these nodes the members of the cluster.
+    pub fn set_members(&self, members: &[usize]) {
+        {
+            let mut membership = self.cluster.membership.lock();
+            membership.0 += 1;
+            membership.1 = (0..self.runtimes.len()).filter(|node| !members.contains(node)).collect();
+        }
+        self.cluster.changed.send_modify(|epoch| *epoch += 1);
     }
 
     /// Another leadership.
@@ -447,6 +460,16 @@ impl Cluster {
     }
 
     pub fn metadata(&self, node: usize) -> v1::Metadata {
+        let (metadata_epoch, outside) = self.membership.lock().clone();
+        if outside.contains(&node) {
+            let own =
+                v1::Node { node_id: node as i32 + 1, endpoint: self.address(node), ..Default::default() };
+            return v1::Metadata {
+                cluster_id: self.id.lock().clone(),
+                nodes: vec![own],
+                ..Default::default()
+            };
+        }
         let partitions = self.partitions.lock();
         let none = |p: &Partition| v1::Leader { leader_epoch: p.term as i64, ..Default::default() };
         let leader = |p: &Partition| {
@@ -456,6 +479,7 @@ impl Cluster {
             cluster_id: self.id.lock().clone(),
             controller_node_id: i32::from(!self.isolated.lock().contains(&node)),
             nodes: (0..self.endpoints.len())
+                .filter(|node| !outside.contains(node))
                 .map(|node| v1::Node {
                     node_id: node as i32 + 1,
                     endpoint: self.address(node),
@@ -469,7 +493,7 @@ impl Cluster {
                 leaders: partitions.iter().map(leader).collect(),
                 deleted: false,
             }],
-            metadata_epoch: 1,
+            metadata_epoch,
         }
     }
 }
