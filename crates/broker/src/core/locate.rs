@@ -18,6 +18,19 @@ pub(crate) struct Located<'a> {
 }
 
 impl Core {
+    /// The routes for a client's request. A quarantined node has no topics in its routes, and must not report them as
+    /// unknown.
+    pub(crate) fn serving_routes(&self) -> Result<Arc<Routes>, RouteError> {
+        self.serving().map_err(RouteError::Quarantined)?;
+        Ok(self.routes())
+    }
+
+    /// Looks up a topic for a client's request.
+    pub(crate) fn topic_route(&self, topic: &TopicName) -> Result<Arc<TopicRoute>, RouteError> {
+        let routes = self.serving_routes()?;
+        routes.topics.get(topic).cloned().ok_or_else(|| RouteError::UnknownTopic(topic.clone()))
+    }
+
     /// As [`Core::locate`], but a leader that was just elected gets a moment to apply what was before it.
     pub(crate) async fn locate_soon<'a>(
         &self,
@@ -104,3 +117,6 @@ impl Core {
         RouteError::NotLeader { topic: topic.clone(), partition, leader: routes.hint(leader) }
     }
 }
+
+#[cfg(test)]
+mod tests;

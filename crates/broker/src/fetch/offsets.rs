@@ -1,5 +1,6 @@
 //! Where a partition begins and ends, and where it was at a time.
 
+use super::read::ensure_running;
 use super::{Error, Isolation, Reader, times};
 use crate::context::Context;
 use crate::routes::RouteError;
@@ -118,6 +119,17 @@ impl Reader {
     /// The first batch appended at `time` or later: its base offset and time. The store's rows come before
     /// what only the tail has.
     pub(crate) async fn offset_at(
+        &self,
+        shard: ShardId,
+        time: TimestampMs,
+    ) -> Result<Option<(Offset, TimestampMs)>, Error> {
+        let replica = self.shard(shard).ok_or(Error::Unconfirmed)?;
+        let found = self.search_by_time(shard, time).await;
+        ensure_running(&replica)?;
+        found
+    }
+
+    async fn search_by_time(
         &self,
         shard: ShardId,
         time: TimestampMs,

@@ -41,6 +41,12 @@ impl Page {
     }
 }
 
+/// Call after a read from the store. A replica is stopped before its rows are deleted, so the read of a stopped replica
+/// may have missed rows, which proves neither their absence nor corruption.
+pub(super) fn ensure_running(shard: &Shard) -> Result<(), Error> {
+    if shard.is_stopped() { Err(Error::Unconfirmed) } else { Ok(()) }
+}
+
 impl Reader {
     /// Reads batches within the request's limits. Fails if records are missing that were not trimmed and that the source
     /// has not declared as removed.
@@ -59,7 +65,7 @@ impl Reader {
             self.count_read("store");
             page.sources.1 = true;
             let stored =
-                self.read_stored(ReadRequest { from: next, room: left, one_fits, ..request }).await?;
+                self.read_stored(shard, ReadRequest { from: next, room: left, one_fits, ..request }).await?;
             // The log start is read after the batches, so it covers every purge that the read can have seen.
             if let Some(at) = stored.undeclared_gap(next.max(shard.progress().log_start)) {
                 let lost = Error::Corrupt { shard: id, at, why: "the index has a gap".to_owned() };
@@ -83,10 +89,10 @@ impl Reader {
         Ok(page)
     }
 
-    async fn read_stored(&self, request: ReadRequest) -> Result<Stored, Error> {
+    async fn read_stored(&self, shard: &Shard, request: ReadRequest) -> Result<Stored, Error> {
         if let Some(ahead) = self.ahead.take(request.shard, request.from).await {
             let ahead = ahead.cut(request);
-            if !ahead.batches.is_empty() {
+            if !ahead.batches.is_empty() && !shard.is_stopped() {
                 return Ok(ahead);
             }
         }
@@ -94,6 +100,7 @@ impl Reader {
         let source = self.source.clone();
         let work = move || source.read(&*store, request);
         let read = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))?;
+        ensure_running(shard)?;
         if let Err(Error::Corrupt { .. } | Error::Store(ReadError::Corrupt { .. })) = &read {
             self.corrupt_read(request.shard, read.as_ref().err());
         }

@@ -26,12 +26,11 @@ impl GroupCoordinator {
 
     /// A coordinator that this node leads, its memory made ready for this term.
     pub(super) fn led_coordinator(&self, id: ShardId) -> Option<Arc<Shard>> {
-        let shard = self.shard(id)?;
-        let leadership = shard.leadership();
-        if !leadership.can_serve() {
+        let found = self.shard(id).map(|shard| (shard.leadership(), shard));
+        let Some((leadership, shard)) = found.filter(|(leadership, _)| leadership.can_serve()) else {
             self.local.memory.end(id);
             return None;
-        }
+        };
         if !self.local.memory.knows(id, leadership.term) {
             self.take_over(&shard, leadership.term);
         }

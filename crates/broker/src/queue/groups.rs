@@ -10,7 +10,6 @@ use super::stats::PartitionStats;
 use super::warnings::{Warning, warnings};
 use crate::context::Context;
 use crate::forward::{Component, LeaderRequest, Retry, Wire, declare_request};
-use crate::routes::RouteError;
 use flotilla_machine::queue::{Command, Policy, Refusal};
 use flotilla_types::{GroupId, Operation, Resource, ShardId, TopicName};
 use futures::future::join_all;
@@ -89,7 +88,8 @@ impl QueueManager {
     ) -> Result<QueueGroup, Error> {
         check_group(&update.group)?;
         update.policy.check().map_err(Refusal::from)?;
-        let known = self.queue_stats(context, &update.group, None).await?;
+        // An unavailable partition of another topic must not prevent the creation of a group.
+        let (known, _) = self.collect_stats(&update.group, None).await?;
         if known.is_empty() {
             self.check_name(&update.group).await?;
         }
@@ -139,10 +139,9 @@ impl QueueManager {
 
     /// The partitions of these topics.
     fn shards_of(&self, topics: impl Iterator<Item = TopicName>) -> Result<Vec<ShardId>, Error> {
-        let routes = self.routes();
         let mut shards = Vec::new();
         for topic in topics.collect::<BTreeSet<_>>() {
-            let route = routes.topics.get(&topic).ok_or(RouteError::UnknownTopic(topic))?;
+            let route = self.topic_route(&topic)?;
             shards.extend(route.partitions.iter().map(|placed| placed.shard));
         }
         Ok(shards)

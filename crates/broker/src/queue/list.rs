@@ -7,7 +7,6 @@ use crate::context::Context;
 use crate::core::of_queues;
 use crate::forward::{Component, Wire, declare_request};
 use crate::groups::{Filter, GroupState, ListGroups};
-use crate::routes::RouteError;
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, ShardId, TopicName};
@@ -65,10 +64,9 @@ declare_request! {
 
 impl QueueManager {
     pub async fn list_queue_groups(&self, context: &Context, list: ListGroups) -> Result<QueuePage, Error> {
-        self.serving().map_err(RouteError::Quarantined)?;
+        let routes = self.serving_routes()?;
         let filter: Filter = list.filter.parse()?;
         let (after, limit) = (list.after()?, list.size());
-        let routes = self.routes();
         let nodes = routes.nodes.keys().copied().filter(|node| self.is_online(*node));
         let asked =
             nodes.map(|node| self.send(node, ListQueues { after: after.clone(), limit, shard: None }));

@@ -17,7 +17,6 @@ use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::metrics;
 use crate::quotas::Used;
-use crate::routes::RouteError;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, GroupId, NodeId, ShardId, TopicName};
 use futures::future::{join_all, select_all};
@@ -94,9 +93,7 @@ impl QueueManager {
 
     /// A topic's partitions, by the node that leads them.
     fn queue_leaders(&self, topic: &TopicName) -> Result<Leaders, Error> {
-        self.serving().map_err(RouteError::Quarantined)?;
-        let routes = self.routes();
-        let route = routes.topics.get(topic).ok_or_else(|| RouteError::UnknownTopic(topic.clone()))?;
+        let route = self.topic_route(topic)?;
         let mut leaders = Leaders::new();
         for placed in &route.partitions {
             if let Some(node) = self.who_leads(placed) {

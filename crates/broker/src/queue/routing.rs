@@ -30,7 +30,7 @@ impl QueueManager {
         if self.led(id).is_some() {
             return Ok(Some(self.info.id));
         }
-        let routes = self.routes();
+        let routes = self.serving_routes()?;
         match routes.of_shard(id) {
             Some((_, _, placed)) => Ok(self.who_leads(placed)),
             // The shard id was allocated, so its topic has been deleted.

@@ -7,7 +7,6 @@ use crate::admin::partitions::Placed;
 use crate::context::Context;
 use crate::fetch::Isolation;
 use crate::forward::{Component, Wire, declare_request};
-use crate::routes::RouteError;
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, GroupId, NodeId, Offset, PartitionId, ShardId, TopicName};
@@ -96,11 +95,25 @@ impl QueueManager {
         group: &GroupId,
         topic: Option<&TopicName>,
     ) -> Result<Vec<PartitionStats>, Error> {
-        self.serving().map_err(RouteError::Quarantined)?;
-        let routes = self.routes();
-        if let Some(topic) = topic.filter(|topic| !routes.topics.contains_key(*topic)) {
-            return Err(RouteError::UnknownTopic(topic.clone()).into());
+        let (stats, is_complete) = self.collect_stats(group, topic).await?;
+        // An empty result means that the group does not exist, which requires a response for every partition.
+        if stats.is_empty() && !is_complete {
+            let why = format!("cannot look up queue group {group} while a partition has no reachable leader");
+            return Err(Error::Unavailable(why));
         }
+        Ok(stats)
+    }
+
+    /// Returns the statistics, and whether the leaders of all queried partitions responded.
+    pub(super) async fn collect_stats(
+        &self,
+        group: &GroupId,
+        topic: Option<&TopicName>,
+    ) -> Result<(Vec<PartitionStats>, bool), Error> {
+        if let Some(topic) = topic {
+            self.topic_route(topic)?;
+        }
+        let routes = self.serving_routes()?;
         let wanted = routes.partitions().filter(|(of, _, _)| topic.is_none_or(|topic| *topic == of.name));
         let wanted: Vec<_> = wanted.collect();
         let mut by_node: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
@@ -140,7 +153,9 @@ impl QueueManager {
             partition: *partition,
             summary: summaries.get(&placed.shard).cloned().unwrap_or_else(unknown),
         };
-        Ok(shown.map(stats).collect())
+        let is_complete =
+            wanted.iter().all(|(.., placed)| matches!(summaries.get(&placed.shard), Some(Ok(_))));
+        Ok((shown.map(stats).collect(), is_complete))
     }
 
     /// What this node, which leads them, knows of these partitions. Others are left out.

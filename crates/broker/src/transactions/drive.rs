@@ -64,12 +64,11 @@ impl TransactionCoordinator {
     /// given what is left of their time, at most all of it.
     fn notice_led(self: &Arc<Self>) {
         for placed in &self.routes().coordinators {
-            let Some(shard) = self.shard(placed.shard) else { continue };
-            let leadership = shard.leadership();
-            if !leadership.can_serve() {
+            let leadership = self.shard(placed.shard).map(|shard| shard.leadership());
+            let Some(leadership) = leadership.filter(|leadership| leadership.can_serve()) else {
                 self.local.end(placed.shard);
                 continue;
-            }
+            };
             let before = self.local.state.lock().led.insert(placed.shard, leadership.term);
             if before != Some(leadership.term) {
                 self.look_at_all(placed.shard);

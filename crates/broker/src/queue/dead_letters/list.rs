@@ -144,8 +144,8 @@ impl QueueManager {
         topic: &TopicName,
     ) -> Result<Option<ShardId>, Error> {
         check_group(group)?;
-        self.serving().map_err(RouteError::Quarantined)?;
-        let source = self.routes().topics.get(topic).and_then(|topic| Some(topic.partitions.first()?.shard));
+        let source =
+            self.serving_routes()?.topics.get(topic).and_then(|topic| Some(topic.partitions.first()?.shard));
         let policy = match source {
             Some(shard) => self.policy_of(group, shard).await?.unwrap_or_default(),
             // The topic was deleted, but its dead letters may still exist.
