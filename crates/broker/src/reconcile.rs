@@ -206,6 +206,8 @@ impl Reconciler {
         self.suspects.lock().remove(&shard);
         self.notices.earlier_damage.lock().remove(&shard);
         self.groups.watermarks.forget(shard);
+        // Releases the heartbeats that a deleted coordinator holds.
+        self.groups.nudge();
         removed.is_ok()
     }
 

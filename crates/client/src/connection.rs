@@ -155,7 +155,7 @@ impl Pool {
     async fn open(&self, endpoint: &str, lane: Lane, number: u64) -> Result<Connection> {
         let settings = self.endpoint(endpoint, lane)?;
         let rotation = self.rotations.lock().get(endpoint).copied().unwrap_or(0);
-        let tls = self.tls.as_ref().map(|tls| tls.connector(endpoint));
+        let tls = self.tls.as_ref().map(|tls| tls.connector(endpoint).with_rotation(rotation));
         let is_closed = Arc::new(AtomicBool::new(false));
         let connected = match &tls {
             None => {

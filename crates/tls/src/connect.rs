@@ -52,6 +52,8 @@ pub struct Connector {
     /// To a server without TLS too.
     takes_plain: bool,
     ended: Ended,
+    /// How many of the host's addresses are tried last.
+    rotation: usize,
 }
 
 impl fmt::Debug for Connector {
@@ -67,7 +69,13 @@ impl Connector {
         current: impl Fn() -> Arc<ClientConfig> + Send + Sync + 'static,
     ) -> Self {
         let current = Arc::new(current) as Arc<Current>;
-        Self { address: address.to_owned(), current, takes_plain, ended: Ended::default() }
+        Self { address: address.to_owned(), current, takes_plain, ended: Ended::default(), rotation: 0 }
+    }
+
+    /// Moves the first `rotation` addresses of the host name to the end of the list.
+    #[must_use]
+    pub fn with_rotation(self, rotation: usize) -> Self {
+        Self { rotation, ..self }
     }
 
     /// Why its last connection ended.
@@ -95,7 +103,11 @@ impl Connector {
     }
 
     async fn reach(&self) -> Result<TcpStream, ConnectError> {
-        let stream = TcpStream::connect(&self.address).await.map_err(ConnectError::Tcp)?;
+        let mut addresses: Vec<_> =
+            tokio::net::lookup_host(&self.address).await.map_err(ConnectError::Tcp)?.collect();
+        let first = self.rotation.checked_rem(addresses.len()).unwrap_or(0);
+        addresses.rotate_left(first);
+        let stream = TcpStream::connect(&addresses[..]).await.map_err(ConnectError::Tcp)?;
         // Small requests must not wait for larger company.
         stream.set_nodelay(true).ok();
         Ok(stream)
