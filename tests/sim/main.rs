@@ -63,6 +63,7 @@ fn main() -> ExitCode {
 fn one(arguments: &[String]) -> ExitCode {
     let seed = arguments.first().and_then(|seed| seed.parse().ok()).expect("a seed");
     let is_traced = arguments.iter().any(|argument| argument == "--trace");
+    init_logging();
     entropy::begin(seed);
     // A panic anywhere ends the process, as it ends a server.
     std::panic::set_hook(Box::new(|panic| {
@@ -76,12 +77,19 @@ fn one(arguments: &[String]) -> ExitCode {
         println!("FOUND: hung: not done after {:?} of real time", seeds::HUNG);
         std::process::exit(102);
     });
-    if let Ok(filter) = std::env::var("SIM_LOG") {
-        let filter = tracing_subscriber::EnvFilter::new(filter);
-        tracing_subscriber::fmt().with_env_filter(filter).without_time().with_writer(std::io::stderr).init();
-    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let found = runtime.expect("a runtime starts").block_on(run::run(seed, is_traced));
     // Not in order: what is left of the nodes need not come to its end.
     std::process::exit(i32::from(!found.is_empty()))
+}
+
+/// Installs the subscriber for `SIM_LOG` without changing the history. Its hash tables consume entropy and advance their
+/// thread's hash keys, so it is created on another thread, and before the seed is set.
+fn init_logging() {
+    let Ok(filter) = std::env::var("SIM_LOG") else { return };
+    let init = move || {
+        let filter = tracing_subscriber::EnvFilter::new(filter);
+        tracing_subscriber::fmt().with_env_filter(filter).without_time().with_writer(std::io::stderr).init();
+    };
+    std::thread::spawn(init).join().expect("the subscriber is installed");
 }
