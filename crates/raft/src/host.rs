@@ -252,6 +252,7 @@ impl Host {
             matched,
             peers_without_shard,
             campaign,
+            membership_lock: Arc::default(),
             cause: Mutex::default(),
             quiesced: AtomicBool::new(false),
             stopped: AtomicBool::new(false),

@@ -116,8 +116,11 @@ impl Shard {
         self.ensure_active().await?;
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: from.entry.map(to_raft) };
         let unchanged = Some(unchanged).filter(|_| !planted(Mutant::StaleMembershipChanged));
-        let changed = self
-            .run_to_end(move |raft| async move { raft.change_membership_if(change, false, unchanged).await });
+        let lock = self.membership_lock.clone();
+        let changed = self.run_to_end(move |raft| async move {
+            let _changing = lock.read().await;
+            raft.change_membership_if(change, false, unchanged).await
+        });
         self.changed(changed.await)
     }
 

@@ -60,6 +60,8 @@ pub struct Shard {
     pub(crate) matched: Arc<Matched>,
     pub(crate) peers_without_shard: Arc<PeersWithoutShard>,
     pub(crate) campaign: Arc<Campaign>,
+    /// Shared by membership changes in flight. Held exclusively while a leadership transfer starts.
+    pub(crate) membership_lock: Arc<tokio::sync::RwLock<()>>,
     /// Why this node campaigned last, if not because of a silent leader. Reset once there is a leader.
     pub(crate) cause: Mutex<Cause>,
     /// No ticks, heartbeats or elections. Changes only under the gate's lock.

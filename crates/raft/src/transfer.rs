@@ -1,9 +1,13 @@
 //! Leadership transfers.
+//!
+//! openraft cannot cancel a transfer and does not check its target: the leader sends no heartbeats and rejects writes and
+//! membership changes for the rest of its term. Only another voter can end that term, so the target must still be a
+//! voter when the transfer starts.
 
 use crate::error::Error;
 use crate::shard::Shard;
 use crate::types::raft_id;
-use flotilla_types::NodeId;
+use flotilla_types::{NodeId, ReplicaId};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::time::Duration;
 
@@ -24,12 +28,11 @@ impl Shard {
             return Err(Error::NotLeader { shard, leader: leadership.known() });
         }
         let voter = self.membership().voters.into_iter().find(|voter| voter.node == to);
-        let target = raft_id(voter.ok_or(Error::NotVoter { shard, node: to })?);
+        let target = voter.ok_or(Error::NotVoter { shard, node: to })?;
         self.ensure_active().await?;
         self.wait_for_catch_up(to).await?;
         let mut watch = self.watch_leadership();
-        let asked = self.run_to_end(move |raft| async move { raft.trigger().transfer_leader(target).await });
-        asked.await.and_then(Result::ok).ok_or(Error::Stopped { shard })?;
+        self.start_transfer(target).await?;
         let wait = self.links.config.election_max() * 2;
         let moved = watch.wait_for(|now| now.leader.is_some_and(|leader| leader != self.links.node));
         let leader = match tokio::time::timeout(wait, moved).await {
@@ -42,6 +45,27 @@ impl Shard {
         } else {
             Err(Error::TimedOut { shard, what: "the leadership transfer", ms: wait.as_millis() as u64 })
         }
+    }
+
+    /// Starts the transfer if `target` is a voter once the membership changes in flight have completed.
+    async fn start_transfer(&self, target: ReplicaId) -> Result<(), Error> {
+        let (shard, id) = (self.id(), raft_id(target));
+        let lock = self.membership_lock.clone().write_owned();
+        let Ok(unchanging) = tokio::time::timeout(self.links.config.call_timeout(), lock).await else {
+            return Err(Error::Refused { shard, why: "a membership change is in progress".into() });
+        };
+        let started = self.run_to_end(move |raft| async move {
+            let _unchanging = unchanging;
+            // The metrics can lag behind a change that has just completed.
+            let is_voter = raft.with_raft_state(move |state| {
+                state.membership_state.effective().voter_ids().any(|voter| voter == id)
+            });
+            if !is_voter.await.map_err(|_| Error::Stopped { shard })? {
+                return Err(Error::NotVoter { shard, node: target.node });
+            }
+            raft.trigger().transfer_leader(id).await.map_err(|_| Error::Stopped { shard })
+        });
+        started.await.unwrap_or(Err(Error::Stopped { shard }))
     }
 
     /// Waits a moment for a replica to have nearly all of the log. From the transfer on consensus refuses

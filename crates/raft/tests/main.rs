@@ -21,3 +21,4 @@ mod quiesce;
 mod replicas;
 mod restart;
 mod stopping;
+mod transfers;
