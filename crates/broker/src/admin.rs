@@ -2,12 +2,17 @@
 //! leader decides.
 
 pub(crate) mod access;
+pub(crate) mod balancer;
+mod cancel;
 pub(crate) mod clocks;
 pub(crate) mod controller;
+pub(crate) mod copies;
 mod error;
 mod join;
+pub(crate) mod load;
 pub(crate) mod log_time;
 mod mask;
+mod move_list;
 pub(crate) mod moves;
 mod node_list;
 pub(crate) mod nodes;
@@ -24,9 +29,12 @@ mod validate;
 mod wire;
 
 pub use access::{AccessPage, ListAccess, NewToken, Rule, TokenInfo};
+pub use balancer::{BalancerPlan, BalancerStatus, UpdateBalancer};
+pub use cancel::{CancelMoves, CancelledMoves};
 pub use error::Error;
 pub use join::{JoinNode, Joined};
 pub use log_time::LogTimeReset;
+pub use move_list::{MoveCause, MoveDescription, MoveList};
 pub use moves::MovePartition;
 pub use node_list::{ControllerRole, NodeDescription, NodeStatus};
 pub use nodes::{ChangeNodes, NodeAction, NodePlan};
@@ -84,6 +92,10 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<ChangeNodes>(),
     Handler::of::<MovePartition>(),
     Handler::of::<moves::RebuildReplica>(),
+    Handler::of::<copies::ReserveCopies>(),
+    Handler::of::<load::GetLoad>(),
+    Handler::of::<CancelMoves>(),
+    Handler::of::<UpdateBalancer>(),
 ];
 
 /// Topics, partitions and their leaders, as administrators ask about them and change them.
@@ -94,6 +106,9 @@ pub(crate) struct Admin {
     upgrade: upgrade::Upgrade,
     /// Serializes decisions about nodes and moves on the controller's leader, so that each sees the result of the last.
     pub(crate) placement_decision: Mutex<()>,
+    pub(crate) copies: copies::Copies,
+    /// Written by the planner, and empty unless this node leads the controller.
+    pub(crate) observed: parking_lot::Mutex<balancer::Observed>,
 }
 
 impl Deref for Admin {
@@ -111,6 +126,8 @@ impl Admin {
             producer_ids: Mutex::default(),
             upgrade: upgrade::Upgrade::default(),
             placement_decision: Mutex::default(),
+            copies: copies::Copies::default(),
+            observed: parking_lot::Mutex::default(),
         }
     }
 

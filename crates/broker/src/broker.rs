@@ -18,7 +18,7 @@ use crate::fetch::Reader;
 use crate::followers::LagClock;
 use crate::forward::{Forward, Peers};
 use crate::groups::GroupCoordinator;
-use crate::moves::Mover;
+use crate::moves::{CopyScheduler, Mover};
 use crate::observer::BrokerObserver;
 use crate::planner::keep_planning;
 use crate::pool::Pool;
@@ -107,6 +107,7 @@ impl Broker {
             tasks.spawn_on(core.clone().keep_routes(), on);
             tasks.spawn_on(reconciler.keep_reconciled(), on);
             tasks.spawn_on(Mover::new(broker.admin.clone()).run(), on);
+            tasks.spawn_on(CopyScheduler::new(broker.admin.clone()).run(), on);
             tasks.spawn_on(keep_planning(broker.admin.clone()), on);
             tasks.spawn_on(keep_retention(broker.queues.clone()), on);
             tasks.spawn_on(core.clone().keep_watching_disk(), on);

@@ -1,5 +1,9 @@
 //! Settings of a node's request path and housekeeping: the `[broker]` table.
 
+mod moves;
+
+pub use moves::{BalancerConfig, MovesConfig};
+
 use flotilla_machine::producers::IDLE_MS;
 use flotilla_types::ShardId;
 use flotilla_types::bytesize::ByteSize;
@@ -59,10 +63,10 @@ pub struct Config {
     /// How often the controller's leader looks at liveness, placement and balance. Default 2s.
     #[serde(with = "flotilla_types::duration")]
     pub plan_interval: Duration,
-    /// Leaders are moved back to a node only when it has been reachable this long. Default 15s.
+    /// Leaders and replicas are balanced onto a node only when it has been reachable this long. Default 15s.
     #[serde(with = "flotilla_types::duration")]
     pub balance_delay: Duration,
-    /// Most leaders moved in one planning round. Default 8. 0 switches balancing off.
+    /// Most leaders moved in one planning round. Default 8. 0 switches leader balancing off.
     pub balance_moves: u32,
     /// How often a leader looks at retention and checkpoints. Default 10s.
     #[serde(with = "flotilla_types::duration")]
@@ -97,6 +101,10 @@ pub struct Config {
     pub max_clock_skew: Duration,
     /// Whether a new node must be approved with `flotilla node add` before it joins. Default false.
     pub join_listed_only: bool,
+    /// The balancer.
+    pub balancer: BalancerConfig,
+    /// The limits of moves and healing.
+    pub moves: MovesConfig,
     /// When the disk counts as full.
     pub disk: DiskConfig,
     /// Consumer groups.
@@ -207,6 +215,8 @@ impl Default for Config {
             finalize_delay: Duration::from_secs(3600),
             max_clock_skew: Duration::from_secs(5),
             join_listed_only: false,
+            balancer: BalancerConfig::default(),
+            moves: MovesConfig::default(),
             disk: DiskConfig::default(),
             groups: GroupsConfig::default(),
             queues: QueuesConfig::default(),
@@ -290,6 +300,10 @@ impl Config {
             ("producers_max", self.producers_max),
             ("default_partitions", self.default_partitions),
             ("default_replication", self.default_replication),
+            ("balancer.moves_max", self.balancer.moves_max),
+            ("moves.shards_max", self.moves.shards_max),
+            ("moves.steps_max", self.moves.steps_max),
+            ("moves.large_copies_max", self.moves.large_copies_max),
             ("groups.members_max", self.groups.members_max),
             ("groups.held_max", self.groups.held_max),
             ("groups.forwards_held_max", self.groups.forwards_held_max),
@@ -304,6 +318,8 @@ impl Config {
             ("plan_interval", self.plan_interval),
             ("retention_interval", self.retention_interval),
             ("finalize_delay", self.finalize_delay),
+            ("balancer.interval", self.balancer.interval),
+            ("balancer.node_down_after", self.balancer.node_down_after),
             ("disk.interval", self.disk.interval),
             ("groups.session_timeout", self.groups.session_timeout),
             ("groups.heartbeat_interval", self.groups.heartbeat_interval),
@@ -319,6 +335,14 @@ impl Config {
         if !(Duration::from_secs(1)..=Duration::from_secs(3600)).contains(&self.max_clock_skew) {
             let value = flotilla_types::duration::format(self.max_clock_skew);
             return Err(InvalidConfig { key: "max_clock_skew", value, expected: "1s to 1h" });
+        }
+        if !(10..=100).contains(&self.balancer.disk_percent) {
+            let value = self.balancer.disk_percent.to_string();
+            return Err(InvalidConfig { key: "balancer.disk_percent", value, expected: "10 to 100" });
+        }
+        if self.moves.large_replica_bytes.0 == 0 {
+            let value = self.moves.large_replica_bytes.to_string();
+            return Err(InvalidConfig { key: "moves.large_replica_bytes", value, expected: "at least 1B" });
         }
         let reconnect = self.groups.reconnect_timeout;
         if !reconnect.is_zero() && reconnect < Duration::from_millis(10) {

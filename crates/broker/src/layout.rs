@@ -1,10 +1,13 @@
 //! A snapshot of the nodes and of all replicas, on which moves are planned and checked. It does no I/O.
 
+mod balance;
 mod choose;
 mod drain;
 #[cfg(test)]
 mod tests;
 mod voters;
+
+pub(crate) use balance::{DiskReport, Policy, Usage};
 
 use flotilla_machine::controller::{Controller, MoveReason, NodeState, PlannedMove, ReplicaSet};
 use flotilla_types::{NodeId, ShardId};

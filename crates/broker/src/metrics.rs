@@ -175,6 +175,14 @@ flotilla_types::metrics! {
         register("flotilla_moving_shards", "Partitions and coordinators that are moving to other nodes; reported by the controller's leader");
     blocked_moves: Gauge =
         register("flotilla_blocked_moves", "Partitions and coordinators that must move but cannot; reported by the controller's leader");
+    moves_started: Family<ReasonLabel, Counter> =
+        register("flotilla_moves_started", "Moves that this node has started as the controller's leader, by reason");
+    balancer_enabled: Gauge =
+        register("flotilla_balancer_enabled", "1 if the balancer is switched on; reported by the controller's leader");
+    queued_copies: Gauge =
+        register("flotilla_queued_copies", "Large new replicas of partitions led by this node that wait for a slot on their node");
+    copy_remaining_bytes: Gauge =
+        register_with_unit("flotilla_copy_remaining", "Bytes that new replicas of partitions led by this node have yet to receive", Unit::Bytes);
     lost_shards: Gauge =
         register("flotilla_lost_shards", "Shards in the cluster that have no majority without replicas on lost data directories");
     feature_level: Gauge = register("flotilla_feature_level", "Feature level of the cluster, as this node has stored it");

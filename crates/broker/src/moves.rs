@@ -3,15 +3,19 @@
 //! A leader reads the membership, then confirms its copy of the controller, and changes the membership only if it is
 //! still the same. Each step therefore uses a replica set that is at least as new as that of the step before.
 
+mod copies;
 mod step;
 
+pub(crate) use copies::CopyScheduler;
+
 use crate::admin::Admin;
+use crate::admin::load::record_bytes;
 use crate::admin::moves::ReportMembership;
 use crate::forward::Component;
 use flotilla_machine::controller::{MembershipReport, ReplicaSet};
-use flotilla_raft::{Membership, Shard};
-use flotilla_types::ShardId;
-use std::collections::BTreeSet;
+use flotilla_raft::{Membership, MembershipChange, Shard};
+use flotilla_types::{Monotonic, ReplicaId, ShardId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use step::{Step, next_step};
@@ -22,8 +26,10 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(100);
 /// The same otherwise. A change of the routing table starts a round earlier.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum number of shards with a step or a report in flight.
-const IN_FLIGHT_MAX: usize = 256;
+/// A shard whose action failed, or whose copy is queued, is skipped for this long, so that it cannot starve the others.
+const BACKOFF: Duration = Duration::from_millis(400);
+/// While steps are in flight, reports are collected for this long: each command makes every node rebuild its routes.
+const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What the leader of a moving shard does next.
 enum Action {
@@ -31,46 +37,53 @@ enum Action {
     Report,
 }
 
+enum Outcome {
+    Changed,
+    Confirmed(MembershipReport),
+    Failed,
+}
+
 pub(crate) struct Mover {
     admin: Arc<Admin>,
-    tasks: JoinSet<(ShardId, Option<MembershipReport>)>,
+    tasks: JoinSet<(ShardId, Outcome)>,
+    /// The shards with a task, or with a report that has not been sent.
     in_flight: BTreeSet<ShardId>,
+    skipped_until: BTreeMap<ShardId, Monotonic>,
+    reports: Vec<MembershipReport>,
+    reported_at: Monotonic,
 }
 
 impl Mover {
     pub fn new(admin: Arc<Admin>) -> Self {
-        Self { admin, tasks: JoinSet::new(), in_flight: BTreeSet::new() }
+        Self {
+            admin,
+            tasks: JoinSet::new(),
+            in_flight: BTreeSet::new(),
+            skipped_until: BTreeMap::new(),
+            reports: Vec::new(),
+            reported_at: Monotonic::default(),
+        }
     }
 
     pub async fn run(mut self) {
         let mut routes = self.admin.watch_routes();
         loop {
             routes.mark_unchanged();
-            self.send_reports().await;
-            let moving = self.moving_shards();
-            if moving.is_empty() && self.tasks.is_empty() {
+            self.collect_outcomes();
+            let moving = self.admin.moving_shards();
+            if moving.is_empty() && self.in_flight.is_empty() {
                 let _ = tokio::time::timeout(IDLE_INTERVAL, routes.changed()).await;
             } else {
                 self.start_actions(moving).await;
+                self.send_reports().await;
             }
             tokio::time::sleep(BUSY_INTERVAL).await;
         }
     }
 
-    /// The moving shards that this node leads.
-    fn moving_shards(&self) -> Vec<Arc<Shard>> {
-        let ids = self.admin.read_controller(|controller| {
-            let moving = controller.replica_sets().iter().filter(|(_, set)| set.is_moving);
-            moving.map(|(shard, _)| *shard).collect::<Vec<_>>()
-        });
-        ids.unwrap_or_default().into_iter().filter_map(|shard| self.admin.led(shard)).collect()
-    }
-
     /// The next action, and the replica set that it is based on.
     fn plan(&self, shard: &Shard, membership: &Membership) -> Option<(Action, ReplicaSet)> {
-        let set =
-            self.admin.read_controller(|controller| controller.replica_sets().get(&shard.id()).cloned());
-        let set = set.ok().flatten()?;
+        let set = self.admin.replica_set(shard.id())?;
         let action = match next_step(&set, membership, shard.replica_id(), &shard.caught_up(membership)) {
             Some(step) => Action::Step(step),
             None if is_unreported(&set, membership) => Action::Report,
@@ -79,48 +92,113 @@ impl Mover {
         Some((action, set))
     }
 
-    async fn start_actions(&mut self, moving: Vec<Arc<Shard>>) {
-        let due: Vec<(Membership, Arc<Shard>)> = moving
-            .into_iter()
-            .filter(|shard| !self.in_flight.contains(&shard.id()))
-            .map(|shard| (shard.membership(), shard))
-            .filter(|(membership, shard)| self.plan(shard, membership).is_some())
-            .take(IN_FLIGHT_MAX.saturating_sub(self.in_flight.len()))
-            .collect();
+    /// The learners whose copy may start now. Each small one is charged to its node's rate.
+    fn admit(&self, shard: &Shard, learners: &BTreeSet<ReplicaId>) -> BTreeSet<ReplicaId> {
+        let bytes = record_bytes(shard);
+        let may_start = |learner: &ReplicaId| {
+            if bytes >= self.admin.config.moves.large_replica_bytes.0 {
+                return self.admin.copies.admitted.lock().contains(&(shard.id(), learner.node));
+            }
+            bytes == 0
+                || self.admin.serving().is_ok_and(|serving| serving.host.try_start_copy(learner.node, bytes))
+        };
+        learners.iter().copied().filter(may_start).collect()
+    }
+
+    /// The first shards that have an action, each with its membership and its admitted learners. Shards thus complete in
+    /// order, and few are active at once.
+    fn due_shards(&mut self, moving: Vec<ShardId>) -> Vec<(Arc<Shard>, Membership, BTreeSet<ReplicaId>)> {
+        let room = (self.admin.config.moves.steps_max as usize).saturating_sub(self.tasks.len());
+        let now = self.admin.clock.monotonic();
+        self.skipped_until.retain(|_, until| *until > now);
+        let mut due = Vec::new();
+        for id in moving {
+            if due.len() >= room {
+                break;
+            }
+            if self.in_flight.contains(&id) || self.skipped_until.contains_key(&id) {
+                continue;
+            }
+            let Some(shard) = self.admin.led(id) else { continue };
+            let membership = shard.membership();
+            match self.plan(&shard, &membership) {
+                Some((Action::Step(Step::Change(MembershipChange::AddLearners(learners))), _)) => {
+                    let admitted = self.admit(&shard, &learners);
+                    if admitted.is_empty() {
+                        self.skipped_until.insert(id, now.plus(BACKOFF));
+                    } else {
+                        due.push((shard, membership, admitted));
+                    }
+                }
+                Some(_) => due.push((shard, membership, BTreeSet::new())),
+                None => {}
+            }
+        }
+        due
+    }
+
+    async fn start_actions(&mut self, moving: Vec<ShardId>) {
+        let due = self.due_shards(moving);
         if due.is_empty() {
             return;
         }
         if let Err(error) = self.admin.freshen().await {
             return tracing::debug!(%error, "moves are waiting for the controller");
         }
-        for (membership, shard) in due {
-            let Some((action, set)) = self.plan(&shard, &membership) else { continue };
+        for (shard, membership, admitted) in due {
+            let Some((mut action, set)) = self.plan(&shard, &membership) else { continue };
+            if let Action::Step(Step::Change(MembershipChange::AddLearners(learners))) = &mut action {
+                learners.retain(|learner| admitted.contains(learner));
+                if learners.is_empty() {
+                    continue;
+                }
+            }
             self.in_flight.insert(shard.id());
             let admin = self.admin.clone();
             self.tasks.spawn(async move {
-                let report = match action {
-                    Action::Step(step) => {
-                        execute(&admin, &shard, &membership, &step).await;
-                        None
+                let outcome = match action {
+                    Action::Step(step) => execute(&admin, &shard, &membership, &step).await,
+                    Action::Report => {
+                        let confirmed =
+                            tokio::time::timeout(STEP_TIMEOUT, confirmed_report(&shard, &set)).await;
+                        confirmed.ok().flatten().map_or(Outcome::Failed, Outcome::Confirmed)
                     }
-                    Action::Report => confirmed_report(&shard, &set).await,
                 };
-                (shard.id(), report)
+                (shard.id(), outcome)
             });
         }
     }
 
-    /// Collects the finished actions, and sends their reports in one request. A lost report is created again.
-    async fn send_reports(&mut self) {
-        let mut reports = Vec::new();
+    fn collect_outcomes(&mut self) {
         while let Some(finished) = self.tasks.try_join_next() {
-            let Ok((shard, report)) = finished else { continue };
-            self.in_flight.remove(&shard);
-            reports.extend(report);
+            let Ok((shard, outcome)) = finished else { continue };
+            match outcome {
+                Outcome::Confirmed(report) => self.reports.push(report),
+                Outcome::Changed => {
+                    self.in_flight.remove(&shard);
+                }
+                Outcome::Failed => {
+                    self.in_flight.remove(&shard);
+                    self.skipped_until.insert(shard, self.admin.clock.monotonic().plus(BACKOFF));
+                }
+            }
         }
-        if !reports.is_empty()
-            && let Err(error) = self.admin.call(ReportMembership::new(reports)).await
+    }
+
+    /// Sends the collected reports in one request. A lost report is created again.
+    async fn send_reports(&mut self) {
+        let now = self.admin.clock.monotonic();
+        if self.reports.is_empty()
+            || (!self.tasks.is_empty() && now.since(self.reported_at) < REPORT_INTERVAL)
         {
+            return;
+        }
+        self.reported_at = now;
+        let reports = std::mem::take(&mut self.reports);
+        for report in &reports {
+            self.in_flight.remove(&report.shard);
+        }
+        if let Err(error) = self.admin.call(ReportMembership::new(reports)).await {
             tracing::warn!(%error, "cannot report the progress of moves to the controller yet");
         }
     }
@@ -133,7 +211,7 @@ fn is_unreported(set: &ReplicaSet, membership: &Membership) -> bool {
     membership.is_committed && !membership.is_joint && recorded != *set
 }
 
-async fn execute(admin: &Admin, shard: &Shard, membership: &Membership, step: &Step) {
+async fn execute(admin: &Admin, shard: &Shard, membership: &Membership, step: &Step) -> Outcome {
     let executed = async {
         match step {
             Step::Change(change) => shard.change_membership(membership, change).await,
@@ -146,10 +224,12 @@ async fn execute(admin: &Admin, shard: &Shard, membership: &Membership, step: &S
             tracing::info!(shard = %id, %step, "replicas changed");
             let now = shard.membership();
             admin.notices.reverted.lock().retain(|(of, node), _| *of != id || now.on(*node).is_some());
+            return Outcome::Changed;
         }
         Ok(Err(error)) => tracing::warn!(shard = %id, %step, %error, "cannot change replicas yet"),
         Err(_) => tracing::warn!(shard = %id, %step, "replica change timed out"),
     }
+    Outcome::Failed
 }
 
 /// The membership after a read barrier. A deposed leader could otherwise report the removal of a replica that its

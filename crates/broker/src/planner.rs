@@ -1,9 +1,11 @@
-//! Runs where the controller leads: sets up the cluster, applies changes of its nodes, and balances leaders.
+//! Runs where the controller leads: sets up the cluster, applies changes of its nodes, and balances replicas and leaders.
 
 mod balance;
 mod nodes;
+mod replicas;
 
 use crate::admin::Admin;
+use crate::admin::balancer::Observed;
 use crate::admin::controller::TransferLeadership;
 use crate::admin::partitions::Role;
 use crate::admin::placement::{self, Candidate};
@@ -14,6 +16,8 @@ use crate::routes::PartitionRoute;
 use balance::{Led, NodeView};
 use flotilla_machine::controller::Command;
 use flotilla_types::{Monotonic, NodeId, ShardId};
+use nodes::Fingerprint;
+use replicas::ReplicaPlanner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,13 +25,23 @@ use std::time::Duration;
 /// Until the cluster is set up, the planner looks this often.
 const SETUP_INTERVAL: Duration = Duration::from_millis(50);
 
+/// What the planner remembers while this node leads the controller.
+#[derive(Debug, Default)]
+struct Memory {
+    online_since: BTreeMap<NodeId, Monotonic>,
+    idle: Option<Fingerprint>,
+    replicas: ReplicaPlanner,
+}
+
 pub(crate) async fn keep_planning(admin: Arc<Admin>) {
-    let mut online_since: BTreeMap<NodeId, Monotonic> = BTreeMap::new();
+    let mut memory = Memory::default();
     loop {
         let leads = admin.led(ShardId::CONTROLLER);
         let routes = admin.routes();
         if leads.is_none() {
-            online_since.clear();
+            memory = Memory::default();
+            *admin.observed.lock() = Observed::default();
+            admin.metrics.balancer_enabled.set(0);
             // This node may become the leader, and then needs to know for how long others have been unreachable.
             admin.silences();
             nodes::record(&admin, None);
@@ -38,7 +52,7 @@ pub(crate) async fn keep_planning(admin: Arc<Admin>) {
             if routes.coordinators.is_empty() && initialize_level(&admin).await {
                 place_coordinators(&admin).await;
             }
-            plan_once(&admin, &mut online_since).await;
+            plan_once(&admin, &mut memory).await;
         }
         let routes = admin.routes();
         let is_set_up = routes.cluster.is_some() && !routes.coordinators.is_empty();
@@ -87,7 +101,8 @@ async fn place_coordinators(admin: &Admin) {
     }
 }
 
-async fn plan_once(admin: &Admin, online_since: &mut BTreeMap<NodeId, Monotonic>) {
+async fn plan_once(admin: &Admin, memory: &mut Memory) {
+    let Memory { online_since, idle, replicas } = memory;
     let now = admin.clock.monotonic();
     let routes = admin.routes();
     for (id, node) in routes.nodes.iter() {
@@ -100,8 +115,13 @@ async fn plan_once(admin: &Admin, online_since: &mut BTreeMap<NodeId, Monotonic>
             tracing::debug!(node = %id, "node cannot be reached");
         }
     }
-    if let Err(error) = nodes::plan_nodes(admin).await {
+    if let Err(error) = nodes::plan_nodes(admin, idle).await {
         tracing::warn!(%error, "cannot apply changes of the nodes yet");
+    }
+    let settled = online_since.iter().filter(|(_, since)| now.since(**since) >= admin.config.balance_delay);
+    let settled: BTreeSet<NodeId> = settled.map(|(node, _)| *node).collect();
+    if let Err(error) = replicas.plan(admin, settled).await {
+        tracing::warn!(%error, "cannot balance the replicas yet");
     }
     if admin.config.balance_moves > 0 {
         balance(admin, now, online_since).await;

@@ -35,7 +35,7 @@ pub struct Config {
     /// Most bytes of entries in flight to one replica of one shard. Default 8 MiB.
     pub pipeline_max_bytes: usize,
     /// How fast the replicas of partitions that this node leads catch up, all together, while records are
-    /// written. Default 64 MiB. 0 = no limit.
+    /// written. Also the default of the rate at which a node receives new replicas. Default 64 MiB. 0 = no limit.
     pub catch_up_bytes_per_second: u64,
     /// Recent entries kept in memory per shard, in bytes. Default 4 MiB, or eight batches where those are larger.
     pub cache_shard_bytes: usize,

@@ -100,6 +100,14 @@ impl Shard {
         membership.replicas().filter(|replica| *replica == self.replica_id() || is_fit(replica)).collect()
     }
 
+    /// Leader only: the share of the retained entries that the replica on `node` has, from 0 to 1.
+    pub fn replicated_share(&self, node: NodeId) -> f64 {
+        let first = self.log.purged().map_or(0, |id| id.index + 1);
+        let entries = self.log.last().map_or(0, |id| id.index + 1).saturating_sub(first).max(1);
+        let status = self.replicas().into_iter().find(|status| status.node == node);
+        status.map_or(0, |status| entries.saturating_sub(status.lag)) as f64 / entries as f64
+    }
+
     /// Leader only: applies `change` if the membership is still `from`.
     pub async fn change_membership(&self, from: &Membership, change: &MembershipChange) -> Result<(), Error> {
         let ids =

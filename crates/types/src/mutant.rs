@@ -73,6 +73,7 @@ mutants! {
     OldCopyRestored = "old_copy_restored": "an old copy of a lost store gets that store's replicas back",
     NodeRemovedEarly = "node_removed_early": "a node is removed while shards still need its leaving replicas",
     RemovedNodeRejoins = "removed_node_rejoins": "a removed node joins again without approval",
+    BalancerSwings = "balancer_swings": "the balancer moves replicas between nodes whose counts differ by one",
 }
 
 /// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] is not a mutant's name, because a

@@ -1,12 +1,14 @@
 //! Requests to the controller that start a move and record its progress.
 
 use super::controller::{Version, look};
+use super::move_list::MoveCause;
 use super::nodes::unknown_node;
 use super::routing::ControllerLeader;
 use super::{Admin, Error};
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
-use flotilla_machine::controller::{Command, MembershipReport, MoveReason, PlannedMove, Topic};
+use crate::metrics::ReasonLabel;
+use flotilla_machine::controller::{Command, MembershipReport, MoveReason, PlannedMove, ReplicaSet, Topic};
 use flotilla_types::{FeatureLevel, LogIndex, NodeId, PartitionId, ReplicaId, ShardId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -188,11 +190,30 @@ impl Admin {
         Ok(moves)
     }
 
+    /// The shards that are moving or healing, according to this node's replica of the controller.
+    pub(crate) fn moving_shards(&self) -> Vec<ShardId> {
+        let ids = self.read_controller(|controller| {
+            let moving = controller.replica_sets().iter().filter(|(_, set)| set.is_moving);
+            moving.map(|(shard, _)| *shard).collect::<Vec<_>>()
+        });
+        ids.unwrap_or_default()
+    }
+
+    pub(crate) fn replica_set(&self, shard: ShardId) -> Option<ReplicaSet> {
+        self.read_controller(|controller| controller.replica_sets().get(&shard).cloned()).ok().flatten()
+    }
+
     /// Proposes moves to the controller, which must be led here.
     pub(crate) async fn start_moves(&self, moves: Vec<PlannedMove>) -> Result<(), Error> {
         let shards = moves.len();
         if shards > 0 {
+            self.expect_uneven_leaders(&moves).await?;
+            let reasons: Vec<_> =
+                moves.iter().map(|planned| MoveCause::from(planned.reason).name()).collect();
             self.command(Command::StartMoves { moves, now: self.clock.wall() }).await?;
+            for reason in reasons {
+                self.metrics.moves_started.get_or_create(&ReasonLabel { reason }).inc();
+            }
             tracing::info!(shards, "moves started");
         }
         Ok(())

@@ -15,6 +15,9 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// A burst of changes makes one table.
 const GAP: Duration = Duration::from_millis(5);
+/// The gap is at least this many times as long as the last build, so that building takes a bounded share of a CPU.
+const GAP_PER_BUILD: u32 = 4;
+const GAP_MAX: Duration = Duration::from_millis(250);
 
 type Leader = Option<(NodeId, Term)>;
 
@@ -33,8 +36,10 @@ impl Core {
             }
             intent.mark_unchanged();
             leaders.mark_unchanged();
+            let started = self.clock.monotonic();
             self.rebuild_routes();
-            tokio::time::sleep(GAP).await;
+            let gap = self.clock.monotonic().since(started) * GAP_PER_BUILD;
+            tokio::time::sleep(gap.clamp(GAP, GAP_MAX)).await;
         }
     }
 

@@ -57,11 +57,7 @@ impl Layout {
     /// Plans the required moves, as long as fewer than `moving_max` shards move. A moving shard can always get a new
     /// target. Blocked shards do not count, so that they cannot hold up the others.
     pub fn required_moves(&mut self, moving_max: usize) -> Vec<PlannedMove> {
-        let mut moving = self
-            .shards
-            .values()
-            .filter(|shard| shard.is_moving && self.blocker_of_move(shard).is_none())
-            .count();
+        let mut moving = self.running_moves();
         let mut moves = Vec::new();
         for id in self.shards.keys().copied().collect::<Vec<_>>() {
             let shard = &self.shards[&id];
@@ -74,6 +70,17 @@ impl Layout {
             }
         }
         moves
+    }
+
+    pub fn has_required_moves(&self) -> bool {
+        self.shards
+            .iter()
+            .any(|(id, shard)| self.has_majority(shard) && self.required_target(*id, shard).is_some())
+    }
+
+    /// The number of shards that are moving or healing, and are not blocked.
+    pub fn running_moves(&self) -> usize {
+        self.shards.values().filter(|shard| shard.is_moving && self.blocker_of_move(shard).is_none()).count()
     }
 
     fn required_target(&self, id: ShardId, shard: &ShardLayout) -> Option<(Vec<NodeId>, MoveReason)> {

@@ -1,20 +1,43 @@
 //! Applies changes of the set of nodes: moves replicas, selects the controller's voters, and completes removals.
 
 use crate::admin::{Admin, Error};
-use crate::layout::Layout;
-use flotilla_machine::controller::Command;
-use flotilla_types::FeatureLevel;
+use crate::layout::{Layout, REPLACE_AFTER};
+use flotilla_machine::controller::{Command, Controller};
+use flotilla_types::{FeatureLevel, LogIndex, NodeId};
 
-/// No further shard starts to move while this many do.
-const MOVING_MAX: usize = 256;
+/// What a plan depends on besides the nodes' reports. Unlike a layout, its cost does not grow with the partitions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Fingerprint {
+    version: LogIndex,
+    /// The unreachable nodes, and whether each has exceeded `REPLACE_AFTER` and `node_down_after`.
+    silent: Vec<(NodeId, bool, bool)>,
+}
 
-pub(super) async fn plan_nodes(admin: &Admin) -> Result<(), Error> {
-    if admin.require_level(FeatureLevel::NODES).is_err() {
+impl Fingerprint {
+    pub fn of(admin: &Admin) -> Self {
+        let down_after = admin.config.balancer.node_down_after;
+        let silent = admin
+            .silences()
+            .into_iter()
+            .map(|(node, time)| (node, time >= REPLACE_AFTER, time >= down_after));
+        Self {
+            version: admin.read_controller(Controller::version).unwrap_or_default(),
+            silent: silent.collect(),
+        }
+    }
+}
+
+/// `idle` is the cluster as of the last round, if that round had no work.
+pub(super) async fn plan_nodes(admin: &Admin, idle: &mut Option<Fingerprint>) -> Result<(), Error> {
+    let fingerprint = Fingerprint::of(admin);
+    if admin.require_level(FeatureLevel::NODES).is_err() || idle.as_ref() == Some(&fingerprint) {
         return Ok(());
     }
+    *idle = None;
     let mut layout = admin.layout()?;
-    if !has_work(admin, &mut layout.clone()) {
+    if !has_work(admin, &layout) {
         record(admin, Some(&layout));
+        *idle = Some(fingerprint);
         return Ok(());
     }
     admin.check_disks(&mut layout).await;
@@ -36,16 +59,16 @@ pub(super) async fn plan_nodes(admin: &Admin) -> Result<(), Error> {
         admin.command(Command::PlaceController { voters }).await?;
         tracing::info!(voters = names, "selected the controller's voters");
     }
-    admin.start_moves(layout.required_moves(MOVING_MAX)).await
+    admin.start_moves(layout.required_moves(admin.config.moves.shards_max as usize)).await
 }
 
 /// A stable cluster needs no reports from its nodes.
-fn has_work(admin: &Admin, layout: &mut Layout) -> bool {
+fn has_work(admin: &Admin, layout: &Layout) -> bool {
     let leaving = layout.leaving_nodes();
     layout.shards.values().any(|shard| shard.reason.is_some() || !shard.hosts.is_disjoint(&leaving))
         || !layout.removable_nodes().is_empty()
         || layout.controller_voters(admin.info.id).is_some()
-        || !layout.required_moves(MOVING_MAX).is_empty()
+        || layout.has_required_moves()
 }
 
 /// Only the controller's leader reports these metrics, so that their sum over all nodes is correct.

@@ -126,7 +126,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
         self.peer.links.send(self.to.node, frame).await.map_err(failed)?;
         self.bytes += bytes;
         if self.peer.shard.is_partition() {
-            self.pace.sent(&self.peer.links.throttle, &self.peer.log, &request, bytes);
+            self.pace.sent(&self.peer.links.throttle, self.to.node, &self.peer.log, &request, bytes);
         }
         let prev = request.prev_log_id;
         let end = request.entries.last().map(|entry| entry.log_id).or(prev);
@@ -162,7 +162,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<S> {
                 }
                 request = async { match input {
                     Some(input) => {
-                        self.pace.ready(&self.peer.links.throttle, &self.peer.log).await;
+                        self.pace.ready(&self.peer.links.throttle, self.to.node, &self.peer.log).await;
                         input.next().await
                     }
                     None => std::future::pending().await,

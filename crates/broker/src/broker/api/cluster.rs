@@ -3,9 +3,9 @@
 use crate::access::Denied;
 use crate::admin::partitions::{ListPartitions, PartitionPage, PartitionState};
 use crate::admin::{
-    self, ChangeNodes, CreateTopic, FeatureUpdate, Features, ListTopics, LogTimeReset, MovePartition,
-    MoveProgress, MoveScope, NodeDescription, NodePlan, StopCheck, Topic, TopicPage, Trim, TrimFailed,
-    UpdateTopic,
+    self, BalancerPlan, CancelMoves, CancelledMoves, ChangeNodes, CreateTopic, FeatureUpdate, Features,
+    ListTopics, LogTimeReset, MoveList, MovePartition, MoveProgress, MoveScope, NodeDescription, NodePlan,
+    StopCheck, Topic, TopicPage, Trim, TrimFailed, UpdateBalancer, UpdateTopic,
 };
 use crate::broker::Broker;
 use crate::broker::audit;
@@ -46,6 +46,12 @@ impl Broker {
         /// Starts or cancels the drain or removal of nodes, or approves nodes.
         change_nodes(request: ChangeNodes) -> Result<NodePlan, admin::Error>, needs [cluster(Operation::Alter)],
             about format!("{request}{}", dry_run(request.validate_only));
+        /// Moves one partition, or all shards whose move can be cancelled, back to their previous nodes.
+        cancel_moves(request: CancelMoves) -> Result<CancelledMoves, admin::Error>, needs [cluster(Operation::Alter)],
+            about &request;
+        /// Switches the balancer on or off, sets the rate of moves, or lists the moves that the balancer would start.
+        update_balancer(request: UpdateBalancer) -> Result<BalancerPlan, admin::Error>, needs [cluster(Operation::Alter)],
+            about format!("{request}{}", dry_run(request.validate_only));
         /// Holds or finalizes an upgrade, and returns the state afterwards.
         update_features(update: FeatureUpdate) -> Result<Features, admin::Error>,
             needs [cluster(Operation::Alter)], about &update;
@@ -73,6 +79,8 @@ impl Broker {
         check_stop(nodes: &BTreeSet<NodeId>) -> Result<StopCheck, admin::Error>, needs [cluster(Operation::Describe)];
         /// The work that is left of a drain, a move or a change of the replication factor.
         move_progress(scope: &MoveScope) -> Result<MoveProgress, admin::Error>, needs [cluster(Operation::Describe)];
+        /// Lists the shards that are moving or healing, and those that a drain has yet to move.
+        list_moves() -> Result<MoveList, admin::Error>, needs [cluster(Operation::Describe)];
         /// The feature level of the cluster and the levels that its nodes support.
         get_features() -> Result<Features, admin::Error>, needs [cluster(Operation::Describe)];
     }

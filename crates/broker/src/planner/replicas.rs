@@ -1,0 +1,105 @@
+//! Runs the balancer: decides when a round is due, collects the nodes' loads, and starts the moves.
+
+use super::nodes::Fingerprint;
+use crate::admin::balancer::Observed;
+use crate::admin::{Admin, Error};
+use crate::layout::{DiskReport, Layout, Usage};
+use flotilla_types::{FeatureLevel, Monotonic, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The balancer's state on the controller's leader. A new leader starts without it.
+#[derive(Debug, Default)]
+pub(super) struct ReplicaPlanner {
+    /// When each node was last seen gaining or losing a replica.
+    changed_at: BTreeMap<NodeId, Monotonic>,
+    /// The cluster and its settled nodes when the last round found nothing to do.
+    balanced: Option<(Fingerprint, BTreeSet<NodeId>)>,
+    /// When the loads were last collected.
+    measured_at: Option<Monotonic>,
+    /// Whether that round started moves, or had to wait for running moves or for reports.
+    is_unfinished: bool,
+}
+
+impl ReplicaPlanner {
+    pub async fn plan(&mut self, admin: &Admin, settled: BTreeSet<NodeId>) -> Result<(), Error> {
+        let (now, status) = (admin.clock.monotonic(), admin.balancer_status());
+        admin.metrics.balancer_enabled.set(i64::from(status.is_enabled));
+        self.observe(admin, settled.clone(), now);
+        if !status.is_active() || admin.require_level(FeatureLevel::NODES).is_err() {
+            self.balanced = None;
+            return Ok(());
+        }
+        let state = (Fingerprint::of(admin), settled);
+        let is_due = self.is_unfinished
+            || self.measured_at.is_none_or(|at| now.since(at) >= admin.config.balancer.interval);
+        let is_changed = self.balanced.as_ref() != Some(&state);
+        if is_due || (is_changed && may_have_work(admin, &state.1)?) {
+            self.balanced = None;
+            self.is_unfinished = self.balance(admin).await?;
+            self.measured_at = Some(now);
+        }
+        self.balanced = Some(state);
+        Ok(())
+    }
+
+    fn observe(&mut self, admin: &Admin, settled: BTreeSet<NodeId>, now: Monotonic) {
+        for set in admin.moving_shards().into_iter().filter_map(|shard| admin.replica_set(shard)) {
+            let target = set.target();
+            let changing = set.members.iter().filter(|member| member.is_voter != target.contains(&member.id));
+            // A move that waits for an offline node changes no disk.
+            if target.iter().all(|id| admin.is_online(id.node)) {
+                self.changed_at.extend(changing.map(|member| (member.id.node, now)));
+            }
+        }
+        self.changed_at.retain(|_, at| now.since(*at) <= admin.config.balance_delay);
+        *admin.observed.lock() = Observed { settled, changing: self.changed_at.keys().copied().collect() };
+    }
+
+    /// One round with the nodes' loads. Returns whether another one should follow without delay.
+    async fn balance(&mut self, admin: &Admin) -> Result<bool, Error> {
+        let loads = admin.gather_loads().await;
+        let _decision = admin.placement_decision.lock().await;
+        // An operator may have switched the balancer off or cancelled a move while the loads were collected.
+        if !admin.balancer_status().is_active() {
+            return Ok(false);
+        }
+        let (mut layout, usage, policy) =
+            (admin.layout_with(&loads)?, admin.balancer_usage(&loads), admin.balancer_policy());
+        let is_busy = layout.running_moves() > 0;
+        let is_complete = is_complete(&layout, &usage);
+        // A round over very many partitions would delay the other tasks of its thread.
+        let Ok(moves) = admin.pool.run(move || layout.balance(&usage, policy)).await else { return Ok(true) };
+        if moves.is_empty() {
+            if !is_busy && is_complete {
+                admin.note_even_leaders().await?;
+            }
+            return Ok(is_busy || !is_complete);
+        }
+        // A short move can complete before the next round observes it.
+        let now = admin.clock.monotonic();
+        for planned in &moves {
+            let nodes = planned.from.iter().chain(&planned.to);
+            let changing = nodes.filter(|node| planned.from.contains(node) != planned.to.contains(node));
+            self.changed_at.extend(changing.map(|node| (*node, now)));
+        }
+        admin.start_moves(moves).await?;
+        Ok(true)
+    }
+}
+
+/// Whether the placement alone suggests a move. Disk usage and bytes are checked only every `balancer.interval`.
+fn may_have_work(admin: &Admin, settled: &BTreeSet<NodeId>) -> Result<bool, Error> {
+    let (mut layout, policy) = (admin.layout()?, admin.balancer_policy());
+    let usage = Usage {
+        disks: settled.iter().map(|node| (*node, DiskReport::default())).collect(),
+        sizes: layout.shards.keys().map(|shard| (*shard, 0)).collect(),
+    };
+    Ok(policy.spreads_leaders || !layout.balance(&usage, policy).is_empty())
+}
+
+/// Whether every node and every shard that could report has done so.
+fn is_complete(layout: &Layout, usage: &Usage) -> bool {
+    let mut online = layout.nodes.iter().filter(|(_, node)| node.is_active() && node.is_online());
+    online.all(|(id, _)| usage.disks.contains_key(id))
+        && layout.shards.iter().all(|(id, shard)| usage.sizes.contains_key(id) || !layout.has_majority(shard))
+}
