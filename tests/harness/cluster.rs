@@ -24,12 +24,24 @@ pub struct Place {
     pub rack: String,
 }
 
+/// How a joining node gets `node_id` and `cluster_id`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Identity {
+    /// Both are in its configuration.
+    Configured,
+    /// It learns both from the cluster.
+    Learned,
+}
+
 /// Nodes 1 to N. Dropped, it kills them; configuration and logs stay on disk if the test failed, and their path
 /// is printed.
 #[derive(Debug)]
 pub struct Cluster {
-    /// In the order of their ids.
+    /// In the order of their ids, including removed nodes.
     pub nodes: Vec<Node>,
+    id: Uuid,
+    network: String,
+    settings: toml::Table,
     directory: Option<TempDir>,
     _turn: MutexGuard<'static, ()>,
 }
@@ -80,48 +92,90 @@ impl Cluster {
     /// As [`Cluster::new`], with nodes elsewhere.
     pub fn with_places(count: u32, settings: &str, place: impl Fn(u32) -> Place) -> Self {
         let turn = TURN.lock();
-        let settings = with_defaults(settings);
         let directory =
             tempfile::Builder::new().prefix("flotilla-test-").tempdir().expect("temporary directory");
-        let network = own_network();
-        let cluster_id = Uuid::new_v4();
-        let mut told = Vec::new();
-        let nodes: Vec<Node> = (1..=count)
-            .map(|id| {
-                let home = directory.path().join(format!("node-{id}"));
-                std::fs::create_dir(&home).expect("within a new directory");
-                let Place { data, address, within, client_port, rack } = place(id);
-                told.push((client_port.unwrap_or(CLIENT_PORT), rack));
-                let mut node = Node::new(id, address.unwrap_or_else(|| format!("{network}.{id}")), home);
-                node.run_within(within);
-                if let Some(elsewhere) = data {
-                    node.data = elsewhere;
-                }
-                node
-            })
-            .collect();
+        let mut cluster = Self {
+            nodes: Vec::new(),
+            id: Uuid::new_v4(),
+            network: own_network(),
+            settings: with_defaults(settings),
+            directory: Some(directory),
+            _turn: turn,
+        };
+        let places: Vec<Place> = (1..=count).map(place).collect();
         let mut members = String::new();
-        for (n, (port, rack)) in nodes.iter().zip(&told) {
-            let (id, peer, client) = (n.id, n.peer(), format!("{}:{port}", n.ip));
+        for place in &places {
+            let node = cluster.create_node(place);
+            let (id, peer, rack) = (node.id, node.peer(), &place.rack);
+            let client = format!("{}:{}", node.ip, place.client_port.unwrap_or(CLIENT_PORT));
             members += &format!(
                 "  {{ node_id = {id}, peer = \"{peer}\", client = \"{client}\", rack = \"{rack}\" }},\n"
             );
+            cluster.nodes.push(node);
         }
-        for (node, (_, rack)) in nodes.iter().zip(&told) {
-            // Only other nodes of the test are in its network namespaces. Earlier versions do not know the setting.
-            let meant = if node.ip.starts_with("127.") { "" } else { "insecure = true\n" };
-            let text = format!(
-                "node_id = {}\ncluster_id = \"{cluster_id}\"\ndata_dir = \"{}\"\nrack = \"{rack}\"\ninitial_nodes = [\n{members}]\n\n\
-                 [listen]\nclient = \"{}\"\npeer = \"{}\"\nhttp = \"{}\"\n{meant}\n{settings}\n",
-                node.id,
-                node.data.display(),
-                node.client(),
-                node.peer(),
-                node.http(),
-            );
-            std::fs::write(node.config(), text).expect("within a new directory");
+        let membership = format!("initial_nodes = [\n{members}]\n");
+        for (node, place) in cluster.nodes.iter().zip(&places) {
+            cluster.write_config(node, Identity::Configured, &place.rack, &membership);
         }
-        Self { nodes, directory: Some(directory), _turn: turn }
+        cluster
+    }
+
+    /// Configures a node whose `join` setting lists the current members, and returns its id. It does not run yet.
+    ///
+    /// The cluster assigns ids in the order of joining, so start a node with [`Identity::Learned`] before adding the next.
+    pub fn add_node(&mut self, identity: Identity, place: &Place) -> u32 {
+        let mut node = self.create_node(place);
+        node.init = "";
+        let peers: Vec<String> = self.members().map(|member| format!("\"{}\"", member.peer())).collect();
+        let mut membership = format!("join = [{}]\n", peers.join(", "));
+        if let Some(port) = place.client_port {
+            membership += &format!("advertise.client = \"{}:{port}\"\n", node.ip);
+        }
+        self.write_config(&node, identity, &place.rack, &membership);
+        let id = node.id;
+        self.nodes.push(node);
+        id
+    }
+
+    /// Adds a node on loopback, starts it and waits until it is ready.
+    pub async fn join(&mut self, identity: Identity) {
+        let id = self.add_node(identity, &Place::default());
+        self.node(id).start();
+        self.node(id).wait_ready(PROGRESS).await;
+    }
+
+    /// A node with the next id, and its directory.
+    fn create_node(&self, place: &Place) -> Node {
+        let id = self.nodes.len() as u32 + 1;
+        let home = self.path().join(format!("node-{id}"));
+        std::fs::create_dir(&home).expect("within a new directory");
+        let ip = place.address.clone().unwrap_or_else(|| format!("{}.{id}", self.network));
+        let mut node = Node::new(id, ip, home);
+        node.run_within(place.within.clone());
+        if let Some(data) = &place.data {
+            node.data.clone_from(data);
+        }
+        node
+    }
+
+    /// `membership` contains the top-level settings with which the node finds its peers.
+    fn write_config(&self, node: &Node, identity: Identity, rack: &str, membership: &str) {
+        let ids = match identity {
+            Identity::Configured => format!("node_id = {}\ncluster_id = \"{}\"\n", node.id, self.id),
+            Identity::Learned => String::new(),
+        };
+        // Only other nodes of the test are in its network namespaces. Earlier versions do not know the setting.
+        let insecure = if node.ip.starts_with("127.") { "" } else { "insecure = true\n" };
+        let text = format!(
+            "{ids}data_dir = \"{}\"\nrack = \"{rack}\"\n{membership}\n\
+             [listen]\nclient = \"{}\"\npeer = \"{}\"\nhttp = \"{}\"\n{insecure}\n{}\n",
+            node.data.display(),
+            node.client(),
+            node.peer(),
+            node.http(),
+            self.settings,
+        );
+        std::fs::write(node.config(), text).expect("within a new directory");
     }
 
     /// Starts every node and waits until all are ready.
@@ -131,29 +185,38 @@ impl Cluster {
         cluster
     }
 
-    /// Starts the nodes that do not run and waits until all are ready.
+    /// Starts the members that do not run and waits until all are ready.
     pub async fn start_all(&mut self) {
-        for node in &mut self.nodes {
+        for node in self.members_mut() {
             if !node.runs() {
                 node.kill();
                 node.start();
             }
         }
-        for node in &mut self.nodes {
+        for node in self.members_mut() {
             node.wait_ready(PROGRESS).await;
         }
     }
 
-    /// Where clients connect.
-    pub fn endpoints(&self) -> Vec<String> {
-        self.nodes.iter().map(Node::client).collect()
+    /// The nodes that have not been removed.
+    pub fn members(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| !node.is_removed)
     }
 
-    /// The leader of a partition, by the newest metadata of all nodes that run.
+    fn members_mut(&mut self) -> impl Iterator<Item = &mut Node> {
+        self.nodes.iter_mut().filter(|node| !node.is_removed)
+    }
+
+    /// Where clients connect.
+    pub fn endpoints(&self) -> Vec<String> {
+        self.members().map(Node::client).collect()
+    }
+
+    /// The leader of a partition, by the newest metadata of all members that run.
     pub async fn leader(&mut self, topic: &str, partition: i32) -> u32 {
         until("a leader", async || {
             let mut newest = None;
-            for node in &mut self.nodes {
+            for node in self.members_mut() {
                 if node.runs() {
                     newest = newest.max(Wire::to(&node.client()).leadership(topic, partition).await);
                 }
@@ -173,10 +236,10 @@ impl Cluster {
         self.directory.as_ref().expect("present until dropped").path()
     }
 
-    /// Asserts that every node runs and printed no word of a panic or a failed assertion.
+    /// Asserts that every member runs, and that no node has logged a panic or a failed assertion.
     pub fn assert_healthy(&mut self) {
         for node in &mut self.nodes {
-            assert!(node.runs(), "node {} does not run\n{}", node.id, node.log_end());
+            assert!(node.is_removed || node.runs(), "node {} does not run\n{}", node.id, node.log_end());
             let log = std::fs::read(node.log()).unwrap_or_default();
             let log = String::from_utf8_lossy(&log);
             let bad = log.lines().find(|line| line.contains("panicked at") || line.contains("assertion"));

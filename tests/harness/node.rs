@@ -24,6 +24,8 @@ pub struct Node {
     pub data: PathBuf,
     /// The argument for a start without a store, or empty for none. The previous release knows only `--init`.
     pub init: &'static str,
+    /// Whether the test has removed it from the cluster. Such a node is not an endpoint, and need not run.
+    pub is_removed: bool,
     binaries: Binaries,
     environment: Vec<(String, String)>,
     within: Vec<String>,
@@ -56,6 +58,7 @@ impl Node {
             directory,
             data,
             init: "--init=all",
+            is_removed: false,
             binaries,
             environment,
             within: Vec::new(),

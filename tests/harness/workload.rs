@@ -245,7 +245,7 @@ pub async fn scan_replicas(
 /// read.
 async fn scan_again(cluster: &Cluster, topic: &str, partition: u32, at: Option<u32>) -> Operation {
     until("a scan", async || {
-        let mut wire = Wire::to(&cluster.nodes[0].client());
+        let mut wire = Wire::to(&cluster.endpoints()[0]);
         let node = match at {
             Some(node) => {
                 wire.transfer(topic, partition as i32, node).await;
