@@ -1,26 +1,15 @@
 //! A node whose data directory is empty, damaged or outdated rebuilds its replicas from its peers.
 
 use crate::identity::{assert_recovers, cluster_with_record, copy, not_ready, produce, replace};
-use crate::txn_killed::{self, INPUT, OUTPUT, PARTITIONS, WORKER};
-use flotilla_client::Isolation;
+use crate::mixed_load::MixedLoad;
 use flotilla_proto::v1;
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
-use flotilla_tests::digest::{Digest, Outcome};
-use flotilla_tests::exactly_once::Written;
-use flotilla_tests::group::{all_done, settled};
-use flotilla_tests::member::{Manner, Member};
-use flotilla_tests::queue::{self, Part, Verdict, Workers};
 use flotilla_tests::strikes;
 use flotilla_tests::wait::{PROGRESS, until};
 use flotilla_tests::wire::Wire;
-use flotilla_tests::worker::{Task, Worker};
-use flotilla_tests::workload::{Load, Running, client, judge, scan, scan_replicas};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-const GROUP: &str = "billing";
 
 /// The entries of `directory` whose names match, in order.
 fn entries(directory: &Path, matches: impl Fn(&str) -> bool) -> BTreeSet<PathBuf> {
@@ -38,7 +27,7 @@ fn damage_log(data: &Path) {
 }
 
 /// Waits until the node is ready, the cluster is healthy and the quarantined files are deleted.
-async fn healed(cluster: &mut Cluster, id: u32) {
+pub(crate) async fn healed(cluster: &mut Cluster, id: u32) {
     cluster.node(id).allow_new_store();
     cluster.node(id).wait_ready(PROGRESS).await;
     flotilla(cluster, "cluster health --exit-when-healthy --timeout 2m", "").succeeded();
@@ -50,46 +39,16 @@ async fn healed(cluster: &mut Cluster, id: u32) {
     .await;
 }
 
-/// Starts a process that transforms `INPUT` into `OUTPUT` in transactions, and aborts some of them.
-fn start_transactions(cluster: &Cluster) -> Worker {
-    let task = Task {
-        endpoints: cluster.endpoints(),
-        id: "totals-1".to_owned(),
-        group: "totals".to_owned(),
-        input: INPUT.to_owned(),
-        output: OUTPUT.to_owned(),
-        partitions: PARTITIONS,
-        incarnation: 1,
-        give_up: 5,
-        commit_every: Duration::from_millis(50),
-        records: 2000,
-    };
-    let log = std::fs::File::create(cluster.path().join("worker.log")).expect("within the test's directory");
-    Worker::start(WORKER, &task, log)
-}
-
 /// In the end no original store is left, so all records, offsets, transactions and leases were rebuilt.
 #[tokio::test(flavor = "multi_thread")]
 async fn all_disks_are_replaced_in_turn_under_load() {
     let mut cluster = Cluster::start(3, "").await;
-    let mut wire = Wire::to(&cluster.nodes[0].client());
-    for topic in [INPUT, OUTPUT] {
-        wire.create_topic(topic, PARTITIONS as i32, 3, v1::TopicConfig::default()).await;
-    }
-    let client = client(&cluster).await;
-    let load = Load { pause: Duration::from_millis(5), ..Load::to(INPUT, PARTITIONS) };
-    let running = Running::start(&cluster, load).await;
-    let manner = Manner::of(cluster.endpoints(), GROUP, INPUT);
-    let members = [100, 101].map(|process| Member::start(&client, &manner, &running.history, process));
-    let part = Part { lease: Duration::from_secs(5), ..Part::of(&cluster, "shipping", INPUT) };
-    let workers = Workers::start(&part, 1, |_| Verdict::Ack).await;
-    let mut transactions = start_transactions(&cluster);
-    settled(&mut cluster, GROUP, members.len(), PROGRESS).await;
+    let load = MixedLoad::start(&mut cluster).await;
 
     cluster.node(2).init = "";
     for id in 1..=3 {
-        workers.handle(200).await;
-        running.history.fault(format!("node {id} loses its store"));
+        load.wait_for_progress().await;
+        load.history().fault(format!("node {id} loses its store"));
         let node = cluster.node(id);
         let store = node.store_id();
         node.kill();
@@ -101,41 +60,10 @@ async fn all_disks_are_replaced_in_turn_under_load() {
         node.start();
         healed(&mut cluster, id).await;
         assert_ne!(cluster.node(id).store_id(), store, "node {id}");
-        running.history.healed();
+        load.history().healed();
     }
-    workers.handle(200).await;
-    let history = running.stop().await;
-
-    // A member exits on a fatal error.
-    settled(&mut cluster, GROUP, members.len(), PROGRESS).await;
-    all_done(&history, PROGRESS).await;
-    for member in members {
-        member.stop().await;
-    }
-    scan(&cluster, INPUT, PARTITIONS, &history).await;
-    scan_replicas(&cluster, INPUT, PARTITIONS, &[1, 2, 3], &history).await;
-    judge(&cluster, &history);
-    let acknowledged = Digest::of(&history.events()).sent.into_iter().map(|sent| match sent.outcome {
-        Outcome::Acknowledged(offset) => (sent.partition, offset),
-        _ => panic!("a send failed: {sent:?}"),
-    });
-    let records: BTreeSet<_> = acknowledged.collect();
-    let count = records.len();
-
-    workers.finish(&client).await;
-    let facts = queue::Facts { records, hand_outs: workers.stop().await, leader_died: true };
-    assert_eq!(queue::check(&facts), Vec::<String>::new());
-
-    until("a committed result for each record", async || {
-        assert!(transactions.runs(), "the transactional worker exited: see its log");
-        let output = txn_killed::scan(&client, OUTPUT, Isolation::ReadCommitted).await;
-        let written = output.iter().flatten().filter_map(|(_, value)| Written::parse(value));
-        let results = written.filter(|written| matches!(written, Written::Result { .. })).count();
-        if results >= count { Ok(()) } else { Err(format!("{results} of {count}")) }
-    })
-    .await;
-    strikes::stable(&mut cluster, OUTPUT, PARTITIONS, PROGRESS).await;
-    txn_killed::judge(&client, count as u64, Vec::new(), transactions.kill()).await;
+    load.wait_for_progress().await;
+    load.finish(&mut cluster).await.verify(&cluster, &[1, 2, 3]).await;
     let log = std::fs::read_to_string(cluster.node(3).log()).unwrap();
     assert!(log.contains("deleted the quarantined store"), "{log}");
     cluster.assert_healthy();

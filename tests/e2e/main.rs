@@ -38,6 +38,7 @@ mod jaeger_ui;
 mod lag;
 mod logs;
 mod metrics;
+mod mixed_load;
 #[path = "../../crates/client/tests/mock/mod.rs"]
 mod mock;
 mod moved;
