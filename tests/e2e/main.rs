@@ -42,6 +42,7 @@ mod mixed_load;
 #[path = "../../crates/client/tests/mock/mod.rs"]
 mod mock;
 mod moved;
+mod nodes;
 mod pause;
 mod produce;
 mod profiles;

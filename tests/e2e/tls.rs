@@ -3,7 +3,7 @@
 use flotilla_client::{Client, Options, ProducerOptions, Record, Tls, Token};
 use flotilla_proto::v1::TopicConfig;
 use flotilla_tests::binaries;
-use flotilla_tests::cluster::Cluster;
+use flotilla_tests::cluster::{Cluster, Identity, Place};
 use flotilla_tests::command::{Ended, ended, run, run_at};
 use flotilla_tests::wait::{PROGRESS, until};
 use flotilla_tests::wire::Wire;
@@ -158,6 +158,16 @@ async fn a_cluster_changes_over_to_tls_and_tokens_and_refuses_no_record() {
     sent.extend(roll(&mut cluster, (client, "tokens are required"), &flags, required).await);
     let unknown = run(&cluster, &["topic", "list", "-o", "json", "--cafile", &ca], "");
     assert_eq!(unknown.refused(), ("UNAUTHENTICATED".to_owned(), 4), "{unknown:?}");
+
+    // A node with a certificate from the same CA joins, and needs no token for it.
+    let id = cluster.add_node(Identity::Learned, &Place::default());
+    cert(files.path(), &format!("node node-{id} {}", cluster.node(id).ip)).succeeded();
+    let first = std::fs::read_to_string(cluster.node(1).config()).unwrap();
+    let security = first[first.find("\n[tls]").unwrap()..].replace("/node-1.", &format!("/node-{id}."));
+    rewrite(&cluster.node(id).config(), |text| text + &security);
+    cluster.node(id).start();
+    crate::nodes::wait_for_members(&mut cluster, &flags).await;
+    well(&cluster, &flags).await;
 
     let read = run(&cluster, &[&["consume", TOPIC, "-o", "start", "--until-end"], &flags[..]].concat(), "");
     let read = read.succeeded().out;
