@@ -1,8 +1,9 @@
-# A three-node cluster in the current namespace. Build the image from deploy/docker/Dockerfile.
+# A cluster of three or more nodes, for any namespace. Build the image from deploy/docker/Dockerfile.
 #
 #     kubectl apply -f deploy/kubernetes/flotilla.yaml
-#     kubectl set env statefulset/flotilla INIT=      # once all pods are ready; a node with an empty volume
-#                                                     # then heals from its peers, and never creates a cluster
+#     kubectl scale statefulset/flotilla --replicas 5      # the new nodes join; also update `replicas` below
+#
+# Run `flotilla node remove` before you scale down; see docs/operating/nodes.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -12,7 +13,9 @@ data:
   node.toml: |
     # node_id is derived from the pod's ordinal. Other defaults are shown in deploy/config/node.toml.
     node_id = 1
+    # Replace this with the output of `uuidgen` before the first start, and never change it afterwards.
     cluster_id = "c1a5f0de-6b7e-4f0a-8f3e-2f0b6d9a1b52"
+    # The nodes that create the cluster. Do not list further pods. Each pod advertises the addresses in its environment.
     initial_nodes = [
       { node_id = 1, peer = "flotilla-0.flotilla:7501", client = "flotilla-0.flotilla:7401" },
       { node_id = 2, peer = "flotilla-1.flotilla:7501", client = "flotilla-1.flotilla:7401" },
@@ -67,7 +70,8 @@ spec:
       ports:
         - { port: 7501 }
 ---
-# Keeps a majority of the nodes running during voluntary disruptions.
+# Keeps a majority of every shard running during voluntary disruptions. Do not raise it in a larger cluster: any two
+# nodes can hold two of a partition's three replicas.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -84,7 +88,10 @@ metadata:
   labels: { app: flotilla }
 spec:
   serviceName: flotilla
+  # `kubectl apply` restores this value, so keep it equal to the size that you have set with `kubectl scale`.
   replicas: 3
+  # An accidental scale-down must not delete replicas.
+  persistentVolumeClaimRetentionPolicy: { whenScaled: Retain, whenDeleted: Retain }
   # Nodes wait for each other, so all pods start in parallel. Updates replace one pod at a time and wait for
   # readiness.
   podManagementPolicy: Parallel
@@ -123,11 +130,21 @@ spec:
         - name: node
           image: flotilla
           imagePullPolicy: IfNotPresent
-          # flotilla-0 is node 1. exec replaces the shell, so that the node receives SIGTERM.
+          # flotilla-0 is node 1. exec replaces the shell, so that the node receives SIGTERM. --init=all creates a
+          # cluster only if all initial nodes are empty and no pod belongs to an existing cluster.
           command: ["/bin/sh", "-c"]
-          args: ["export FLOTILLA_NODE_ID=$((${HOSTNAME##*-} + 1)); exec /usr/lib/flotilla/start"]
+          args:
+            - |
+              export FLOTILLA_NODE_ID=$((${POD_NAME##*-} + 1))
+              exec /usr/bin/flotilla-server --config /etc/flotilla/node.toml --init=all
           env:
-            - { name: INIT, value: "1" }
+            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            # These are not in node.toml, because they depend on the namespace, and an older build that restarts
+            # during an upgrade would reject them there.
+            - { name: FLOTILLA_JOIN, value: "flotilla.$(POD_NAMESPACE).svc:7501" }
+            - { name: FLOTILLA_ADVERTISE__PEER, value: "$(POD_NAME).flotilla.$(POD_NAMESPACE).svc:7501" }
+            - { name: FLOTILLA_ADVERTISE__CLIENT, value: "$(POD_NAME).flotilla.$(POD_NAMESPACE).svc:7401" }
             # A subdirectory of the volume, so that the node owns it regardless of what else the file system contains.
             - { name: FLOTILLA_DATA_DIR, value: /var/lib/flotilla/data }
           ports:

@@ -219,21 +219,10 @@ fn kubernetes_takes_its_objects() {
 }
 
 #[test]
-fn the_server_takes_the_configuration_of_every_container() {
-    let directory = tempfile::tempdir().expect("temporary directory");
-    let pods = directory.path().join("node.toml");
-    let objects =
-        std::fs::read_to_string(repository::root().join(KUBERNETES)).expect("the objects are there");
-    let (_, config) = objects.split_once("  node.toml: |\n").expect("the map has the file");
-    let lines = config.lines().take_while(|line| line.is_empty() || line.starts_with("    "));
-    std::fs::write(&pods, lines.map(|line| line.trim_start().to_owned() + "\n").collect::<String>())
-        .expect("writable");
-    for (config, node) in ["deploy/compose/node.toml", pods.to_str().expect("text")]
-        .into_iter()
-        .flat_map(|config| (1..=3).map(move |node| (config, node)))
-    {
+fn the_server_accepts_the_configuration_of_every_compose_container() {
+    for node in 1..=3 {
         let told = Command::new(&binaries::plain().server)
-            .args(["--check-config", "--config", config])
+            .args(["--check-config", "--config", "deploy/compose/node.toml"])
             .env_remove("FLOTILLA_BIN")
             .env("FLOTILLA_NODE_ID", node.to_string())
             .env("FLOTILLA_LISTEN__CLIENT", format!("0.0.0.0:740{node}"))
@@ -245,6 +234,24 @@ fn the_server_takes_the_configuration_of_every_container() {
         let effective = String::from_utf8_lossy(&told.stdout);
         assert!(effective.contains(&format!("client = \"0.0.0.0:740{node}\"")), "{effective}");
         assert!(effective.contains(&format!("node_id = {node}\n")), "{effective}");
+    }
+}
+
+#[test]
+fn the_image_passes_init_whenever_it_is_requested() {
+    let script = std::fs::read_to_string(repository::root().join("deploy/docker/start"));
+    let script = script.expect("the script exists").replace("/usr/bin/flotilla-server", "echo");
+    let directory = tempfile::tempdir().expect("temporary directory");
+    std::fs::create_dir(directory.path().join("lost+found")).expect("writable");
+    for (init, arguments) in [("1", "--init=all --extra"), ("", "--extra"), ("0", "--extra")] {
+        let output = Command::new("sh")
+            .args(["-c", script.as_str(), "start", "--extra"])
+            .env("INIT", init)
+            .env("FLOTILLA_DATA_DIR", directory.path())
+            .output()
+            .expect("sh is installed");
+        let expected = format!("--config /etc/flotilla/node.toml {arguments}\n");
+        assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "INIT={init}");
     }
 }
 

@@ -11,6 +11,7 @@ mod deploy;
 mod elapsed;
 mod headers;
 mod imports;
+mod kubernetes;
 mod layers;
 mod links;
 mod manual;
