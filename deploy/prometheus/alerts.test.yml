@@ -359,3 +359,35 @@ tests:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 3m, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 29m, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: [] }
+
+  - name: a drain that is blocked for five minutes, and later for twenty across a change of the controller's leader
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_draining_nodes{node="1"}', values: '1x25 0x34' }
+      - { series: 'flotilla_moving_shards{node="1"}', values: '9x25 0x34' }
+      - { series: 'flotilla_blocked_moves{node="1"}', values: '3x5 0x13 3x5 0x34' }
+      - { series: 'flotilla_blocked_moves{node="2"}', values: '0x25 3x14 0x19' }
+    alert_rule_test:
+      - eval_time: 31m
+        alertname: FlotillaMovesBlocked
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "Replicas cannot move to other nodes."
+              runbook: docs/operating/alerts.md#flotillamovesblocked
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 29m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: [] }
+
+  - name: a removed node that is stopped and then deleted from the scrape targets
+    interval: 1m
+    input_series:
+      - { series: 'up{job="flotilla",node="1"}', values: '1x30' }
+      - { series: 'up{job="flotilla",node="4"}', values: '1x9 0x4 stale' }
+      - { series: 'flotilla_quarantined{node="4"}', values: '0x4 1x4 stale' }
+    promql_expr_test:
+      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 13m
+        exp_samples: [{ labels: '{alertname="FlotillaNodeDown"}', value: 1 }]
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 16m, exp_samples: [] }

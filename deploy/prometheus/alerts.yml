@@ -58,6 +58,14 @@ groups:
         annotations:
           summary: "Shards are unavailable because they have no majority without their lost replicas."
           runbook: docs/operating/alerts.md#flotillashardslost
+      - alert: FlotillaMovesBlocked
+        expr: 'max(flotilla_blocked_moves) > 0'
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Replicas cannot move to other nodes."
+          runbook: docs/operating/alerts.md#flotillamovesblocked
       - alert: FlotillaDamage
         expr: 'increase(flotilla_store_corrupt_rows_total[10m]) > 0 or increase(flotilla_corrupt_reads_total[10m]) > 0 or flotilla_server_damaged_shards > 0'
         for: 0s

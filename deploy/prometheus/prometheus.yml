@@ -9,6 +9,7 @@ rule_files:
 
 scrape_configs:
   - job_name: flotilla
+    # Add a target for each node that joins, and delete the target of a removed node.
     static_configs:
       - targets: ['node-1:7601']
         labels: { node: '1' }
