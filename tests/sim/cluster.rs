@@ -5,11 +5,13 @@ use crate::clock::{SimClock, now};
 use crate::disk::{Disk, Keeps};
 use crate::ledger::Ledger;
 use crate::life::Life;
-use crate::losses::Outage;
+use crate::losses::{self, Outage};
 use crate::network::{Net, Running, Wire};
 use crate::params::Params;
+use crate::peers;
 use crate::redundancy::RecentTargets;
 use crate::registration::{self, Origin, Status};
+use crate::roster::{self, Roster};
 use crate::trace::Trace;
 use flotilla_broker::testing::Setup;
 use flotilla_broker::{Broker, BrokerObserver, Config, Metrics, Registration};
@@ -19,7 +21,7 @@ use flotilla_raft::{Host, Shard};
 use flotilla_store::Store;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::random::Seeded;
-use flotilla_types::{ClusterId, NodeId, PartitionId, ShardId, Term, TopicName};
+use flotilla_types::{ClusterId, LogIndex, NodeId, PartitionId, ShardId, Term, TopicName};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,6 +35,8 @@ const FATAL_QUEUE: usize = 1024;
 const LOOK: Duration = Duration::from_millis(20);
 /// Limit for a node to start or stop while its disk works.
 const LIFECYCLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The number of ids for nodes that join.
+const SPARE_NODES: u32 = 4;
 
 /// The nodes.
 #[derive(Debug)]
@@ -51,6 +55,9 @@ pub struct Cluster {
     pub outage: Mutex<Option<Outage>>,
     /// The targets of recent moves.
     pub recent_targets: RecentTargets,
+    /// The current members.
+    pub roster: Roster,
+    /// Includes the nodes that have been removed or may join.
     nodes: BTreeMap<NodeId, Node>,
     /// Processes that must end: their nodes and lives.
     fatal: mpsc::Sender<(NodeId, u32)>,
@@ -104,7 +111,9 @@ impl Cluster {
     #[expect(clippy::disallowed_methods, reason = "the cluster is looked after beside what is done to it")]
     pub async fn start(params: Params, trace: Arc<Trace>) -> Arc<Self> {
         let ids: Vec<NodeId> = (1..=params.nodes).map(NodeId).collect();
-        let net = Net::new(ids.clone(), params.delay_us, params.seed, trace.clone());
+        let spares = if params.changes_nodes { SPARE_NODES } else { 0 };
+        let slots: Vec<NodeId> = (1..=params.nodes + spares).map(NodeId).collect();
+        let net = Net::new(slots.clone(), params.delay_us, params.seed, trace.clone());
         let (fatal, mut ends) = mpsc::channel(FATAL_QUEUE);
         let node = |id: &NodeId| Node {
             disk: Mutex::new(Disk::new(cluster_id(), *id, 0, params.sync_us, params.seed, trace.clone())),
@@ -116,7 +125,8 @@ impl Cluster {
         };
         let cluster = Arc::new(Self {
             net,
-            nodes: ids.iter().map(|id| (*id, node(id))).collect(),
+            roster: Roster::new(&ids),
+            nodes: slots.iter().map(|id| (*id, node(id))).collect(),
             builds: Builds::new(params.seed),
             ledger: Ledger::new(trace.clone()),
             outage: Mutex::default(),
@@ -147,14 +157,23 @@ impl Cluster {
         });
         tokio::spawn(cluster.clone().watch_leaders());
         tokio::spawn(builds::finalize_impatiently(cluster.clone()));
+        tokio::spawn(losses::record_batches(cluster.clone()));
+        if cluster.params.changes_nodes {
+            tokio::spawn(roster::watch_removals(cluster.clone()));
+        }
         if cluster.params.retention_bytes.is_some() {
             tokio::spawn(cluster.clone().keep_checkpoints());
         }
         cluster
     }
 
-    /// Every node.
+    /// The current members, including those that are joining.
     pub fn ids(&self) -> Vec<NodeId> {
+        self.roster.members()
+    }
+
+    /// Every id that a node can have in this run.
+    pub fn slots(&self) -> Vec<NodeId> {
         self.nodes.keys().copied().collect()
     }
 
@@ -209,7 +228,7 @@ impl Cluster {
         Some((lived.broker, lived.host))
     }
 
-    /// Starts a node in the background, unless it is running or starting.
+    /// Starts a node in the background, unless it is running, starting or dead.
     ///
     /// The caller must not wait for the start while it is responsible for ending a fault. Raft reads many entries of the
     /// controller's log at startup, and one damaged read fails the attempt. If every second read is damaged, practically
@@ -217,7 +236,8 @@ impl Cluster {
     #[expect(clippy::disallowed_methods, reason = "a start can outlast the fault that requested it")]
     pub fn start_node(self: &Arc<Self>, id: NodeId) {
         let node = &self.nodes[&id];
-        if node.now.lock().is_none() && !node.is_starting.swap(true, Ordering::Relaxed) {
+        let is_dead = self.roster.state.lock().dead.contains(&id);
+        if !is_dead && node.now.lock().is_none() && !node.is_starting.swap(true, Ordering::Relaxed) {
             tokio::spawn(self.clone().start_with_retries(id));
         }
     }
@@ -232,9 +252,19 @@ impl Cluster {
         }
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the task that follows the routes ends with the life")]
     async fn start_with_retries(self: Arc<Self>, id: NodeId) {
         let node = &self.nodes[&id];
-        let registration = registration::ensure(&self, id).await;
+        let registration = tokio::select! {
+            biased;
+            registration = registration::ensure(&self, id) => Some(registration),
+            () = self.roster.await_removal(id) => None,
+        };
+        let Some(registration) = registration else {
+            self.trace.note(format_args!("node {id} was removed before its store was registered"));
+            node.is_starting.store(false, Ordering::Relaxed);
+            return;
+        };
         loop {
             let life = {
                 let mut lives = node.lives.lock();
@@ -245,8 +275,12 @@ impl Cluster {
             match Box::pin(self.compose(id, &life, registration)).await {
                 Ok((host, broker)) if !life.is_over() => {
                     let (weak, answers) = (Arc::downgrade(&host), Arc::downgrade(&broker));
+                    let (epoch, known) = (registration.epoch, self.disk(id).peers.clone());
+                    let follow =
+                        peers::follow(self.net.clone(), life.clone(), known.clone(), broker.watch_routes());
+                    tokio::spawn(follow);
                     *node.now.lock() = Some(Lived { life: life.clone(), broker, host });
-                    self.net.start(Running { host: weak, broker: answers, life });
+                    self.net.start(Running { host: weak, broker: answers, life, epoch, peers: known });
                     break;
                 }
                 Ok((_, broker)) => self.wind_down(broker),
@@ -271,7 +305,13 @@ impl Cluster {
         let params = &self.params;
         let build = self.builds.choose(self.disk(id).level().max(registration.level));
         let store: Arc<dyn Store> = self.disk(id).mount(life, build, self.ledger.clone());
-        let wire = Arc::new(Wire { net: self.net.clone(), life: life.clone() });
+        let has_joined = self.roster.state.lock().joined.contains(&id);
+        let initial: Vec<NodeId> =
+            if has_joined { vec![id] } else { (1..=params.nodes).map(NodeId).collect() };
+        let known = self.disk(id).peers.clone();
+        initial.iter().for_each(|peer| known.learn(*peer, LogIndex(0)));
+        known.learn(id, registration.epoch);
+        let wire = Arc::new(Wire { net: self.net.clone(), life: life.clone(), peers: known });
         let clock = Arc::new(SimClock::new(self.trace.origin(), node.wall_off_ms.clone()));
         let random =
             Arc::new(Seeded::new(params.seed ^ (u64::from(id.get()) << 48) ^ (u64::from(life.number) << 40)));
@@ -288,7 +328,7 @@ impl Cluster {
             observer: BrokerObserver::new(&config, Metrics::default(), on_fatal),
             config,
             raft: raft_config(params),
-            nodes: self.nodes.keys().copied().collect(),
+            nodes: initial,
             store,
             registration,
             transport: wire.clone(),
@@ -360,7 +400,7 @@ impl Cluster {
     async fn watch_leaders(self: Arc<Self>) {
         loop {
             tokio::time::sleep(LOOK).await;
-            for id in self.ids() {
+            for id in self.slots() {
                 let Some((broker, host)) = self.running(id) else { continue };
                 for shard in host.shards() {
                     // What a node says of itself: of others it may have heard of the one before.

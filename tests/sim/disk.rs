@@ -3,6 +3,7 @@
 use crate::clock::now;
 use crate::ledger::{Ledger, OpenReplicas};
 use crate::life::Life;
+use crate::peers::KnownPeers;
 use crate::registration::Status;
 use crate::trace::Trace;
 use bytes::Bytes;
@@ -27,6 +28,8 @@ use tokio::time::Instant;
 /// A node's disk. It outlives the node's lives.
 #[derive(Debug)]
 pub struct Disk {
+    /// The server's records of the other nodes.
+    pub peers: Arc<KnownPeers>,
     node: NodeId,
     store: MemoryStore,
     /// The feature level of the most recent life.
@@ -83,7 +86,7 @@ impl Disk {
         };
         let store = MemoryStore::manual(identity);
         let level = Mutex::new(store.level().clone());
-        Arc::new(Self { node, store, level, trace, state: Mutex::new(state) })
+        Arc::new(Self { peers: Arc::default(), node, store, level, trace, state: Mutex::new(state) })
     }
 
     /// The id of the store.

@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, End};
 use crate::disk::Disk;
 use crate::moves;
-use crate::redundancy::{depends_on, endangered};
+use crate::redundancy::{depends_on, endangered, is_only_loss};
 use crate::registration::Origin;
 use crate::scenario::Scenario;
 use flotilla_types::{NodeId, ShardId};
@@ -15,6 +15,8 @@ pub const KINDS: &[&str] = &["wipe", "wipe during rebuild", "store returns", "ol
 
 /// Limit of the wait for a node to start on its new store, and for the moment at which a needed disk can return.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval at which a node saves the batch numbers of its peers.
+const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A disk is away, and shards are unavailable until it returns. There is at most one outage at a time.
 #[derive(Clone, Debug)]
@@ -43,6 +45,7 @@ fn wipe(scenario: &Scenario, node: NodeId, origin: Origin) -> Option<Arc<Disk>> 
 
 fn is_dispensable(cluster: &Cluster, node: NodeId) -> bool {
     endangered(cluster, node).is_some_and(|shards| shards.is_empty())
+        && (!cluster.params.changes_nodes || is_only_loss(cluster, node))
 }
 
 fn take_disk(scenario: &Scenario, node: NodeId, origin: Origin) -> Arc<Disk> {
@@ -79,12 +82,38 @@ async fn return_store(scenario: &Scenario, node: NodeId) {
     }
 }
 
-/// A node never starts on an old copy, so only the copy's store id and last batch matter.
+/// Each node records the last batch of the peers that it is connected to.
+pub async fn record_batches(cluster: Arc<Cluster>) {
+    loop {
+        tokio::time::sleep(RECORD_INTERVAL).await;
+        let running: Vec<NodeId> =
+            cluster.ids().into_iter().filter(|id| cluster.running(*id).is_some()).collect();
+        for &node in &running {
+            let disk = cluster.disk(node);
+            for &peer in &running {
+                if peer != node && cluster.net.is_connected(node, peer) {
+                    cluster.disk(peer).peers.record_batch(disk.store_id(), disk.last_batch());
+                }
+            }
+        }
+    }
+}
+
+/// Restarts a node on a copy that its peers can detect. It never runs consensus on it, so only the copy's store id and
+/// last batch matter.
 async fn restore_old_copy(scenario: &Scenario, node: NodeId) {
     let disk = scenario.cluster.disk(node);
     let (store, batch) = (disk.store_id(), disk.last_batch());
     scenario.fault_delay().await;
-    if scenario.cluster.disk(node).store_id() == store && disk.last_batch() > batch {
+    let cluster = &scenario.cluster;
+    // Every peer must be able to detect it, because other faults can remove any of them.
+    let is_detectable = || {
+        cluster
+            .ids()
+            .into_iter()
+            .all(|peer| peer == node || cluster.disk(peer).peers.is_old_copy(store, batch))
+    };
+    if cluster.until(5 * RECORD_INTERVAL, is_detectable).await && cluster.disk(node).store_id() == store {
         wipe(scenario, node, Origin::OldCopy(store, batch));
     }
 }

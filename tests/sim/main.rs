@@ -5,9 +5,9 @@
 //! the same bytes. A run makes faults for a while ([`nemesis`]), heals, lets clients go on, and then compares what they
 //! were told with what is there ([`run`], [`audit`]).
 //!
-//! Without arguments, as a test: the first hundred seeds, the first ones with workers of a queue group, and those that
-//! found something once, some of them twice, which must print the same. `scripts/sim` runs new seeds, or those that are
-//! named.
+//! Without arguments, as a test: the first hundred seeds, the first ones with workers of a queue group or with
+//! changes of the nodes, and those that found something once, some of them twice, which must print the same.
+//! `scripts/sim` runs new seeds, or those that are named.
 //!
 //! This package does not know gRPC: clients here call the broker.
 //!
@@ -33,7 +33,10 @@ mod membership;
 mod moves;
 mod nemesis;
 mod network;
+mod nodes;
+mod operator;
 mod params;
+mod peers;
 mod placement;
 mod probes;
 mod producers;
@@ -41,6 +44,7 @@ mod readers;
 mod record;
 mod redundancy;
 mod registration;
+mod roster;
 mod run;
 mod scenario;
 mod seeds;

@@ -108,7 +108,8 @@ async fn request(scenario: &Scenario, shard: ShardId, to: &[NodeId]) {
     }
 }
 
-async fn await_trigger(scenario: &Scenario, shard: ShardId) {
+/// Waits for a random step of the shard's next move.
+pub async fn await_trigger(scenario: &Scenario, shard: ShardId) {
     let triggers = [Trigger::Delay, Trigger::Learner, Trigger::Joint, Trigger::Final];
     let trigger = scenario.choose(&triggers).unwrap_or(Trigger::Delay);
     let mut appended = scenario.cluster.ledger.watch_appended();
@@ -127,7 +128,7 @@ async fn await_trigger(scenario: &Scenario, shard: ShardId) {
 }
 
 /// Kills the leader, a new node or an old node, or cuts its power, and starts it again later.
-async fn crash(scenario: &Scenario, shard: ShardId, from: &[NodeId], to: &[NodeId]) {
+pub async fn crash(scenario: &Scenario, shard: ShardId, from: &[NodeId], to: &[NodeId]) {
     let cluster = &scenario.cluster;
     let leader = placement::leader(cluster, shard).map(|leader| leader.replica_id().node);
     let roles = [leader, scenario.choose(&without(to, from)), scenario.choose(&without(from, to))];
@@ -176,7 +177,7 @@ fn resized_target(scenario: &Scenario, from: &[NodeId]) -> Vec<NodeId> {
 }
 
 /// Up to `count` of the nodes, in random order.
-fn sample(scenario: &Scenario, mut nodes: Vec<NodeId>, count: usize) -> Vec<NodeId> {
+pub fn sample(scenario: &Scenario, mut nodes: Vec<NodeId>, count: usize) -> Vec<NodeId> {
     let count = count.min(nodes.len());
     (0..count).map(|_| nodes.swap_remove(scenario.caller.below(nodes.len() as u64) as usize)).collect()
 }

@@ -4,6 +4,7 @@ use crate::calls::Caller;
 use crate::cluster::{Cluster, End};
 use crate::losses;
 use crate::moves;
+use crate::nodes;
 use crate::record::Record;
 use crate::scenario::Scenario;
 use flotilla_broker::Context;
@@ -18,9 +19,9 @@ use tokio::time::Instant;
 /// The first process number of a scenario.
 const FIRST_SCENARIO: u32 = 2_000_000;
 
-/// Every kind of fault.
+/// Every kind of fault. The changes of nodes must be last, because only some seeds draw them.
 pub fn kinds() -> Vec<&'static str> {
-    [KINDS, moves::KINDS, losses::KINDS].concat()
+    [KINDS, moves::KINDS, losses::KINDS, nodes::KINDS].concat()
 }
 
 /// The kinds of faults in this file.
@@ -103,6 +104,7 @@ impl Nemesis {
 
     async fn heal(&mut self) {
         self.scenarios.shutdown().await;
+        self.cluster.roster.heal();
         for (_, undo) in std::mem::take(&mut self.pending) {
             self.undo(undo);
         }
@@ -280,6 +282,10 @@ impl Nemesis {
             _ if losses::KINDS.contains(&kind) => {
                 let scenario = self.scenario(kind);
                 self.scenarios.spawn(losses::run(scenario));
+            }
+            _ if nodes::KINDS.contains(&kind) => {
+                let scenario = self.scenario(kind);
+                self.scenarios.spawn(nodes::run(scenario));
             }
             _ => unreachable!("{kind} is one of the kinds"),
         }

@@ -6,13 +6,14 @@
 
 use crate::clock::now;
 use crate::life::Life;
+use crate::peers::KnownPeers;
 use crate::trace::Trace;
 use bytes::Bytes;
 use flotilla_broker::{Broker, Forward, ForwardError};
 use flotilla_raft::{Frame, Host, Inbound, PeerState, Transport, Unreachable};
 use flotilla_tests::dice::Dice;
-use flotilla_types::NodeId;
 use flotilla_types::trace::{Carried, TraceContext};
+use flotilla_types::{LogIndex, NodeId};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +42,22 @@ pub struct Running {
     pub broker: Weak<Broker>,
     /// Which life.
     pub life: Arc<Life>,
+    /// The epoch of its store.
+    pub epoch: LogIndex,
+    /// Its records of the other nodes.
+    pub peers: Arc<KnownPeers>,
+}
+
+impl Running {
+    fn accepts(&self, other: &Self) -> bool {
+        self.peers.accepts(other.life.node, other.epoch)
+    }
+
+    /// Whether either node opens a connection, and both accept the handshake.
+    fn can_connect(&self, other: &Self) -> bool {
+        let is_known = self.peers.is_member(other.life.node) || other.peers.is_member(self.life.node);
+        is_known && self.accepts(other) && other.accepts(self)
+    }
 }
 
 /// The network.
@@ -190,6 +207,22 @@ impl Net {
         self.broken(pair(a, b));
     }
 
+    /// Closes a node's connections to the stores that it rejects.
+    pub fn close_rejected(&self, node: NodeId) {
+        let Some(own) = self.running(node) else { return };
+        for other in self.nodes.iter().copied().filter(|other| *other != node) {
+            // A node that lost power is not running, but its frames may still be in flight.
+            if !self.running(other).map_or_else(|| own.peers.is_member(other), |peer| own.accepts(&peer)) {
+                self.reset(node, other);
+            }
+        }
+    }
+
+    /// Whether two different nodes have a connection.
+    pub fn is_connected(&self, a: NodeId, b: NodeId) -> bool {
+        self.connection(a, b).is_some()
+    }
+
     /// Everything arrives, soon.
     pub fn heal(&self) {
         let mut state = self.state.lock();
@@ -211,8 +244,8 @@ impl Net {
 
     fn look(&self, (a, b): (NodeId, NodeId)) {
         let mut state = self.state.lock();
-        let lives =
-            state.running.get(&a).zip(state.running.get(&b)).map(|(a, b)| (a.life.number, b.life.number));
+        let both = state.running.get(&a).zip(state.running.get(&b));
+        let lives = both.filter(|(a, b)| a.can_connect(b)).map(|(a, b)| (a.life.number, b.life.number));
         let is_cut = state.cut.contains(&(a, b)) || state.cut.contains(&(b, a));
         let could = lives.filter(|_| !is_cut);
         let up = state.pairs[&(a, b)].up;
@@ -246,6 +279,8 @@ impl Net {
         pair.up = could;
         pair.number += 1;
         pair.refused = false;
+        state.running[&a].peers.learn(b, state.running[&b].epoch);
+        state.running[&b].peers.learn(a, state.running[&a].epoch);
         let hosts = (state.running[&a].host.clone(), state.running[&b].host.clone());
         drop(state);
         self.trace.note(format_args!("nodes {a} and {b} are connected"));
@@ -374,6 +409,8 @@ pub struct Wire {
     pub net: Arc<Net>,
     /// Whose way.
     pub life: Arc<Life>,
+    /// The node's records of the other nodes.
+    pub peers: Arc<KnownPeers>,
 }
 
 impl Transport for Wire {
@@ -403,7 +440,7 @@ impl Transport for Wire {
     }
 
     fn peers(&self) -> Vec<NodeId> {
-        self.net.nodes.iter().copied().filter(|node| *node != self.life.node).collect()
+        self.peers.members().into_iter().filter(|node| *node != self.life.node).collect()
     }
 }
 

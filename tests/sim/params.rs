@@ -1,18 +1,25 @@
 //! Every choice of a run, made from its seed and printed.
 
+use crate::{losses, nemesis, nodes};
 use flotilla_tests::dice::Dice;
 use std::time::Duration;
 
-/// Seeds from here on have workers of a queue group, and fewer other clients.
+/// Added to a seed, it selects workers of a queue group, and fewer other clients.
 pub const WITH_WORKERS: u64 = 10_000_000_000;
+/// Added to a seed, it selects joins, drains and removals of nodes, and fewer clients.
+pub const WITH_NODE_CHANGES: u64 = 2 * WITH_WORKERS;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
 pub struct Params {
     /// What all follows from.
     pub seed: u64,
-    /// Nodes of the cluster.
+    /// Initial nodes of the cluster.
     pub nodes: u32,
+    /// Whether nodes join and leave.
+    pub changes_nodes: bool,
+    /// No fault reduces a shard's target, or the number of active nodes, below this.
+    pub min_replicas: usize,
     /// Partitions of the topic that is written without transactions.
     pub partitions: u32,
     /// Shards that coordinate groups and transactions.
@@ -65,7 +72,7 @@ impl Params {
         let mut dice = Dice::new(seed ^ 0x0dd5_eed5);
         let delay = dice.one_of(&[200, 1000, 5000, 20_000]);
         let sync = dice.one_of(&[100, 1000, 5000]);
-        let all: Vec<usize> = (0..kinds).collect();
+        let all: Vec<usize> = (0..kinds - nodes::KINDS.len()).collect();
         // Half of the seeds have every kind of fault, the others a few, of which there are then more.
         let faults = if dice.below(2) == 0 {
             all
@@ -77,6 +84,8 @@ impl Params {
         let params = Self {
             seed,
             nodes: dice.one_of(&[3, 3, 3, 3, 3, 5]),
+            changes_nodes: false,
+            min_replicas: 1,
             partitions: dice.between(1, 3) as u32,
             coordinators: dice.between(1, 2) as u32,
             producers: dice.between(1, 3) as u32,
@@ -100,7 +109,37 @@ impl Params {
             unsafe_for: Duration::from_secs(45),
             healed_for: Duration::from_secs(15),
         };
-        if seed >= WITH_WORKERS { params.with_workers() } else { params }
+        let params = if seed >= WITH_NODE_CHANGES { params.with_node_changes() } else { params };
+        if seed % WITH_NODE_CHANGES >= WITH_WORKERS { params.with_workers() } else { params }
+    }
+
+    /// The same with changes of the nodes. A seed either loses disks or has shards with fewer than three replicas: see
+    /// [`crate::redundancy::is_only_loss`].
+    fn with_node_changes(self) -> Self {
+        let mut dice = Dice::new(self.seed ^ 0x0d0d_e5ed);
+        let loses_disks = dice.below(2) == 0;
+        let kinds = nemesis::kinds();
+        let is_added = |kind: &str| {
+            nodes::KINDS.contains(&kind)
+                || (loses_disks && ["wipe", "store returns", "old copy"].contains(&kind))
+        };
+        let is_allowed =
+            |kind: &str| !losses::KINDS.contains(&kind) || (loses_disks && kind != "lose needed disk");
+        let mut faults: Vec<usize> = nodes::KINDS.iter().map(|_| dice.one_of(&self.faults)).collect();
+        faults.retain(|kind| is_allowed(kinds[*kind]));
+        faults.extend((0..kinds.len()).filter(|kind| is_added(kinds[*kind])));
+        let gap = dice.one_of(&[1500, 3000]);
+        Self {
+            nodes: dice.one_of(&[3, 4, 5]),
+            changes_nodes: true,
+            min_replicas: if loses_disks { 3 } else { 1 },
+            producers: 1,
+            pause: Duration::from_millis(400),
+            readers: 1,
+            fault_gap_ms: (gap / 4, gap),
+            faults,
+            ..self
+        }
     }
 
     /// The same with workers. What they do costs time, so others do less.

@@ -32,6 +32,13 @@ impl Probe {
     /// Sends requests until it is stopped.
     pub async fn run(self, stopped: watch::Receiver<bool>) {
         while !*stopped.borrow() {
+            // A removed node is probed for as long as it runs.
+            if !self.caller.cluster.roster.contains(self.node)
+                && self.caller.cluster.running(self.node).is_none()
+            {
+                tokio::time::sleep(INTERVAL).await;
+                continue;
+            }
             self.add(Stage::Invoke, None);
             let (topic, kind) = (self.topic.clone(), self.caller.below(3));
             let response = self.caller.ask(self.node, PATIENCE, move |broker| async move {

@@ -4,6 +4,7 @@
 
 use crate::cluster::Cluster;
 use crate::placement::{self, Placement};
+use flotilla_machine::controller::Controller;
 use flotilla_types::{FeatureLevel, NodeId, ReplicaId, ShardId};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -31,7 +32,8 @@ impl RecentTargets {
 /// During an outage, a shard could come to depend on the store that the returning one displaces.
 pub fn admit_move(cluster: &Cluster, shard: ShardId, to: &[NodeId]) -> bool {
     let registered = to.iter().filter(|node| cluster.disk(**node).is_registered()).count();
-    if cluster.outage.lock().is_some() || registered * 2 <= to.len() {
+    if cluster.outage.lock().is_some() || registered * 2 <= to.len() || to.len() < cluster.params.min_replicas
+    {
         return false;
     }
     let from = placement::all(cluster).and_then(|mut all| all.remove(&shard)).map(|placed| placed.nodes);
@@ -57,6 +59,26 @@ pub fn endangered(cluster: &Cluster, node: NodeId) -> Option<Vec<ShardId>> {
             .map(|(shard, _)| shard)
             .collect(),
     )
+}
+
+/// Whether the node is a member, and no other node has lost a store that a shard still lists.
+///
+/// The planner chooses targets and voters that the nemesis cannot predict. Where nodes change, all targets therefore
+/// have at least three replicas, and only one node at a time loses its disk.
+pub fn is_only_loss(cluster: &Cluster, node: NodeId) -> bool {
+    let members = cluster.ids();
+    let check = |controller: &Controller| {
+        let is_current = |id: &NodeId| {
+            let disk = cluster.disk(*id);
+            disk.is_registered()
+                && controller.nodes().get(id).and_then(|known| known.store) == Some(disk.store_id())
+        };
+        let mut replicas = controller.replica_sets().values().flat_map(|set| &set.members);
+        members.iter().all(is_current)
+            && replicas.all(|replica| replica.id.node == node || !replica.is_lost())
+    };
+    let Some(leader) = placement::leader(cluster, ShardId::CONTROLLER) else { return false };
+    members.contains(&node) && leader.read(|machine| machine.controller().is_some_and(check))
 }
 
 fn survives(cluster: &Cluster, lost: NodeId, shard: ShardId, placement: &Placement) -> bool {

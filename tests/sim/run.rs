@@ -58,6 +58,8 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     clients.start_workers(&cluster, &queue, &log, &deliveries);
     Nemesis::new(cluster.clone(), record.clone(), log.clone()).run(params.unsafe_for).await;
     let committed = trace.at();
+    // Workers may need a dead-letter topic, which gets the replication factor of its source.
+    crate::operator::unblock_drains(&admin).await;
     tokio::time::sleep(params.healed_for).await;
     let transactions = clients.end(&cluster).await;
     trace.note(format_args!("clients ended, {} ms after the heal", (trace.at() - committed) / 1_000_000));
@@ -84,7 +86,10 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
         let wrong = leases::audit(&admin, (&queue, &log), stored, deliveries).await;
         wrong.into_iter().for_each(|what| cluster.find(what));
     }
+    // Again, for the requests that were in flight at the heal.
+    crate::operator::unblock_drains(&admin).await;
     crate::placement::audit(&cluster).await;
+    crate::operator::audit(&admin).await;
     audit::replicas(&cluster).await;
     crate::builds::audit(&cluster);
     cluster.count_snapshots();
@@ -189,7 +194,7 @@ impl Clients {
                 readers.spawn(async move { reader.run(stopped).await.1 });
             }
         }
-        for node in cluster.ids() {
+        for node in cluster.slots() {
             let caller = Caller::new(cluster, 500 + node.get());
             let probe = Probe { caller, record: record.clone(), topic: log.clone(), node };
             let stopped = read.clone();

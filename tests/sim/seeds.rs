@@ -1,6 +1,6 @@
 //! Many seeds, each in a process of its own, some at once; and what they come to.
 
-use crate::params::WITH_WORKERS;
+use crate::params::{WITH_NODE_CHANGES, WITH_WORKERS};
 use crate::trace::SOMETIMES;
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -16,6 +16,8 @@ pub const HUNG: Duration = Duration::from_secs(300);
 const FOUND: [u64; 5] = [1_071_174_520, 3_060_641_248, 2_882_838_056, 662_083_360, 95_232_702];
 const FIRST_WITH_WORKERS: u64 = 15;
 const FIRST: u64 = 100;
+/// The test also runs this many seeds with changes of the nodes. The last one has workers too.
+const FIRST_WITH_NODE_CHANGES: u64 = 12;
 /// Of these, so many are run twice and must print the same.
 const TWICE: usize = 20;
 
@@ -47,6 +49,10 @@ pub fn run(arguments: &[String]) -> ExitCode {
     if is_test {
         let with_workers = (1..=FIRST_WITH_WORKERS).map(|seed| WITH_WORKERS + seed);
         seeds.extend(FOUND.into_iter().chain(with_workers).chain(1..=FIRST));
+        // The first one is among those that run twice.
+        seeds.insert(0, WITH_NODE_CHANGES + 1);
+        seeds.extend((2..FIRST_WITH_NODE_CHANGES).map(|seed| WITH_NODE_CHANGES + seed));
+        seeds.push(WITH_NODE_CHANGES + WITH_WORKERS + FIRST_WITH_NODE_CHANGES);
     }
     seeds.extend(fresh_seeds(fresh));
     let told = run_all(&seeds, is_traced);
@@ -62,7 +68,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
     sum_up(&told, again.len(), &differ)
 }
 
-/// Every second one has workers.
+/// Half of them have workers, and half have changes of the nodes.
 fn fresh_seeds(count: usize) -> Vec<u64> {
     let mut bytes = vec![0; count * 4];
     if count > 0 {
@@ -71,7 +77,7 @@ fn fresh_seeds(count: usize) -> Vec<u64> {
     }
     let seeds =
         bytes.chunks(4).map(|four| u64::from(u32::from_le_bytes([four[0], four[1], four[2], four[3]])));
-    (0_u64..).zip(seeds).map(|(number, seed)| WITH_WORKERS * (number % 2) + seed).collect()
+    (0_u64..).zip(seeds).map(|(number, seed)| WITH_WORKERS * (number % 4) + seed).collect()
 }
 
 /// Runs each seed in a process of its own, as many at once as there are processors.
