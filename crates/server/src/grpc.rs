@@ -14,6 +14,8 @@ pub mod groups;
 mod heal;
 pub mod later;
 pub mod log;
+mod moves;
+mod nodes;
 mod produce;
 pub mod queue;
 mod spans;

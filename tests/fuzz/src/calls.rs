@@ -59,6 +59,13 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Cluster/UpdateFeatures", false),
     ("/flotilla.v1.Cluster/ResetLogTime", false),
     ("/flotilla.v1.Cluster/HealNode", false),
+    ("/flotilla.v1.Cluster/MoveReplicas", true),
+    ("/flotilla.v1.Cluster/DrainNode", true),
+    ("/flotilla.v1.Cluster/AddNode", false),
+    ("/flotilla.v1.Cluster/RemoveNode", true),
+    ("/flotilla.v1.Cluster/WatchMoves", true),
+    ("/flotilla.v1.Cluster/ListNodes", false),
+    ("/flotilla.v1.Cluster/CheckStop", false),
 ];
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.

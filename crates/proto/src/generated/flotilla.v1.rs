@@ -557,6 +557,8 @@ pub struct ListTopicsResponse {
 pub struct UpdateTopicRequest {
     #[prost(message, optional, tag = "1")]
     pub topic: ::core::option::Option<Topic>,
+    /// The path `replication_factor` requires feature level 4. Replicas are then added or removed in
+    /// the background; Cluster.WatchMoves reports the progress.
     #[prost(message, optional, tag = "2")]
     pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
     #[prost(bool, tag = "3")]
@@ -2568,6 +2570,7 @@ pub struct Node {
     pub version: ::prost::alloc::string::String,
     #[prost(bool, tag = "5")]
     pub online: bool,
+    /// Whether the node is draining, drained or being removed.
     #[prost(bool, tag = "6")]
     pub draining: bool,
 }
@@ -2708,27 +2711,221 @@ pub struct MoveReplicasRequest {
     pub topic: ::prost::alloc::string::String,
     #[prost(int32, tag = "2")]
     pub partition: i32,
+    /// As many nodes as the replication factor, the preferred leader first. May be empty with `unpin`.
     #[prost(int32, repeated, tag = "3")]
     pub node_ids: ::prost::alloc::vec::Vec<i32>,
+    /// If true, only report what would move.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+    /// A move pins the partition to its nodes. If true, the cluster may move it again for balance.
+    #[prost(bool, tag = "5")]
+    pub unpin: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DrainNodeRequest {
+    /// A single node. May be 0 if `node_ids` is set.
+    #[prost(int32, tag = "1")]
+    pub node_id: i32,
+    /// If true, end the drain or unfinished removal and revert its running moves. The stream has one
+    /// message, whose `partitions_total` counts those moves.
+    #[prost(bool, tag = "2")]
+    pub cancel: bool,
+    /// Further nodes. The request applies to all nodes or to none.
+    #[prost(int32, repeated, tag = "3")]
+    pub node_ids: ::prost::alloc::vec::Vec<i32>,
+    /// If true, only report what would move.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DrainNodeRequest {
-    #[prost(int32, tag = "1")]
-    pub node_id: i32,
-    #[prost(bool, tag = "2")]
-    pub cancel: bool,
-}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddNodeRequest {
+    /// Only `node_id` is used. A node reports its addresses and rack when it joins.
     #[prost(message, optional, tag = "1")]
     pub node: ::core::option::Option<Node>,
+    /// If true, only validate the request.
+    #[prost(bool, tag = "2")]
+    pub validate_only: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveNodeRequest {
+    /// A single node. May be 0 if `node_ids` is set.
     #[prost(int32, tag = "1")]
     pub node_id: i32,
+    /// Further nodes. The request applies to all nodes or to none.
+    #[prost(int32, repeated, tag = "2")]
+    pub node_ids: ::prost::alloc::vec::Vec<i32>,
+    /// If true, only report what would move.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+/// Set either `node_ids` or `topic`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchMovesRequest {
+    /// The nodes that are being drained or removed. The stream fails with NOT_FOUND if one of them is
+    /// active. A node that is not a member counts as finished.
+    #[prost(int32, repeated, tag = "1")]
+    pub node_ids: ::prost::alloc::vec::Vec<i32>,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// If unset, all partitions of the topic.
+    #[prost(int32, optional, tag = "3")]
+    pub partition: ::core::option::Option<i32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListNodesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListNodesResponse {
+    /// Sorted by ID.
+    #[prost(message, repeated, tag = "1")]
+    pub nodes: ::prost::alloc::vec::Vec<NodeDescription>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeDescription {
+    /// `version` is empty if the node did not report it.
+    #[prost(message, optional, tag = "1")]
+    pub node: ::core::option::Option<Node>,
+    #[prost(enumeration = "node_description::State", tag = "2")]
+    pub state: i32,
+    #[prost(enumeration = "node_description::ControllerRole", tag = "3")]
+    pub controller_role: i32,
+    /// The address for other nodes.
+    #[prost(string, tag = "4")]
+    pub peer_endpoint: ::prost::alloc::string::String,
+    /// The node's replicas of partitions and coordinators, including those that are moving.
+    #[prost(int64, tag = "5")]
+    pub replicas: i64,
+    /// The number of those replicas that are leaders.
+    #[prost(int64, tag = "6")]
+    pub leaders: i64,
+    /// The total size of the node's partitions, as reported by their leaders.
+    #[prost(int64, tag = "7")]
+    pub size_bytes: i64,
+    /// Unset if the node did not respond.
+    #[prost(int64, optional, tag = "8")]
+    pub disk_free_bytes: ::core::option::Option<i64>,
+    #[prost(int64, optional, tag = "9")]
+    pub disk_total_bytes: ::core::option::Option<i64>,
+}
+/// Nested message and enum types in `NodeDescription`.
+pub mod node_description {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        /// The node may join.
+        Approved = 1,
+        Active = 2,
+        /// The node is rebuilding replicas.
+        Healing = 3,
+        Draining = 4,
+        /// The node is a member without replicas.
+        Drained = 5,
+        /// The node is draining and will then be removed.
+        Removing = 6,
+        Removed = 7,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Approved => "STATE_APPROVED",
+                Self::Active => "STATE_ACTIVE",
+                Self::Healing => "STATE_HEALING",
+                Self::Draining => "STATE_DRAINING",
+                Self::Drained => "STATE_DRAINED",
+                Self::Removing => "STATE_REMOVING",
+                Self::Removed => "STATE_REMOVED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STATE_APPROVED" => Some(Self::Approved),
+                "STATE_ACTIVE" => Some(Self::Active),
+                "STATE_HEALING" => Some(Self::Healing),
+                "STATE_DRAINING" => Some(Self::Draining),
+                "STATE_DRAINED" => Some(Self::Drained),
+                "STATE_REMOVING" => Some(Self::Removing),
+                "STATE_REMOVED" => Some(Self::Removed),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum ControllerRole {
+        /// The node is not a member.
+        Unspecified = 0,
+        Leader = 1,
+        Voter = 2,
+        Learner = 3,
+    }
+    impl ControllerRole {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "CONTROLLER_ROLE_UNSPECIFIED",
+                Self::Leader => "CONTROLLER_ROLE_LEADER",
+                Self::Voter => "CONTROLLER_ROLE_VOTER",
+                Self::Learner => "CONTROLLER_ROLE_LEARNER",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CONTROLLER_ROLE_UNSPECIFIED" => Some(Self::Unspecified),
+                "CONTROLLER_ROLE_LEADER" => Some(Self::Leader),
+                "CONTROLLER_ROLE_VOTER" => Some(Self::Voter),
+                "CONTROLLER_ROLE_LEARNER" => Some(Self::Learner),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckStopRequest {
+    /// The nodes that would stop at the same time.
+    #[prost(int32, repeated, tag = "1")]
+    pub node_ids: ::prost::alloc::vec::Vec<i32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckStopResponse {
+    #[prost(bool, tag = "1")]
+    pub can_stop: bool,
+    /// The number of shards that would have no caught-up majority.
+    #[prost(int64, tag = "2")]
+    pub shards: i64,
+    /// Human-readable descriptions of the first 20 of those shards.
+    #[prost(string, repeated, tag = "3")]
+    pub reasons: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HealNodeRequest {
@@ -2737,20 +2934,32 @@ pub struct HealNodeRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HealNodeResponse {}
+/// The first message of a stream confirms the request, and another follows each change. Closing the
+/// stream does not stop the work.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MoveProgress {
+    /// The most partitions and coordinators that were left to move at any time during this stream.
     #[prost(int32, tag = "1")]
     pub partitions_total: i32,
     #[prost(int32, tag = "2")]
     pub partitions_done: i32,
+    /// The size of those partitions. A partition counts as done when its move is complete.
     #[prost(int64, tag = "3")]
     pub bytes_total: i64,
     #[prost(int64, tag = "4")]
     pub bytes_done: i64,
+    /// Set in the last message of a successful stream, including the only message of a dry run.
     #[prost(bool, tag = "5")]
     pub finished: bool,
+    /// Never set. A failure ends the stream with an error status.
     #[prost(message, optional, tag = "6")]
     pub error: ::core::option::Option<Error>,
+    /// Why some of the work cannot continue. Empty if nothing is blocked.
+    #[prost(string, tag = "7")]
+    pub waiting: ::prost::alloc::string::String,
+    /// Effects of the request that the operator may not expect. Set in the first message only.
+    #[prost(string, repeated, tag = "8")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchEventsRequest {
@@ -3151,7 +3360,8 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "TransferLeadership"));
             self.inner.unary(req, path, codec).await
         }
-        /// Moves the replicas of a partition to other nodes. Not implemented: returns UNIMPLEMENTED.
+        /// Moves the replicas of a partition to other nodes, and streams the progress. Idempotent. Requires
+        /// feature level 4.
         pub async fn move_replicas(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveReplicasRequest>,
@@ -3176,7 +3386,8 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "MoveReplicas"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Moves all replicas off a node. Not implemented: returns UNIMPLEMENTED.
+        /// Moves all replicas off nodes, and streams the progress. The nodes remain members. Idempotent.
+        /// Requires feature level 4.
         pub async fn drain_node(
             &mut self,
             request: impl tonic::IntoRequest<super::DrainNodeRequest>,
@@ -3201,7 +3412,8 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "DrainNode"));
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Adds a node to the cluster. Not implemented: returns UNIMPLEMENTED.
+        /// Approves a node, so that it may join the cluster. Has no effect on a member. Only `node_id` is
+        /// set in the response. Requires feature level 4.
         pub async fn add_node(
             &mut self,
             request: impl tonic::IntoRequest<super::AddNodeRequest>,
@@ -3223,7 +3435,8 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "AddNode"));
             self.inner.unary(req, path, codec).await
         }
-        /// Removes a node from the cluster. Not implemented: returns UNIMPLEMENTED.
+        /// Drains nodes, removes them from the cluster, and streams the progress. Idempotent. Requires
+        /// feature level 4.
         pub async fn remove_node(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveNodeRequest>,
@@ -3247,6 +3460,82 @@ pub mod cluster_client {
             req.extensions_mut()
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "RemoveNode"));
             self.inner.server_streaming(req, path, codec).await
+        }
+        /// Streams the progress of a drain, removal, move or change of the replication factor. It changes
+        /// nothing, so use it to resume an interrupted stream.
+        pub async fn watch_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WatchMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::MoveProgress>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/WatchMoves",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "WatchMoves"));
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Lists the members with their state and load, and the nodes that are approved or removed.
+        pub async fn list_nodes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListNodesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListNodesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/ListNodes",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "ListNodes"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Checks whether every shard keeps a caught-up majority if the given nodes stop.
+        pub async fn check_stop(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckStopRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckStopResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/CheckStop",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "CheckStop"));
+            self.inner.unary(req, path, codec).await
         }
         /// Requests that a node that is quarantined, or waiting with an empty data directory, rebuilds its
         /// replicas from its peers. Returns when the node has accepted the request; the health check
@@ -3456,7 +3745,8 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
-        /// Moves the replicas of a partition to other nodes. Not implemented: returns UNIMPLEMENTED.
+        /// Moves the replicas of a partition to other nodes, and streams the progress. Idempotent. Requires
+        /// feature level 4.
         async fn move_replicas(
             &self,
             request: tonic::Request<super::MoveReplicasRequest>,
@@ -3470,12 +3760,14 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
-        /// Moves all replicas off a node. Not implemented: returns UNIMPLEMENTED.
+        /// Moves all replicas off nodes, and streams the progress. The nodes remain members. Idempotent.
+        /// Requires feature level 4.
         async fn drain_node(
             &self,
             request: tonic::Request<super::DrainNodeRequest>,
         ) -> std::result::Result<tonic::Response<Self::DrainNodeStream>, tonic::Status>;
-        /// Adds a node to the cluster. Not implemented: returns UNIMPLEMENTED.
+        /// Approves a node, so that it may join the cluster. Has no effect on a member. Only `node_id` is
+        /// set in the response. Requires feature level 4.
         async fn add_node(
             &self,
             request: tonic::Request<super::AddNodeRequest>,
@@ -3486,11 +3778,40 @@ pub mod cluster_server {
             >
             + std::marker::Send
             + 'static;
-        /// Removes a node from the cluster. Not implemented: returns UNIMPLEMENTED.
+        /// Drains nodes, removes them from the cluster, and streams the progress. Idempotent. Requires
+        /// feature level 4.
         async fn remove_node(
             &self,
             request: tonic::Request<super::RemoveNodeRequest>,
         ) -> std::result::Result<tonic::Response<Self::RemoveNodeStream>, tonic::Status>;
+        /// Server streaming response type for the WatchMoves method.
+        type WatchMovesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::MoveProgress, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams the progress of a drain, removal, move or change of the replication factor. It changes
+        /// nothing, so use it to resume an interrupted stream.
+        async fn watch_moves(
+            &self,
+            request: tonic::Request<super::WatchMovesRequest>,
+        ) -> std::result::Result<tonic::Response<Self::WatchMovesStream>, tonic::Status>;
+        /// Lists the members with their state and load, and the nodes that are approved or removed.
+        async fn list_nodes(
+            &self,
+            request: tonic::Request<super::ListNodesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListNodesResponse>,
+            tonic::Status,
+        >;
+        /// Checks whether every shard keeps a caught-up majority if the given nodes stop.
+        async fn check_stop(
+            &self,
+            request: tonic::Request<super::CheckStopRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckStopResponse>,
+            tonic::Status,
+        >;
         /// Requests that a node that is quarantined, or waiting with an empty data directory, rebuilds its
         /// replicas from its peers. Returns when the node has accepted the request; the health check
         /// `healing` reports the progress. A quarantined node accepts only a request for itself, and
@@ -4022,6 +4343,138 @@ pub mod cluster_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/WatchMoves" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchMovesSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::ServerStreamingService<super::WatchMovesRequest>
+                    for WatchMovesSvc<T> {
+                        type Response = super::MoveProgress;
+                        type ResponseStream = T::WatchMovesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WatchMovesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::watch_moves(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchMovesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/ListNodes" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListNodesSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::ListNodesRequest>
+                    for ListNodesSvc<T> {
+                        type Response = super::ListNodesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListNodesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::list_nodes(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListNodesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/CheckStop" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckStopSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::CheckStopRequest>
+                    for CheckStopSvc<T> {
+                        type Response = super::CheckStopResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckStopRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::check_stop(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckStopSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -182,6 +182,13 @@ pub enum Changes {
     State,
 }
 
+impl Changes {
+    /// For a call that changes state unless it is a dry run.
+    pub fn unless(validate_only: bool) -> Self {
+        if validate_only { Self::Nothing } else { Self::State }
+    }
+}
+
 /// `grpc-timeout`: at most eight digits and a unit. Anything else counts as absent.
 fn timeout(metadata: &MetadataMap) -> Option<Duration> {
     let text = metadata.get("grpc-timeout")?.to_str().ok()?;

@@ -1,8 +1,9 @@
-//! `flotilla.v1.Cluster`: routes, health, partitions, leadership. Moves come later.
+//! `flotilla.v1.Cluster`: routes, health, partitions, leadership, nodes and moves.
 
 use crate::grpc::admin::partition_to_wire;
 use crate::grpc::call::Changes;
-use crate::grpc::{Api, count, features, heal, spans, status};
+use crate::grpc::moves::{self, Moves};
+use crate::grpc::{Api, count, features, heal, nodes, spans};
 use crate::shutdown::Phase;
 use flotilla_broker::admin;
 use flotilla_broker::health::{self, Health};
@@ -18,8 +19,6 @@ use futures::stream::BoxStream;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
-
-type Moves = BoxStream<'static, Result<v1::MoveProgress, Status>>;
 
 #[tonic::async_trait]
 impl Cluster for Api {
@@ -111,24 +110,65 @@ impl Cluster for Api {
 
     type MoveReplicasStream = Moves;
 
-    async fn move_replicas(&self, _: Request<v1::MoveReplicasRequest>) -> Result<Response<Moves>, Status> {
-        Err(status::comes_later("flotilla.v1.Cluster/MoveReplicas", ""))
+    async fn move_replicas(
+        &self,
+        request: Request<v1::MoveReplicasRequest>,
+    ) -> Result<Response<Moves>, Status> {
+        let (context, request) = self.calls.accept("MoveReplicas", request, moves::move_from_wire)?;
+        self.start_partition_move("MoveReplicas", context, request).await.map(Response::new)
     }
 
     type DrainNodeStream = Moves;
 
-    async fn drain_node(&self, _: Request<v1::DrainNodeRequest>) -> Result<Response<Moves>, Status> {
-        Err(status::comes_later("flotilla.v1.Cluster/DrainNode", ""))
+    async fn drain_node(&self, request: Request<v1::DrainNodeRequest>) -> Result<Response<Moves>, Status> {
+        let (context, request) = self.calls.accept("DrainNode", request, nodes::drain_from_wire)?;
+        self.start_node_change("DrainNode", context, request).await.map(Response::new)
     }
 
-    async fn add_node(&self, _: Request<v1::AddNodeRequest>) -> Result<Response<v1::Node>, Status> {
-        Err(status::comes_later("flotilla.v1.Cluster/AddNode", ""))
+    async fn add_node(&self, request: Request<v1::AddNodeRequest>) -> Result<Response<v1::Node>, Status> {
+        let node_id = request.get_ref().node.as_ref().map_or(0, |node| node.node_id);
+        let (context, request) = self.calls.accept("AddNode", request, nodes::add_from_wire)?;
+        let changes = Changes::unless(request.validate_only);
+        let work = async {
+            self.broker
+                .change_nodes(&context, request)
+                .await
+                .map(|_| v1::Node { node_id, ..v1::Node::default() })
+        };
+        self.calls.unary("AddNode", &context, changes, work).await
     }
 
     type RemoveNodeStream = Moves;
 
-    async fn remove_node(&self, _: Request<v1::RemoveNodeRequest>) -> Result<Response<Moves>, Status> {
-        Err(status::comes_later("flotilla.v1.Cluster/RemoveNode", ""))
+    async fn remove_node(&self, request: Request<v1::RemoveNodeRequest>) -> Result<Response<Moves>, Status> {
+        let (context, request) = self.calls.accept("RemoveNode", request, nodes::remove_from_wire)?;
+        self.start_node_change("RemoveNode", context, request).await.map(Response::new)
+    }
+
+    type WatchMovesStream = Moves;
+
+    async fn watch_moves(&self, request: Request<v1::WatchMovesRequest>) -> Result<Response<Moves>, Status> {
+        let (context, scope) = self.calls.accept("WatchMoves", request, moves::scope_from_wire)?;
+        self.watch_progress("WatchMoves", context, scope).await.map(Response::new)
+    }
+
+    async fn list_nodes(
+        &self,
+        request: Request<v1::ListNodesRequest>,
+    ) -> Result<Response<v1::ListNodesResponse>, Status> {
+        let context = self.calls.context(&request);
+        let work = async { self.broker.list_nodes(&context).await.map(nodes::list_to_wire) };
+        self.calls.unary("ListNodes", &context, Changes::Nothing, work).await
+    }
+
+    async fn check_stop(
+        &self,
+        request: Request<v1::CheckStopRequest>,
+    ) -> Result<Response<v1::CheckStopResponse>, Status> {
+        let (context, ids) =
+            self.calls.accept("CheckStop", request, |wire| nodes::ids_from_wire(0, &wire.node_ids))?;
+        let work = async { self.broker.check_stop(&context, &ids).await.map(nodes::stop_check_to_wire) };
+        self.calls.unary("CheckStop", &context, Changes::Nothing, work).await
     }
 
     async fn heal_node(
@@ -302,7 +342,7 @@ fn nodes_to_wire(routes: &Routes) -> Vec<v1::Node> {
         rack_id: node.rack.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         online: node.online,
-        draining: false,
+        draining: node.is_draining,
     };
     routes.nodes.iter().map(node).collect()
 }

@@ -148,9 +148,27 @@ fn cluster() -> Vec<Row> {
     let transfer = v1::TransferLeadershipRequest { topic: no(), ..Default::default() };
     let action = v1::update_features_request::Action::Finalize.into();
     let finalize = v1::UpdateFeaturesRequest { action, without_node_ids: vec![9] };
+    let node = Some(v1::Node { node_id: 9, ..Default::default() });
+    let drain = v1::DrainNodeRequest { node_id: 9, ..Default::default() };
+    let remove = v1::RemoveNodeRequest { node_id: 9, ..Default::default() };
+    let stay =
+        v1::MoveReplicasRequest { topic: t(), node_ids: vec![1], validate_only: true, ..Default::default() };
+    let watch_node = v1::WatchMovesRequest { node_ids: vec![1], ..Default::default() };
+    let watch_topic = v1::WatchMovesRequest { topic: t(), ..Default::default() };
     vec![
-        later("Cluster/AddNode"),
-        later("Cluster/DrainNode"),
+        row(
+            "Cluster/AddNode",
+            v1::AddNodeRequest { node, validate_only: true },
+            &[("alter", "cluster")],
+            Code::Ok,
+        ),
+        row(
+            "Cluster/CheckStop",
+            v1::CheckStopRequest { node_ids: vec![1] },
+            &[("describe", "cluster")],
+            Code::Ok,
+        ),
+        row("Cluster/DrainNode", drain, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/GetFeatures", v1::GetFeaturesRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/GetHealth", v1::GetHealthRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/GetMetadata", metadata(), &[("describe", "topic:t")], Code::Ok),
@@ -161,14 +179,17 @@ fn cluster() -> Vec<Row> {
             Code::Ok,
         ),
         row("Cluster/HealNode", v1::HealNodeRequest { node_id: 9 }, &[("alter", "cluster")], Code::NotFound),
+        row("Cluster/ListNodes", v1::ListNodesRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/ListPartitions", v1::ListPartitionsRequest::default(), &[], Code::Ok),
-        later("Cluster/MoveReplicas"),
-        later("Cluster/RemoveNode"),
+        row("Cluster/MoveReplicas", stay, &[("alter", "cluster")], Code::Ok),
+        row("Cluster/RemoveNode", remove, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/ResetLogTime", v1::ResetLogTimeRequest::default(), &[("alter", "cluster")], Code::Ok),
         row("Cluster/TransferLeadership", transfer, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/UpdateFeatures", finalize, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/WatchEvents", v1::WatchEventsRequest::default(), &[("describe", "cluster")], Code::Ok),
         row("Cluster/WatchMetadata", metadata(), &[("describe", "topic:t")], Code::Ok),
+        row("Cluster/WatchMoves", watch_node, &[("describe", "cluster")], Code::NotFound),
+        row("Cluster/WatchMoves", watch_topic, &[("describe", "topic:t")], Code::Ok),
     ]
 }
 
