@@ -23,6 +23,7 @@ use std::sync::Arc;
 mod access;
 mod features;
 mod log_time;
+mod moves;
 mod nodes;
 mod traces;
 mod view;
@@ -30,6 +31,8 @@ mod view;
 pub use access::{AccessRule, NewToken, TokenInfo};
 pub use features::{Features, UpgradeState};
 pub use log_time::LogTimeReset;
+pub use moves::{MoveProgress, MoveScope, Moves, PartitionMove};
+pub use nodes::{ControllerRole, NodeDescription, NodeState, StopCheck};
 pub use traces::{KeptTrace, NodeKept, NodeTrace, TraceEvent, TraceSpan};
 pub use view::{Check, Cluster, Health, HealthStatus, Node, PartitionState, Replica, ReplicaRole, Topic};
 
@@ -178,15 +181,34 @@ impl Admin {
         update: &TopicUpdate,
         validate_only: bool,
     ) -> Result<Topic> {
+        let topic = v1::Topic {
+            topic: topic.to_owned(),
+            partition_count: update.partition_count as i32,
+            config: Some(config_to_wire(&update.config)),
+            labels: update.labels.clone().into_iter().collect(),
+            ..v1::Topic::default()
+        };
+        self.send_update(topic, update.mask.clone(), validate_only).await
+    }
+
+    /// Changes the number of replicas of each partition. The cluster adds or removes them in the background; use
+    /// [`Admin::watch_moves`] with [`MoveScope::Topic`] to wait for that. With `validate_only`, returns the result
+    /// without applying the change.
+    pub async fn set_replication_factor(
+        &self,
+        topic: &str,
+        factor: u32,
+        validate_only: bool,
+    ) -> Result<Topic> {
+        let replication_factor = i32::try_from(factor).unwrap_or(i32::MAX);
+        let topic = v1::Topic { topic: topic.to_owned(), replication_factor, ..v1::Topic::default() };
+        self.send_update(topic, vec!["replication_factor".to_owned()], validate_only).await
+    }
+
+    async fn send_update(&self, topic: v1::Topic, paths: Vec<String>, validate_only: bool) -> Result<Topic> {
         let request = v1::UpdateTopicRequest {
-            topic: Some(v1::Topic {
-                topic: topic.to_owned(),
-                partition_count: update.partition_count as i32,
-                config: Some(config_to_wire(&update.config)),
-                labels: update.labels.clone().into_iter().collect(),
-                ..v1::Topic::default()
-            }),
-            update_mask: Some(prost_types::FieldMask { paths: update.mask.clone() }),
+            topic: Some(topic),
+            update_mask: Some(prost_types::FieldMask { paths }),
             validate_only,
         };
         // Settings are replaced, so repeating the call changes nothing.
@@ -276,14 +298,6 @@ impl Admin {
             cluster(channel).get_health(v1::GetHealthRequest {}).await
         });
         Ok(Health::from_wire(answer.await?))
-    }
-
-    /// Returns the nodes and the controller leader.
-    pub async fn cluster(&self) -> Result<Cluster> {
-        let answer = anywhere(&self.client, Repeat::Freely, |channel| async move {
-            cluster(channel).get_metadata(v1::GetMetadataRequest::default()).await
-        });
-        Ok(Cluster::from_wire(answer.await?))
     }
 
     /// Lists partitions with their replicas.

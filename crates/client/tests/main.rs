@@ -18,6 +18,7 @@ mod isolated_nodes;
 mod kept_traces;
 mod membership;
 mod mock;
+mod moves;
 mod news;
 mod process;
 mod produce;

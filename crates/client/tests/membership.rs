@@ -95,3 +95,21 @@ async fn only_a_node_with_current_metadata_can_report_a_missing_topic() {
         assert_eq!((error.class(), error.reason()), (class, Some(reason)), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_node_list_comes_from_a_member_even_without_a_controller_leader() {
+    let mock = Mock::start(3, 1);
+    mock.set_members(&[0, 1]);
+    let admin = Client::connect(mock.endpoints(), Options::default()).await.unwrap().admin();
+    for has_controller in [true, false] {
+        if !has_controller {
+            mock.cluster.isolated.lock().extend([0, 1]);
+        }
+        // Each call starts at a random endpoint.
+        for _ in 0..30 {
+            let cluster = admin.cluster().await.unwrap();
+            let ids: Vec<u32> = cluster.nodes.iter().map(|node| node.node.get()).collect();
+            assert_eq!((ids, cluster.controller.is_some()), (vec![1, 2], has_controller));
+        }
+    }
+}

@@ -246,7 +246,7 @@ impl Cluster {
 }
 
 impl Node {
-    fn from_wire(wire: v1::Node) -> Option<Self> {
+    pub(super) fn from_wire(wire: v1::Node) -> Option<Self> {
         Some(Self {
             node: node_id(wire.node_id)?,
             endpoint: wire.endpoint,

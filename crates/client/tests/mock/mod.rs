@@ -98,6 +98,15 @@ pub struct KeptSpan {
     pub offset: Option<i64>,
 }
 
+/// The scripted progress streams, and the calls that requested them.
+#[derive(Debug, Default)]
+pub struct Moves {
+    pub streams: VecDeque<Vec<Result<v1::MoveProgress, tonic::Status>>>,
+    /// The method and the node index of each call.
+    pub calls: Vec<(&'static str, usize)>,
+    pub watched: Vec<v1::WatchMovesRequest>,
+}
+
 #[derive(Debug)]
 pub struct Cluster {
     pub id: Mutex<String>,
@@ -128,6 +137,7 @@ pub struct Cluster {
     pub metadata_watches: Mutex<Vec<usize>>,
     /// The only node that implements `GetFeatures`.
     pub upgraded: Mutex<Option<usize>>,
+    pub moves: Mutex<Moves>,
     pub group: Mutex<groups::Group>,
     pub transactions: Mutex<transactions::Transactions>,
     /// Locked after the partitions.
@@ -169,6 +179,7 @@ impl Mock {
             membership: Mutex::new((1, HashSet::new())),
             metadata_requests: Mutex::default(),
             metadata_watches: Mutex::default(),
+            moves: Mutex::default(),
             group: Mutex::default(),
             transactions: Mutex::default(),
             queue: Mutex::default(),

@@ -24,6 +24,22 @@ pub(super) struct Node {
     pub(super) node: usize,
 }
 
+impl Node {
+    /// Serves the next scripted progress stream, which stays open after its last item.
+    fn progress(&self, call: &'static str) -> Answer<Stream<v1::MoveProgress>> {
+        let mut moves = self.cluster.moves.lock();
+        moves.calls.push((call, self.node));
+        let items =
+            moves.streams.pop_front().ok_or_else(|| Status::invalid_argument("no scripted stream"))?;
+        // The delay flushes each message before a following error ends the stream.
+        let items = tokio_stream::iter(items).then(|item| async move {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            item
+        });
+        Ok(Response::new(Box::pin(items.chain(tokio_stream::pending()))))
+    }
+}
+
 pub(super) fn serve(
     cluster: Arc<Cluster>,
     node: usize,
@@ -155,6 +171,7 @@ impl ClusterService for Node {
     type MoveReplicasStream = Stream<v1::MoveProgress>;
     type DrainNodeStream = Stream<v1::MoveProgress>;
     type RemoveNodeStream = Stream<v1::MoveProgress>;
+    type WatchMovesStream = Stream<v1::MoveProgress>;
     type WatchEventsStream = Stream<v1::Event>;
 
     async fn get_metadata(&self, _: Request<v1::GetMetadataRequest>) -> Answer<v1::Metadata> {
@@ -211,15 +228,25 @@ impl ClusterService for Node {
         Err(Status::unimplemented("not here"))
     }
     async fn move_replicas(&self, _: Request<v1::MoveReplicasRequest>) -> Answer<Self::MoveReplicasStream> {
-        Err(Status::unimplemented("not here"))
+        self.progress("MoveReplicas")
     }
     async fn drain_node(&self, _: Request<v1::DrainNodeRequest>) -> Answer<Self::DrainNodeStream> {
-        Err(Status::unimplemented("not here"))
+        self.progress("DrainNode")
     }
     async fn add_node(&self, _: Request<v1::AddNodeRequest>) -> Answer<v1::Node> {
         Err(Status::unimplemented("not here"))
     }
     async fn remove_node(&self, _: Request<v1::RemoveNodeRequest>) -> Answer<Self::RemoveNodeStream> {
+        self.progress("RemoveNode")
+    }
+    async fn watch_moves(&self, request: Request<v1::WatchMovesRequest>) -> Answer<Self::WatchMovesStream> {
+        self.cluster.moves.lock().watched.push(request.into_inner());
+        self.progress("WatchMoves")
+    }
+    async fn list_nodes(&self, _: Request<v1::ListNodesRequest>) -> Answer<v1::ListNodesResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn check_stop(&self, _: Request<v1::CheckStopRequest>) -> Answer<v1::CheckStopResponse> {
         Err(Status::unimplemented("not here"))
     }
     async fn watch_events(&self, _: Request<v1::WatchEventsRequest>) -> Answer<Self::WatchEventsStream> {
