@@ -48,6 +48,11 @@ pub struct Global {
     pub verbose: bool,
 }
 
+/// Parses a node id, which the API limits to positive 32-bit signed numbers.
+pub(crate) fn node_id() -> clap::builder::RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(1..=i64::from(i32::MAX))
+}
+
 /// `-o`, for every command that does not mean an offset by it.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct OutputArgument {

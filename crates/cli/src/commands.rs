@@ -53,10 +53,10 @@ pub enum Command {
     Txn(transactions::Command),
     /// Show the trace of a request or record across all nodes
     Trace(trace::Arguments),
-    /// Check cluster health and manage partition leaders and upgrades
+    /// Check cluster health and manage partition leaders, replicas and upgrades
     #[command(subcommand)]
     Cluster(cluster::Command),
-    /// Manage individual nodes
+    /// Add, drain, remove and heal nodes
     #[command(subcommand)]
     Node(node::Command),
     /// Create, list, rotate and revoke authentication tokens
@@ -91,6 +91,12 @@ impl Command {
                 | Self::Tail(_)
                 | Self::Bench(_)
                 | Self::Queue(queue::Command::Receive(_))
+                | Self::Cluster(cluster::Command::Move(_))
+                | Self::Node(node::Command::Drain { .. } | node::Command::Remove { .. })
+                | Self::Topic(topics::Command::Update(topics::UpdateArguments {
+                    replication_factor: Some(_),
+                    ..
+                }))
         )
     }
 }

@@ -172,6 +172,9 @@ impl Failed {
                 "check that a node is running at that address; set the address with --endpoints, FLOTILLA_ENDPOINTS or a profile",
             ),
             Reason::OffsetOutOfRange => Some("`flotilla topic offsets TOPIC` shows the available offsets"),
+            Reason::NotFound if is_about("drain") => {
+                Some("`flotilla cluster nodes` shows the state of each node")
+            }
             Reason::NotFound if is_about("group") => Some("`flotilla group list` lists the groups"),
             Reason::NotFound if is_about("transaction") => {
                 Some("`flotilla txn list` lists the transactional ids")

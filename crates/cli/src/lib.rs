@@ -44,6 +44,7 @@ pub mod input;
 pub mod jaeger;
 pub mod json;
 pub mod load;
+pub mod move_progress;
 pub mod node;
 pub mod offset;
 pub mod output;

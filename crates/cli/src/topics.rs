@@ -5,13 +5,14 @@ mod settings;
 use crate::args::{OutputArgument, pair};
 use crate::confirm::confirm;
 use crate::exit::{Failed, is_not_found};
+use crate::move_progress;
 use crate::offset::Point;
 use crate::output::{Column, Printer, Shape};
 use crate::partitions::{PARTITION, partition_row};
 use crate::session::Session;
 use crate::warnings;
 use clap::{Args, Subcommand};
-use flotilla_client::admin::Topic;
+use flotilla_client::admin::{MoveScope, Topic};
 use flotilla_client::{Admin, Isolation, NewTopic, OffsetQuery, TopicUpdate};
 use flotilla_types::topic::SETTINGS;
 use flotilla_types::{Offset, PartitionId};
@@ -39,7 +40,7 @@ pub enum Command {
     },
     /// Create a topic
     Create(CreateArguments),
-    /// Update a topic's settings, labels or partition count
+    /// Update a topic's settings, labels, partition count or replication factor
     Update(UpdateArguments),
     /// Delete a topic and all of its records
     Delete {
@@ -121,6 +122,12 @@ pub struct UpdateArguments {
     /// New number of partitions. The count can only increase, and increasing it maps keys to different partitions
     #[arg(short = 'p', long)]
     partitions: Option<u32>,
+    /// New number of replicas per partition. The command waits until the replicas have been added or removed
+    #[arg(short = 'r', long, value_name = "N")]
+    pub(crate) replication_factor: Option<u32>,
+    /// Return when the change of the replication factor has started
+    #[arg(long, requires = "replication_factor")]
+    no_wait: bool,
     #[command(flatten)]
     settings: Settings,
     /// Label to set. Can be repeated. The given labels replace all existing labels
@@ -271,9 +278,10 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
     if !arguments.labels.is_empty() {
         mask.push("labels".to_owned());
     }
-    if mask.is_empty() {
+    if mask.is_empty() && arguments.replication_factor.is_none() {
         return Err(Failed::Usage(
-            "nothing to update: specify a setting, --partitions, --label or --unset".to_owned(),
+            "nothing to update: specify a setting, --partitions, --replication-factor, --label or --unset"
+                .to_owned(),
         ));
     }
     let update = TopicUpdate {
@@ -283,12 +291,54 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
         labels: arguments.labels.into_iter().collect(),
     };
     let admin = session.client().await?.admin();
-    let updated = admin.update_topic(&arguments.topic, &update, arguments.dry_run).await?;
+    let (topic, dry_run) = (arguments.topic.as_str(), arguments.dry_run);
+    let updated = match arguments.replication_factor {
+        Some(factor) => update_with_factor(&admin, topic, &update, factor, dry_run).await?,
+        None => admin.update_topic(topic, &update, dry_run).await?,
+    };
     for flag in &overridden {
         warnings::of_ignored_unset(flag);
     }
-    warnings::of_topic(&admin, &updated, arguments.dry_run).await;
+    warnings::of_topic(&admin, &updated, dry_run).await;
+    match arguments.replication_factor {
+        Some(factor) if dry_run => report_factor_change(&admin.topic(topic).await?, factor),
+        Some(_) if !arguments.no_wait => {
+            let moves = admin.watch_moves(MoveScope::Topic(topic.to_owned())).await;
+            let activity = format!("changing the replication factor of {topic}");
+            move_progress::follow(session, &activity, moves.map_err(move_progress::unfinished)?).await?;
+        }
+        _ => {}
+    }
     printer.one(topic_row(&updated))
+}
+
+/// Validates the other changes first, so that an invalid one changes nothing. They are applied last, so that new
+/// partitions are created with the new factor.
+async fn update_with_factor(
+    admin: &Admin,
+    topic: &str,
+    update: &TopicUpdate,
+    factor: u32,
+    dry_run: bool,
+) -> Result<Topic, Failed> {
+    if update.mask.is_empty() {
+        return Ok(admin.set_replication_factor(topic, factor, dry_run).await?);
+    }
+    let validated = admin.update_topic(topic, update, true).await?;
+    admin.set_replication_factor(topic, factor, dry_run).await?;
+    let updated = if dry_run { validated } else { admin.update_topic(topic, update, false).await? };
+    Ok(Topic { replication_factor: factor, ..updated })
+}
+
+/// Prints what a change of the replication factor would move.
+fn report_factor_change(topic: &Topic, factor: u32) {
+    let changed = || topic.partitions.iter().filter(|partition| partition.replicas.len() != factor as usize);
+    let size = move_progress::size(changed().map(|partition| partition.size_bytes).sum());
+    eprintln!(
+        "the replicas of {} of {} partitions would change ({size})",
+        changed().count(),
+        topic.partition_count
+    );
 }
 
 async fn offsets(

@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Longest time that the requests for warnings may delay a command.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-fn warn(message: &str) {
+pub(crate) fn warn(message: &str) {
     eprintln!("warning: {}", printable(message));
 }
 

@@ -1,5 +1,7 @@
 //! `flotilla cluster`.
 
+pub(crate) mod move_partition;
+pub(crate) mod nodes;
 pub(crate) mod reset_time;
 pub(crate) mod upgrade;
 
@@ -21,10 +23,10 @@ pub enum Command {
     /// Check the health of the cluster (exit code 10 if unhealthy)
     Health(HealthArguments),
     /// List the nodes of the cluster
-    Nodes {
-        #[command(flatten)]
-        output: OutputArgument,
-    },
+    ///
+    /// The state and load of the nodes require describe on the cluster. They are empty without that permission, and on
+    /// clusters that do not report them.
+    Nodes(nodes::Arguments),
     /// List partitions with their leaders and replicas
     Partitions {
         /// List only partitions without a leader
@@ -52,6 +54,12 @@ pub enum Command {
         #[command(flatten)]
         output: OutputArgument,
     },
+    /// Move the replicas of a partition to other nodes
+    ///
+    /// The partition stays available while it moves, and is then pinned to its nodes. To cancel a move, move the
+    /// partition back. Ctrl-C ends only the progress display.
+    #[command(after_help = move_partition::EXAMPLES)]
+    Move(move_partition::Arguments),
     /// Show, hold or finalize the feature level during a rolling upgrade
     Upgrade(upgrade::Arguments),
     /// Reset log time to the cluster time after an incorrect clock has advanced it
@@ -84,20 +92,6 @@ pub(crate) const HEALTH: Shape = Shape {
     ],
 };
 
-pub(crate) const NODE: Shape = Shape {
-    what: "a node",
-    columns: &[
-        Column::new("node_id", "node id"),
-        Column::new("endpoint", "address that clients connect to"),
-        Column::new("rack_id", "rack of the node"),
-        Column::new("online", "whether other nodes can reach the node"),
-        Column::new("controller", "whether the node is the controller leader"),
-        Column::wide("draining", "whether replicas are being moved off the node"),
-        Column::wide("version", "software version of the node"),
-        Column::wide("cluster_id", "cluster id"),
-    ],
-};
-
 /// How often a watch looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -107,18 +101,8 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Health(arguments) => health(session, &arguments).await,
         Command::ResetTime(arguments) => reset_time::run(session, &arguments).await,
         Command::Upgrade(arguments) => upgrade::run(session, arguments).await,
-        Command::Nodes { output } => {
-            let printer = output.printer(&NODE)?;
-            let cluster = session.client().await?.admin().cluster().await?;
-            let rows = cluster.nodes.iter().map(|node| {
-                json!({
-                    "node_id": node.node, "endpoint": node.endpoint, "rack_id": node.rack_id,
-                    "version": node.version, "online": node.online, "draining": node.draining,
-                    "controller": cluster.controller == Some(node.node), "cluster_id": cluster.cluster_id,
-                })
-            });
-            printer.list(rows.collect())
-        }
+        Command::Nodes(arguments) => nodes::run(session, &arguments).await,
+        Command::Move(arguments) => move_partition::run(session, &arguments).await,
         Command::Partitions { leaderless, under_replicated, node, output } => {
             let printer = output.printer(&PARTITION)?;
             let filter = match node {

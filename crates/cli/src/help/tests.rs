@@ -42,10 +42,15 @@ const COMMANDS: &[(&str, &str)] = &[
     ("cluster nodes", ""),
     ("cluster partitions", ""),
     ("cluster transfer-leader", "orders 0"),
+    ("cluster move", "orders 0 --to 1,4,5"),
     ("cluster upgrade status", ""),
     ("cluster upgrade hold", ""),
     ("cluster upgrade finalize", ""),
     ("cluster reset-time", ""),
+    ("node add", "4"),
+    ("node drain", "4 5"),
+    ("node remove", "4 5"),
+    ("node can-stop", "2"),
     ("node heal", "2"),
     ("token create", "billing"),
     ("token list", ""),
@@ -190,6 +195,23 @@ fn global_options_are_parsed_before_and_after_every_command() {
             assert_eq!(global.set, ["call_timeout=1s"], "{line}");
             assert!(global.no_progress && global.verbose, "{line}");
         }
+    }
+}
+
+#[test]
+fn invalid_arguments_of_node_and_move_commands_are_refused() {
+    for (line, kind) in [
+        ("node drain", ErrorKind::MissingRequiredArgument),
+        ("node drain 0", ErrorKind::ValueValidation),
+        ("node remove 4 2147483648", ErrorKind::ValueValidation),
+        ("node can-stop", ErrorKind::MissingRequiredArgument),
+        ("node add four", ErrorKind::ValueValidation),
+        ("cluster move orders 0", ErrorKind::MissingRequiredArgument),
+        ("cluster move orders 0 --to 1,0", ErrorKind::ValueValidation),
+        ("topic update orders --no-wait", ErrorKind::MissingRequiredArgument),
+    ] {
+        let error = parse(format!("flotilla {line}").split_whitespace()).unwrap_err();
+        assert_eq!(error.kind(), kind, "{line}: {error}");
     }
 }
 
