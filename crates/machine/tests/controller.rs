@@ -3,12 +3,14 @@
 
 mod harness;
 
-use flotilla_machine::controller::{Command as C, NodeSpec, Outcome as O, ShardFate};
+use flotilla_machine::controller::{
+    Command as C, Controller, MoveReason, NodeSpec, NodeState, Outcome as O, PlannedMove, ShardFate,
+};
 use flotilla_machine::{Command, Kind, Outcome};
 use flotilla_types::topic::TopicConfig;
 use flotilla_types::{
-    ClusterId, NodeId, Operations, Quota, ResourcePattern, ShardId, StoreId, TokenHash, TokenId, TopicId,
-    TopicName,
+    ClusterId, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId, TokenHash, TokenId,
+    TopicId, TopicName,
 };
 use harness::Checked;
 use proptest::option::of;
@@ -49,6 +51,32 @@ fn operations() -> impl Strategy<Value = Operations> {
     (0..8u8).prop_map(|bits| Operations::from_bits(bits).unwrap())
 }
 
+/// Commands that change the nodes or start moves.
+fn node_command() -> impl Strategy<Value = C> {
+    use NodeState::{Active, Approved, Draining, Removed, Removing};
+    let node = || (1..6u32).prop_map(NodeId);
+    let shard = || (1023..1028u32).prop_map(ShardId);
+    let state = proptest::sample::select(vec![Active, Draining, Removing, Removed, Approved]);
+    let reason = proptest::sample::select(vec![MoveReason::Manual, MoveReason::Drain]);
+    let planned = (shard(), nodes(), nodes(), reason).prop_map(|(shard, from, to, reason)| PlannedMove {
+        shard,
+        from,
+        to,
+        reason,
+    });
+    prop_oneof![
+        (0..7u32, 1..6u128)
+            .prop_map(|(id, store)| C::JoinNode { node: spec(id, 0), store: StoreId::from_number(store) }),
+        (nodes(), state).prop_map(|(nodes, state)| C::SetNodeState { nodes, state }),
+        node().prop_map(|node| C::RemoveNode { node }),
+        nodes().prop_map(|voters| C::PlaceController { voters }),
+        proptest::collection::vec(planned, 0..3).prop_map(|moves| C::StartMoves { moves, now: 7 }),
+        shard().prop_map(|shard| C::Unpin { shard }),
+        (shard(), node())
+            .prop_map(|(shard, node)| C::RebuildReplica { shard, replica: ReplicaId::first(node) }),
+    ]
+}
+
 fn command() -> impl Strategy<Value = C> {
     let name = || (0..4u8).prop_map(|n| TopicName::new(&format!("topic{n}")).unwrap());
     let labels = || {
@@ -82,6 +110,7 @@ fn command() -> impl Strategy<Value = C> {
         4 => (shard(), of(nodes()), nodes())
             .prop_map(|(shard, from, replicas)| C::PlaceReplicas { shard, from, replicas }),
         4 => (shard(), nodes(), nodes()).prop_map(|(shard, from, to)| C::MoveReplicas { shard, from, to }),
+        14 => node_command(),
         1 => (0..200_000u32).prop_map(|count| C::AllocateProducerIds { count }),
         1 => ("[a-z/]{0,2}", 0..4u32).prop_map(|(name, level)| C::SetFeature { name, level }),
         1 => ("[a-z/]{0,2}", of("[a-z]{0,3}"))
@@ -110,7 +139,15 @@ fn apply(checked: &mut Checked, command: &C) -> O {
     let applied = checked.apply(&Command::Controller(command.clone())).unwrap();
     let Outcome::Controller(outcome) = applied.outcome else { panic!("a controller's answer") };
     let (before, after) = (before.controller().unwrap(), checked.shard.controller().unwrap());
+    let moves = |state: &Controller| -> Vec<_> {
+        state
+            .placements()
+            .map(|(shard, _)| (state.running_move(shard).cloned(), state.is_pinned(shard)))
+            .collect()
+    };
     let unchanged = before.nodes() == after.nodes()
+        && before.node_states() == after.node_states()
+        && moves(before) == moves(after)
         && before.topics() == after.topics()
         && before.replica_sets() == after.replica_sets()
         && before.features() == after.features()
@@ -156,6 +193,10 @@ fn check(checked: &Checked) {
             ShardFate::Unknown
         };
         assert_eq!(controller.fate(shard), expected);
+        if controller.running_move(shard).is_some() {
+            assert!(controller.replica_sets()[&shard].is_moving, "a record ends with its move");
+        }
+        assert!(!controller.is_pinned(shard) || expected == ShardFate::Placed, "a pin ends with its topic");
     }
     assert_eq!(controller.partition_count(), shards.len());
 }

@@ -6,7 +6,7 @@
 
 mod harness;
 
-use flotilla_machine::controller::{self, NodeSpec};
+use flotilla_machine::controller::{self, MembershipReport, MoveReason, NodeSpec, NodeState, PlannedMove};
 use flotilla_machine::groups::{
     self, Assignor, Join, OffsetCommit, Overdue, Subscription, TopicInfo, TopicMetadata,
 };
@@ -15,9 +15,9 @@ use flotilla_machine::transactions::{self, Init, Participant};
 use flotilla_machine::{Append, Command, Kind, Malformed, Shard};
 use flotilla_types::topic::{Retention, TopicConfig};
 use flotilla_types::{
-    ClusterId, Compression, GroupEpoch, GroupId, InstanceId, LogIndex, MemberId, NodeId, Offset, PartitionId,
-    ProducerEpoch, ProducerId, Quota, ShardId, StoreId, Term, TokenHash, TokenId, TopicId, TopicName,
-    TransactionalId,
+    ClusterId, Compression, Generation, GroupEpoch, GroupId, InstanceId, LogIndex, MemberId, NodeId, Offset,
+    PartitionId, ProducerEpoch, ProducerId, Quota, ReplicaId, ShardId, StoreId, Term, TokenHash, TokenId,
+    TopicId, TopicName, TransactionalId,
 };
 use harness::{Checked, batch};
 use std::collections::BTreeMap;
@@ -379,6 +379,40 @@ fn access_commands() -> Vec<(&'static str, Command)> {
     commands.map(|(name, command)| (name, Command::Controller(command))).into()
 }
 
+/// Commands that move replicas and change the nodes.
+fn membership_commands() -> Vec<(&'static str, Command)> {
+    use MoveReason::{Balance, Cancel, DiskUsage, Drain, Manual, NodeDown, Racks, ReplicationFactor};
+    use controller::Command as C;
+    let (shard, store, two) = (ShardId(1024), StoreId::from_number(44), NodeId(2));
+    let replica = ReplicaId { node: two, generation: Generation(3) };
+    let report = MembershipReport {
+        shard,
+        version: LogIndex(9),
+        voters: [ReplicaId::first(NodeId(1))].into(),
+        learners: [replica].into(),
+    };
+    let moves = [Manual, Drain, ReplicationFactor, Cancel, NodeDown, Racks, DiskUsage, Balance]
+        .map(|reason| PlannedMove { shard, from: vec![NodeId(1)], to: vec![two], reason });
+    let set = |state| C::SetNodeState { nodes: vec![two], state };
+    let commands = [
+        ("move-replicas", C::MoveReplicas { shard, from: vec![NodeId(1)], to: vec![two] }),
+        ("report-membership", C::ReportMembership { reports: vec![report] }),
+        ("replace-store", C::ReplaceStore { node: two, store, last_batch: Some(8), replaced_batch: 9 }),
+        ("join-node", C::JoinNode { node: node(3), store }),
+        ("set-node-active", set(NodeState::Active)),
+        ("set-node-draining", set(NodeState::Draining)),
+        ("set-node-removing", set(NodeState::Removing)),
+        ("set-node-removed", set(NodeState::Removed)),
+        ("set-node-approved", set(NodeState::Approved)),
+        ("remove-node", C::RemoveNode { node: two }),
+        ("place-controller", C::PlaceController { voters: vec![NodeId(1), two] }),
+        ("start-moves", C::StartMoves { moves: moves.into(), now: 5 }),
+        ("unpin", C::Unpin { shard }),
+        ("rebuild-replica", C::RebuildReplica { shard, replica }),
+    ];
+    commands.map(|(name, command)| (name, Command::Controller(command))).into()
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut out, byte| {
         write!(out, "{byte:02x}").unwrap();
@@ -409,7 +443,7 @@ fn commands_have_the_bytes_they_always_had() {
     let mut lines = String::new();
     let all = commands().into_iter().chain(group_commands()).chain(transactional_appends());
     let all = all.chain(transaction_commands()).chain(unsubscribed_commands()).chain(access_commands());
-    for (name, command) in all {
+    for (name, command) in all.chain(membership_commands()) {
         let bytes = command.encode();
         assert_eq!(Command::decode(&bytes), Ok(command), "{name}");
         writeln!(lines, "{name} {}", hex(&bytes)).unwrap();
@@ -534,6 +568,32 @@ fn rows_of_access_have_the_bytes_they_always_had() {
              020202020202020202020202020068e5cf8b010000010268e5cf8b01000000",
             "Controller 2862696c6c696e6700746f7069633a6f72646572732e2a 0103",
             "Controller 2962696c6c696e67 01000010000000000000000000000000006400000000000000",
+        ]
+    );
+}
+
+#[test]
+fn rows_of_node_states_and_moves_keep_their_bytes() {
+    use controller::Command as C;
+    let mut controller = shards().remove(1);
+    let (from, to) = (vec![NodeId(2), NodeId(1)], vec![NodeId(1)]);
+    let moves = vec![PlannedMove { shard: ShardId(1024), from, to, reason: MoveReason::Manual }];
+    for command in [
+        C::SetNodeState { nodes: vec![NodeId(2)], state: NodeState::Draining },
+        C::StartMoves { moves, now: 5 },
+    ] {
+        controller.apply(&Command::Controller(command)).unwrap();
+    }
+    let all = lines(&controller);
+    let rows: Vec<_> = all
+        .lines()
+        .filter(|line| line.starts_with("Controller 2c") || line.starts_with("Controller 2d"))
+        .collect();
+    assert_eq!(
+        rows,
+        [
+            "Controller 2c00000002 010100",
+            "Controller 2d00000400 010102000000020000000100000000050000000000000001"
         ]
     );
 }

@@ -3,108 +3,9 @@
 
 mod harness;
 
-use flotilla_machine::controller::{
-    CLUSTER_FEATURE, Command as C, Controller, MembershipReport, NodeSpec, Outcome as O, Refusal, ReplicaSet,
-};
-use flotilla_machine::{Command, Kind, Outcome, Shard};
-use flotilla_types::topic::TopicConfig;
-use flotilla_types::{
-    ClusterId, FeatureLevel, Generation, LogIndex, NodeId, ReplicaId, ShardId, StoreId, TopicName,
-};
-use harness::Checked;
-use std::collections::{BTreeMap, BTreeSet};
-
-const PARTITION: ShardId = ShardId::FIRST_PARTITION;
-const COORDINATOR: ShardId = ShardId(1);
-
-fn nodes(ids: &[u32]) -> Vec<NodeId> {
-    ids.iter().copied().map(NodeId).collect()
-}
-
-fn store(number: u128) -> StoreId {
-    StoreId::from_number(number)
-}
-
-/// Parses `1,2,4#1`.
-fn ids(text: &str) -> BTreeSet<ReplicaId> {
-    let id = |id: &str| {
-        let (node, generation) = id.split_once('#').unwrap_or((id, "0"));
-        ReplicaId { node: NodeId(node.parse().unwrap()), generation: Generation(generation.parse().unwrap()) }
-    };
-    text.split_terminator(',').map(id).collect()
-}
-
-/// Five nodes, with a coordinator and a partition on the first three.
-struct Cluster(Checked);
-
-impl Cluster {
-    fn new() -> Self {
-        let mut cluster = Self(Checked::new(Kind::Controller));
-        let spec =
-            |id| NodeSpec { id, peer: format!("n{id}:7501"), client: format!("n{id}:7401"), rack: None };
-        let specs = nodes(&[1, 2, 3, 4, 5]).into_iter().map(spec).collect();
-        cluster.apply(C::Bootstrap { cluster: ClusterId::from_number(1), nodes: specs });
-        cluster.apply(C::SetFeature {
-            name: CLUSTER_FEATURE.to_owned(),
-            level: FeatureLevel::GENERATIONS.get(),
-        });
-        cluster.apply(C::RegisterNode { node: spec(NodeId(2)), store: store(1) });
-        cluster.apply(C::PlaceCoordinators { placement: vec![nodes(&[1, 2, 3])], now: 0 });
-        cluster.apply(C::CreateTopic {
-            name: TopicName::new("orders").unwrap(),
-            config: TopicConfig::default(),
-            labels: BTreeMap::new(),
-            placement: vec![nodes(&[1, 2, 3])],
-            now: 0,
-            request: 1,
-        });
-        cluster
-    }
-
-    /// Also checks that the command and the resulting state survive their encoding.
-    fn apply(&mut self, command: C) -> O {
-        let command = Command::Controller(command);
-        assert_eq!(Command::decode(&command.encode()).unwrap(), command);
-        let Outcome::Controller(outcome) = self.0.apply(&command).unwrap().outcome else {
-            panic!("no outcome")
-        };
-        let loaded = Shard::load(Kind::Controller, &self.0.shard.rows()).unwrap();
-        assert_eq!(loaded.controller(), Some(self.controller()));
-        outcome
-    }
-
-    fn controller(&self) -> &Controller {
-        self.0.shard.controller().unwrap()
-    }
-
-    fn set(&self, shard: ShardId) -> &ReplicaSet {
-        &self.controller().replica_sets()[&shard]
-    }
-
-    fn move_to(&mut self, shard: ShardId, to: &[u32]) {
-        let from = self.controller().placement(shard).unwrap();
-        assert_eq!(self.apply(C::MoveReplicas { shard, from, to: nodes(to) }), O::ReplicasPlaced { shard });
-        assert_eq!(self.controller().placement(shard), Some(nodes(to)));
-    }
-
-    fn report_at(&mut self, shard: ShardId, version: LogIndex, voters: &str, learners: &str) {
-        let reports = vec![MembershipReport { shard, version, voters: ids(voters), learners: ids(learners) }];
-        self.apply(C::ReportMembership { reports });
-    }
-
-    fn report(&mut self, shard: ShardId, voters: &str, learners: &str) {
-        self.report_at(shard, self.set(shard).version, voters, learners);
-    }
-
-    /// Gives node 2 another store. The one that it replaces had synced batch 100.
-    fn replace(&mut self, number: u128, last_batch: Option<u64>) -> O {
-        self.apply(C::ReplaceStore { node: NodeId(2), store: store(number), last_batch, replaced_batch: 100 })
-    }
-
-    fn has_removed(&self, shard: ShardId, id: &str) -> bool {
-        self.set(shard).has_removed(ids(id).pop_first().unwrap())
-    }
-}
+use flotilla_machine::controller::{Command as C, Outcome as O, Refusal};
+use flotilla_types::{Generation, LogIndex, NodeId, ReplicaId, ShardId};
+use harness::cluster::{COORDINATOR, Cluster, PARTITION, ids, nodes};
 
 #[test]
 fn a_replica_is_removed_only_by_a_report_and_returns_under_a_new_generation() {
@@ -231,4 +132,64 @@ fn a_leaving_replica_is_not_rebuilt_but_runs_again_if_its_store_returns() {
     cluster.replace(1, Some(100));
     assert_eq!(cluster.set(PARTITION).member_on(NodeId(2)).unwrap().id, ReplicaId::first(NodeId(2)));
     assert_eq!(cluster.set(PARTITION).target(), ids("4#1"));
+}
+
+fn rebuild(shard: ShardId, replica: &str) -> C {
+    C::RebuildReplica { shard, replica: ids(replica).pop_first().unwrap() }
+}
+
+#[test]
+fn a_damaged_replica_runs_until_its_removal_is_reported() {
+    for shard in [PARTITION, COORDINATOR] {
+        let mut cluster = Cluster::with_node_changes();
+        let running = |cluster: &Cluster| cluster.set(shard).member_on(NodeId(2)).unwrap().id.to_string();
+        assert_eq!(cluster.apply_twice(rebuild(shard, "2")), O::ReplicasPlaced { shard });
+        assert_eq!(cluster.set(shard).target(), ids("1,2#1,3"));
+        assert_eq!(running(&cluster), "2");
+        assert!(!cluster.has_removed(shard, "2"));
+        let busy = format!(
+            "cannot rebuild a replica of shard {shard}: another replica is damaged, lost or being rebuilt"
+        );
+        assert_eq!(cluster.refusal(rebuild(shard, "3")), busy);
+
+        cluster.report(shard, "1,3", "");
+        assert_eq!(running(&cluster), "2#1");
+        assert!(cluster.has_removed(shard, "2"));
+        assert_eq!(cluster.refusal(rebuild(shard, "3")), busy);
+        cluster.report(shard, "1,2#1,3", "");
+        cluster.apply(rebuild(shard, "2"));
+        assert!(!cluster.set(shard).is_moving, "a late retry does not rebuild the successor");
+        cluster.apply(rebuild(shard, "3"));
+        assert_eq!(cluster.set(shard).target(), ids("1,2#1,3#2"));
+    }
+}
+
+#[test]
+fn a_rebuild_needs_other_healthy_replicas() {
+    let mut cluster = Cluster::with_node_changes();
+    cluster.move_to(PARTITION, &[1]);
+    cluster.report(PARTITION, "1", "");
+    cluster.replace(2, None);
+    for (shard, why) in [
+        (ShardId::CONTROLLER, "it is the controller"),
+        (PARTITION, "it has no other replica"),
+        (COORDINATOR, "another replica is damaged, lost or being rebuilt"),
+    ] {
+        assert_eq!(
+            cluster.refusal(rebuild(shard, "1")),
+            format!("cannot rebuild a replica of shard {shard}: {why}")
+        );
+    }
+    assert_eq!(cluster.refusal(rebuild(ShardId(2000), "1")), "shard 2000 is not a placed partition");
+}
+
+#[test]
+fn a_store_that_is_lost_during_a_rebuild_returns_with_both_generations() {
+    let mut cluster = Cluster::with_node_changes();
+    let running = |cluster: &Cluster| cluster.set(PARTITION).member_on(NodeId(2)).unwrap().id.to_string();
+    cluster.apply(rebuild(PARTITION, "2"));
+    cluster.replace(2, None);
+    assert_eq!((cluster.set(PARTITION).target(), running(&cluster)), (ids("1,2#2,3"), "2#2".to_owned()));
+    cluster.replace(1, Some(100));
+    assert_eq!((cluster.set(PARTITION).target(), running(&cluster)), (ids("1,2#1,3"), "2".to_owned()));
 }

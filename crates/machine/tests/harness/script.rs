@@ -346,6 +346,8 @@ fn control_answer(outcome: controller::Outcome) -> String {
         }
         O::StoreOutdated => "store outdated\n".to_owned(),
         O::MembershipRecorded => "membership recorded\n".to_owned(),
+        O::MovesStarted => "moves started\n".to_owned(),
+        O::NodeStateSet => "node state set\n".to_owned(),
         O::TokenCreated { id } => format!("token {id} made\n"),
         O::TokenRevoked { id } => format!("token {id} ended\n"),
         O::Refused(refusal) => format!("refused: {refusal}\n"),
