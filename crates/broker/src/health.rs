@@ -375,6 +375,7 @@ mod tests {
             clock: None,
             logs_ahead: Vec::new(),
             past_retention: Vec::new(),
+            version: String::new(),
         };
         BTreeMap::from([(report.node, report)])
     }

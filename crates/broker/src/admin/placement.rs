@@ -74,6 +74,7 @@ mod tests {
                 rack: (*rack).to_owned(),
                 replicas: 0,
                 leaders: 0,
+                is_online: true,
             })
             .collect()
     }
@@ -97,6 +98,23 @@ mod tests {
     fn too_few_nodes_are_too_few() {
         assert_eq!(place(&nodes(&["", ""]), 1, 3), None);
         assert_eq!(place(&nodes(&[""]), 0, 3), Some(vec![]));
+    }
+
+    #[test]
+    fn an_offline_node_gets_a_replica_only_if_needed_and_never_leads() {
+        let mut candidates = nodes(&["a", "b", "b"]);
+        candidates[0].is_online = false;
+        for replication in 1..=3 {
+            for replicas in place(&candidates, 6, replication).unwrap() {
+                assert_eq!(replicas.contains(&NodeId(1)), replication == 3);
+                assert_ne!(replicas[0], NodeId(1));
+            }
+        }
+        candidates[1].is_online = false;
+        assert_eq!(
+            [1, 2, 3].map(|replication| place(&candidates, 1, replication)),
+            [Some(vec![vec![NodeId(3)]]), None, None]
+        );
     }
 
     proptest! {

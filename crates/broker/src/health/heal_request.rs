@@ -114,7 +114,13 @@ mod tests {
             (1, true, 9, Some((Reason::NotFound, Action::Fail, "node 9 does not exist"))),
         ];
         for (count, is_quarantined, target, expected) in cases {
-            let node = Node { client: String::new(), peer: String::new(), rack: String::new(), online: true };
+            let node = Node {
+                client: String::new(),
+                peer: String::new(),
+                rack: String::new(),
+                online: true,
+                is_draining: false,
+            };
             let nodes = Arc::new((1..=count).map(|id| (NodeId(id), node.clone())).collect());
             let routes = Routes { nodes, ..Routes::default() };
             let result = check_nodes(&routes, NodeId(1), is_quarantined, NodeId(target));

@@ -167,6 +167,48 @@ mod tests {
     }
 
     #[test]
+    fn observers_are_learners_until_they_are_selected() {
+        // The selected voters among 1,2,3 and the observer 4#1; then as in the table of moves.
+        let cases: &[(&[u32], [&str; 4])] = &[
+            (&[1, 2, 3], ["1,2,3", "", "1,2,3", "add learners 4#1"]),
+            (&[1, 2, 3], ["1,2,3", "4#1", "1,2,3,4#1", "wait"]),
+            (&[1, 2, 3], ["1,2,3", "4#1,5#2", "1,2,3", "remove learners 5#2"]),
+            (&[1, 2, 4], ["1,2,3", "4#1", "1,2,3", "wait"]),
+            (&[1, 2, 4], ["1,2,3", "4#1", "1,2,4#1", "set voters to 1,2,4#1"]),
+            (&[1, 2, 4], ["1,2,4#1", "", "1,2,4#1", "add learners 3"]),
+            (&[1, 2, 4], ["1,2,4#1", "3", "1,2,3,4#1", "wait"]),
+            (&[2, 3, 4], ["1,2,3", "4#1", "1,2,3,4#1", "transfer leadership to node 2"]),
+            (&[1], ["1,2,3", "4#1", "1,2,3,4#1", "set voters to 1"]),
+        ];
+        for (selected, [voters, learners, caught_up, expected]) in cases {
+            let mut set = moved(&[]);
+            set.add_observer(NodeId(4));
+            set.select_voters(&selected.iter().copied().map(NodeId).collect::<Vec<_>>());
+            assert_eq!(
+                step(&set, voters, learners, caught_up),
+                *expected,
+                "{selected:?} at {voters}+{learners}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_damaged_voter_leaves_only_if_the_others_can_commit() {
+        for (damaged, [voters, learners, caught_up, expected]) in [
+            (2, ["1,2,3", "", "1,2", "wait"]),
+            (2, ["1,2,3", "", "1,3", "set voters to 1,3"]),
+            (2, ["1,3", "", "1,3", "add learners 2#1"]),
+            (2, ["1,3", "2#1", "1,3,2#1", "set voters to 1,2#1,3"]),
+            (1, ["1,2,3", "", "1,3", "wait"]),
+            (1, ["1,2,3", "", "1,2,3", "transfer leadership to node 2"]),
+        ] {
+            let mut set = moved(&[]);
+            set.rebuild(ReplicaId::first(NodeId(damaged)));
+            assert_eq!(step(&set, voters, learners, caught_up), expected, "{damaged} in {voters}+{learners}");
+        }
+    }
+
+    #[test]
     fn an_unfinished_change_is_completed_before_the_next() {
         let (set, all) = (moved(&[&[1, 2, 5]]), ids("1,2,3,4#1"));
         let next = |is_committed, is_joint| {

@@ -1,5 +1,10 @@
 //! Moves and healing on whole nodes in one process. `tests/sim` adds crashes at every step.
 
+mod drains;
+mod nodes;
+mod operations;
+mod refusals;
+
 use crate::admin::{self, CreateTopic, RegisterStore};
 use crate::core::Registration;
 use crate::testing::{Cluster, batch, context, create, fetch_request};
@@ -22,7 +27,11 @@ struct Fixture {
 
 impl Fixture {
     async fn start(nodes: u32, replication_factor: u32) -> Self {
-        let cluster = Cluster::start(nodes, |config| config.groups.coordinators = 1).await;
+        Self::on(Cluster::start(nodes, |config| config.groups.coordinators = 1).await, replication_factor)
+            .await
+    }
+
+    async fn on(cluster: Cluster, replication_factor: u32) -> Self {
         let create = CreateTopic { replication_factor, ..create("orders") };
         let topic = cluster.broker(NodeId(1)).create_topic(&context(), create).await.unwrap().name;
         let shard = cluster.broker(NodeId(1)).routes().topics[&topic].partitions[0].shard;

@@ -1,20 +1,22 @@
 //! Several nodes in one process, over a network that can be cut. Calls that nodes pass on can lose their answers. All
 //! nodes share the test's runtime and its clock. Of a node that was killed nothing reaches the network or the store any more.
 
+use super::start::spec;
 use super::{Setup, TestClock, config};
+use crate::admin::{JoinNode, Joined};
 use crate::broker::Broker;
 use crate::forward::Message;
-use crate::{BrokerObserver, Config, Forward, ForwardError, Metrics, Registration};
+use crate::{BrokerObserver, Config, Forward, ForwardError, Metrics, NodeSpec, Registration};
 use bytes::Bytes;
-use flotilla_raft::memory::{MemoryNetwork, Process};
-use flotilla_raft::{Host, PeerState};
+use flotilla_raft::memory::{MemoryNetwork, MemoryTransport, Process};
+use flotilla_raft::{Frame, Host, PeerState, Transport, Unreachable};
 use flotilla_store::{Identity, MemoryStore, NodeLevel, Store};
 use flotilla_types::random::Seeded;
 use flotilla_types::trace::{Carried, TraceContext};
-use flotilla_types::{ClusterId, GroupId, LevelRange, NodeId, TransactionalId};
+use flotilla_types::{Clock, ClusterId, GroupId, LevelRange, NodeId, TransactionalId};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -24,6 +26,8 @@ use std::time::Duration;
 struct Net {
     raft: Arc<MemoryNetwork>,
     brokers: Mutex<BTreeMap<NodeId, Weak<Broker>>>,
+    /// Every node that is or was a member.
+    nodes: Mutex<BTreeSet<NodeId>>,
     /// The next call that is passed on is carried out, and its answer is lost.
     lose_answer: AtomicBool,
     script: Mutex<Option<Script>>,
@@ -99,6 +103,36 @@ impl Forward for Calls {
     }
 }
 
+/// The transport of one node. Its peers follow joins and removals.
+#[derive(Debug)]
+struct Links {
+    net: Arc<Net>,
+    from: NodeId,
+    transport: MemoryTransport,
+}
+
+impl Transport for Links {
+    fn send(&self, to: NodeId, frame: Frame) -> BoxFuture<'_, Result<(), Unreachable>> {
+        self.transport.send(to, frame)
+    }
+
+    fn state(&self, peer: NodeId) -> PeerState {
+        self.transport.state(peer)
+    }
+
+    fn levels(&self, peer: NodeId) -> Option<LevelRange> {
+        self.transport.levels(peer)
+    }
+
+    fn peers(&self) -> Vec<NodeId> {
+        let broker = self.net.brokers.lock().get(&self.from).and_then(Weak::upgrade);
+        let routes = broker.map(|broker| broker.routes()).unwrap_or_default();
+        let is_removed = |id: &NodeId| routes.removals.contains_key(id) && !routes.nodes.contains_key(id);
+        let nodes = self.net.nodes.lock();
+        nodes.iter().copied().filter(|id| *id != self.from && !is_removed(id)).collect()
+    }
+}
+
 struct Running {
     broker: Arc<Broker>,
     host: Arc<Host>,
@@ -114,7 +148,9 @@ pub struct Cluster {
     raft: flotilla_raft::Config,
     /// The stores of all nodes, also of those that do not run.
     stores: BTreeMap<NodeId, MemoryStore>,
-    /// Of the stores that have replaced another.
+    /// The `initial_nodes` of each node.
+    initial: BTreeMap<NodeId, Vec<NodeId>>,
+    /// Of the stores that have joined or replaced another.
     registrations: BTreeMap<NodeId, Registration>,
     /// Their clocks, which also outlast a restart.
     clocks: BTreeMap<NodeId, Arc<TestClock>>,
@@ -141,20 +177,26 @@ impl Cluster {
 
     /// The same, with nodes that notice a silent peer after `timeout_ms`.
     pub async fn start_with_liveness(count: u32, timeout_ms: u64, change: impl Fn(&mut Config)) -> Self {
-        Self::start_with(&vec![Some(LevelRange::SUPPORTED); count as usize], timeout_ms, change).await
+        Self::start_with(&vec![Some(LevelRange::SUPPORTED); count as usize], raft_config(timeout_ms), change)
+            .await
+    }
+
+    /// The same, with shards that quiesce when they are idle.
+    pub async fn start_quiescing(count: u32, change: impl Fn(&mut Config)) -> Self {
+        let raft = flotilla_raft::Config { rest_after_ms: 2000, ..raft_config(LIVENESS_TIMEOUT_MS) };
+        Self::start_with(&vec![Some(LevelRange::SUPPORTED); count as usize], raft, change).await
     }
 
     /// One node per item, with a build that supports these levels. `None` is not started.
     pub async fn start_builds(builds: &[Option<LevelRange>], change: impl Fn(&mut Config)) -> Self {
-        Self::start_with(builds, LIVENESS_TIMEOUT_MS, change).await
+        Self::start_with(builds, raft_config(LIVENESS_TIMEOUT_MS), change).await
     }
 
     async fn start_with(
         builds: &[Option<LevelRange>],
-        timeout_ms: u64,
+        raft: flotilla_raft::Config,
         change: impl Fn(&mut Config),
     ) -> Self {
-        let raft = raft_config(timeout_ms);
         let ids: Vec<NodeId> = (1..=builds.len() as u32).map(NodeId).collect();
         let mut config = config();
         change(&mut config);
@@ -162,7 +204,8 @@ impl Cluster {
         let stores = ids.iter().map(store).collect();
         let clocks = ids.iter().map(|id| (*id, Arc::new(TestClock::new()))).collect();
         let mut cluster = Self {
-            net: Arc::default(),
+            net: Arc::new(Net { nodes: Mutex::new(ids.iter().copied().collect()), ..Net::default() }),
+            initial: ids.iter().map(|id| (*id, ids.clone())).collect(),
             nodes: BTreeMap::new(),
             config,
             raft,
@@ -195,11 +238,10 @@ impl Cluster {
         let level = self.stores[&id].level().current();
         let store = self.stores[&id].reopen().with_level(NodeLevel::in_memory(build, level));
         self.stores.insert(id, store.clone());
-        let ids: Vec<NodeId> = self.stores.keys().copied().collect();
         let running = start_node(
             (store, self.registrations.get(&id).copied().unwrap_or_default()),
             self.clocks[&id].clone(),
-            &ids,
+            &self.initial[&id],
             self.config.clone(),
             self.raft.clone(),
             self.net.clone(),
@@ -221,6 +263,35 @@ impl Cluster {
         self.registrations.insert(id, registration);
         self.restart(id, LevelRange::SUPPORTED).await;
         previous
+    }
+
+    /// The request with which a node joins with a new store.
+    pub fn join_request(id: NodeId) -> JoinNode {
+        let NodeSpec { peer, client, rack, .. } = spec(id);
+        let store = Identity::new(ClusterId::from_number(7), id).store;
+        JoinNode { node: Some(id), peer, client, rack, store, was_removed: false }
+    }
+
+    /// Adds a node with an empty store, and waits until it is ready.
+    pub async fn join(&mut self, id: NodeId) {
+        self.join_with(Self::join_request(id)).await;
+    }
+
+    /// The same with this request, which may be a retry.
+    pub async fn join_with(&mut self, request: JoinNode) {
+        let store = request.store;
+        let joined = self.brokers().next().unwrap().join_node(request).await.unwrap();
+        let Joined::Registered(id, registration) = joined else { panic!("{joined:?}") };
+        let identity = Identity { store, ..Identity::new(ClusterId::from_number(7), id) };
+        self.stores.insert(id, MemoryStore::new(identity));
+        self.initial.insert(id, vec![id]);
+        self.registrations.insert(id, registration);
+        let clock = TestClock::new();
+        clock.advance(Duration::from_millis(self.clocks[&NodeId(1)].wall().abs_diff(clock.wall())));
+        self.clocks.insert(id, Arc::new(clock));
+        self.net.nodes.lock().insert(id);
+        self.restart(id, LevelRange::SUPPORTED).await;
+        self.until("a joined node that is ready", |cluster| cluster.broker(id).is_ready()).await;
     }
 
     pub fn store(&self, id: NodeId) -> &MemoryStore {
@@ -295,6 +366,11 @@ impl Cluster {
         self.net.raft.isolate(id);
     }
 
+    /// Undoes [`Cluster::silence`] for all nodes.
+    pub fn end_silence(&self) {
+        self.net.raft.heal();
+    }
+
     /// The next call that is passed on is carried out, and its answer is lost.
     pub fn lose_next_answer(&self) {
         self.net.lose_answer.store(true, Ordering::SeqCst);
@@ -335,7 +411,11 @@ async fn start_node(
         nodes: ids.to_vec(),
         store: Arc::new(memory.clone()),
         registration,
-        transport: Arc::new(net.raft.transport(id, ids, process.clone())),
+        transport: Arc::new(Links {
+            net: net.clone(),
+            from: id,
+            transport: net.raft.transport(id, &[], process.clone()),
+        }),
         forward: Arc::new(Calls { net, from: id, process: process.clone() }),
         clock,
         // Peers send their complete leader table only to an incarnation that they do not know.

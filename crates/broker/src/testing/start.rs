@@ -65,7 +65,7 @@ impl Setup {
 }
 
 /// The addresses are only advertised, never bound.
-fn spec(id: NodeId) -> NodeSpec {
+pub(super) fn spec(id: NodeId) -> NodeSpec {
     let address = |first_port: u32| format!("127.0.0.1:{}", first_port + id.get());
     NodeSpec { id, peer: address(7500), client: address(7400), rack: None }
 }

@@ -157,6 +157,8 @@ async fn every_request_follows_its_retry_rule() {
     for (validate_only, rule) in [(true, &CONTROLLER_READ), (false, &CONTROLLER_WRITE)] {
         table.row(admin, controller::CreateTopicRequest { validate_only, ..sample() }, rule).await;
         table.row(admin, controller::UpdateTopicRequest { validate_only, ..sample() }, rule).await;
+        table.row(admin, admin::ChangeNodes { validate_only, ..sample() }, rule).await;
+        table.row(admin, admin::MovePartition { validate_only, ..sample() }, rule).await;
     }
     table.row(admin, sample::<controller::DeleteTopic>(), &DELETE_BY_ID).await;
     table.row(admin, controller::DeleteTopic { id: None, ..sample() }, &DELETE_BY_NAME).await;
@@ -170,6 +172,8 @@ async fn every_request_follows_its_retry_rule() {
     table.row(admin, sample::<admin::moves::MoveReplicas>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::moves::ReportMembership>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::RegisterStore>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<admin::JoinNode>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<admin::moves::RebuildReplica>(), &CONTROLLER_WRITE).await;
     table.one_node::<controller::TransferLeadership>(admin).await;
     table.one_node::<admin::reports::GetReport>(admin).await;
     table.one_node::<admin::access::AwaitVersion>(admin).await;

@@ -177,7 +177,35 @@ impl Samples {
         self.add("ReportMembership", admin::moves::ReportMembership { reports }, &done);
         let register = json!({"node": 2, "store": "00000000-0000-0000-0000-000000000007", "last_batch": 8, "replaced_batch": 9});
         let registration = json!({"epoch": 40, "controller_generation": 2, "level": 3});
-        self.add("RegisterStore", of::<admin::RegisterStore>(register), registration);
+        self.add("RegisterStore", of::<admin::RegisterStore>(register), &registration);
+        let join = json!({
+            "node": 4, "peer": "127.0.0.1:7504", "client": "127.0.0.1:7404", "rack": "east",
+            "store": "00000000-0000-0000-0000-000000000007", "was_removed": true,
+        });
+        self.add("JoinNode", of::<admin::JoinNode>(&join), json!({"Registered": [4, registration]}));
+        self.add("JoinNode.Member", admin::JoinNode { node: None, ..of(join) }, json!({"Member": 4}));
+        for action in ["Drain", "Remove", "Cancel", "Approve"] {
+            let change = admin::ChangeNodes { nodes: of([4, 5]), action: of(action), validate_only: true };
+            self.add(
+                &format!("ChangeNodes.{action}"),
+                change,
+                json!([{"shards": 3, "warnings": ["few"]}, 41]),
+            );
+        }
+        let request =
+            json!({"topic": "orders", "partition": 1, "to": [4, 1], "unpin": true, "validate_only": true});
+        self.add("MovePartition", of::<admin::MovePartition>(request), &done);
+        self.add(
+            "RebuildReplica",
+            admin::moves::RebuildReplica {
+                shard: of(1024),
+                replica: of(json!({"node": 4, "generation": 2})),
+            },
+            &done,
+        );
+        let mut with_version = report();
+        with_version["version"] = json!("1.2.3");
+        self.add("Report.Version", admin::reports::GetReport { shards: None }, with_version);
     }
 
     fn groups(&mut self) {
