@@ -143,8 +143,12 @@ impl Admin {
             )));
         }
         // A repeated request only resumes the display of progress, so it must not fail while the drain waits.
-        let mut blocked =
-            layout.shards_on(new).filter_map(|(id, _)| Some((id, layout.blocker(id)?))).collect::<Vec<_>>();
+        let leaving = if new.is_empty() { BTreeSet::new() } else { layout.leaving_nodes() };
+        // An earlier drain may need these nodes as its destinations.
+        let checked = layout.shards_on(&leaving).filter(|(id, shard)| {
+            !shard.hosts.is_disjoint(new) || (id.is_partition() && shard.target.len() > active)
+        });
+        let mut blocked = checked.filter_map(|(id, _)| Some((id, layout.blocker(id)?))).collect::<Vec<_>>();
         blocked.sort_by_key(|(id, _)| !id.is_partition());
         if let Some((shard, blocker)) = blocked.first() {
             let (name, count) = (self.routes().shard_name(*shard), blocked.len());
@@ -217,9 +221,11 @@ fn reverted_moves(
     nodes: &BTreeSet<NodeId>,
 ) -> Vec<PlannedMove> {
     let stays = |id: &NodeId| nodes.contains(id) || controller.node_state(*id) == Some(NodeState::Active);
-    let moves = controller.placements().filter_map(|(shard, _)| {
+    let moves = controller.placements().filter_map(|(shard, replicas)| {
         let Move { origin, reason, .. } = controller.running_move(shard)?;
+        // The origin may precede an unfinished change of the replication factor, which must not be reverted.
         let is_reverted = *reason == MoveReason::Drain
+            && (!shard.is_partition() || origin.len() == replicas.len())
             && origin.iter().any(|id| nodes.contains(id))
             && origin.iter().all(stays);
         is_reverted.then(|| layout.plan(shard, origin.clone(), MoveReason::Cancel))?

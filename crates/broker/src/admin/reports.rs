@@ -57,7 +57,7 @@ pub(crate) struct NodeReport {
     #[serde(default)]
     pub past_retention: Vec<(ShardId, GroupId, u64)>,
     /// The version of its build. Absent from older nodes.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
 }
 

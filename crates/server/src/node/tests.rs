@@ -24,6 +24,7 @@ mod groups;
 mod heal;
 mod identity;
 mod limits;
+mod moves;
 mod queue;
 mod tls;
 mod transactions;

@@ -72,7 +72,10 @@ impl Broker {
         /// Checks whether every shard keeps a caught-up majority if these nodes stop.
         check_stop(nodes: &BTreeSet<NodeId>) -> Result<StopCheck, admin::Error>, needs [cluster(Operation::Describe)];
         /// The work that is left of a drain, a move or a change of the replication factor.
-        move_progress(scope: &MoveScope) -> Result<MoveProgress, admin::Error>, needs [cluster(Operation::Describe)];
+        move_progress(scope: &MoveScope) -> Result<MoveProgress, admin::Error>, needs [match scope {
+            MoveScope::Topic(name) => topic(Operation::Describe, name),
+            MoveScope::Nodes(_) | MoveScope::Partition(..) => cluster(Operation::Describe),
+        }];
         /// The feature level of the cluster and the levels that its nodes support.
         get_features() -> Result<Features, admin::Error>, needs [cluster(Operation::Describe)];
     }
