@@ -70,7 +70,7 @@ fn wait_healthy(cluster: &Cluster) {
 /// Removes the nodes from the cluster. Those that run must report their removal, and are then stopped.
 async fn remove(cluster: &mut Cluster, ids: &[u32]) {
     let list: Vec<String> = ids.iter().map(ToString::to_string).collect();
-    flotilla(cluster, &format!("node remove {}", list.join(" ")), "").succeeded();
+    flotilla(cluster, &format!("node remove --yes {}", list.join(" ")), "").succeeded();
     for &id in ids {
         cluster.node(id).is_removed = true;
         if cluster.node(id).runs() {
@@ -206,7 +206,7 @@ async fn a_single_node_grows_to_three_and_impossible_requests_are_refused() {
     produce(&cluster, "first");
     assert_eq!(flotilla(&cluster, CONSUME, "").succeeded().out, "first\n");
     assert_refused(&cluster, UPDATE, 1, "expected at most the number of active nodes, 1");
-    assert_refused(&cluster, "node remove 1", 1, "no active node would remain");
+    assert_refused(&cluster, "node remove --yes 1", 1, "no active node would remain");
     assert_cannot_stop(&cluster, 1, "would keep 0 of the 1 caught-up voters");
 
     cluster.join(Identity::Learned).await;
@@ -223,9 +223,9 @@ async fn a_single_node_grows_to_three_and_impossible_requests_are_refused() {
     let too_few = "its replication factor, 3, exceeds the number of nodes that remain, 2";
     let unknown = "node 9 does not exist; the members are 1, 2, 3";
     for (command, code, reason) in [
-        ("node remove 3", 1, too_few),
+        ("node remove --yes 3", 1, too_few),
         ("node drain 3 --dry-run", 1, too_few),
-        ("node remove 9", 3, unknown),
+        ("node remove --yes 9", 3, unknown),
         ("node drain 9", 3, unknown),
         ("cluster move orders 0 --to 1,2,9", 3, unknown),
         ("cluster move orders 0 --to 1,2", 1, "expected 3 different nodes"),
@@ -245,7 +245,7 @@ async fn a_single_node_grows_to_three_and_impossible_requests_are_refused() {
     cluster.node(2).kill();
     wait_for_members(&mut cluster, &[]).await;
     let no_majority = "a majority of the controller's voters is offline; start nodes 1, 2";
-    assert_refused(&cluster, "node remove 1 2", 1, no_majority);
+    assert_refused(&cluster, "node remove --yes 1 2", 1, no_majority);
 
     // No refused request has changed anything, and the topic that was created without node 1 has a replica there.
     assert_recovers(&mut cluster, "first\nsecond\n").await;

@@ -85,8 +85,9 @@ pub(crate) async fn health(admin: &Admin) -> Health {
     let (reports, out_of_service) =
         tokio::join!(admin.gather(online, None), admin.peers.out_of_service(offline));
     let states = admin.states(&routes, routes.partitions().collect()).await;
+    let voters = admin.shard(ShardId::CONTROLLER).map(|shard| shard.leadership().voters).unwrap_or_default();
     Health::of(vec![
-        check_nodes(&routes.nodes.keys().copied().collect::<Vec<_>>(), &reports, &out_of_service),
+        check_nodes(&routes.nodes.keys().copied().collect::<Vec<_>>(), &voters, &reports, &out_of_service),
         check_controller(admin),
         check_coordinators(admin, &reports),
         check_leaders(&states),
@@ -114,13 +115,14 @@ fn listed(all: &[String], separator: &str) -> String {
 
 fn check_nodes(
     members: &[NodeId],
+    voters: &BTreeSet<NodeId>,
     reports: &BTreeMap<NodeId, NodeReport>,
     out_of_service: &BTreeMap<NodeId, String>,
 ) -> Check {
     let missing = members.iter().copied().filter(|id| !reports.contains_key(id));
     let (running, silent): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
         missing.partition(|id| out_of_service.contains_key(id));
-    let is_majority_lost = (running.len() + silent.len()) * 2 >= members.len();
+    let is_majority_lost = (&running | &silent).intersection(voters).count() * 2 >= voters.len();
     let non_members = reports.values().flat_map(|report| report.non_members.iter().copied()).collect();
     let problems: Vec<String> = [
         ("no response from", silent),
@@ -414,12 +416,12 @@ mod tests {
     fn nodes_that_are_out_of_service_or_not_members_are_named() {
         let mut reports = report(DiskState::Normal, 0);
         let out = BTreeMap::from([(NodeId(3), "an old copy".to_owned())]);
-        let nodes = check_nodes(&[1, 2, 3].map(NodeId), &reports, &out);
+        let nodes = check_nodes(&[1, 2, 3].map(NodeId), &[1, 2, 3].map(NodeId).into(), &reports, &out);
         assert_eq!(nodes.status, Status::Unhealthy);
         assert_eq!(nodes.detail, "of 3 nodes, no response from: 1; out of service (see quarantine): 3");
         assert_eq!(check_quarantine(&reports, &out).detail, "node 3: an old copy");
         reports.values_mut().for_each(|report| report.non_members = vec![NodeId(4)]);
-        let nodes = check_nodes(&[NodeId(2)], &reports, &BTreeMap::new());
+        let nodes = check_nodes(&[NodeId(2)], &[NodeId(2)].into(), &reports, &BTreeMap::new());
         assert_eq!(nodes.status, Status::Degraded);
         assert!(nodes.detail.ends_with("not a member (start it with `join`): 4"), "{nodes:?}");
     }

@@ -42,6 +42,7 @@ struct Peer {
     sent: u64,
     heard_at: Option<Monotonic>,
     is_alive: bool,
+    is_removed: bool,
 }
 
 impl Peer {
@@ -193,7 +194,8 @@ impl Table {
     /// Forgets the shards that this node led once, when all peers know. Otherwise the table would grow with
     /// every topic that is deleted, and a node that starts would get all of it before what is true now.
     fn forget_ended(&mut self) {
-        let known_to_all = self.peers.values().map(|peer| peer.has).min().unwrap_or_default();
+        let members = self.peers.values().filter(|peer| !peer.is_removed);
+        let known_to_all = members.map(|peer| peer.has).min().unwrap_or_default();
         while let Some(first) = self.ended.first_entry()
             && *first.key() <= known_to_all
         {
@@ -203,9 +205,12 @@ impl Table {
         }
     }
 
-    /// Forgets the peers that were removed from the cluster, which would never confirm another version.
-    pub fn retain_peers(&mut self, peers: &[NodeId]) {
-        self.peers.retain(|peer, _| peers.contains(peer));
+    /// Stops waiting for peers that were removed from the cluster, which would never confirm another version. Their
+    /// versions are kept, because a node that replays the controller's log can list such a peer again.
+    pub fn set_members(&mut self, members: &[NodeId]) {
+        for (id, peer) in &mut self.peers {
+            peer.is_removed = !members.contains(id);
+        }
     }
 
     /// The connections to a peer are lost. Returns true if the peer was alive until now.

@@ -53,7 +53,7 @@ impl Host {
             self.peer_silent(peer, silence);
         }
         let peers = self.links.transport.peers();
-        self.links.table.lock().retain_peers(&peers);
+        self.links.table.lock().set_members(&peers);
         if let Some(idle) = self.links.config.quiesce_after() {
             self.offer_quiesce(idle);
         }

@@ -94,6 +94,12 @@ impl Admin {
             }
         }
         let is_member = members().any(|(id, _)| *id == node);
+        // At the same address it is the member itself, which stopped before it had saved its registration.
+        if is_member && request.was_removed && by_address.is_none() {
+            return Err(Error::NotApproved(format!(
+                "node {node} was removed from the cluster, and another node has joined with its id: stop this node"
+            )));
+        }
         if is_member || states.get(&node) == Some(&NodeState::Approved) {
             return Ok(node);
         }

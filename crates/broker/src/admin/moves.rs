@@ -92,6 +92,7 @@ impl Admin {
     }
 
     async fn move_here(&self, shard: ShardId, to: Vec<NodeId>) -> Result<Version, Error> {
+        let _decision = self.placement_decision.lock().await;
         let from = look(&*self.confirmed_controller().await?, |controller| controller.placement(shard))?;
         let from = from.ok_or_else(|| Error::NotFound { what: "shard", name: shard.to_string() })?;
         if self.require_level(FeatureLevel::NODES).is_ok() {

@@ -165,6 +165,14 @@ impl Admin {
         Ok(NodePlan { shards: shards().count() as u64, warnings })
     }
 
+    /// Refuses a node that is not and never was a member, and is not approved.
+    pub(super) fn check_known(&self, nodes: &BTreeSet<NodeId>) -> Result<(), Error> {
+        self.read_controller(|controller| {
+            let unknown = nodes.iter().find(|node| controller.node_state(**node).is_none());
+            unknown.map_or(Ok(()), |node| Err(unknown_node(*node, &controller.members())))
+        })?
+    }
+
     /// The nodes and replicas according to this node's replica of the controller.
     pub(crate) fn layout(&self) -> Result<Layout, Error> {
         self.serving().map_err(Error::quarantined)?;
@@ -192,9 +200,13 @@ fn affected(controller: &Controller, request: &ChangeNodes) -> Result<(BTreeSet<
     let mut nodes = BTreeSet::new();
     for &node in &request.nodes {
         let changes = match (request.action, controller.node_state(node)) {
+            (NodeAction::Approve, _) if i32::try_from(node.get()).is_err() || node.get() == 0 => {
+                return Err(Error::invalid("node_id", node.get(), format!("expected 1 to {}", i32::MAX)));
+            }
             (NodeAction::Approve, state) => matches!(state, None | Some(Removed)),
             (_, None) => return Err(unknown_node(node, &controller.members())),
-            (NodeAction::Remove, Some(state)) => matches!(state, Active | Draining),
+            (NodeAction::Remove, Some(Active | Draining)) => true,
+            (NodeAction::Remove, Some(Removing | Removed)) => false,
             (_, Some(Removed | Approved)) => {
                 return Err(Error::Refused(format!(
                     "cannot {request}: node {node} is not a member of the cluster"

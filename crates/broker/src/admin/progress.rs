@@ -51,6 +51,7 @@ impl Admin {
             waiting: blocked.map(|(id, blocker)| format!("{}: {blocker}", routes.shard_name(id))),
         };
         if let MoveScope::Nodes(nodes) = scope {
+            self.check_known(nodes)?;
             let state = |id: &NodeId| layout.nodes.get(id).map(|node| node.state);
             let is_pending = |id: &NodeId| state(id) == Some(NodeState::Removing) || !layout.is_drained(*id);
             let pending: BTreeSet<NodeId> = nodes.iter().copied().filter(is_pending).collect();

@@ -1,6 +1,6 @@
 //! Checks whether every shard keeps a caught-up majority if some nodes stop.
 
-use super::nodes::{check_count, unknown_node};
+use super::nodes::check_count;
 use super::partitions::Role;
 use super::wire::StateDto;
 use super::{Admin, Error};
@@ -37,10 +37,7 @@ impl Admin {
         let is_fresh = self.freshen().await.is_ok();
         let layout = self.layout()?;
         let members: Vec<NodeId> = layout.nodes.keys().copied().collect();
-        let states = self.read_controller(flotilla_machine::controller::Controller::node_states)?;
-        if let Some(unknown) = nodes.iter().find(|node| !states.contains_key(node)) {
-            return Err(unknown_node(*unknown, &members));
-        }
+        self.check_known(nodes)?;
         let reports = self.gather(members.into_iter().filter(|node| layout.is_online(*node)), None).await;
         let led: BTreeMap<ShardId, &StateDto> =
             reports.values().flat_map(|report| &report.led).map(|state| (state.shard, state)).collect();

@@ -38,7 +38,7 @@ pub(super) fn next_step(
     if membership.is_joint {
         return Some(Step::Change(MembershipChange::LeaveJoint));
     }
-    let target = set.target();
+    let mut target = set.target();
     let wanted = &target | &set.observers();
     let unwanted = learners - &wanted;
     if !unwanted.is_empty() {
@@ -48,18 +48,20 @@ pub(super) fn next_step(
     let replaced = set.members.iter().filter(|member| member.is_replaced());
     let replaced: BTreeSet<ReplicaId> = replaced.map(|member| member.id).collect();
     let can_commit = |voters: &BTreeSet<ReplicaId>| (voters & caught_up).len() * 2 > voters.len();
-    if !voters.is_disjoint(&replaced) {
-        let next = voters - &replaced;
-        if !can_commit(&next) {
-            return None;
+    let is_lost = |id: &ReplicaId| set.members.iter().any(|member| member.id == *id && member.is_lost());
+    let others = voters - &replaced;
+    if others != *voters && can_commit(&others) {
+        if others.contains(&leader) {
+            return Some(Step::Change(MembershipChange::SetVoters(others)));
         }
-        if next.contains(&leader) {
-            return Some(Step::Change(MembershipChange::SetVoters(next)));
-        }
-        let is_lost = set.members.iter().any(|member| member.id == leader && member.is_lost());
-        let successor = next.intersection(caught_up).next().filter(|_| !is_lost);
+        let successor = others.intersection(caught_up).next().filter(|_| !is_lost(&leader));
         return successor.map(|id| Step::TransferLeadership(id.node));
     }
+    if voters.iter().any(is_lost) {
+        return None;
+    }
+    // A damaged voter that the majority still needs is swapped like any other, and its successor is added afterwards.
+    target.retain(|id| membership.on(id.node).is_none_or(|current| current == *id));
     // A voter that becomes an observer leaves the membership, and is then added again here.
     let missing: BTreeSet<ReplicaId> =
         wanted.into_iter().filter(|id| membership.on(id.node).is_none()).collect();
