@@ -38,9 +38,11 @@ mod jaeger_ui;
 mod lag;
 mod logs;
 mod metrics;
+mod mixed_load;
 #[path = "../../crates/client/tests/mock/mod.rs"]
 mod mock;
 mod moved;
+mod nodes;
 mod pause;
 mod produce;
 mod profiles;

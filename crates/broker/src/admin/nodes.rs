@@ -143,8 +143,12 @@ impl Admin {
             )));
         }
         // A repeated request only resumes the display of progress, so it must not fail while the drain waits.
-        let mut blocked =
-            layout.shards_on(new).filter_map(|(id, _)| Some((id, layout.blocker(id)?))).collect::<Vec<_>>();
+        let leaving = if new.is_empty() { BTreeSet::new() } else { layout.leaving_nodes() };
+        // An earlier drain may need these nodes as its destinations.
+        let checked = layout.shards_on(&leaving).filter(|(id, shard)| {
+            !shard.hosts.is_disjoint(new) || (id.is_partition() && shard.target.len() > active)
+        });
+        let mut blocked = checked.filter_map(|(id, _)| Some((id, layout.blocker(id)?))).collect::<Vec<_>>();
         blocked.sort_by_key(|(id, _)| !id.is_partition());
         if let Some((shard, blocker)) = blocked.first() {
             let (name, count) = (self.routes().shard_name(*shard), blocked.len());
@@ -159,6 +163,14 @@ impl Admin {
         );
         let warnings = if shrinks && active < COORDINATOR_REPLICAS { vec![warning] } else { Vec::new() };
         Ok(NodePlan { shards: shards().count() as u64, warnings })
+    }
+
+    /// Refuses a node that is not and never was a member, and is not approved.
+    pub(super) fn check_known(&self, nodes: &BTreeSet<NodeId>) -> Result<(), Error> {
+        self.read_controller(|controller| {
+            let unknown = nodes.iter().find(|node| controller.node_state(**node).is_none());
+            unknown.map_or(Ok(()), |node| Err(unknown_node(*node, &controller.members())))
+        })?
     }
 
     /// The nodes and replicas according to this node's replica of the controller.
@@ -188,9 +200,13 @@ fn affected(controller: &Controller, request: &ChangeNodes) -> Result<(BTreeSet<
     let mut nodes = BTreeSet::new();
     for &node in &request.nodes {
         let changes = match (request.action, controller.node_state(node)) {
+            (NodeAction::Approve, _) if i32::try_from(node.get()).is_err() || node.get() == 0 => {
+                return Err(Error::invalid("node_id", node.get(), format!("expected 1 to {}", i32::MAX)));
+            }
             (NodeAction::Approve, state) => matches!(state, None | Some(Removed)),
             (_, None) => return Err(unknown_node(node, &controller.members())),
-            (NodeAction::Remove, Some(state)) => matches!(state, Active | Draining),
+            (NodeAction::Remove, Some(Active | Draining)) => true,
+            (NodeAction::Remove, Some(Removing | Removed)) => false,
             (_, Some(Removed | Approved)) => {
                 return Err(Error::Refused(format!(
                     "cannot {request}: node {node} is not a member of the cluster"
@@ -217,9 +233,11 @@ fn reverted_moves(
     nodes: &BTreeSet<NodeId>,
 ) -> Vec<PlannedMove> {
     let stays = |id: &NodeId| nodes.contains(id) || controller.node_state(*id) == Some(NodeState::Active);
-    let moves = controller.placements().filter_map(|(shard, _)| {
+    let moves = controller.placements().filter_map(|(shard, replicas)| {
         let Move { origin, reason, .. } = controller.running_move(shard)?;
+        // The origin may precede an unfinished change of the replication factor, which must not be reverted.
         let is_reverted = *reason == MoveReason::Drain
+            && (!shard.is_partition() || origin.len() == replicas.len())
             && origin.iter().any(|id| nodes.contains(id))
             && origin.iter().all(stays);
         is_reverted.then(|| layout.plan(shard, origin.clone(), MoveReason::Cancel))?
