@@ -116,7 +116,13 @@ pub struct Node {
 /// Housekeeping by hand: tests call the rounds they want.
 pub fn config() -> Config {
     let never = Duration::from_secs(3600);
-    Config { retention_interval: never, admission_wait: Duration::from_millis(20), ..Config::default() }
+    let balancer = crate::config::BalancerConfig { enabled: false, ..Default::default() };
+    Config {
+        retention_interval: never,
+        admission_wait: Duration::from_millis(20),
+        balancer,
+        ..Config::default()
+    }
 }
 
 impl Node {

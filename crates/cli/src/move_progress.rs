@@ -10,7 +10,7 @@ use flotilla_client::{Class, Error};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
 
-const CONTINUES: &str = "the moves continue in the background; `flotilla cluster health` reports them";
+const CONTINUES: &str = "the moves continue in the background; `flotilla cluster moves` lists them";
 /// Returns the cursor to the start of the line and erases the line.
 const ERASE_LINE: &str = "\r\x1b[K";
 

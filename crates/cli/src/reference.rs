@@ -50,6 +50,8 @@ const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Upgrade status", &crate::cluster::upgrade::NODE, &["cluster upgrade"]),
     ("Time reset", &crate::cluster::reset_time::LOG, &["cluster reset-time"]),
     ("Move result", &crate::move_progress::MOVES, &["cluster move", "node drain", "node remove"]),
+    ("Move", &crate::cluster::moves::MOVE, &["cluster moves", "cluster balance --dry-run"]),
+    ("Balancer", &crate::cluster::balance::BALANCER, &["cluster balance"]),
     ("Node approval", &crate::node::ADDED, &["node add"]),
     ("Stop check", &crate::node::STOP_CHECK, &["node can-stop"]),
     ("Heal request", &crate::node::HEAL, &["node heal"]),

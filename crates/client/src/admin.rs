@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 mod access;
+mod balancer;
 mod features;
 mod log_time;
 mod moves;
@@ -29,6 +30,7 @@ mod traces;
 mod view;
 
 pub use access::{AccessRule, NewToken, TokenInfo};
+pub use balancer::{Balancer, BalancerPlan, BalancerUpdate, CancelledMoves, MoveList, MoveReason, ShardMove};
 pub use features::{Features, UpgradeState};
 pub use log_time::LogTimeReset;
 pub use moves::{MoveProgress, MoveScope, Moves, PartitionMove};

@@ -6,6 +6,7 @@
 mod access;
 pub mod admin;
 mod authentication;
+mod balancer;
 pub mod call;
 pub mod cluster;
 mod cluster_id;

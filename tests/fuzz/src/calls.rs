@@ -66,6 +66,9 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Cluster/WatchMoves", true),
     ("/flotilla.v1.Cluster/ListNodes", false),
     ("/flotilla.v1.Cluster/CheckStop", false),
+    ("/flotilla.v1.Cluster/ListMoves", false),
+    ("/flotilla.v1.Cluster/CancelMoves", false),
+    ("/flotilla.v1.Cluster/UpdateBalancer", false),
 ];
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.

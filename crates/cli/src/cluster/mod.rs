@@ -1,6 +1,8 @@
 //! `flotilla cluster`.
 
+pub(crate) mod balance;
 pub(crate) mod move_partition;
+pub(crate) mod moves;
 pub(crate) mod nodes;
 pub(crate) mod reset_time;
 pub(crate) mod upgrade;
@@ -56,10 +58,22 @@ pub enum Command {
     },
     /// Move the replicas of a partition to other nodes
     ///
-    /// The partition stays available while it moves, and is then pinned to its nodes. To cancel a move, move the
-    /// partition back. Ctrl-C ends only the progress display.
+    /// The partition stays available while it moves, and is then pinned to its nodes. Ctrl-C ends only the progress
+    /// display; `flotilla cluster moves --cancel` reverts the move.
     #[command(after_help = move_partition::EXAMPLES)]
     Move(move_partition::Arguments),
+    /// List or cancel the moves of replicas
+    ///
+    /// The list includes healing, and the shards that a drain has yet to move. A cancelled move returns to its previous
+    /// nodes. Cancelling one of the balancer's moves pauses the balancer.
+    #[command(after_help = moves::EXAMPLES)]
+    Moves(moves::Arguments),
+    /// Show or change the balancer's state and the rate of moves
+    ///
+    /// The balancer moves replicas away from nodes that are down and from full disks, spreads them over racks, and evens
+    /// out replica counts and bytes.
+    #[command(after_help = balance::EXAMPLES)]
+    Balance(balance::Arguments),
     /// Show, hold or finalize the feature level during a rolling upgrade
     Upgrade(upgrade::Arguments),
     /// Reset log time to the cluster time after an incorrect clock has advanced it
@@ -103,6 +117,8 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Upgrade(arguments) => upgrade::run(session, arguments).await,
         Command::Nodes(arguments) => nodes::run(session, &arguments).await,
         Command::Move(arguments) => move_partition::run(session, &arguments).await,
+        Command::Moves(arguments) => moves::run(session, &arguments).await,
+        Command::Balance(arguments) => balance::run(session, &arguments).await,
         Command::Partitions { leaderless, under_replicated, node, output } => {
             let printer = output.printer(&PARTITION)?;
             let filter = match node {

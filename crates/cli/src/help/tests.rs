@@ -43,6 +43,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("cluster partitions", ""),
     ("cluster transfer-leader", "orders 0"),
     ("cluster move", "orders 0 --to 1,4,5"),
+    ("cluster moves", ""),
+    ("cluster balance", ""),
     ("cluster upgrade status", ""),
     ("cluster upgrade hold", ""),
     ("cluster upgrade finalize", ""),
@@ -208,6 +210,9 @@ fn invalid_arguments_of_node_and_move_commands_are_refused() {
         ("node add four", ErrorKind::ValueValidation),
         ("cluster move orders 0", ErrorKind::MissingRequiredArgument),
         ("cluster move orders 0 --to 1,0", ErrorKind::ValueValidation),
+        ("cluster moves --cancel orders", ErrorKind::ValueValidation),
+        ("cluster balance maybe", ErrorKind::InvalidValue),
+        ("cluster balance --rate 200MB", ErrorKind::ValueValidation),
         ("topic update orders --no-wait", ErrorKind::MissingRequiredArgument),
     ] {
         let error = parse(format!("flotilla {line}").split_whitespace()).unwrap_err();

@@ -108,7 +108,7 @@ impl Admin {
         Ok(Moves::new(self, MoveScope::Nodes(nodes.to_vec()), opened.await?))
     }
 
-    /// Starts to move a partition. To cancel a move, move the partition back. With `validate_only`, only reports what
+    /// Starts to move a partition. [`Admin::cancel_move`] reverts it. With `validate_only`, only reports what
     /// would move.
     pub async fn move_partition(&self, request: &PartitionMove, validate_only: bool) -> Result<Moves> {
         let opened = anywhere(&self.client, repeat(validate_only), |channel| {

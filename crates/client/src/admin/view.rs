@@ -174,7 +174,7 @@ impl ReplicaRole {
     }
 }
 
-fn node_id(number: i32) -> Option<NodeId> {
+pub(super) fn node_id(number: i32) -> Option<NodeId> {
     u32::try_from(number).ok().filter(|n| *n > 0).map(NodeId)
 }
 

@@ -243,6 +243,18 @@ impl ClusterService for Node {
         self.cluster.moves.lock().watched.push(request.into_inner());
         self.progress("WatchMoves")
     }
+    async fn list_moves(&self, _: Request<v1::ListMovesRequest>) -> Answer<v1::ListMovesResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn cancel_moves(&self, _: Request<v1::CancelMovesRequest>) -> Answer<v1::CancelMovesResponse> {
+        Err(Status::unimplemented("not here"))
+    }
+    async fn update_balancer(
+        &self,
+        _: Request<v1::UpdateBalancerRequest>,
+    ) -> Answer<v1::UpdateBalancerResponse> {
+        Err(Status::unimplemented("not here"))
+    }
     async fn list_nodes(&self, _: Request<v1::ListNodesRequest>) -> Answer<v1::ListNodesResponse> {
         Err(Status::unimplemented("not here"))
     }

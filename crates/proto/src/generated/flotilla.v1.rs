@@ -2772,6 +2772,178 @@ pub struct WatchMovesRequest {
     pub partition: ::core::option::Option<i32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListMovesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListMovesResponse {
+    /// At most 1,000 moves: those that are copying, then the blocked ones, then the others.
+    #[prost(message, repeated, tag = "1")]
+    pub moves: ::prost::alloc::vec::Vec<ShardMove>,
+    /// The number of moves, including those that are not listed.
+    #[prost(int64, tag = "2")]
+    pub total: i64,
+    /// The bytes that all of them have yet to copy.
+    #[prost(int64, tag = "3")]
+    pub remaining_bytes: i64,
+    #[prost(message, optional, tag = "4")]
+    pub balancer: ::core::option::Option<Balancer>,
+}
+/// A move of one partition or coordinator.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardMove {
+    #[prost(int64, tag = "1")]
+    pub shard_id: i64,
+    /// Empty for a coordinator.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, tag = "3")]
+    pub partition: i32,
+    #[prost(enumeration = "shard_move::Cause", tag = "4")]
+    pub reason: i32,
+    /// For healing, the nodes with an intact replica.
+    #[prost(int32, repeated, tag = "5")]
+    pub from_node_ids: ::prost::alloc::vec::Vec<i32>,
+    /// The preferred leader is first. Empty if no node can take a replica.
+    #[prost(int32, repeated, tag = "6")]
+    pub to_node_ids: ::prost::alloc::vec::Vec<i32>,
+    /// Absent for healing, and for a move that has not started.
+    #[prost(message, optional, tag = "7")]
+    pub start_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// The size of one replica, or 0 if its leader did not respond.
+    #[prost(int64, tag = "8")]
+    pub size_bytes: i64,
+    /// An estimate of the bytes that the slowest new replica has.
+    #[prost(int64, tag = "9")]
+    pub copied_bytes: i64,
+    /// The recent rate of the copy.
+    #[prost(int64, tag = "10")]
+    pub bytes_per_second: i64,
+    /// The remaining time at that rate. Absent while nothing is being copied.
+    #[prost(message, optional, tag = "11")]
+    pub time_left: ::core::option::Option<::prost_types::Duration>,
+    /// Why the move makes no progress. Empty if it does.
+    #[prost(string, tag = "12")]
+    pub waiting: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `ShardMove`.
+pub mod shard_move {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Cause {
+        Unspecified = 0,
+        Manual = 1,
+        Drain = 2,
+        ReplicationFactor = 3,
+        /// An earlier move is reverted.
+        Cancel = 4,
+        NodeDown = 5,
+        Racks = 6,
+        DiskUsage = 7,
+        /// The nodes have uneven numbers of replicas, bytes or preferred leaders.
+        Balance = 8,
+        Healing = 9,
+    }
+    impl Cause {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "CAUSE_UNSPECIFIED",
+                Self::Manual => "CAUSE_MANUAL",
+                Self::Drain => "CAUSE_DRAIN",
+                Self::ReplicationFactor => "CAUSE_REPLICATION_FACTOR",
+                Self::Cancel => "CAUSE_CANCEL",
+                Self::NodeDown => "CAUSE_NODE_DOWN",
+                Self::Racks => "CAUSE_RACKS",
+                Self::DiskUsage => "CAUSE_DISK_USAGE",
+                Self::Balance => "CAUSE_BALANCE",
+                Self::Healing => "CAUSE_HEALING",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+                "CAUSE_MANUAL" => Some(Self::Manual),
+                "CAUSE_DRAIN" => Some(Self::Drain),
+                "CAUSE_REPLICATION_FACTOR" => Some(Self::ReplicationFactor),
+                "CAUSE_CANCEL" => Some(Self::Cancel),
+                "CAUSE_NODE_DOWN" => Some(Self::NodeDown),
+                "CAUSE_RACKS" => Some(Self::Racks),
+                "CAUSE_DISK_USAGE" => Some(Self::DiskUsage),
+                "CAUSE_BALANCE" => Some(Self::Balance),
+                "CAUSE_HEALING" => Some(Self::Healing),
+                _ => None,
+            }
+        }
+    }
+}
+/// Set either `topic` and `partition`, or `all`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelMovesRequest {
+    /// Fails with INVALID_ARGUMENT for healing, a drain or a change of the replication factor.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(int32, optional, tag = "2")]
+    pub partition: ::core::option::Option<i32>,
+    /// Cancels every move that can be cancelled.
+    #[prost(bool, tag = "3")]
+    pub all: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelMovesResponse {
+    /// The number of shards that are moving back.
+    #[prost(int64, tag = "1")]
+    pub shards: i64,
+    /// The moves that continue, and other effects that the operator may not expect.
+    #[prost(string, repeated, tag = "2")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// An absent field keeps its value.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateBalancerRequest {
+    /// Setting it also ends a pause. Running moves continue.
+    #[prost(bool, optional, tag = "1")]
+    pub enabled: ::core::option::Option<bool>,
+    /// The rate at which each node receives replicas, for all moves and for healing: 64 KiB to 1 TiB,
+    /// or 0 for no limit.
+    #[prost(int64, optional, tag = "2")]
+    pub bytes_per_second: ::core::option::Option<i64>,
+    /// Changes nothing, and returns the moves that the balancer would start if it were on.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpdateBalancerResponse {
+    #[prost(message, optional, tag = "1")]
+    pub balancer: ::core::option::Option<Balancer>,
+    /// Set only with `validate_only`.
+    #[prost(message, repeated, tag = "2")]
+    pub moves: ::prost::alloc::vec::Vec<ShardMove>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Balancer {
+    #[prost(bool, tag = "1")]
+    pub enabled: bool,
+    /// For how much longer it starts no moves, because one was cancelled.
+    #[prost(message, optional, tag = "2")]
+    pub paused_for: ::core::option::Option<::prost_types::Duration>,
+    /// The rate at which each node receives replicas. 0 is unlimited.
+    #[prost(int64, tag = "3")]
+    pub bytes_per_second: i64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListNodesRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListNodesResponse {
@@ -3487,6 +3659,83 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("flotilla.v1.Cluster", "WatchMoves"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Lists the shards that are moving or healing, and those that a drain has yet to move.
+        pub async fn list_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListMovesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/ListMoves",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "ListMoves"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Moves shards back to the nodes that their running moves started from. Idempotent. Requires
+        /// feature level 4.
+        pub async fn cancel_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelMovesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/CancelMoves",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "CancelMoves"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Switches the balancer on or off, sets the rate of moves, or lists the moves that the balancer
+        /// would start. Idempotent. Requires feature level 4.
+        pub async fn update_balancer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateBalancerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateBalancerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/UpdateBalancer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "UpdateBalancer"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Lists the members with their state and load, and the nodes that are approved or removed.
         pub async fn list_nodes(
             &mut self,
@@ -3796,6 +4045,32 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::WatchMovesRequest>,
         ) -> std::result::Result<tonic::Response<Self::WatchMovesStream>, tonic::Status>;
+        /// Lists the shards that are moving or healing, and those that a drain has yet to move.
+        async fn list_moves(
+            &self,
+            request: tonic::Request<super::ListMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListMovesResponse>,
+            tonic::Status,
+        >;
+        /// Moves shards back to the nodes that their running moves started from. Idempotent. Requires
+        /// feature level 4.
+        async fn cancel_moves(
+            &self,
+            request: tonic::Request<super::CancelMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelMovesResponse>,
+            tonic::Status,
+        >;
+        /// Switches the balancer on or off, sets the rate of moves, or lists the moves that the balancer
+        /// would start. Idempotent. Requires feature level 4.
+        async fn update_balancer(
+            &self,
+            request: tonic::Request<super::UpdateBalancerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UpdateBalancerResponse>,
+            tonic::Status,
+        >;
         /// Lists the members with their state and load, and the nodes that are approved or removed.
         async fn list_nodes(
             &self,
@@ -4389,6 +4664,139 @@ pub mod cluster_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/ListMoves" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListMovesSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::ListMovesRequest>
+                    for ListMovesSvc<T> {
+                        type Response = super::ListMovesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListMovesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::list_moves(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListMovesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/CancelMoves" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelMovesSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::CancelMovesRequest>
+                    for CancelMovesSvc<T> {
+                        type Response = super::CancelMovesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelMovesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::cancel_moves(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelMovesSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/UpdateBalancer" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateBalancerSvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::UpdateBalancerRequest>
+                    for UpdateBalancerSvc<T> {
+                        type Response = super::UpdateBalancerResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateBalancerRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::update_balancer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateBalancerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -3,7 +3,7 @@
 use crate::grpc::admin::partition_to_wire;
 use crate::grpc::call::Changes;
 use crate::grpc::moves::{self, Moves};
-use crate::grpc::{Api, count, features, heal, nodes, spans};
+use crate::grpc::{Api, balancer, count, features, heal, nodes, spans};
 use crate::shutdown::Phase;
 use flotilla_broker::admin;
 use flotilla_broker::health::{self, Health};
@@ -150,6 +150,34 @@ impl Cluster for Api {
     async fn watch_moves(&self, request: Request<v1::WatchMovesRequest>) -> Result<Response<Moves>, Status> {
         let (context, scope) = self.calls.accept("WatchMoves", request, moves::scope_from_wire)?;
         self.watch_progress("WatchMoves", context, scope).await.map(Response::new)
+    }
+
+    async fn list_moves(
+        &self,
+        request: Request<v1::ListMovesRequest>,
+    ) -> Result<Response<v1::ListMovesResponse>, Status> {
+        let context = self.calls.context(&request);
+        let work = async { self.broker.list_moves(&context).await.map(balancer::list_to_wire) };
+        self.calls.unary("ListMoves", &context, Changes::Nothing, work).await
+    }
+
+    async fn cancel_moves(
+        &self,
+        request: Request<v1::CancelMovesRequest>,
+    ) -> Result<Response<v1::CancelMovesResponse>, Status> {
+        let (context, request) = self.calls.accept("CancelMoves", request, balancer::cancel_from_wire)?;
+        let work =
+            async { self.broker.cancel_moves(&context, request).await.map(balancer::cancelled_to_wire) };
+        self.calls.unary("CancelMoves", &context, Changes::State, work).await
+    }
+
+    async fn update_balancer(
+        &self,
+        request: Request<v1::UpdateBalancerRequest>,
+    ) -> Result<Response<v1::UpdateBalancerResponse>, Status> {
+        let (context, request) = self.calls.accept("UpdateBalancer", request, balancer::update_from_wire)?;
+        let work = async { self.broker.update_balancer(&context, request).await.map(balancer::plan_to_wire) };
+        self.calls.unary("UpdateBalancer", &context, Changes::unless(request.validate_only), work).await
     }
 
     async fn list_nodes(

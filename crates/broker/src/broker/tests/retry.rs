@@ -159,6 +159,7 @@ async fn every_request_follows_its_retry_rule() {
         table.row(admin, controller::UpdateTopicRequest { validate_only, ..sample() }, rule).await;
         table.row(admin, admin::ChangeNodes { validate_only, ..sample() }, rule).await;
         table.row(admin, admin::MovePartition { validate_only, ..sample() }, rule).await;
+        table.row(admin, admin::UpdateBalancer { validate_only, ..sample() }, rule).await;
     }
     table.row(admin, sample::<controller::DeleteTopic>(), &DELETE_BY_ID).await;
     table.row(admin, controller::DeleteTopic { id: None, ..sample() }, &DELETE_BY_NAME).await;
@@ -174,6 +175,9 @@ async fn every_request_follows_its_retry_rule() {
     table.row(admin, sample::<admin::RegisterStore>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::JoinNode>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::moves::RebuildReplica>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<admin::CancelMoves>(), &CONTROLLER_WRITE).await;
+    table.one_node::<admin::copies::ReserveCopies>(admin).await;
+    table.one_node::<admin::load::GetLoad>(admin).await;
     table.one_node::<controller::TransferLeadership>(admin).await;
     table.one_node::<admin::reports::GetReport>(admin).await;
     table.one_node::<admin::access::AwaitVersion>(admin).await;

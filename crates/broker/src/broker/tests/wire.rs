@@ -21,6 +21,7 @@ use std::time::Duration;
 fn requests_and_responses_keep_their_bytes() {
     let mut samples = Samples::default();
     samples.admin();
+    samples.balancer();
     samples.groups();
     samples.transactions();
     samples.queues();
@@ -206,6 +207,41 @@ impl Samples {
         let mut with_version = report();
         with_version["version"] = json!("1.2.3");
         self.add("Report.Version", admin::reports::GetReport { shards: None }, with_version);
+    }
+
+    fn balancer(&mut self) {
+        let reserve = json!({"sender": 1, "demand": {"running": 2, "queued": 3, "has_small": true}});
+        let grant = json!({"slots": 2, "weight": 3, "total_weight": 5});
+        self.add("ReserveCopies", of::<admin::copies::ReserveCopies>(reserve), grant);
+        let load = json!({
+            "has_room": true, "disk_free": 7, "disk_total": 8, "sizes": [[1024, 9]],
+            "copies": [[1024, {"copied_bytes": 5, "bytes_per_second": 6, "queued_on": 4}]],
+        });
+        self.add("GetLoad", admin::load::GetLoad, load);
+        let cancel = admin::CancelMoves { partition: of(json!(["orders", 1])) };
+        self.add("CancelMoves", cancel, json!([{"shards": 1, "warnings": ["paused"]}, 41]));
+        let causes = [
+            "Manual",
+            "Drain",
+            "ReplicationFactor",
+            "Cancel",
+            "NodeDown",
+            "Racks",
+            "DiskUsage",
+            "Balance",
+            "Healing",
+        ];
+        let moves = causes.map(|cause| {
+            json!({
+                "shard": 1024, "partition": ["orders", 1], "cause": cause, "from": [1], "to": [4], "started_at": 1001,
+                "bytes": 9, "copied_bytes": 5, "bytes_per_second": 6, "waiting": "queued",
+            })
+        });
+        let status =
+            json!({"is_enabled": true, "paused_for": {"secs": 60, "nanos": 0}, "bytes_per_second": 65536});
+        let update =
+            admin::UpdateBalancer { enabled: Some(true), bytes_per_second: Some(65536), validate_only: true };
+        self.add("UpdateBalancer", update, json!([{"status": status, "moves": moves}, 41]));
     }
 
     fn groups(&mut self) {

@@ -153,6 +153,8 @@ fn cluster() -> Vec<Row> {
     let remove = v1::RemoveNodeRequest { node_id: 9, ..Default::default() };
     let stay =
         v1::MoveReplicasRequest { topic: t(), node_ids: vec![1], validate_only: true, ..Default::default() };
+    let cancel = v1::CancelMovesRequest { all: true, ..Default::default() };
+    let preview = v1::UpdateBalancerRequest { validate_only: true, ..Default::default() };
     let watch_node = v1::WatchMovesRequest { node_ids: vec![1], ..Default::default() };
     let watch_topic = v1::WatchMovesRequest { topic: t(), ..Default::default() };
     vec![
@@ -162,6 +164,7 @@ fn cluster() -> Vec<Row> {
             &[("alter", "cluster")],
             Code::Ok,
         ),
+        row("Cluster/CancelMoves", cancel, &[("alter", "cluster")], Code::Ok),
         row(
             "Cluster/CheckStop",
             v1::CheckStopRequest { node_ids: vec![1] },
@@ -179,12 +182,14 @@ fn cluster() -> Vec<Row> {
             Code::Ok,
         ),
         row("Cluster/HealNode", v1::HealNodeRequest { node_id: 9 }, &[("alter", "cluster")], Code::NotFound),
+        row("Cluster/ListMoves", v1::ListMovesRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/ListNodes", v1::ListNodesRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/ListPartitions", v1::ListPartitionsRequest::default(), &[], Code::Ok),
         row("Cluster/MoveReplicas", stay, &[("alter", "cluster")], Code::Ok),
         row("Cluster/RemoveNode", remove, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/ResetLogTime", v1::ResetLogTimeRequest::default(), &[("alter", "cluster")], Code::Ok),
         row("Cluster/TransferLeadership", transfer, &[("alter", "cluster")], Code::NotFound),
+        row("Cluster/UpdateBalancer", preview, &[("alter", "cluster")], Code::Ok),
         row("Cluster/UpdateFeatures", finalize, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/WatchEvents", v1::WatchEventsRequest::default(), &[("describe", "cluster")], Code::Ok),
         row("Cluster/WatchMetadata", metadata(), &[("describe", "topic:t")], Code::Ok),
