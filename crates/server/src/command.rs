@@ -135,8 +135,7 @@ fn settings(arguments: &Arguments) -> Result<(Config, Option<PathBuf>), LoadErro
 /// first half with `base`; a directory of any other cluster is still refused.
 fn dev_cluster_id(directory: &Path, base: ClusterId) -> ClusterId {
     let prefix = base.0.as_u64_pair().0;
-    let read = |name| Identity::decode(&std::fs::read(directory.join(name)).ok()?).ok();
-    match read("identity").or_else(|| read("identity.unfinished")) {
+    match Identity::read(directory) {
         Some(found) if found.cluster.0.as_u64_pair().0 == prefix => found.cluster,
         Some(_) => base,
         None => ClusterId(uuid::Uuid::from_u64_pair(prefix, uuid::Uuid::new_v4().as_u64_pair().1)),
@@ -188,7 +187,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
                 Ok(node) => node,
                 Err(error) => {
                     tracing::error!("{error}");
-                    let is_setting = matches!(error, StartError::Exposed { .. });
+                    let is_setting = matches!(error, StartError::Exposed { .. } | StartError::Join(_));
                     return refused(&error.to_string(), if is_setting { exit::USAGE } else { exit::FAILED });
                 }
             },

@@ -11,6 +11,7 @@ mod sources;
 mod tests;
 
 pub use check::InvalidConfig;
+pub(crate) use check::is_advertisable;
 pub use sources::{LoadError, Overrides, ignored_variables, keys, load};
 
 use flotilla_types::bytesize::ByteSize;
@@ -25,9 +26,9 @@ use uuid::Uuid;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// This node's id, at least 1. It stays the same when the disk is replaced. No default (0 is refused).
+    /// This node's id, at least 1. It stays the same when the disk is replaced. Optional with `join` (0).
     pub node_id: NodeId,
-    /// The cluster's id, a UUID that all its nodes share. No default (the nil UUID is refused).
+    /// The cluster's id, a UUID that all its nodes share. Optional with `join` (the nil UUID).
     pub cluster_id: ClusterId,
     /// Where everything is kept; mode 0700. Default `/var/lib/flotilla`.
     pub data_dir: PathBuf,
@@ -36,8 +37,12 @@ pub struct Config {
     /// Every node of the new cluster, the same list on each. Read when the cluster starts for the first
     /// time; later it says where to find peers first.
     pub initial_nodes: Vec<InitialNode>,
+    /// Peer addresses of members, through which a node with an empty data directory joins. Default empty.
+    pub join: Vec<String>,
     /// Where the node listens.
     pub listen: Listen,
+    /// The addresses at which clients and other nodes reach the node.
+    pub advertise: Advertise,
     /// Bounds of the client listener.
     pub limits: Limits,
     /// The connections between nodes.
@@ -90,6 +95,16 @@ pub struct Listen {
     pub http: String,
     /// Whether other machines may reach a new node that does not ask who they are. Default false: it is not made.
     pub insecure: bool,
+}
+
+/// The node's advertised addresses, `host:port` each. Default empty: its entry in `initial_nodes`, or else `listen`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Advertise {
+    /// For clients.
+    pub client: String,
+    /// For other nodes.
+    pub peer: String,
 }
 
 /// Bounds of the client listener. Each has a metric.
@@ -309,7 +324,9 @@ impl Default for Config {
             data_dir: PathBuf::from("/var/lib/flotilla"),
             rack: String::new(),
             initial_nodes: Vec::new(),
+            join: Vec::new(),
             listen: Listen::default(),
+            advertise: Advertise::default(),
             limits: Limits::default(),
             peer: Peer::default(),
             heal: Heal::default(),
@@ -439,7 +456,27 @@ impl Config {
         self.data_dir = data_dir;
         self.broker.default_replication = 1;
         self.initial_nodes.clear();
+        self.join.clear();
         self
+    }
+
+    /// This node's entry in `initial_nodes`.
+    pub(crate) fn listed(&self) -> Option<&InitialNode> {
+        self.initial_nodes.iter().find(|node| node.node_id == self.node_id)
+    }
+
+    /// This node as clients and other nodes see it, if it listens on `peer` and `client`.
+    pub(crate) fn advertised(&self, peer: String, client: String) -> InitialNode {
+        let unlisted = InitialNode { node_id: self.node_id, peer, client, rack: self.rack.clone() };
+        let mut own = self.listed().cloned().unwrap_or(unlisted);
+        for (address, set) in
+            [(&mut own.peer, &self.advertise.peer), (&mut own.client, &self.advertise.client)]
+        {
+            if !set.is_empty() {
+                address.clone_from(set);
+            }
+        }
+        own
     }
 
     /// The list every node of a new cluster is given; of a `--dev` node, itself.

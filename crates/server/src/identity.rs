@@ -7,6 +7,7 @@ mod batches;
 mod exclusion;
 pub(crate) mod files;
 mod levels;
+mod members;
 pub(crate) mod origin;
 pub(crate) mod registration;
 mod stores;
@@ -15,12 +16,14 @@ pub(crate) use batches::{KnownBatches, Synced};
 pub use exclusion::Exclusion;
 pub(crate) use exclusion::Recorded;
 pub use levels::PeerLevels;
+pub(crate) use members::{KnownMembers, Members};
 pub(crate) use stores::KnownStore;
 pub use stores::KnownStores;
 
 use flotilla_broker::store::NodeLevel;
 use flotilla_proto::peer::v1 as wire;
 use flotilla_types::{ClusterId, FeatureLevel, LevelRange, LogIndex, NodeId, StoreId};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
@@ -83,6 +86,14 @@ pub enum Refused {
     /// A number that no node has.
     #[error("node {0} is not among the nodes of this cluster")]
     Unknown(u32),
+    /// The store belongs to a node that was removed.
+    #[error("node {node} was removed from the cluster")]
+    Removed {
+        /// The peer.
+        node: NodeId,
+        /// The index of the removal in the controller's log.
+        at: LogIndex,
+    },
     /// A known node with another disk. It does not have what it acknowledged.
     #[error(
         "node {node} comes with store {theirs}, it is known with store {ours}: its data directory was lost or replaced"
@@ -155,6 +166,17 @@ pub enum Refused {
     },
 }
 
+/// Which removals of this node's id exclude it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RemovalScope {
+    /// Those after the registration of its store.
+    Store,
+    /// It has no store: the last one, unless the id has joined again.
+    Id,
+    /// None, because it is already excluded.
+    Nothing,
+}
+
 /// This node's identity and what it knows of others'.
 #[derive(Debug)]
 pub struct PeerRegistry {
@@ -162,6 +184,10 @@ pub struct PeerRegistry {
     stores: KnownStores,
     batches: KnownBatches,
     levels: PeerLevels,
+    members: KnownMembers,
+    /// This node's advertised peer address.
+    address: String,
+    removal_scope: Mutex<RemovalScope>,
     /// This store's last batch at the start; 0 without a store.
     start_batch: u64,
     /// The last batch that this process has synced.
@@ -178,6 +204,9 @@ impl PeerRegistry {
             stores,
             batches: KnownBatches::default(),
             levels: PeerLevels::new(level),
+            members: KnownMembers::default(),
+            address: String::new(),
+            removal_scope: Mutex::new(RemovalScope::Store),
             start_batch: 0,
             synced_batch: Arc::default(),
             exclusion: watch::Sender::new(None),
@@ -192,6 +221,48 @@ impl PeerRegistry {
         synced_batch: Arc<AtomicU64>,
     ) -> Self {
         Self { batches, start_batch, synced_batch, ..self }
+    }
+
+    /// Adds the members, and this node's advertised peer address.
+    pub(crate) fn with_members(self, members: KnownMembers, address: String) -> Self {
+        Self { members, address, ..self }
+    }
+
+    pub(crate) fn members(&self) -> &KnownMembers {
+        &self.members
+    }
+
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
+    pub(crate) fn set_removal_scope(&self, scope: RemovalScope) {
+        *self.removal_scope.lock() = scope;
+    }
+
+    /// The epoch that this node's removals are compared with.
+    pub(crate) fn own_epoch(&self) -> LogIndex {
+        let has_store = *self.removal_scope.lock() == RemovalScope::Store;
+        if has_store { self.me.epoch } else { self.members.read().epoch_of(self.me.node) }
+    }
+
+    /// The known removal that excludes this node.
+    pub(crate) fn own_removal(&self) -> Option<Exclusion> {
+        let (Identity { cluster, node, .. }, epoch) = (self.me, self.own_epoch());
+        let at = self.members.read().removal(node, epoch)?;
+        let applies = *self.removal_scope.lock() != RemovalScope::Nothing;
+        applies.then_some(Exclusion::Removed { cluster, node, at })
+    }
+
+    /// Completes [`Self::excluded`] if this node was removed.
+    pub(crate) fn exclude_if_removed(&self) {
+        if let Some(removal) = self.own_removal() {
+            self.exclusion.send_replace(Some(removal));
+        }
+    }
+
+    fn check_not_removed(&self, node: NodeId, epoch: LogIndex) -> Result<(), Refused> {
+        self.members.read().removal(node, epoch).map_or(Ok(()), |at| Err(Refused::Removed { node, at }))
     }
 
     pub(crate) fn batches(&self) -> &KnownBatches {
@@ -221,6 +292,7 @@ impl PeerRegistry {
     /// Records the batch number in a packet, unless the sender was superseded or outdated since its hello.
     pub(crate) fn check_packet(&self, node: NodeId, epoch: LogIndex, synced: Synced) -> Result<(), Refused> {
         self.levels.check(node)?;
+        self.check_not_removed(node, epoch)?;
         let is_current = self.stores.if_current(node, epoch, || self.batches.record(node, synced));
         if is_current { Ok(()) } else { Err(Refused::Superseded(node)) }
     }
@@ -260,7 +332,7 @@ impl PeerRegistry {
         if recorded.admits(own) { Ok(()) } else { Err(Exclusion::Replaced { peer }) }
     }
 
-    /// Waits until a hello shows that this node must leave consensus.
+    /// Waits until a hello or a removal shows that this node must leave consensus.
     pub(crate) async fn excluded(&self) -> Exclusion {
         let mut exclusion = self.exclusion.subscribe();
         let found = exclusion.wait_for(Option::is_some).await.ok().and_then(|found| Option::clone(&found));
@@ -290,6 +362,7 @@ impl PeerRegistry {
             levels: Some(self.levels.to_wire()),
             start_batch: self.start_batch,
             target: self.record_of(target),
+            peer_address: self.address.clone(),
             store_epoch: self.me.epoch.get(),
         }
     }
@@ -316,6 +389,7 @@ impl PeerRegistry {
         if node == self.me.node {
             return Err(Refused::Myself(node));
         }
+        self.check_not_removed(node, LogIndex(hello.store_epoch))?;
         if !known(node) {
             return Err(Refused::Unknown(node.get()));
         }

@@ -5,6 +5,7 @@ mod blocking;
 mod context;
 mod error;
 mod heal;
+mod join;
 mod peers;
 mod ports;
 mod quarantine;
@@ -62,7 +63,7 @@ pub struct Node {
 /// Why a running node must start again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Restart {
-    /// A peer has shown that this node has lost data.
+    /// A peer has shown that this node has lost data or was removed.
     Excluded(Exclusion),
     /// A quarantined node has registered a store, or its data directory has changed.
     Healing,
@@ -70,7 +71,7 @@ pub enum Restart {
 
 impl Node {
     /// Starts everything. Returns when the node serves what it can; it is ready when the cluster is.
-    /// With an empty or copied directory it first waits for the other initial nodes.
+    /// With an empty or copied directory it first waits for the other nodes.
     pub async fn start(config: Config, startup: impl Into<Startup>) -> Result<Self, StartError> {
         Box::pin(start::start(config, startup.into())).await
     }

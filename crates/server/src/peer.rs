@@ -11,13 +11,15 @@ mod frames;
 mod link;
 mod queue;
 mod register;
+pub(crate) mod seeds;
 mod service;
 #[cfg(test)]
 mod tests;
 
 pub use service::{Answer, PeerService};
 
-use crate::identity::PeerRegistry;
+use crate::config::is_advertisable;
+use crate::identity::{Members, PeerRegistry};
 use crate::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_broker::{Forward, ForwardError};
@@ -25,13 +27,16 @@ use flotilla_proto::peer::v1 as wire;
 use flotilla_raft::{Frame, Inbound, Lane, PeerState, Transport, Unreachable};
 use flotilla_tls::NodeTls;
 use flotilla_types::trace::TraceContext;
-use flotilla_types::{LevelRange, NodeId, Random};
+use flotilla_types::{LevelRange, LogIndex, NodeId, Random};
 use futures::future::BoxFuture;
 use link::{Arrived, Link};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::Notify;
+
+/// The metadata of a refused handshake that contains the index of the caller's removal.
+const REMOVED_AT: &str = "flotilla-removed-at";
 
 /// Bounds and waits of the links; see [`crate::config::Peer`].
 pub type Settings = crate::config::Peer;
@@ -41,6 +46,8 @@ pub type Settings = crate::config::Peer;
 pub struct PeerTransport {
     pub(crate) shared: Arc<Shared>,
     links: RwLock<BTreeMap<NodeId, Arc<Link>>>,
+    /// Locked while the links follow a change of the members.
+    is_stopped: Mutex<bool>,
     runtime: tokio::runtime::Handle,
     /// Notified by `flotilla node heal`. Set only on a quarantined node that can heal.
     heal_requests: OnceLock<Arc<Notify>>,
@@ -88,6 +95,7 @@ impl PeerTransport {
         Arc::new(Self {
             shared: Arc::new(shared),
             links: RwLock::default(),
+            is_stopped: Mutex::new(false),
             runtime,
             heal_requests: OnceLock::new(),
         })
@@ -101,7 +109,7 @@ impl PeerTransport {
         }
     }
 
-    /// Where this node's configuration says that a peer is. It is looked for there too for as long as the node runs.
+    /// Where this node's configuration says that a peer is. It is looked for there too until the peer is removed.
     pub fn configure(&self, peer: NodeId, endpoint: &str) {
         self.link_to(peer, endpoint, Some(endpoint.to_owned()));
     }
@@ -127,8 +135,56 @@ impl PeerTransport {
         links.insert(peer, link);
     }
 
+    /// Changes the members and updates the links. Excludes this node if it was removed.
+    pub(crate) fn update_members(&self, change: impl FnOnce(&mut Members)) {
+        change(&mut self.registry().members().write());
+        self.sync_links();
+        self.registry().exclude_if_removed();
+    }
+
+    /// Creates a link to each member, and closes those of removed nodes.
+    pub(crate) fn sync_links(&self) {
+        let is_stopped = self.is_stopped.lock();
+        if *is_stopped {
+            return;
+        }
+        let members = self.registry().members().read().clone();
+        for (peer, address) in members.addresses() {
+            self.learn(peer, address);
+        }
+        for peer in self.peers().into_iter().filter(|peer| members.is_removed(*peer)) {
+            let link = self.links.write().remove(&peer);
+            if let Some(link) = link {
+                tracing::info!(%peer, "disconnected from a removed node");
+                link.close(&self.shared);
+            }
+        }
+    }
+
+    /// Records the address in an accepted hello. This node may have missed the sender's join or its change of address.
+    fn record_hello(&self, hello: &wire::Hello) {
+        let (peer, epoch, address) =
+            (NodeId(hello.node_id), LogIndex(hello.store_epoch), &hello.peer_address);
+        if !is_advertisable(address) {
+            return;
+        }
+        let is_newer = self.registry().members().read().is_newer(peer, epoch);
+        if is_newer && epoch > LogIndex(0) {
+            self.update_members(|members| members.add(peer, address, epoch));
+        }
+        self.set_announced(peer, address);
+    }
+
+    /// Adds the address that a known peer has reported for itself to those that are tried.
+    pub(crate) fn set_announced(&self, peer: NodeId, address: &str) {
+        if let Some(link) = self.links.read().get(&peer).filter(|_| is_advertisable(address)) {
+            link.set_announced(address);
+        }
+    }
+
     /// Closes every link. Frames that still wait are forgotten.
     pub fn stop(&self) {
+        *self.is_stopped.lock() = true;
         for link in std::mem::take(&mut *self.links.write()).into_values() {
             link.stop();
         }

@@ -18,12 +18,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The files of one store, in the order in which they move. All others belong to the disk and stay, like `ballast`.
-const MOVED: [&str; 11] = [
+const MOVED: [&str; 12] = [
     "marker",
     "db",
     "segments",
     "peers",
     "peer-batches",
+    "members",
     "origin",
     "damaged",
     "quarantine",
@@ -169,8 +170,8 @@ mod tests {
     use uuid::Uuid;
 
     const NEW: StoreId = StoreId(Uuid::from_u128(9));
-    const SERVER_FILES: [&str; 6] =
-        ["peers", "peer-batches", "origin", "damaged", "quarantine", "registration"];
+    const SERVER_FILES: [&str; 7] =
+        ["peers", "peer-batches", "members", "origin", "damaged", "quarantine", "registration"];
 
     fn config() -> Config {
         Config { memory: ByteSize(64 << 20), ballast_max_bytes: ByteSize(0), ..Config::default() }

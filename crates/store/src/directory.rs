@@ -8,7 +8,7 @@
 //! | `marker` | how far the write-ahead log must reach, see [`marker`](crate::marker) |
 //! | `db/` | the database |
 //! | `segments/` | payloads of the log, see [`segments`](crate::segments) |
-//! | `peers`, `peer-batches`, `origin`, `quarantine`, `damaged` | written by the server |
+//! | `peers`, `peer-batches`, `members`, `origin`, `quarantine`, `damaged` | written by the server |
 //! | `registration`, `healing`, `heal-cooldown` | written by the server when it replaces a store |
 //! | `quarantined-*/` | an earlier store, see [`aside`](crate::aside) |
 //! | `ballast` | space reserved for the operator, see [`ballast`](crate::ballast) |
@@ -176,7 +176,7 @@ pub(crate) fn holds_nothing_foreign(root: &Path) -> Result<bool, OpenError> {
 
 fn foreign_file(root: &Path) -> Result<Option<String>, OpenError> {
     // A fresh file system has a lost+found.
-    const OURS: [&str; 16] = [
+    const OURS: [&str; 17] = [
         "lock",
         "identity",
         "identity.unfinished",
@@ -185,6 +185,7 @@ fn foreign_file(root: &Path) -> Result<Option<String>, OpenError> {
         "segments",
         "peers",
         "peer-batches",
+        "members",
         "origin",
         "quarantine",
         "damaged",

@@ -64,6 +64,12 @@ impl Identity {
         out
     }
 
+    /// Reads the identity of the store in `data_dir`, which may be unfinished. `None` if it is missing or unreadable.
+    pub fn read(data_dir: &std::path::Path) -> Option<Self> {
+        let read = |name: &str| Self::decode(&std::fs::read(data_dir.join(name)).ok()?).ok();
+        read("identity").or_else(|| read("identity.unfinished"))
+    }
+
     /// Decodes the form of [`Identity::encode`]; every changed bit is detected.
     pub fn decode(bytes: &[u8]) -> Result<Self, BadIdentity> {
         let bytes: &[u8; Self::ENCODED_LEN] =

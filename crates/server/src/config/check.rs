@@ -65,6 +65,17 @@ fn listens_everywhere(address: &str) -> bool {
     host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
+/// The port of `host:port`. `*` and `https://node-1` are not hosts.
+fn port_of(address: &str) -> Option<u16> {
+    let (host, port) = address.rsplit_once(':')?;
+    port.parse().ok().filter(|_| !host.is_empty() && !host.contains(['*', '/']))
+}
+
+/// Whether `address` is a `host:port` to which others can connect.
+pub(crate) fn is_advertisable(address: &str) -> bool {
+    port_of(address).is_some_and(|port| port != 0) && !listens_everywhere(address)
+}
+
 impl Config {
     /// Refuses what could not work. The other crates' tables are checked by their own rules.
     pub fn check(&self) -> Result<(), InvalidConfig> {
@@ -100,12 +111,13 @@ impl Config {
     }
 
     fn check_identity(&self) -> Result<(), InvalidConfig> {
-        if !(1..=i32::MAX as u32).contains(&self.node_id.get()) {
+        let joins = !self.join.is_empty();
+        if self.node_id.get() > i32::MAX as u32 || (self.node_id.get() == 0 && !joins) {
             let value =
                 if self.node_id.get() == 0 { "0 or not set".to_owned() } else { self.node_id.to_string() };
             return Err(invalid("node_id", value, "1 to 2147483647, different on each node"));
         }
-        if self.cluster_id.0.is_nil() {
+        if self.cluster_id.0.is_nil() && !joins {
             return Err(invalid(
                 "cluster_id",
                 "nil or not set",
@@ -113,11 +125,11 @@ impl Config {
             ));
         }
         let me = self.node_id;
-        if !self.initial_nodes.is_empty() && !self.initial_nodes.iter().any(|node| node.node_id == me) {
+        if !self.initial_nodes.is_empty() && self.listed().is_none() && !joins {
             return Err(invalid(
                 "initial_nodes",
                 format!("a list without node {me}"),
-                "an entry for this node",
+                "an entry for this node; to add it to an existing cluster, set join",
             ));
         }
         for (place, node) in self.initial_nodes.iter().enumerate() {
@@ -144,20 +156,30 @@ impl Config {
             .initial_nodes
             .iter()
             .flat_map(|node| [("initial_nodes.peer", &node.peer), ("initial_nodes.client", &node.client)]);
-        for (key, address) in listen.into_iter().chain(nodes) {
+        let advertised =
+            [("advertise.client", &self.advertise.client), ("advertise.peer", &self.advertise.peer)];
+        let advertised = advertised.into_iter().filter(|(_, address)| !address.is_empty());
+        let join = self.join.iter().map(|address| ("join", address));
+        for (key, address) in listen.into_iter().chain(nodes).chain(advertised).chain(join) {
             let is_told = !key.starts_with("listen.");
-            // `*` and `https://node-1` are none.
-            let is_host = |host: &str| !host.is_empty() && !host.contains(['*', '/']);
-            let port = address.rsplit_once(':').filter(|(host, _)| is_host(host)).map(|(_, port)| port);
-            let Some(port) = port.and_then(|port| port.parse::<u16>().ok()) else {
+            if port_of(address).is_none() {
                 let expected =
                     if is_told { "host:port" } else { "host:port, with 0.0.0.0 for all addresses" };
                 return Err(invalid(key, format!("{address:?}"), expected));
-            };
-            if is_told && (port == 0 || listens_everywhere(address)) {
+            }
+            if is_told && !is_advertisable(address) {
                 let expected =
                     "the host:port at which other hosts reach the node; the bind address belongs in listen";
                 return Err(invalid(key, format!("{address:?}"), expected));
+            }
+        }
+        let own = self.advertised(self.listen.peer.clone(), self.listen.client.clone());
+        for (port, address) in [("peer", own.peer), ("client", own.client)] {
+            if !self.join.is_empty() && listens_everywhere(&address) {
+                let expected = format!(
+                    "the host:port at which other hosts reach the node, because listen.{port} is {address}"
+                );
+                return Err(invalid(&format!("advertise.{port}"), "not set", &expected));
             }
         }
         Ok(())

@@ -111,7 +111,8 @@ fn layer(mut settings: Vec<Given>) -> Result<Layer, LoadError> {
     for setting in &mut settings {
         let default = at(&defaults, &setting.key).filter(|default| !default.is_table());
         let Some(default) = default else { return Err(LoadError::Read(unknown(setting, &defaults))) };
-        setting.value = fitted(setting.value.clone(), default);
+        let value = setting.value.clone();
+        setting.value = if setting.key == "join" { address_list(value) } else { fitted(value, default) };
     }
     Ok(Layer::new(settings))
 }
@@ -163,7 +164,21 @@ fn fitted(value: Value, default: &Value) -> Value {
     }
 }
 
-/// One of `initial_nodes`, the only list.
+/// Splits a string at commas, because variables and `--set` have no lists.
+fn address_list(value: Value) -> Value {
+    let trim = |address: &str| Value::String(address.trim().to_owned());
+    match value {
+        Value::String(text) => {
+            Value::Array(text.split(',').filter(|address| !address.trim().is_empty()).map(trim).collect())
+        }
+        Value::Array(items) => {
+            Value::Array(items.iter().map(|item| item.as_str().map_or_else(|| item.clone(), trim)).collect())
+        }
+        other => other,
+    }
+}
+
+/// One of `initial_nodes`.
 fn fitted_node(node: Value) -> Value {
     let empty =
         InitialNode { node_id: NodeId(0), peer: String::new(), client: String::new(), rack: String::new() };

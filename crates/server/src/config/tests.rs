@@ -106,6 +106,35 @@ fn an_address_to_listen_on_is_not_one_to_tell_others() {
 }
 
 #[test]
+fn join_replaces_the_ids_and_requires_usable_addresses() {
+    let read = |set: &[(&str, &str)]| {
+        let overrides = Overrides { set: env(set), ..Overrides::default() };
+        load(None, env(&[("FLOTILLA_JOIN", "a:7501, b:7501,")]), &overrides).unwrap()
+    };
+    assert_eq!(read(&[]).join, ["a:7501", "b:7501"]);
+    let everywhere = ("listen.peer", "0.0.0.0:7501");
+    for (set, refused) in [
+        (vec![], None),
+        (vec![("join", "")], Some("node_id")),
+        (vec![("join", "a")], Some("join")),
+        (vec![("join", "0.0.0.0:7501")], Some("join")),
+        (vec![everywhere], Some("advertise.peer")),
+        (vec![everywhere, ("advertise.peer", "d:7501")], None),
+        (vec![("listen.client", "[::]:7401")], Some("advertise.client")),
+        (vec![("advertise.client", "0.0.0.0:7401")], Some("advertise.client")),
+        (vec![("advertise.peer", "d:0")], Some("advertise.peer")),
+    ] {
+        assert_eq!(read(&set).check().err().map(|error| error.key).as_deref(), refused, "{set:?}");
+    }
+
+    let unlisted = SOUND.replacen("node_id = 2", "node_id = 4", 1);
+    assert!(refusal(&unlisted, &[]).ends_with("to add it to an existing cluster, set join"));
+    let file = written(format!("join = [\" a:7501\"]{unlisted}"));
+    let config = load(Some(file.path()), env(&[]), &Overrides::default()).unwrap();
+    assert_eq!((config.check(), config.join), (Ok(()), vec!["a:7501".to_owned()]));
+}
+
+#[test]
 fn values_of_the_wrong_kind_and_missing_files_are_refused() {
     for wrong in
         ["node_id = \"one\"", "[limits]\ndeadline = \"7 parsecs\"", "cluster_id = \"x\"", "node_id ="]

@@ -1,10 +1,11 @@
 //! Why peers keep a node with an intact or empty directory out of consensus.
 //!
 //! The reason is saved in the file `quarantine`, because the only peer that has the proof may be down at the next start.
-//! Its lines are the store id, the message, and for a replaced store its last batch.
+//! Its lines are the store id, the message, and for a replaced store its last batch. A removal is saved in the file
+//! `members` instead, because it also applies to a store whose id is unreadable.
 
-use super::files;
-use flotilla_types::{NodeId, StoreId};
+use super::{Members, files};
+use flotilla_types::{ClusterId, LogIndex, NodeId, StoreId};
 use std::path::Path;
 
 const FILE: &str = "quarantine";
@@ -35,11 +36,21 @@ pub enum Exclusion {
     /// The cluster was created without this node.
     #[error(
         "the cluster exists, and node {peer} reports that this node is not a member; \
-         nodes cannot be added to a cluster: stop this node and remove it from initial_nodes"
+         to add it, set `join` to the peer address of a member and start it again"
     )]
     NotMember {
         /// The node that reported it.
         peer: NodeId,
+    },
+    /// The node was removed after its store was registered.
+    #[error("node {node} was removed from the cluster")]
+    Removed {
+        /// Its cluster.
+        cluster: ClusterId,
+        /// This node.
+        node: NodeId,
+        /// The index of the removal in the controller's log.
+        at: LogIndex,
     },
 }
 
@@ -55,13 +66,20 @@ pub(crate) struct Recorded {
 impl Exclusion {
     /// Saves the reason. Blocks.
     pub(crate) fn record(&self, data_dir: &Path, store: StoreId, start_batch: u64) {
-        let text = match self {
+        let write = |text: String| files::write(&data_dir.join(FILE), &text);
+        let saved = match *self {
             // A wrong node id is corrected in the configuration, and is checked at every start.
             Self::NotMember { .. } => return,
-            Self::OldCopy { .. } => format!("{store}\n{self}\n"),
-            Self::Replaced { .. } => format!("{store}\n{self}\n{start_batch}\n"),
+            Self::OldCopy { .. } => write(format!("{store}\n{self}\n")),
+            Self::Replaced { .. } => write(format!("{store}\n{self}\n{start_batch}\n")),
+            Self::Removed { cluster, node, at } => {
+                Members::load(data_dir, cluster, node).and_then(|mut members| {
+                    members.remove(node, at);
+                    members.save(data_dir, cluster, node)
+                })
+            }
         };
-        if let Err(error) = files::write(&data_dir.join(FILE), &text) {
+        if let Err(error) = saved {
             tracing::error!("the quarantine may not survive a restart: {error}");
         }
     }

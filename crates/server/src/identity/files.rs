@@ -46,6 +46,12 @@ pub(crate) fn remove(path: &Path) -> Result<(), String> {
         .map_err(|error| format!("cannot remove {}: {error}", path.display()))
 }
 
+/// Checks that files can be written in `data_dir`.
+pub(crate) fn check_writable(data_dir: &Path) -> Result<(), String> {
+    let test = data_dir.join("write-test.new");
+    write(&test, "\n").and_then(|()| remove(&test))
+}
+
 /// The content of a file that [`write_checked`] wrote.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Checked<T> {

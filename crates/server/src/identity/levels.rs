@@ -20,6 +20,11 @@ impl PeerLevels {
         Self { own, reported: RwLock::default() }
     }
 
+    /// This node's level.
+    pub(crate) fn current(&self) -> FeatureLevel {
+        self.own.current()
+    }
+
     /// This node's part of a hello.
     pub(super) fn to_wire(&self) -> wire::FeatureLevels {
         let LevelRange { min, max } = self.own.supported();

@@ -5,7 +5,8 @@
 
 use super::files::{self, Checked};
 use flotilla_broker::Registration;
-use flotilla_types::StoreId;
+use flotilla_broker::store::Identity;
+use flotilla_types::{LogIndex, StoreId};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use uuid::{Builder, Uuid, Version};
@@ -40,10 +41,19 @@ pub(crate) fn load(data_dir: &Path, store: StoreId) -> Result<Option<Registratio
     })
 }
 
+/// The epoch of the store in `data_dir`, without opening it. `None` if the files do not show it.
+pub(crate) fn last_epoch(data_dir: &Path) -> Option<LogIndex> {
+    match files::read_checked::<Saved>(&data_dir.join(FILE)).ok()? {
+        Checked::Valid(saved) => Some(saved.registration.epoch),
+        Checked::Missing => (!is_replacement(Identity::read(data_dir)?.store)).then_some(LogIndex(0)),
+        Checked::Damaged => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use flotilla_types::{FeatureLevel, Generation, LogIndex};
+    use flotilla_types::{FeatureLevel, Generation};
 
     #[test]
     fn only_a_first_store_starts_without_a_registration() {

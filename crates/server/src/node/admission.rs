@@ -1,4 +1,4 @@
-//! Probes the other initial nodes before a store is created and before consensus starts, so that a node that has lost
+//! Probes the other nodes before a store is created and before consensus starts, so that a node that has lost
 //! data neither votes nor creates a second cluster.
 
 mod decision;
@@ -6,17 +6,23 @@ mod decision;
 use super::blocking::blocking;
 use super::context::Context;
 use super::error::StartError;
-use super::quarantine::Quarantine;
-use crate::config::{Config, InitialNode};
+use super::quarantine::{Loss, Quarantine};
+use crate::config::Config;
 use crate::http::{Pages, Readiness};
-use crate::identity::{Exclusion, Identity, KnownStore, KnownStores, PeerRegistry, origin};
+use crate::identity::{
+    Exclusion, Identity, KnownMembers, KnownStore, KnownStores, Members, PeerRegistry, RemovalScope, origin,
+};
 use crate::peer::PeerTransport;
 use crate::peer::discovery::{DiscoveryService, NodeState, Prober};
+use crate::peer::seeds::discover;
 use decision::{Decision, Directory, MAJORITY_AFTER, Reply, decide};
 use flotilla_broker::store::{Expected, NodeLevel};
 use flotilla_proto::peer::v1 as wire;
 use flotilla_tls::NodeTls;
 use flotilla_types::{Clock, FeatureLevel, LevelRange, LogIndex, Mutant, NodeId, StoreId, planted};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +39,7 @@ pub(super) struct Admission<'a> {
     config: &'a Config,
     tls: Option<&'a Arc<NodeTls>>,
     pub discovery: &'a DiscoveryService,
+    members: &'a KnownMembers,
     pages: &'a Pages,
     clock: &'a dyn Clock,
     clients: &'a TcpListener,
@@ -40,8 +47,8 @@ pub(super) struct Admission<'a> {
 
 impl<'a> Admission<'a> {
     pub fn new(context: &'a Context, discovery: &'a DiscoveryService, clients: &'a TcpListener) -> Self {
-        let Context { config, tls, pages, clock, .. } = context;
-        Self { config, tls: tls.as_ref(), discovery, pages, clock: &**clock, clients }
+        let Context { config, tls, pages, clock, members, .. } = context;
+        Self { config, tls: tls.as_ref(), discovery, members, pages, clock: &**clock, clients }
     }
 
     /// Waits until a store may be created in the empty directory.
@@ -50,7 +57,7 @@ impl<'a> Admission<'a> {
         expected: &Expected,
         needs_all: bool,
     ) -> Result<Option<Quarantine>, StartError> {
-        if self.peers().is_empty() || planted(Mutant::NodeIdReuse) {
+        if (self.peers().is_empty() && self.config.join.is_empty()) || planted(Mutant::NodeIdReuse) {
             return Ok(None);
         }
         let (data_dir, expected) = (&self.config.data_dir, expected.clone());
@@ -64,6 +71,11 @@ impl<'a> Admission<'a> {
         let directory = if needs_all { Directory::Empty } else { Directory::EmptyWithMajority };
         let replies = match self.wait(directory, &registry).await {
             Ok(replies) => replies,
+            Err(exclusion @ (Exclusion::NotMember { .. } | Exclusion::Removed { .. }))
+                if !self.config.join.is_empty() =>
+            {
+                return Ok(Some(Quarantine { why: exclusion.to_string(), loss: Some(Loss::NotJoined) }));
+            }
             Err(exclusion) => return Ok(Some(Quarantine::record(data_dir, &exclusion, store, 0))),
         };
         self.discovery.set(NodeState::Opening);
@@ -98,7 +110,9 @@ impl<'a> Admission<'a> {
         }
         let is_copy = origin::is_copy(data_dir).map_err(StartError::System)?;
         let directory = if is_copy == Some(true) { Directory::Copied } else { Directory::Original };
-        if let Err(exclusion) = self.wait(directory, transport.registry()).await {
+        let decided = self.wait(directory, transport.registry()).await;
+        transport.sync_links();
+        if let Err(exclusion) = decided {
             let start_batch = transport.registry().start_batch();
             return Ok(Some(Quarantine::record(data_dir, &exclusion, store, start_batch)));
         }
@@ -116,11 +130,28 @@ impl<'a> Admission<'a> {
         let (cluster, node) = (self.config.cluster_id, self.config.node_id);
         let me = Identity { cluster, node, store, epoch: LogIndex(0), incarnation: 0 };
         let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
-        PeerRegistry::new(me, KnownStores::default(), level)
+        let registry = PeerRegistry::new(me, KnownStores::default(), level)
+            .with_members(Arc::clone(self.members), String::new());
+        registry.set_removal_scope(RemovalScope::Id);
+        registry
     }
 
-    fn peers(&self) -> Vec<&InitialNode> {
-        self.config.initial_nodes.iter().filter(|node| node.node_id != self.config.node_id).collect()
+    fn peers(&self) -> BTreeMap<NodeId, Vec<String>> {
+        self.members.read().peers(self.config.node_id, &self.config.initial_nodes)
+    }
+
+    /// Searches the `join` addresses for an existing cluster, whose members are then probed too. Returns a node that may
+    /// belong to one and cannot confirm it.
+    async fn search_cluster(&self) -> Result<Option<String>, Exclusion> {
+        let discovered = discover(&self.config.join, &self.config.peer, self.tls).await;
+        let members = discovered.members_of(self.config.cluster_id);
+        if let Some(foreign) = discovered.in_cluster().next().filter(|_| members.is_empty()) {
+            return Err(Exclusion::NotMember { peer: foreign.node });
+        }
+        self.members.write().merge(&members);
+        let opening = discovered.seeds.iter().find(|seed| seed.state == wire::NodeState::Opening);
+        let older = discovered.older_build().map(|address| format!("{address} (it runs an older build)"));
+        Ok(older.or_else(|| opening.map(|seed| format!("{} (it is starting)", seed.address))))
     }
 
     /// Probes until there is a decision, and returns the last replies.
@@ -146,18 +177,32 @@ impl<'a> Admission<'a> {
         let prober = Prober { registry, settings: &self.config.peer, tls: self.tls };
         let (mut since, mut unreachable) = (self.clock.monotonic(), Vec::new());
         loop {
-            let mut probes = Vec::new();
-            for peer in self.peers() {
-                probes.push(probe(prober, peer, directory));
+            let (peers, mut probes) = (self.peers(), Vec::new());
+            for (node, addresses) in &peers {
+                probes.push(probe_any(prober, *node, addresses, directory));
             }
             let replies = futures::future::join_all(probes).await;
+            let is_empty = matches!(directory, Directory::Empty | Directory::EmptyWithMajority);
+            let unconfirmed = if is_empty { self.search_cluster().await? } else { None };
+            if let Some(removal) = registry.own_removal() {
+                return Err(removal);
+            }
+            // The responses have shown that nodes joined or were removed.
+            if !self.peers().keys().eq(peers.keys()) {
+                continue;
+            }
             let before = std::mem::replace(&mut unreachable, unreachable_nodes(&replies));
             if directory == Directory::EmptyWithMajority
                 && unreachable.iter().any(|node| !before.contains(node))
             {
                 since = self.clock.monotonic();
             }
-            match decide(directory, &replies, self.clock.monotonic().since(since)) {
+            let decision =
+                match (decide(directory, &replies, self.clock.monotonic().since(since)), unconfirmed) {
+                    (Decision::Proceed | Decision::ProceedWithout(_), Some(node)) => Decision::Wait(node),
+                    (decision, _) => decision,
+                };
+            match decision {
                 Decision::Proceed => return Ok(replies),
                 Decision::ProceedWithout(nodes) => {
                     tracing::warn!(
@@ -207,22 +252,46 @@ pub(super) async fn close_connections(listener: &TcpListener) -> Infallible {
     }
 }
 
-async fn probe(prober: Prober<'_>, peer: &InitialNode, directory: Directory) -> (NodeId, Reply) {
-    let (node, limit) = (peer.node_id, prober.settings.connect_timeout);
+/// Probes all addresses of `node` at once, so that an outdated one causes no delay.
+async fn probe_any(
+    prober: Prober<'_>,
+    node: NodeId,
+    addresses: &[String],
+    directory: Directory,
+) -> (NodeId, Reply) {
+    let mut probes = FuturesUnordered::new();
+    for address in addresses {
+        probes.push(probe(prober, node, address, directory));
+    }
+    let mut last = Reply::Unreachable("it has no address".to_owned());
+    while let Some(reply) = probes.next().await {
+        last = reply;
+        if !matches!(last, Reply::Unreachable(_)) {
+            break;
+        }
+    }
+    (node, last)
+}
+
+async fn probe(prober: Prober<'_>, node: NodeId, address: &str, directory: Directory) -> Reply {
+    let limit = prober.settings.connect_timeout;
     let is_empty = matches!(directory, Directory::Empty | Directory::EmptyWithMajority);
     let reply = async {
-        match prober.probe(node, &peer.peer, false).await {
-            Ok(response) => interpret(prober.registry, node, &response, is_empty),
+        match prober.probe(node, address, false).await {
+            Ok(response) => {
+                prober.registry.members().write().merge(&Members::from_wire(response.membership.as_ref()));
+                interpret(prober.registry, node, &response, is_empty)
+            }
             Err(status) if status.code() != Code::Unimplemented => {
                 Reply::Unreachable(status.message().to_owned())
             }
             // An older build, which listens only while it has a store.
-            Err(_) if is_empty => interpret_handshake(node, prober.handshake(node, &peer.peer).await),
+            Err(_) if is_empty => interpret_handshake(node, prober.handshake(node, address).await),
             Err(_) => Reply::NoRecord,
         }
     };
     let reply = tokio::time::timeout(limit, reply).await;
-    (node, reply.unwrap_or_else(|_| Reply::Unreachable(format!("no response within {limit:?}"))))
+    reply.unwrap_or_else(|_| Reply::Unreachable(format!("no response within {limit:?}")))
 }
 
 fn interpret(registry: &PeerRegistry, peer: NodeId, response: &wire::ProbeResponse, is_empty: bool) -> Reply {
@@ -230,6 +299,7 @@ fn interpret(registry: &PeerRegistry, peer: NodeId, response: &wire::ProbeRespon
     match response.state() {
         wire::NodeState::Unspecified | wire::NodeState::Opening => Reply::Opening,
         wire::NodeState::Quarantined => Reply::Unusable("it is quarantined"),
+        wire::NodeState::Joining => Reply::Unusable("it waits to join a cluster"),
         wire::NodeState::Empty => match uuid::Uuid::parse_str(&response.store_id) {
             Ok(store) if is_member => Reply::Empty(StoreId(store)),
             _ => Reply::Unusable("its initial_nodes do not list this node"),

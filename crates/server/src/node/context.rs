@@ -3,6 +3,7 @@
 use super::error::StartError;
 use crate::config::Config;
 use crate::http::Pages;
+use crate::identity::KnownMembers;
 use crate::metrics::{Metrics, Process};
 use crate::shutdown::Phases;
 use crate::telemetry::traces::Collected;
@@ -11,8 +12,9 @@ use flotilla_tls::{Acceptor, NodeTls, Port};
 use flotilla_types::random::Seeded;
 use flotilla_types::time::SystemClock;
 use flotilla_types::trace::Tracer;
-use flotilla_types::{Clock, Random};
+use flotilla_types::{Clock, NodeId, Random};
 use prometheus_client::registry::Registry;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(super) struct Context {
@@ -28,6 +30,7 @@ pub(super) struct Context {
     pub spans: Arc<Collected>,
     pub tracer: Tracer,
     pub tls: Option<Arc<NodeTls>>,
+    pub members: KnownMembers,
 }
 
 impl Context {
@@ -40,8 +43,21 @@ impl Context {
         let (spans, queue) = Collected::new(&config.telemetry.traces, Arc::clone(&clock), metrics.clone());
         let tracer = spans.tracer(Arc::clone(&clock), Arc::clone(&random));
         let tls = NodeTls::open(&config.tls)?;
+        let members = KnownMembers::default();
         Ok((
-            Self { config, http_connections, clock, random, phases, metrics, pages, spans, tracer, tls },
+            Self {
+                config,
+                http_connections,
+                clock,
+                random,
+                phases,
+                metrics,
+                pages,
+                spans,
+                tracer,
+                tls,
+                members,
+            },
             queue,
         ))
     }
@@ -52,6 +68,11 @@ impl Context {
         self.metrics.register(&mut registry);
         registry.register_collector(Box::new(Process::new(self.clock.wall())));
         registry
+    }
+
+    /// The addresses of the other nodes.
+    pub fn peers(&self) -> BTreeMap<NodeId, Vec<String>> {
+        self.members.read().peers(self.config.node_id, &self.config.initial_nodes)
     }
 
     pub fn acceptor(&self, port: Port) -> Option<Acceptor> {

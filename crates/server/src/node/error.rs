@@ -22,6 +22,9 @@ pub enum StartError {
         /// The exposed port and the remedy.
         why: &'static str,
     },
+    /// The settings do not match the cluster or the data directory.
+    #[error("cannot join the cluster: {0}")]
+    Join(String),
     /// The TLS files cannot be used.
     #[error("{}: {error}", .error.part.setting())]
     Tls {

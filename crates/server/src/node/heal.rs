@@ -1,21 +1,24 @@
 //! Heals a quarantined node: registers a new or returning store through a peer, saves the result, and requests a restart.
 //!
 //! No file of the old store changes before the controller has accepted the registration. The next start then replaces the
-//! store ([`journal`]), and the broker rebuilds its replicas.
+//! store ([`journal`]), and the broker rebuilds its replicas. A removed node joins again in the same way, once approved.
 
 pub(super) mod cleanup;
 pub(super) mod cooldown;
 pub(super) mod journal;
-mod request;
+pub(super) mod request;
 
 use super::blocking::blocking;
 use super::context::Context;
+use super::join::request::{Joiner, Response as JoinResponse};
 use super::quarantine::{Loss, Quarantine};
+use super::storage::Startup;
 use crate::identity::{Exclusion, files, registration};
 use crate::metrics::Metrics;
 use crate::peer::PeerTransport;
 use crate::peer::discovery::DiscoveryService;
 use crate::shutdown::Phase;
+use flotilla_broker::NodeSpec;
 use flotilla_broker::store::aside::Replaceable;
 use flotilla_broker::store::{Expected, OpenError};
 use flotilla_raft::Transport as _;
@@ -29,36 +32,54 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(100);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// Starts to heal, if the node can. Notifies `restart` when the node must start again.
 pub(super) fn start(
     context: &Context,
     quarantine: &Quarantine,
-    expected: Expected,
+    own: &NodeSpec,
     transport: &Arc<PeerTransport>,
     discovery: &DiscoveryService,
     restart: &Arc<Notify>,
     tasks: &mut JoinSet<()>,
 ) {
-    let Some(loss) = quarantine.loss.filter(|_| !transport.peers().is_empty()) else { return };
+    let has_peers = !transport.peers().is_empty() || !context.config.join.is_empty();
+    let Some(loss) = quarantine.loss.filter(|_| has_peers) else { return };
+    let expected = Startup::Existing.expected(&context.config);
     let healer = Healer {
         why: quarantine.why.clone(),
         fingerprint: fingerprint(&expected.path),
         expected,
         is_automatic: context.config.heal.automatic,
         new_store: registration::replacement_id(),
-        requests: transport.accept_heal_requests(),
         transport: Arc::clone(transport),
         discovery: discovery.clone(),
         metrics: context.metrics.clone(),
         clock: Arc::clone(&context.clock),
     };
+    let joiner = (loss == Loss::Removed).then(|| Joiner {
+        config: context.config.clone(),
+        tls: context.tls.clone(),
+        own: own.clone(),
+        store: healer.new_store,
+        was_removed: true,
+        members: Arc::clone(&context.members),
+    });
+    if joiner.is_none() {
+        transport.accept_heal_requests();
+    }
     let (phases, restart) = (context.phases.clone(), Arc::clone(restart));
     tasks.spawn(async move {
+        let recover = async {
+            match joiner {
+                Some(joiner) => healer.rejoin(joiner).await,
+                None => healer.run(loss).await,
+            }
+        };
         tokio::select! {
-            () = healer.run(loss) => restart.notify_one(),
+            () = recover => restart.notify_one(),
             () = phases.reached(Phase::Draining) => {}
         }
     });
@@ -74,7 +95,6 @@ struct Healer {
     /// Used for all attempts of this start, so that retries are idempotent. It is not saved before the registration: a
     /// copy of the directory could otherwise create a second empty store with the same id.
     new_store: StoreId,
-    requests: Arc<Notify>,
     transport: Arc<PeerTransport>,
     discovery: DiscoveryService,
     metrics: Metrics,
@@ -132,6 +152,43 @@ impl Healer {
         }
     }
 
+    /// Requests to join until the removed node is approved. Returns when the node must restart.
+    async fn rejoin(&self, mut joiner: Joiner) {
+        let (node, mut is_writable, mut backoff) = (self.expected.node, false, BACKOFF_MIN);
+        loop {
+            let response = match self.check_directory(Loss::Removed, &mut is_writable).await {
+                Ok(()) => joiner.attempt().await,
+                Err(Failure::Blocked(why)) => JoinResponse::Blocked(why),
+                Err(_) => return,
+            };
+            let is_own_address = joiner.members.read().address_of(node) == Some(joiner.own.peer.as_str());
+            let why = match response {
+                JoinResponse::Registered(_, registered) => {
+                    let Err(Failure::Blocked(why)) =
+                        self.save(Loss::Removed, self.new_store, registered).await
+                    else {
+                        return;
+                    };
+                    why
+                }
+                // An earlier process was approved and joined, but stopped before it saved the registration.
+                JoinResponse::Member { .. } if is_own_address => {
+                    self.transport.sync_links();
+                    return self.run(Loss::Unusable).await;
+                }
+                JoinResponse::Member { .. } => {
+                    format!("node {node} has joined again at another address: stop this node")
+                }
+                JoinResponse::Blocked(why) | JoinResponse::Invalid(why) => why,
+            };
+            if self.discovery.set_reason(&format!("{}; waiting to join again: {why}", self.why)) {
+                tracing::warn!("waiting to join again: {why}");
+            }
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+        }
+    }
+
     /// Why the node must wait for `flotilla node heal`.
     fn needs_approval(&self, loss: Loss) -> Option<String> {
         if !self.is_automatic {
@@ -144,31 +201,32 @@ impl Healer {
     async fn wait_for_approval(&self, why: &str) {
         self.metrics.heal_waiting.set(1);
         self.report(&format!("{why}: waiting for `flotilla node heal {}`", self.expected.node));
-        self.requests.notified().await;
+        self.transport.accept_heal_requests().notified().await;
         self.metrics.heal_waiting.set(0);
         self.report("registering a store with the controller");
     }
 
-    async fn attempt(&self, loss: Loss, is_writable: &mut bool) -> Result<(), Failure> {
+    /// A registration marks the node's replicas as lost, which is only useful if it can be saved.
+    async fn check_directory(&self, loss: Loss, is_writable: &mut bool) -> Result<(), Failure> {
         self.check_unchanged(loss)?;
-        // A registration marks the node's replicas as lost, which is only useful if it can be saved.
         if !*is_writable {
-            self.while_locked(|data_dir| {
-                let test = data_dir.join("write-test.new");
-                files::write(&test, "\n").and_then(|()| files::remove(&test))
-            })
-            .await?;
+            self.while_locked(files::check_writable).await?;
             *is_writable = true;
         }
+        Ok(())
+    }
+
+    async fn attempt(&self, loss: Loss, is_writable: &mut bool) -> Result<(), Failure> {
+        self.check_directory(loss, is_writable).await?;
         let (store, last_batch) = match loss {
             Loss::Unregistered { store, last_batch } => (store, last_batch),
-            Loss::Empty | Loss::Unusable => (self.new_store, 0),
+            Loss::Empty | Loss::Unusable | Loss::Removed | Loss::NotJoined => (self.new_store, 0),
         };
         let registered = match request::register(&self.transport, store, last_batch).await {
             Response::Registered(registered) => registered,
             Response::Outdated => return Err(Failure::Outdated),
-            Response::Blocked(obstacle) => {
-                return Err(Failure::Blocked(obstacle.describe(self.expected.node)));
+            Response::Blocked(blocker) => {
+                return Err(Failure::Blocked(blocker.describe(self.expected.node)));
             }
         };
         if let Some(peer) = registered.disputed_by.filter(|_| last_batch > 0) {
@@ -177,7 +235,6 @@ impl Healer {
                  {peer}, or replace this store"
             )));
         }
-        self.check_unchanged(loss)?;
         let epoch = registered.registration.epoch;
         self.save(loss, store, registered).await?;
         tracing::warn!(%store, %epoch, "the controller has registered the store; restarting to rebuild the replicas");
@@ -185,22 +242,20 @@ impl Healer {
     }
 
     async fn save(&self, loss: Loss, store: StoreId, registered: Registered) -> Result<(), Failure> {
-        let Registered { registration, peers, .. } = registered;
+        self.check_unchanged(loss)?;
         if matches!(loss, Loss::Unregistered { .. }) {
+            let registration = registered.registration;
             let save = move |data_dir: &Path| {
                 registration::save(data_dir, store, registration)?;
                 Exclusion::clear(data_dir)
             };
             return self.while_locked(save).await;
         }
+        let members = self.transport.registry().members().read().clone();
         let journal = Journal {
-            cluster: self.expected.cluster,
-            node: self.expected.node,
-            store,
-            registration,
-            time: self.clock.wall(),
-            had_store: loss == Loss::Unusable,
-            peers,
+            had_store: loss != Loss::Empty,
+            was_removed: loss == Loss::Removed,
+            ..Journal::new(&self.expected, store, registered, members, self.clock.wall())
         };
         self.while_locked(move |data_dir| journal.save(data_dir)).await
     }

@@ -6,7 +6,6 @@ use crate::grpc;
 use crate::identity::PeerRegistry;
 use crate::peer::discovery::DiscoveryService;
 use crate::peer::{PeerService, PeerTransport};
-use flotilla_broker::NodeSpec;
 use flotilla_proto::peer::v1::discovery_server::DiscoveryServer;
 use flotilla_tls::Port;
 use std::sync::Arc;
@@ -48,13 +47,8 @@ impl Peers {
         Ok(Self { service, discovery, handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 
-    /// Creates the transport to `nodes`, without connecting it.
-    pub fn transport(
-        &self,
-        context: &Context,
-        registry: PeerRegistry,
-        nodes: &[NodeSpec],
-    ) -> Arc<PeerTransport> {
+    /// Creates the transport to the initial nodes and the members, without connecting it.
+    pub fn transport(&self, context: &Context, registry: PeerRegistry) -> Arc<PeerTransport> {
         let transport = PeerTransport::new(
             registry,
             context.config.peer.clone(),
@@ -63,9 +57,11 @@ impl Peers {
             Arc::clone(&context.random),
             self.handle.clone(),
         );
-        for node in nodes {
-            transport.configure(node.id, &node.peer);
+        let peers = context.peers();
+        for node in context.config.initial_nodes.iter().filter(|node| peers.contains_key(&node.node_id)) {
+            transport.configure(node.node_id, &node.peer);
         }
+        transport.sync_links();
         transport
     }
 

@@ -21,6 +21,10 @@ pub(super) enum Loss {
     Unusable,
     /// A sound store without a valid registration, which the controller may accept again.
     Unregistered { store: StoreId, last_batch: u64 },
+    /// The files of a removed node, which are replaced only after `flotilla node add`.
+    Removed,
+    /// No store, and the cluster exists without this node. The start continues with a join.
+    NotJoined,
 }
 
 impl Quarantine {
@@ -34,6 +38,7 @@ impl Quarantine {
     pub(super) fn excluded(data_dir: &Path, exclusion: &Exclusion, store: StoreId, start_batch: u64) -> Self {
         let loss = match exclusion {
             Exclusion::NotMember { .. } => None,
+            Exclusion::Removed { .. } => Some(Loss::Removed),
             Exclusion::OldCopy { .. } => Some(Loss::Unusable),
             Exclusion::Replaced { .. } => Some(Loss::replaced(store, start_batch)),
         };

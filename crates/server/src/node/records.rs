@@ -1,12 +1,12 @@
-//! Saves what a restart must not forget: the peers' stores and synced batches, and this node's damaged shards.
+//! Saves what a restart must not forget: the members, their stores and synced batches, and this node's damaged shards.
 
 use super::blocking::blocking;
-use crate::identity::{KnownStore, PeerRegistry, files};
+use crate::identity::{KnownStore, Members, PeerRegistry, files};
 use crate::metrics::Metrics;
 use crate::peer::PeerTransport;
 use crate::shutdown::{Phase, Phases};
 use flotilla_broker::Broker;
-use flotilla_types::{NodeId, ShardId};
+use flotilla_types::{FeatureLevel, NodeId, ShardId};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -35,6 +35,8 @@ pub(super) async fn run(
     phases: Phases,
 ) {
     let (mut tick, mut is_failing) = (0_u64, false);
+    let me = *transport.registry().me();
+    let mut saved_members = Members::load(&data_dir, me.cluster, me.node).unwrap_or_default();
     loop {
         let is_last = tokio::time::timeout(TICK, phases.reached(Phase::Closing)).await.is_ok();
         tick += 1;
@@ -42,20 +44,28 @@ pub(super) async fn run(
         metrics.damaged_shards.set(damage.len() as i64);
         let has_changed = damage != saved_damage;
         let stores = newer_stores(&broker, transport.registry());
-        let is_urgent = has_changed || !stores.is_empty();
+        let members = changed_members(transport.registry(), &saved_members);
+        let is_urgent = has_changed || !stores.is_empty() || members.is_some();
         if is_last || tick.is_multiple_of(TICKS_PER_SAVE) || (is_urgent && !is_failing) {
             let text = has_changed.then(|| serde_json::to_string(&damage).expect("numbers are valid keys"));
             let (path, transport) = (data_dir.join(DAMAGED_FILE), Arc::clone(&transport));
+            let (data_dir, new_members) = (data_dir.clone(), members.clone());
             let saved = blocking(move || {
                 text.map_or(Ok(()), |text| files::write(&path, &text))?;
                 for (node, store) in stores {
                     transport.registry().meet(node, store)?;
                 }
+                new_members.map_or(Ok(()), |members| members.save(&data_dir, me.cluster, me.node))?;
                 transport.registry().batches().save()
             })
             .await;
             match &saved {
-                Ok(()) => saved_damage = damage,
+                Ok(()) => {
+                    saved_damage = damage;
+                    if let Some(members) = members {
+                        saved_members = members;
+                    }
+                }
                 Err(error) if !is_failing => tracing::warn!("{error}; retrying"),
                 Err(_) => {}
             }
@@ -65,6 +75,12 @@ pub(super) async fn run(
             return;
         }
     }
+}
+
+/// The members, if they must be saved. Below feature level 4 they are not, so that an upgrade can be rolled back.
+fn changed_members(registry: &PeerRegistry, saved: &Members) -> Option<Members> {
+    let members = registry.members().read();
+    (registry.levels().current() >= FeatureLevel::NODES && *members != *saved).then(|| members.clone())
 }
 
 /// The stores that the controller has registered for other nodes, where they supersede this node's records.

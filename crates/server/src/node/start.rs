@@ -1,4 +1,4 @@
-//! The start, in order: ports, store, transport, admission, Raft, broker, services.
+//! The start, in order: ports, join, store, transport, admission, Raft, broker, services.
 
 use super::Node;
 use super::admission::Admission;
@@ -7,10 +7,11 @@ use super::error::StartError;
 use super::heal::{cleanup, cooldown};
 use super::peers::Peers;
 use super::ports::{self, Addresses};
+use super::quarantine::Loss;
 use super::services::{self, AuthSources};
 use super::storage::{self, Startup, Storage};
-use super::{heal, records, watch};
-use crate::config::{AuthMode, Config, InitialNode};
+use super::{heal, join, records, watch};
+use crate::config::{AuthMode, Config, InitialNode, is_advertisable};
 use crate::http::Readiness;
 use crate::peer::PeerTransport;
 use crate::peer::discovery::NodeState;
@@ -25,25 +26,39 @@ use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-pub(super) async fn start(config: Config, startup: Startup) -> Result<Node, StartError> {
-    let (context, spans) = Context::new(config)?;
+pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<Node, StartError> {
+    join::read_ids(&mut config);
+    let (mut context, spans) = Context::new(config)?;
     let (config, mut registry) = (&context.config, context.registry());
     let auth = AuthSources::load(&context)?;
     // An address that is in use is reported before the store is read.
     let (sockets, addresses) = ports::bind_all(config)?;
-    let is_exposed = ports::check_exposure(config, &addresses, &startup.expected(config))?;
+    // With `join`, an empty directory gets a store without --init.
+    let expected =
+        if config.join.is_empty() { startup.expected(config) } else { Startup::InitAll.expected(config) };
+    let is_exposed = ports::check_exposure(config, &addresses, &expected)?;
     // Probes come first, so that a supervisor does not restart a node that is replaying a long log.
     let probes = services::serve_probes(&context, sockets.http)?;
     let peers = Peers::start(&context, sockets.peer)?;
 
     let clients = TcpListener::from_std(sockets.client).map_err(StartError::system)?;
-    let admission = Admission::new(&context, &peers.discovery, &clients);
-    let storage = storage::open(&context, &admission, startup).await?;
+    let storage = loop {
+        let own = own_spec(&context.config, &addresses);
+        startup = join::prepare(&mut context, &peers.discovery, &clients, own, startup).await?;
+        let admission = Admission::new(&context, &peers.discovery, &clients);
+        match storage::open(&context, &admission, startup).await? {
+            // An initial node has found that the cluster exists without it.
+            Err(quarantine) if quarantine.loss == Some(Loss::NotJoined) => startup = Startup::Existing,
+            storage => break storage,
+        }
+    };
+    let (config, admission) = (&context.config, Admission::new(&context, &peers.discovery, &clients));
     storage::check_permissions(config);
     let registration = storage.as_ref().map(|open| open.registration).unwrap_or_default();
     let info = node_info(config, &addresses, registration);
-    let known_peers = storage::peer_registry(&context, &storage).map_err(StartError::System)?;
-    let transport = peers.transport(&context, known_peers, &info.initial);
+    let known_peers =
+        storage::peer_registry(&context, &storage, info.own.peer.clone()).map_err(StartError::System)?;
+    let transport = peers.transport(&context, known_peers);
     let storage = storage::admit(storage, &admission, &transport).await?;
     let damage = storage.is_ok().then(|| records::load_damage(&config.data_dir));
     let damage = damage.transpose().map_err(StartError::System)?;
@@ -59,8 +74,10 @@ pub(super) async fn start(config: Config, startup: Startup) -> Result<Node, Star
     }
     let restart = Arc::new(Notify::new());
     if let Err(quarantine) = &storage {
-        let expected = Startup::Existing.expected(config);
-        heal::start(&context, quarantine, expected, &transport, &peers.discovery, &restart, &mut tasks);
+        heal::start(&context, quarantine, &own, &transport, &peers.discovery, &restart, &mut tasks);
+    }
+    if storage.is_err() || !config.join.is_empty() {
+        tasks.spawn(watch::seeds(config.clone(), Arc::clone(&transport), context.phases.clone()));
     }
     let (data_dir, store) = (config.data_dir.clone(), transport.registry().me().store);
     let (metrics, phases) = (context.metrics.clone(), context.phases.clone());
@@ -178,6 +195,7 @@ fn start_serving(
 ) {
     let (broker, transport) = (Arc::clone(broker), Arc::clone(transport));
     broker.restore_damage(damage.clone());
+    watch::apply_routes(&broker, &transport);
     peers.discovery.set(NodeState::Serving(Arc::clone(&transport), Arc::clone(&broker)));
     let (data_dir, metrics) = (context.config.data_dir.clone(), context.metrics.clone());
     tasks.spawn(cooldown::run(data_dir.clone(), Arc::clone(&context.clock), context.phases.clone()));
@@ -194,28 +212,26 @@ fn report_started(context: &Context, at: &Addresses, storage: &Storage) {
     );
 }
 
-/// Describes this node and the initial nodes. A node that is not listed advertises its bound addresses.
+/// Describes this node and the initial nodes. A node that is not listed is its own only initial node.
 fn node_info(config: &Config, addresses: &Addresses, registration: Registration) -> NodeInfo {
-    let listed = config.initial_nodes.iter().find(|node| node.node_id == config.node_id).cloned();
-    let own = spec(&listed.unwrap_or_else(|| InitialNode {
-        node_id: config.node_id,
-        peer: addresses.peer.to_string(),
-        client: addresses.client.to_string(),
-        rack: config.rack.clone(),
-    }));
-    if config.initial_nodes.is_empty() && addresses.client.ip().is_unspecified() {
+    let own = own_spec(config, addresses);
+    if !is_advertisable(&own.client) && addresses.client.ip().is_unspecified() {
         tracing::warn!(
             client = own.client,
             "the advertised client address is reachable only from this host: set an address that other \
-             hosts can reach in initial_nodes"
+             hosts can reach in initial_nodes or advertise.client"
         );
     }
-    let initial = if config.initial_nodes.is_empty() {
-        vec![own.clone()]
-    } else {
-        config.initial_nodes.iter().map(spec).collect()
+    let entry = |node: &InitialNode| if node.node_id == own.id { own.clone() } else { spec(node) };
+    let initial = match config.listed() {
+        Some(_) => config.initial_nodes.iter().map(entry).collect(),
+        None => vec![own.clone()],
     };
     NodeInfo { id: config.node_id, cluster: config.cluster_id, initial, own, registration }
+}
+
+fn own_spec(config: &Config, addresses: &Addresses) -> NodeSpec {
+    spec(&config.advertised(addresses.peer.to_string(), addresses.client.to_string()))
 }
 
 fn spec(node: &InitialNode) -> NodeSpec {

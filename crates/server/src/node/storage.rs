@@ -7,7 +7,7 @@ use super::error::StartError;
 use super::heal::journal;
 use super::quarantine::{Loss, Quarantine};
 use crate::config::Config;
-use crate::identity::{Identity, KnownBatches, KnownStores, PeerRegistry, registration};
+use crate::identity::{Identity, KnownBatches, KnownStores, PeerRegistry, RemovalScope, registration};
 use crate::peer::PeerTransport;
 use crate::peer::discovery::NodeState;
 use crate::permissions;
@@ -83,7 +83,8 @@ pub(super) async fn open(
         return Ok(Err(quarantine));
     }
     let (config, clock, directory) = (context.config.clone(), Arc::clone(&context.clock), expected.clone());
-    match blocking(move || open_store(&config, &directory, clock)).await {
+    let has_peers = !context.peers().is_empty() || !config.join.is_empty();
+    match blocking(move || open_store(&config, &directory, has_peers, clock)).await {
         Err(error @ StartError::Store(OpenError::Empty(_))) if expected.has_only_own_files() => {
             admission.before_refusing().await.map(Err).ok_or(error)
         }
@@ -92,11 +93,18 @@ pub(super) async fn open(
 }
 
 /// Blocks. A store that turns out to be quarantined is closed again.
-fn open_store(config: &Config, expected: &Expected, clock: Arc<dyn Clock>) -> Result<Storage, StartError> {
+fn open_store(
+    config: &Config,
+    expected: &Expected,
+    has_peers: bool,
+    clock: Arc<dyn Clock>,
+) -> Result<Storage, StartError> {
     let on_fatal = Arc::new(|why: &str| -> () { crate::exit::fatal(why) });
     let store = match RocksStore::open(&config.store, expected, on_fatal, clock)? {
         Opened::Sound(store) => store,
-        Opened::Quarantined(damage) => return damaged(config, expected, damage.to_string()).map(Err),
+        Opened::Quarantined(damage) => {
+            return damaged(config, expected, has_peers, damage.to_string()).map(Err);
+        }
     };
     let (data_dir, id, last_batch) = (&expected.path, store.identity().store, store.start_batch());
     if let Some(quarantine) = Quarantine::recorded(data_dir, id, last_batch).map_err(StartError::System)? {
@@ -116,8 +124,13 @@ fn open_store(config: &Config, expected: &Expected, clock: Arc<dyn Clock>) -> Re
 }
 
 /// A damaged store may be replaced only if the node has peers, and the store is its own.
-fn damaged(config: &Config, expected: &Expected, why: String) -> Result<Quarantine, StartError> {
-    if config.initial_nodes.iter().all(|node| node.node_id == config.node_id) {
+fn damaged(
+    config: &Config,
+    expected: &Expected,
+    has_peers: bool,
+    why: String,
+) -> Result<Quarantine, StartError> {
+    if !has_peers {
         return Ok(Quarantine { why, loss: None });
     }
     match Replaceable::lock(expected).and_then(|directory| directory.check_owner(&config.store)) {
@@ -140,21 +153,31 @@ pub(super) fn check_permissions(config: &Config) {
 }
 
 /// Loads this node's identity and its records of the other nodes.
-pub(super) fn peer_registry(context: &Context, storage: &Storage) -> Result<PeerRegistry, String> {
+pub(super) fn peer_registry(
+    context: &Context,
+    storage: &Storage,
+    address: String,
+) -> Result<PeerRegistry, String> {
     let Config { cluster_id, node_id, data_dir, .. } = &context.config;
+    let members = Arc::clone(&context.members);
+    let epoch = match storage {
+        Ok(open) => open.registration.epoch,
+        Err(_) => registration::last_epoch(data_dir).unwrap_or_else(|| members.read().epoch_of(*node_id)),
+    };
     let me = Identity {
         cluster: *cluster_id,
         node: *node_id,
         store: storage.as_ref().map_or(StoreId(uuid::Uuid::nil()), |open| open.store.identity().store),
-        epoch: storage.as_ref().map_or(LogIndex(0), |open| open.registration.epoch),
+        epoch,
         incarnation: context.random.bits(),
     };
     let Ok(OpenStore { store, .. }) = storage else {
         let level = NodeLevel::in_memory(LevelRange::SUPPORTED, FeatureLevel::BASE);
-        return Ok(PeerRegistry::new(me, KnownStores::default(), level));
+        return Ok(PeerRegistry::new(me, KnownStores::default(), level).with_members(members, address));
     };
     let registry =
-        PeerRegistry::new(me, KnownStores::open(&data_dir.join("peers"))?, Arc::clone(store.level()));
+        PeerRegistry::new(me, KnownStores::open(&data_dir.join("peers"))?, Arc::clone(store.level()))
+            .with_members(members, address);
     Ok(registry.with_batches(KnownBatches::open(data_dir)?, store.start_batch(), store.synced_batch()))
 }
 
@@ -171,6 +194,11 @@ pub(super) async fn admit(
             Some(quarantine) => (quarantine, Some(open.store)),
         },
     };
+    transport.registry().set_removal_scope(match quarantine.loss {
+        Some(Loss::Unusable | Loss::Unregistered { .. }) => RemovalScope::Store,
+        Some(Loss::Empty) => RemovalScope::Id,
+        Some(Loss::Removed | Loss::NotJoined) | None => RemovalScope::Nothing,
+    });
     admission.discovery.set(NodeState::Quarantined(Arc::clone(transport)));
     admission.discovery.set_reason(&quarantine.why);
     if let Some(store) = store {

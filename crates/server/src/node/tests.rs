@@ -23,6 +23,7 @@ mod exposed;
 mod groups;
 mod heal;
 mod identity;
+mod join;
 mod limits;
 mod queue;
 mod tls;

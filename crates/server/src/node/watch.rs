@@ -1,17 +1,23 @@
 //! What the node learns from its broker: whether it is ready, and where its peers are.
 
+use super::join;
+use crate::config::Config;
 use crate::grpc::report_health;
 use crate::http::{Pages, Readiness};
 use crate::peer::PeerTransport;
 use crate::peer::discovery::DiscoveryService;
+use crate::peer::seeds::discover;
 use crate::shutdown::{Phase, Phases};
 use flotilla_broker::Broker;
+use flotilla_raft::{PeerState, Transport as _};
 use std::sync::Arc;
 use std::time::Duration;
 use tonic_health::server::HealthReporter;
 
 /// Readiness is looked at when routes change, which tell also of nodes that come and go, and this often besides.
 const LOOK: Duration = Duration::from_secs(1);
+/// Interval between two searches for the members while no peer is connected.
+const SEED_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Keeps the probe's page and the health service true until the node drains.
 pub(super) async fn readiness(
@@ -71,13 +77,44 @@ fn why_not_ready(broker: &Broker) -> String {
 pub(super) async fn peers(broker: Arc<Broker>, transport: Arc<PeerTransport>, phases: Phases) {
     let mut routes = broker.watch_routes();
     loop {
-        let nodes = Arc::clone(&routes.borrow_and_update().nodes);
-        for (id, node) in nodes.iter() {
-            transport.learn(*id, &node.peer);
-        }
+        routes.mark_unchanged();
+        apply_routes(&broker, &transport);
         tokio::select! {
             () = phases.reached(Phase::Closing) => return,
             changed = routes.changed() => if changed.is_err() { return },
         }
+    }
+}
+
+/// Updates the members, unless the routes only repeat the configuration.
+pub(super) fn apply_routes(broker: &Broker, transport: &PeerTransport) {
+    let routes = broker.routes();
+    if routes.cluster.is_some() && broker.quarantined().is_none() {
+        transport.update_members(|members| members.apply(&routes));
+    }
+}
+
+/// Requests the members while no peer is connected. The known peers may have moved, and they or this node may have been
+/// removed.
+pub(super) async fn seeds(config: Config, transport: Arc<PeerTransport>, phases: Phases) {
+    let search = async {
+        loop {
+            tokio::time::sleep(SEED_INTERVAL).await;
+            if transport.peers().into_iter().any(|peer| transport.state(peer) == PeerState::Up) {
+                continue;
+            }
+            let addresses = join::addresses(&config, transport.registry().members());
+            let discovered = discover(&addresses, &config.peer, transport.shared.tls.as_ref()).await;
+            transport.update_members(|members| members.merge(&discovered.members_of(config.cluster_id)));
+            for seed in &discovered.seeds {
+                if seed.cluster == config.cluster_id {
+                    transport.set_announced(seed.node, &seed.advertised);
+                }
+            }
+        }
+    };
+    tokio::select! {
+        () = search => {}
+        () = phases.reached(Phase::Draining) => {}
     }
 }

@@ -1,5 +1,5 @@
-//! The calls that work without a store: probes, the registration of a store, and requests to heal. They are served from
-//! the start of the process, in every state.
+//! The calls that work without a store: probes, joins, the registration of a store, and requests to heal. They are served
+//! from the start of the process, in every state.
 
 use super::link::{PACKET_MAX_BYTES, endpoint};
 use super::{PeerTransport, Settings, register};
@@ -18,6 +18,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::RwLock;
 use prost::Message;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -42,17 +43,45 @@ pub(crate) enum NodeState {
         store: StoreId,
         initial: Vec<NodeId>,
     },
+    /// There is no store, and the node waits to join an existing cluster.
+    Joining,
     /// The store is open, and consensus has not started.
     Starting(Arc<PeerTransport>),
     Serving(Arc<PeerTransport>, Arc<Broker>),
     Quarantined(Arc<PeerTransport>),
 }
 
+impl NodeState {
+    fn to_wire(&self) -> wire::NodeState {
+        match self {
+            Self::Opening => wire::NodeState::Opening,
+            Self::Empty { .. } => wire::NodeState::Empty,
+            Self::Joining => wire::NodeState::Joining,
+            Self::Starting(_) => wire::NodeState::Starting,
+            Self::Serving(..) => wire::NodeState::Serving,
+            Self::Quarantined(_) => wire::NodeState::Quarantined,
+        }
+    }
+
+    fn registry(&self) -> Option<&PeerRegistry> {
+        match self {
+            Self::Opening | Self::Empty { .. } | Self::Joining => None,
+            Self::Starting(transport) | Self::Serving(transport, _) | Self::Quarantined(transport) => {
+                Some(transport.registry())
+            }
+        }
+    }
+
+    fn membership(&self) -> Option<wire::Membership> {
+        self.registry().map(|registry| registry.members().read().to_wire())
+    }
+}
+
 /// Serves `flotilla.peer.v1.Discovery`. Clones share the state.
 #[derive(Clone, Debug)]
 pub(crate) struct DiscoveryService {
-    cluster: ClusterId,
-    node: NodeId,
+    /// Nil and 0 until a joining node has its ids.
+    ids: Arc<RwLock<(ClusterId, NodeId)>>,
     /// With the reason why the node is out of service, if there is one.
     state: Arc<RwLock<(NodeState, String)>>,
     /// The broker's runtime.
@@ -61,7 +90,13 @@ pub(crate) struct DiscoveryService {
 
 impl DiscoveryService {
     pub(crate) fn new(cluster: ClusterId, node: NodeId, runtime: Handle) -> Self {
-        Self { cluster, node, state: Arc::new(RwLock::new((NodeState::Opening, String::new()))), runtime }
+        let state = Arc::new(RwLock::new((NodeState::Opening, String::new())));
+        Self { ids: Arc::new(RwLock::new((cluster, node))), state, runtime }
+    }
+
+    /// Sets the ids that the node has received by joining.
+    pub(crate) fn identify(&self, cluster: ClusterId, node: NodeId) {
+        *self.ids.write() = (cluster, node);
     }
 
     pub(crate) fn set(&self, state: NodeState) {
@@ -80,12 +115,24 @@ impl DiscoveryService {
 
     /// The state and the reason, if the request is addressed to this node.
     fn state_for(&self, cluster_id: &str, target_node_id: u32) -> Result<(NodeState, String), Status> {
-        let (cluster, node) = (self.cluster, self.node);
+        let (cluster, node) = *self.ids.read();
         if cluster_id != cluster.to_string() || target_node_id != node.get() {
             let message = format!("the address belongs to node {node} of cluster {cluster}");
             return Err(Status::failed_precondition(message));
         }
         Ok(self.state.read().clone())
+    }
+
+    /// The transport and the broker, if the request is addressed to this node and the node is serving.
+    fn serving(
+        &self,
+        cluster_id: &str,
+        target_node_id: u32,
+    ) -> Result<(Arc<PeerTransport>, Arc<Broker>), Status> {
+        match self.state_for(cluster_id, target_node_id)?.0 {
+            NodeState::Serving(transport, broker) => Ok((transport, broker)),
+            _ => Err(Status::unavailable("the node is starting or quarantined")),
+        }
     }
 }
 
@@ -103,14 +150,13 @@ impl Discovery for DiscoveryService {
             response.store_epoch = transport.registry().me().epoch.get();
             response.caller = transport.registry().record_of(NodeId(request.node_id));
         }
-        let state = match state {
-            NodeState::Opening => wire::NodeState::Opening,
+        response.set_state(state.to_wire());
+        response.membership = state.membership();
+        match state {
             NodeState::Empty { store, initial } => {
                 response.store_id = store.to_string();
                 response.members = initial.into_iter().map(NodeId::get).collect();
-                wire::NodeState::Empty
             }
-            NodeState::Starting(_) => wire::NodeState::Starting,
             NodeState::Serving(_, broker) => {
                 response.members = broker.members().into_iter().map(NodeId::get).collect();
                 if request.health
@@ -118,12 +164,35 @@ impl Discovery for DiscoveryService {
                 {
                     response.health = health_to_wire(health).encode_to_vec().into();
                 }
-                wire::NodeState::Serving
             }
-            NodeState::Quarantined(_) => wire::NodeState::Quarantined,
-        };
-        response.set_state(state);
+            NodeState::Opening | NodeState::Joining | NodeState::Starting(_) | NodeState::Quarantined(_) => {}
+        }
         Ok(Response::new(response))
+    }
+
+    async fn discover(
+        &self,
+        _: Request<wire::DiscoverRequest>,
+    ) -> Result<Response<wire::DiscoverResponse>, Status> {
+        // In this order, because a joining node sets its ids before its state.
+        let state = self.state.read().0.clone();
+        let (cluster, node) = *self.ids.read();
+        Ok(Response::new(wire::DiscoverResponse {
+            cluster_id: cluster.to_string(),
+            node_id: node.get(),
+            state: state.to_wire().into(),
+            membership: state.membership(),
+            peer_address: state.registry().map(|registry| registry.address().to_owned()).unwrap_or_default(),
+        }))
+    }
+
+    async fn join(
+        &self,
+        request: Request<wire::JoinRequest>,
+    ) -> Result<Response<wire::JoinResponse>, Status> {
+        let request = request.into_inner();
+        let (transport, broker) = self.serving(&request.cluster_id, request.target_node_id)?;
+        register::join(request, &transport, broker, &self.runtime).await.map(Response::new)
     }
 
     async fn register(
@@ -131,11 +200,8 @@ impl Discovery for DiscoveryService {
         request: Request<wire::RegisterRequest>,
     ) -> Result<Response<wire::RegisterResponse>, Status> {
         let request = request.into_inner();
-        let (state, _) = self.state_for(&request.cluster_id, request.target_node_id)?;
-        let NodeState::Serving(transport, broker) = state else {
-            return Err(Status::unavailable("the node is starting or quarantined"));
-        };
-        register::handle(request, &transport, broker, &self.runtime).await.map(Response::new)
+        let (transport, broker) = self.serving(&request.cluster_id, request.target_node_id)?;
+        register::register(request, &transport, broker, &self.runtime).await.map(Response::new)
     }
 
     async fn heal(
@@ -147,7 +213,7 @@ impl Discovery for DiscoveryService {
             (NodeState::Quarantined(transport), _) if transport.approve_heal() => {
                 Ok(Response::new(wire::HealResponse {}))
             }
-            (_, reason) => Err(nothing_to_heal(self.node, &reason)),
+            (_, reason) => Err(nothing_to_heal(NodeId(request.target_node_id), &reason)),
         }
     }
 }
@@ -193,17 +259,27 @@ impl Prober<'_> {
     }
 
     async fn connect(self, address: &str) -> Result<Channel, Status> {
-        let endpoint = endpoint(address, self.settings).map_err(Status::unavailable)?;
-        let connected = match self.tls {
-            None => endpoint.connect().await,
-            Some(tls) => endpoint.connect_with_connector(tls.connector(address)).await,
-        };
-        connected.map_err(|error| {
-            let why =
-                ConnectError::tls_error(&error).map_or_else(|| with_causes(&error), ToString::to_string);
-            Status::unavailable(why)
-        })
+        connect(address, None, self.settings, self.tls).await
     }
+}
+
+/// Connects to `address`, or to `socket` if that selects one of its IP addresses.
+pub(super) async fn connect(
+    address: &str,
+    socket: Option<SocketAddr>,
+    settings: &Settings,
+    tls: Option<&Arc<NodeTls>>,
+) -> Result<Channel, Status> {
+    let target = socket.map_or_else(|| address.to_owned(), |socket| socket.to_string());
+    let endpoint = endpoint(&target, settings).map_err(Status::unavailable)?;
+    let connected = match tls {
+        None => endpoint.connect().await,
+        Some(tls) => endpoint.connect_with_connector(tls.connector(address).with_socket(socket)).await,
+    };
+    connected.map_err(|error| {
+        let why = ConnectError::tls_error(&error).map_or_else(|| with_causes(&error), ToString::to_string);
+        Status::unavailable(why)
+    })
 }
 
 impl PeerTransport {
@@ -253,12 +329,14 @@ impl PeerTransport {
             store_id: store.to_string(),
             last_batch,
             replaced_batch,
+            store_epoch: self.registry().own_epoch().get(),
         };
         self.call_discovery(peer, |mut client| async move { client.register(request.clone()).await }).await
     }
 
     /// Allows `node`, which may be this node, to heal. Fails with `NOT_FOUND` if it is unknown, `UNAVAILABLE` if it is
     /// not running, `FAILED_PRECONDITION` if it is not waiting to heal, and `UNIMPLEMENTED` if it runs an older build.
+    /// After `DEADLINE_EXCEEDED` the outcome is unknown.
     pub(crate) async fn request_heal(&self, node: NodeId) -> Result<(), Status> {
         let me = self.registry().me();
         if node == me.node {
@@ -266,10 +344,10 @@ impl PeerTransport {
         }
         let request = &wire::HealRequest { cluster_id: me.cluster.to_string(), target_node_id: node.get() };
         let call = self.call_discovery(node, |mut client| async move { client.heal(request.clone()).await });
-        let result = tokio::time::timeout(HEAL_TIMEOUT, call).await;
-        let Err(status) = result.unwrap_or_else(|_| Err(Status::unavailable("the request timed out"))) else {
-            return Ok(());
+        let Ok(result) = tokio::time::timeout(HEAL_TIMEOUT, call).await else {
+            return Err(Status::deadline_exceeded("the request timed out"));
         };
+        let Err(status) = result else { return Ok(()) };
         Err(match status.code() {
             Code::NotFound | Code::FailedPrecondition => status,
             Code::Unimplemented => {

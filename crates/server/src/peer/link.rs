@@ -4,7 +4,7 @@ use crate::identity::Refused;
 use crate::metrics::LinkLabels;
 use crate::peer::connection_log::ConnectionLog;
 use crate::peer::queue::Queue;
-use crate::peer::{Settings, Shared, lane_name, wire_lane};
+use crate::peer::{REMOVED_AT, Settings, Shared, lane_name, wire_lane};
 use bytes::Bytes;
 use flotilla_broker::ForwardError;
 use flotilla_proto::peer::v1 as wire;
@@ -40,6 +40,8 @@ pub(super) struct Link {
     /// The peer's address in this node's configuration, tried besides the learned one. If all addresses have changed,
     /// the learned ones are outdated, and nodes learn new ones only after they have found each other.
     configured: Option<String>,
+    /// The address that the peer has reported for itself, which is tried last.
+    announced: Mutex<Option<String>>,
     lanes: [Arc<Queue>; 2],
     /// Where the peer's hello was accepted last; only there a refused connection says that it is gone.
     greeted: Mutex<Option<String>>,
@@ -65,6 +67,7 @@ impl Link {
             peer,
             endpoint: Mutex::new(endpoint.to_owned()),
             configured,
+            announced: Mutex::default(),
             lanes: [queue(), queue()],
             greeted: Mutex::default(),
             refused: AtomicBool::new(false),
@@ -96,6 +99,25 @@ impl Link {
         *self.calls.lock() = None;
     }
 
+    /// Stops the link of a removed node, reports the node as down, and deletes its connection gauge.
+    pub(super) fn close(&self, shared: &Shared) {
+        self.stop();
+        self.refused.store(false, Ordering::Release);
+        self.report(shared);
+        for lane in [Lane::Control, Lane::Data] {
+            let labels = LinkLabels { peer: self.peer.get(), lane: lane_name(lane) };
+            shared.metrics.link_up.remove(&labels);
+            shared.metrics.link_queue.remove(&labels);
+        }
+    }
+
+    pub(super) fn set_announced(&self, address: &str) {
+        let mut announced = self.announced.lock();
+        if announced.as_deref() != Some(address) {
+            *announced = Some(address.to_owned());
+        }
+    }
+
     /// Takes effect at the next connect.
     pub(super) fn moved_to(&self, endpoint: &str) {
         let mut known = self.endpoint.lock();
@@ -110,6 +132,8 @@ impl Link {
         let known = self.endpoint.lock().clone();
         let configured = self.configured.clone().filter(|configured| *configured != known);
         let mut places: Vec<String> = std::iter::once(known).chain(configured).collect();
+        let announced = self.announced.lock().clone().filter(|announced| !places.contains(announced));
+        places.extend(announced);
         let greeted = self.greeted.lock();
         places.sort_by_key(|place| greeted.as_ref() != Some(place));
         places
@@ -399,7 +423,8 @@ impl Keeper {
             }
             let mut client = PeerClient::new(channel).max_encoding_message_size(PACKET_MAX_BYTES);
             let packets = self.packets(queue, labels.clone()).take_until(ended);
-            let mut receipts = client.exchange(packets).await.map_err(told)?.into_inner();
+            let exchange = client.exchange(packets).await.inspect_err(|status| self.check_removal(status));
+            let mut receipts = exchange.map_err(told)?.into_inner();
             let receipt = receipts.message().await.map_err(told)?;
             let hello = receipt
                 .and_then(|receipt| receipt.hello)
@@ -413,6 +438,16 @@ impl Keeper {
                 Err(format!("no handshake from {address} within {:?}", settings.connect_timeout))
             })?;
         Ok((converses, receipts, epoch))
+    }
+
+    /// Excludes this node if the peer has refused its hello because it was removed.
+    fn check_removal(&self, status: &tonic::Status) {
+        let at = status.metadata().get(REMOVED_AT).and_then(|at| at.to_str().ok()?.parse::<u64>().ok());
+        if let Some(at) = at {
+            let registry = &self.shared.registry;
+            registry.members().write().remove(registry.me().node, LogIndex(at));
+            registry.exclude_if_removed();
+        }
     }
 
     /// The hello, then whatever waits.

@@ -1,8 +1,9 @@
 //! The answering side: takes other nodes' packets and forwarded calls.
 
+use crate::config::is_advertisable;
 use crate::identity::{Refused, Synced};
 use crate::peer::link::PACKET_MAX_BYTES;
-use crate::peer::{PeerTransport, frames};
+use crate::peer::{PeerTransport, REMOVED_AT, frames};
 use bytes::Bytes;
 use flotilla_broker::Broker;
 use flotilla_proto::peer::v1 as wire;
@@ -74,13 +75,21 @@ impl PeerService {
     fn greet(&self, hello: Option<&wire::Hello>) -> Result<NodeId, Status> {
         let transport = self.transport()?;
         let shared = &transport.shared;
-        let checked = hello
-            .ok_or(Refused::Missing)
-            .and_then(|hello| shared.registry.check(hello, |node| transport.knows(node)));
+        let checked = hello.ok_or(Refused::Missing).and_then(|hello| {
+            // Only the controller assigns epochs, so such a node has joined, perhaps while this one was down.
+            let has_joined = hello.store_epoch > 0 && is_advertisable(&hello.peer_address);
+            let peer = shared.registry.check(hello, |node| has_joined || transport.knows(node))?;
+            transport.record_hello(hello);
+            Ok(peer)
+        });
         checked.map_err(|refused| {
             shared.metrics.peer_refused.inc();
             tracing::warn!("refused a node: {refused}");
-            Status::failed_precondition(refused.to_string())
+            let mut status = Status::failed_precondition(refused.to_string());
+            if let Refused::Removed { at, .. } = refused {
+                status.metadata_mut().insert(REMOVED_AT, at.get().into());
+            }
+            status
         })
     }
 }

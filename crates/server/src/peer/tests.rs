@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 mod levels;
+mod members;
 mod stores;
 mod tls;
 

@@ -1,4 +1,4 @@
-//! Decides from the replies of all other initial nodes whether this node may take part in consensus.
+//! Decides from the replies of all other nodes whether this node may take part in consensus.
 
 use crate::identity::Exclusion;
 use flotilla_types::{NodeId, StoreId};

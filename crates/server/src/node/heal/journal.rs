@@ -4,13 +4,14 @@
 //! before the new store is created, so no step ever touches that store's data.
 
 use super::cooldown;
+use super::request::Registered;
 use crate::identity::files::{self, Checked};
-use crate::identity::{KnownBatches, KnownStore, KnownStores, Synced, registration};
+use crate::identity::{KnownBatches, KnownStore, KnownStores, Members, Synced, registration};
 use crate::node::error::StartError;
 use flotilla_broker::Registration;
 use flotilla_broker::store::aside::Replaceable;
 use flotilla_broker::store::{Expected, OpenError};
-use flotilla_types::{ClusterId, NodeId, StoreId, TimestampMs};
+use flotilla_types::{ClusterId, FeatureLevel, NodeId, StoreId, TimestampMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,7 +19,7 @@ use std::path::Path;
 const FILE: &str = "healing";
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Journal {
+pub(in crate::node) struct Journal {
     pub cluster: ClusterId,
     pub node: NodeId,
     pub store: StoreId,
@@ -29,9 +30,37 @@ pub(super) struct Journal {
     pub had_store: bool,
     /// Taken from a serving peer. The old store's own records may be damaged, outdated or those of another cluster.
     pub peers: BTreeMap<NodeId, (KnownStore, Synced)>,
+    #[serde(default)]
+    pub members: Members,
+    /// Whether the store is replaced because the node was removed, which is no sign of a failing disk.
+    #[serde(default)]
+    pub was_removed: bool,
 }
 
 impl Journal {
+    /// The journal for an empty directory.
+    pub fn new(
+        expected: &Expected,
+        store: StoreId,
+        registered: Registered,
+        members: Members,
+        time: TimestampMs,
+    ) -> Self {
+        let (cluster, node, Registered { registration, peers, .. }) =
+            (expected.cluster, expected.node, registered);
+        Self {
+            cluster,
+            node,
+            store,
+            registration,
+            time,
+            had_store: false,
+            peers,
+            members,
+            was_removed: false,
+        }
+    }
+
     pub fn save(&self, data_dir: &Path) -> Result<(), String> {
         files::write_checked(&data_dir.join(FILE), self)
     }
@@ -58,11 +87,22 @@ impl Journal {
         KnownStores::create(&data_dir.join("peers"), &stores)?;
         let batches = self.peers.iter().map(|(node, (_, synced))| (*node, *synced)).collect();
         KnownBatches::create(data_dir, &batches)?;
-        if self.had_store {
+        if self.registration.level >= FeatureLevel::NODES {
+            self.members.save(data_dir, self.cluster, self.node)?;
+        }
+        if self.had_store && !self.was_removed {
             cooldown::start(data_dir)?;
         }
         registration::save(data_dir, self.store, self.registration)
     }
+}
+
+/// The node that wrote the journal, if there is one.
+pub(in crate::node) fn owner(data_dir: &Path) -> Option<(ClusterId, NodeId)> {
+    let Ok(Checked::Valid(journal)) = files::read_checked::<Journal>(&data_dir.join(FILE)) else {
+        return None;
+    };
+    Some((journal.cluster, journal.node))
 }
 
 /// Completes the journal, if there is one. Returns whether a registered store is ready to be created. Blocks.
@@ -89,7 +129,7 @@ pub(in crate::node) fn resume(expected: &Expected) -> Result<bool, StartError> {
 mod tests {
     use super::*;
     use flotilla_broker::store::{Identity, OpenMode};
-    use flotilla_types::{FeatureLevel, Generation, LogIndex};
+    use flotilla_types::{Generation, LogIndex};
     use std::fs;
     use uuid::Uuid;
 
@@ -106,6 +146,8 @@ mod tests {
         for name in ["marker", "peers", "quarantine"] {
             fs::write(data_dir.join(name), "old").unwrap();
         }
+        let mut members = Members::default();
+        members.add(PEER, "node-1:7501", RECORD.0.epoch);
         let journal = Journal {
             cluster,
             node,
@@ -113,11 +155,13 @@ mod tests {
             registration: Registration {
                 epoch: LogIndex(40),
                 controller_generation: Generation(1),
-                level: FeatureLevel::GENERATIONS,
+                level: FeatureLevel::NODES,
             },
             time: 5,
             had_store,
             peers: BTreeMap::from([(PEER, RECORD)]),
+            members,
+            was_removed: false,
         };
         journal.save(data_dir).unwrap();
         (Expected { path: data_dir.to_owned(), cluster, node, mode: OpenMode::Existing }, journal)
@@ -126,7 +170,7 @@ mod tests {
     /// A directory in place of a file's temporary name fails the step that writes the file.
     #[test]
     fn a_start_continues_after_a_failure_at_each_step() {
-        for step in ["identity", "peers", "peer-batches", "heal-cooldown", "registration"] {
+        for step in ["identity", "peers", "peer-batches", "members", "heal-cooldown", "registration"] {
             let home = tempfile::tempdir().unwrap();
             let (data_dir, obstacle) = (home.path(), home.path().join(step).with_extension("new"));
             let (expected, journal) = prepare(data_dir, true);
@@ -144,10 +188,20 @@ mod tests {
             assert_eq!(registration::load(data_dir, journal.store), Ok(Some(journal.registration)));
             assert_eq!(KnownStores::open(&data_dir.join("peers")).unwrap().of(PEER), Some(RECORD.0));
             assert_eq!(KnownBatches::open(data_dir).unwrap().of(PEER), RECORD.1);
+            assert_eq!(Members::load(data_dir, journal.cluster, journal.node).unwrap(), journal.members);
             assert_eq!(fs::read_to_string(data_dir.join("quarantined-5/peers")).unwrap(), "old");
             assert!(cooldown::is_active(data_dir) && !data_dir.join("quarantine").exists(), "{step}");
             assert!(expected.has_only_own_files(), "{step}");
         }
+    }
+
+    #[test]
+    fn the_members_are_not_saved_below_their_feature_level() {
+        let home = tempfile::tempdir().unwrap();
+        let (expected, mut journal) = prepare(home.path(), true);
+        journal.registration.level = FeatureLevel::GENERATIONS;
+        journal.save(home.path()).unwrap();
+        assert!(resume(&expected).unwrap() && !home.path().join("members").exists());
     }
 
     #[test]

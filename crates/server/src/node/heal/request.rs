@@ -1,6 +1,6 @@
 //! One round of requests to register a store: probes all peers, then tries each serving peer in turn.
 
-use crate::identity::{KnownStore, Synced};
+use crate::identity::{KnownStore, Members, Synced};
 use crate::peer::PeerTransport;
 use flotilla_broker::Registration;
 use flotilla_proto::peer::v1 as wire;
@@ -11,19 +11,19 @@ use std::time::Duration;
 use tonic::{Code, Status};
 
 /// Longer than a peer's own retries. The outcome is unknown after a timeout, and the next round repeats the request.
-const REGISTER_TIMEOUT: Duration = Duration::from_secs(20);
+pub(in crate::node) const REGISTER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What peers have recorded, by node.
-pub(super) type Records = BTreeMap<NodeId, (KnownStore, Synced)>;
+pub(in crate::node) type Records = BTreeMap<NodeId, (KnownStore, Synced)>;
 
 pub(super) enum Response {
     Registered(Registered),
     /// The store is not empty and cannot return.
     Outdated,
-    Blocked(Obstacle),
+    Blocked(Blocker),
 }
 
-pub(super) struct Registered {
+pub(in crate::node) struct Registered {
     pub registration: Registration,
     /// The serving peer's records of the other nodes.
     pub peers: Records,
@@ -33,14 +33,14 @@ pub(super) struct Registered {
 
 /// Why no store can be registered now, in ascending order of relevance to the operator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Obstacle {
+pub(super) enum Blocker {
     NoMajority,
     OlderBuild(NodeId),
     LevelTooLow,
     Refused(String),
 }
 
-impl Obstacle {
+impl Blocker {
     fn of(peer: NodeId, status: &Status) -> Self {
         match status.code() {
             Code::Unimplemented => Self::OlderBuild(peer),
@@ -49,7 +49,7 @@ impl Obstacle {
         }
     }
 
-    /// The obstacle and its remedy. `node` is the node that heals.
+    /// The blocker and its remedy. `node` is the node that heals.
     pub fn describe(&self, node: NodeId) -> String {
         let finalize = format!("run `flotilla cluster upgrade finalize --without {node}`");
         let restore = "stop this node and mount or put back its original data directory";
@@ -72,7 +72,7 @@ impl Obstacle {
 
 /// `last_batch` is 0 for an empty store.
 pub(super) async fn register(transport: &PeerTransport, store: StoreId, last_batch: u64) -> Response {
-    let (mut obstacle, mut serving, mut own) = (Obstacle::NoMajority, Vec::new(), Records::new());
+    let (mut blocker, mut serving, mut own) = (Blocker::NoMajority, Vec::new(), Records::new());
     let mut probes = Vec::new();
     for peer in transport.peers() {
         probes.push(call(peer, transport.shared.settings.connect_timeout, transport.probe(peer, false)));
@@ -80,16 +80,22 @@ pub(super) async fn register(transport: &PeerTransport, store: StoreId, last_bat
     for (peer, result) in futures::future::join_all(probes).await {
         match result {
             Ok(response) => {
+                let theirs = Members::from_wire(response.membership.as_ref());
+                transport.update_members(|members| members.merge(&theirs));
                 own.extend(response.caller.as_ref().and_then(parse).map(|record| (peer, record)));
                 if response.state() == wire::NodeState::Serving {
                     serving.push(peer);
                 }
             }
             Err(status) if status.code() == Code::Unimplemented => {
-                obstacle = obstacle.max(Obstacle::OlderBuild(peer));
+                blocker = blocker.max(Blocker::OlderBuild(peer));
             }
             Err(_) => {}
         }
+    }
+    // A peer that has not applied the removal yet would forward the request.
+    if let Some(removal) = transport.registry().own_removal() {
+        return Response::Blocked(Blocker::Refused(removal.to_string()));
     }
     for peer in serving {
         let request = transport.register(peer, store, last_batch, replaced_batch(&own));
@@ -99,16 +105,16 @@ pub(super) async fn register(transport: &PeerTransport, store: StoreId, last_bat
                     return Response::Registered(accept(&response, store, &own));
                 }
                 wire::RegisterOutcome::Outdated if last_batch > 0 => return Response::Outdated,
-                wire::RegisterOutcome::LevelTooLow => Obstacle::LevelTooLow,
+                wire::RegisterOutcome::LevelTooLow => Blocker::LevelTooLow,
                 wire::RegisterOutcome::Outdated | wire::RegisterOutcome::Unspecified => {
-                    Obstacle::Refused(format!("node {peer} returned an unexpected response"))
+                    Blocker::Refused(format!("node {peer} returned an unexpected response"))
                 }
             },
-            Err(status) => Obstacle::of(peer, &status),
+            Err(status) => Blocker::of(peer, &status),
         };
-        obstacle = obstacle.max(found);
+        blocker = blocker.max(found);
     }
-    Response::Blocked(obstacle)
+    Response::Blocked(blocker)
 }
 
 async fn call<T>(
@@ -136,7 +142,11 @@ fn replaced_batch(own: &Records) -> u64 {
 }
 
 /// `own` has each peer's record of this node from before the registration.
-fn accept(response: &wire::RegisterResponse, store: StoreId, own: &Records) -> Registered {
+pub(in crate::node) fn accept(
+    response: &wire::RegisterResponse,
+    store: StoreId,
+    own: &Records,
+) -> Registered {
     let registration = Registration {
         epoch: LogIndex(response.store_epoch),
         controller_generation: Generation(response.controller_generation),
@@ -191,16 +201,16 @@ mod tests {
     }
 
     #[test]
-    fn each_obstacle_names_its_remedy() {
-        let of = |status: Status| Obstacle::of(NodeId(1), &status);
+    fn each_blocker_names_its_remedy() {
+        let of = |status: Status| Blocker::of(NodeId(1), &status);
         let finalize = "`flotilla cluster upgrade finalize --without 2`";
-        for (obstacle, parts) in [
+        for (blocker, parts) in [
             (of(Status::unavailable("no leader")), ["has no majority", "put back its original"]),
             (of(Status::unimplemented("")), ["node 1 runs an older build", finalize]),
-            (Obstacle::LevelTooLow, ["below feature level 3", finalize]),
+            (Blocker::LevelTooLow, ["below feature level 3", finalize]),
             (of(Status::already_exists("stop that process")), ["waiting to heal", "stop that process"]),
         ] {
-            let text = obstacle.describe(NodeId(2));
+            let text = blocker.describe(NodeId(2));
             assert!(parts.iter().all(|part| text.contains(part)), "{text}");
         }
     }
