@@ -109,7 +109,7 @@ impl PeerTransport {
         }
     }
 
-    /// Where this node's configuration says that a peer is. It is looked for there too until the peer is removed.
+    /// Adds a peer with its configured address, which is tried besides the learned one until the peer is removed.
     pub fn configure(&self, peer: NodeId, endpoint: &str) {
         self.link_to(peer, endpoint, Some(endpoint.to_owned()));
     }

@@ -32,7 +32,7 @@ pub(in crate::node) struct Journal {
     pub peers: BTreeMap<NodeId, (KnownStore, Synced)>,
     #[serde(default)]
     pub members: Members,
-    /// Whether the store is replaced because the node was removed, which is no sign of a failing disk.
+    /// Whether the store is replaced because the node was removed, which does not indicate a failing disk.
     #[serde(default)]
     pub was_removed: bool,
 }

@@ -6,6 +6,7 @@ use flotilla_broker::admin::{ChangeNodes, NodeAction};
 use flotilla_tls::Require;
 use flotilla_types::ClusterId;
 use std::path::Path;
+use tokio::net::TcpSocket;
 use uuid::Uuid;
 
 const TWO: NodeId = NodeId(2);
@@ -16,6 +17,14 @@ fn joining(data: &Path, member: &Node) -> Config {
     (config.node_id, config.cluster_id) = (NodeId(0), ClusterId(Uuid::nil()));
     config.join = vec![member.addresses.peer.to_string()];
     config
+}
+
+/// An address that refuses connections. The socket reserves it.
+fn dead_address() -> (TcpSocket, String) {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let address = socket.local_addr().unwrap().to_string();
+    (socket, address)
 }
 
 async fn start_ready(config: &Config, startup: Startup) -> Node {
@@ -63,7 +72,8 @@ async fn a_node_joins_with_tls_and_after_its_removal_only_with_approval() {
     stop_for_restart(second).await;
     until("the link is closed", async || !first.transport.knows(TWO)).await;
     // The ids, the removal and the members come from the directory.
-    config.join = vec!["127.0.0.1:1".to_owned()];
+    let (_reserved, dead) = dead_address();
+    config.join = vec![dead];
     let removed = Node::start(config.clone(), Startup::InitAll).await.unwrap();
     assert_eq!(removed.quarantined.as_deref(), Some("node 2 was removed from the cluster"));
     let address = removed.addresses.peer.to_string();
@@ -111,8 +121,8 @@ async fn an_initial_node_joins_an_existing_cluster_instead_of_creating_one() {
     let (dev, home) = (dev().await, tempfile::tempdir().unwrap());
     let mut config = joining(&home.path().join("data"), &dev.node);
     (config.node_id, config.cluster_id) = (TWO, dev.node.broker.cluster());
-    // No test binds these addresses, and only the decision to join matters here.
-    let (peer, client) = ("127.0.0.1:1".to_owned(), "127.0.0.1:2".to_owned());
+    // Only the decision to join matters here, so the node need not be reachable.
+    let ((_peer_socket, peer), (_client_socket, client)) = (dead_address(), dead_address());
     config.initial_nodes = vec![InitialNode { node_id: TWO, peer, client, rack: String::new() }];
     let node = Node::start(config, Startup::InitAll).await.unwrap();
     assert!(node.quarantined.is_none() && node.transport.registry().me().epoch.get() > 0);

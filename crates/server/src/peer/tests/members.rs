@@ -29,12 +29,14 @@ async fn an_unknown_node_is_accepted_until_a_removal_after_its_join() {
     one.start();
     let _serving = one.serve(listener);
     let (old, _old_serving) = joined(10, one_at).await;
-    until("up", || [one.transport.state(TWO), old.transport.state(ONE)] == [PeerState::Up; 2]).await;
+    let reported = || one.ear.states.lock().last().copied();
+    until("up", || reported() == Some((TWO, PeerState::Up)) && old.transport.state(ONE) == PeerState::Up)
+        .await;
 
     let at = LogIndex(20);
     one.transport.update_members(|members| members.remove(TWO, at));
     assert!(one.transport.peers().is_empty());
-    assert_eq!(one.ear.states.lock().last(), Some(&(TWO, PeerState::Down)));
+    assert_eq!(reported(), Some((TWO, PeerState::Down)));
     old.transport.send(ONE, frame(1, Lane::Control, 0)).await.unwrap();
     let cluster = one.transport.registry().me().cluster;
     assert_eq!(old.transport.registry().excluded().await, Exclusion::Removed { cluster, node: TWO, at });
