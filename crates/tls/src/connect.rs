@@ -9,6 +9,7 @@ use rustls::pki_types::ServerName;
 use std::error::Error;
 use std::fmt;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -54,6 +55,8 @@ pub struct Connector {
     ended: Ended,
     /// How many of the host's addresses are tried last.
     rotation: usize,
+    /// Used instead of resolving the host name.
+    socket: Option<SocketAddr>,
 }
 
 impl fmt::Debug for Connector {
@@ -69,13 +72,20 @@ impl Connector {
         current: impl Fn() -> Arc<ClientConfig> + Send + Sync + 'static,
     ) -> Self {
         let current = Arc::new(current) as Arc<Current>;
-        Self { address: address.to_owned(), current, takes_plain, ended: Ended::default(), rotation: 0 }
+        let (address, ended) = (address.to_owned(), Ended::default());
+        Self { address, current, takes_plain, ended, rotation: 0, socket: None }
     }
 
     /// Moves the first `rotation` addresses of the host name to the end of the list.
     #[must_use]
     pub fn with_rotation(self, rotation: usize) -> Self {
         Self { rotation, ..self }
+    }
+
+    /// Connects to `socket`, if set, instead of resolving the host name. The certificate must still match that name.
+    #[must_use]
+    pub fn with_socket(self, socket: Option<SocketAddr>) -> Self {
+        Self { socket, ..self }
     }
 
     /// Why its last connection ended.
@@ -103,8 +113,10 @@ impl Connector {
     }
 
     async fn reach(&self) -> Result<TcpStream, ConnectError> {
-        let mut addresses: Vec<_> =
-            tokio::net::lookup_host(&self.address).await.map_err(ConnectError::Tcp)?.collect();
+        let mut addresses: Vec<_> = match self.socket {
+            Some(socket) => vec![socket],
+            None => tokio::net::lookup_host(&self.address).await.map_err(ConnectError::Tcp)?.collect(),
+        };
         let first = self.rotation.checked_rem(addresses.len()).unwrap_or(0);
         addresses.rotate_left(first);
         let stream = TcpStream::connect(&addresses[..]).await.map_err(ConnectError::Tcp)?;
