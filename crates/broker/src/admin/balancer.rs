@@ -44,7 +44,7 @@ pub struct UpdateBalancer {
 
 impl fmt::Display for UpdateBalancer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let state = self.enabled.map(|enabled| if enabled { "on" } else { "off" }.to_owned());
+        let state = self.enabled.map(|enabled| String::from(if enabled { "on" } else { "off" }));
         let rate = self.bytes_per_second.map(|rate| format!("rate {}", ByteSize(rate)));
         let changes: Vec<String> = state.into_iter().chain(rate).collect();
         if changes.is_empty() { f.write_str("no change") } else { f.write_str(&changes.join(", ")) }

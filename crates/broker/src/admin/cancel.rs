@@ -87,7 +87,15 @@ impl Admin {
                 Some(why) => *refused.entry(why).or_default() += 1,
                 None => {
                     shards += 1;
-                    pauses_balancer |= !matches!(shard.reason, Some(MoveReason::Manual | MoveReason::Cancel));
+                    pauses_balancer |= matches!(
+                        shard.reason,
+                        Some(
+                            MoveReason::NodeDown
+                                | MoveReason::Racks
+                                | MoveReason::DiskUsage
+                                | MoveReason::Balance
+                        )
+                    );
                     moves.extend(origin.and_then(|origin| layout.plan(id, origin, MoveReason::Cancel)));
                 }
             }

@@ -27,6 +27,8 @@ struct Transfer {
     to: NodeId,
     bytes: u64,
     copied_bytes: u64,
+    /// Whether it can be added as a learner: its node has no replica in the membership.
+    can_start: bool,
     /// Whether it is a learner.
     is_started: bool,
     is_caught_up: bool,
@@ -93,7 +95,7 @@ impl CopyScheduler {
             } else if transfer.is_started || before.contains(&key) {
                 demand.running += 1;
                 admitted.insert(key);
-            } else {
+            } else if transfer.can_start {
                 demand.queued += 1;
                 queue.push(key);
             }
@@ -133,12 +135,12 @@ impl CopyScheduler {
         let admitted = self.admin.copies.admitted.lock().clone();
         let mut progress: BTreeMap<ShardId, CopyProgress> = BTreeMap::new();
         let (mut queued, mut remaining_bytes) = (0, 0);
-        for Transfer { shard, to, bytes, copied_bytes, is_started, .. } in transfers {
+        for Transfer { shard, to, bytes, copied_bytes, can_start, .. } in transfers {
             let unknown = CopyProgress { copied_bytes: u64::MAX, ..CopyProgress::default() };
             let entry = progress.entry(*shard).or_insert(unknown);
             entry.copied_bytes = entry.copied_bytes.min(*copied_bytes);
             remaining_bytes += bytes.saturating_sub(*copied_bytes);
-            if !*is_started && *bytes >= large_bytes && !admitted.contains(&(*shard, *to)) {
+            if *can_start && *bytes >= large_bytes && !admitted.contains(&(*shard, *to)) {
                 entry.queued_on = Some(*to);
                 queued += 1;
             }
@@ -161,27 +163,28 @@ impl CopyScheduler {
     }
 }
 
-/// The target replicas that are learners, or can be added as learners.
+/// The target replicas that do not vote yet.
 fn transfers_of(shard: &Shard, set: &ReplicaSet) -> Vec<Transfer> {
     let membership = shard.membership();
     let bytes = record_bytes(shard);
     let caught_up =
         if membership.learners.is_empty() { BTreeSet::new() } else { shard.caught_up(&membership) };
     let is_healing = set.members.iter().any(|member| member.state == MemberState::Rebuilding);
-    let transfer = |id: ReplicaId| {
-        let is_started = membership.learners.contains(&id);
+    let transfer = |id: &ReplicaId| {
+        let is_started = membership.learners.contains(id);
         let share = if is_started { shard.replicated_share(id.node) } else { 0.0 };
-        (is_started || membership.on(id.node).is_none()).then(|| Transfer {
+        Transfer {
             shard: shard.id(),
             to: id.node,
             bytes,
             copied_bytes: (bytes as f64 * share) as u64,
+            can_start: membership.on(id.node).is_none(),
             is_started,
-            is_caught_up: caught_up.contains(&id),
+            is_caught_up: caught_up.contains(id),
             is_healing,
-        })
+        }
     };
-    set.target().into_iter().filter_map(transfer).collect()
+    set.target().difference(&membership.voters).map(transfer).collect()
 }
 
 async fn reserve(admin: &Admin, node: NodeId, demand: Demand) -> Option<Grant> {

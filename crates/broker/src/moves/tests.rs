@@ -1,5 +1,6 @@
 //! Moves and healing on whole nodes in one process. `tests/sim` adds crashes at every step.
 
+mod balancer;
 mod drains;
 mod nodes;
 mod operations;

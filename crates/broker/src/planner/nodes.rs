@@ -9,6 +9,8 @@ use flotilla_types::{FeatureLevel, LogIndex, NodeId};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Fingerprint {
     version: LogIndex,
+    /// The number of members in the routing table, which lags the controller.
+    members: usize,
     /// The unreachable nodes, and whether each has exceeded `REPLACE_AFTER` and `node_down_after`.
     silent: Vec<(NodeId, bool, bool)>,
 }
@@ -22,6 +24,7 @@ impl Fingerprint {
             .map(|(node, time)| (node, time >= REPLACE_AFTER, time >= down_after));
         Self {
             version: admin.read_controller(Controller::version).unwrap_or_default(),
+            members: admin.routes().nodes.len(),
             silent: silent.collect(),
         }
     }
@@ -37,7 +40,8 @@ pub(super) async fn plan_nodes(admin: &Admin, idle: &mut Option<Fingerprint>) ->
     let mut layout = admin.layout()?;
     if !has_work(admin, &layout) {
         record(admin, Some(&layout));
-        *idle = Some(fingerprint);
+        // A node may have connected or disconnected while the layout was read.
+        *idle = (fingerprint == Fingerprint::of(admin)).then_some(fingerprint);
         return Ok(());
     }
     admin.check_disks(&mut layout).await;

@@ -27,8 +27,8 @@ pub struct Arguments {
     /// Print the list every two seconds until interrupted
     #[arg(long)]
     watch: bool,
-    /// First cancel the move of this partition, or all moves that can be cancelled
-    #[arg(long, value_name = "TOPIC/N|all", value_parser = selection)]
+    /// First cancel the move of this partition, or with 'all' every move that can be cancelled
+    #[arg(long, value_name = "TOPIC/N", value_parser = selection)]
     cancel: Option<Selection>,
     #[command(flatten)]
     output: OutputArgument,

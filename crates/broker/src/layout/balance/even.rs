@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const TOLERANCE_PERCENT: u64 = 10;
 /// Smaller differences come and go with retention.
 const BYTES_GAP_MIN: u64 = 1 << 30;
+/// A move or an exchange that shifts less is not worthwhile.
+const BYTES_SHIFT_MIN: u64 = 16 << 20;
 /// The maximum number of preferred leaders that one round changes, for partitions and for coordinators.
 const LEADER_CHANGES_MAX: usize = 1024;
 
@@ -119,7 +121,8 @@ impl Balancer<'_> {
         let size_max = returned + (source.bytes - destination.bytes) / 3 * 2;
         let shards = &by_size[&from];
         let fitting = &shards[..shards.partition_point(|id| self.size(*id) <= size_max)];
-        let mut worthwhile = fitting.iter().rev().copied().take_while(|id| self.size(*id) > 2 * returned);
+        let size_min = returned + returned.max(BYTES_SHIFT_MIN);
+        let mut worthwhile = fitting.iter().rev().copied().take_while(|id| self.size(*id) >= size_min);
         Some((worthwhile.find(|id| self.allows(*id, from, to))?, small))
     }
 
