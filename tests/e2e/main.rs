@@ -5,6 +5,7 @@
 
 mod access;
 mod admin;
+mod balance;
 mod catch_up;
 mod clocks;
 mod commands;

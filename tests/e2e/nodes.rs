@@ -10,7 +10,8 @@ use flotilla_tests::strikes;
 use flotilla_tests::wait::{PROGRESS, until};
 use serde_json::{Value, json};
 
-const SETTINGS: &str = "[broker]\nplan_interval = \"200ms\"\n";
+/// The tests expect replicas to move only on request.
+const SETTINGS: &str = "[broker]\nplan_interval = \"200ms\"\nbalancer.enabled = false\n";
 const REMOVED: &str = "was removed from the cluster";
 
 /// Waits until `cluster nodes` lists exactly the members, all active, and online if they run. The controller must have

@@ -531,6 +531,15 @@ fn config(params: &Params) -> Config {
     config.groups.session_timeout = Duration::from_secs(6);
     config.groups.heartbeat_interval = Duration::from_secs(1);
     config.groups.rebalance_timeout_max = Duration::from_secs(8);
+    // Other seeds lose disks according to targets that the nemesis must be able to predict.
+    config.balancer.enabled = params.changes_nodes;
+    config.balancer.interval = Duration::from_secs(2);
+    config.balancer.node_down_after = Duration::from_secs(5);
+    config.balancer.pause_after_cancel = Duration::from_secs(3);
+    if params.changes_nodes && params.seed.is_multiple_of(2) {
+        config.moves.large_replica_bytes = ByteSize(1_000);
+        config.moves.large_copies_max = 1;
+    }
     config
 }
 

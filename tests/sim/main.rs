@@ -17,6 +17,7 @@
 //! - Nothing of a node whose life is over reaches network, disk or clients ([`life`]).
 
 mod audit;
+mod balancer;
 mod batches;
 mod builds;
 mod calls;

@@ -1,5 +1,6 @@
 //! Faults that add, drain and remove nodes, and an operator's other changes of the placement.
 
+use crate::balancer;
 use crate::calls::context;
 use crate::cluster::{Cluster, End};
 use crate::moves;
@@ -26,6 +27,7 @@ pub const KINDS: &[&str] = &[
     "join with removed id",
     "move partition",
     "change factor",
+    "cancel moves",
 ];
 
 /// No node joins a cluster of this size.
@@ -55,6 +57,10 @@ async fn change(scenario: &Scenario) {
         "remove" | "remove dead node" | "stall removal" => remove(scenario).await,
         "restart removed store" | "join with removed id" => return_removed(scenario).await,
         "move partition" => move_partition(scenario).await,
+        "cancel moves" => {
+            join(scenario).await;
+            balancer::cancel_moves(scenario).await;
+        }
         _ => change_factor(scenario).await,
     }
 }

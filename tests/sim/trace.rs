@@ -108,6 +108,7 @@ pub const SOMETIMES: &[&str] = &[
     "a leader handed over for a move",
     "a member was put out of its group",
     "a move completed",
+    "a move of the balancer was cancelled",
     "a move replaced all replicas",
     "a move was cancelled",
     "a node crashed between its registration and its start",
