@@ -380,6 +380,23 @@ tests:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 29m, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: [] }
 
+  - name: copies that take an hour, and later seven hours with a short gap and a change of the sender
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_copy_remaining_bytes{node="1"}', values: '9000x59 0x59 9000x199 0x299' }
+      - { series: 'flotilla_copy_remaining_bytes{node="2"}', values: '0x324 9000x214 0x79' }
+    alert_rule_test:
+      - eval_time: 490m
+        alertname: FlotillaMovesSlow
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations:
+              summary: "Replicas have been copied to other nodes for six hours."
+              runbook: docs/operating/alerts.md#flotillamovesslow
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 470m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 560m, exp_samples: [] }
+
   - name: a removed node that is stopped and then deleted from the scrape targets
     interval: 1m
     input_series:

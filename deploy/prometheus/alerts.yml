@@ -66,6 +66,14 @@ groups:
         annotations:
           summary: "Replicas cannot move to other nodes."
           runbook: docs/operating/alerts.md#flotillamovesblocked
+      - alert: FlotillaMovesSlow
+        expr: 'sum(max_over_time(flotilla_copy_remaining_bytes[10m])) > 0'
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Replicas have been copied to other nodes for six hours."
+          runbook: docs/operating/alerts.md#flotillamovesslow
       - alert: FlotillaDamage
         expr: 'increase(flotilla_store_corrupt_rows_total[10m]) > 0 or increase(flotilla_corrupt_reads_total[10m]) > 0 or flotilla_server_damaged_shards > 0'
         for: 0s
