@@ -31,9 +31,7 @@ async fn script_pause_two_cut_one_pause_the_others() {
     if !capabilities::all_faults() {
         return;
     }
-    // A full disk must not change the placement that the script relies on.
-    let settings = "[broker.balancer]\nenabled = false\n";
-    let mut arena = Arena::start(5, Format::Ext4, settings, TOPIC, PARTITIONS).await;
+    let mut arena = Arena::start(5, Format::Ext4, "", TOPIC, PARTITIONS).await;
     let running = Running::start(&arena.cluster, load()).await;
     for round in 0..3u32 {
         running.acknowledges(300, PROGRESS).await;
