@@ -38,9 +38,11 @@ impl Shard {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.as_ref();
+        // A lost replica appears caught up, but it would refuse each offer after the others had quiesced.
         let is_level = |id: ReplicaId| {
             id == self.replica_id()
                 || self.links.transport.state(id.node) == PeerState::Up
+                    && !self.peers_without_shard.has(id)
                     && replication.and_then(|all| all.get(&raft_id(id))) == Some(&Some(last))
         };
         let all_level = membership.replicas().all(is_level);

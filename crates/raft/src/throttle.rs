@@ -104,7 +104,7 @@ impl Host {
     }
 
     /// Gives each of these peers its own catch-up limit in bytes per second, which also holds while no records are
-    /// written. 0 is no limit. All other peers share the node's limit.
+    /// written. 0 means no limit. All other peers share the node's limit.
     pub fn limit_copies(&self, rates: &BTreeMap<NodeId, u64>) {
         let now = self.clock.monotonic();
         let mut state = self.links.throttle.state.lock();

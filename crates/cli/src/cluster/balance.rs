@@ -24,7 +24,7 @@ pub struct Arguments {
     /// Switch the balancer on or off. Running moves continue
     #[arg(value_enum)]
     state: Option<State>,
-    /// Bytes per second that each node receives for all moves and for healing, such as 200MiB. 0 is no limit
+    /// Bytes per second that each node receives for all moves and for healing, such as 200MiB. 0 means no limit
     #[arg(long, value_name = "SIZE", value_parser = rate)]
     rate: Option<u64>,
     /// List the moves that the balancer would start if it were on, without changing anything
@@ -52,7 +52,7 @@ pub(crate) const BALANCER: Shape = Shape {
         Column::new("enabled", "whether the balancer is switched on"),
         Column::new("paused_for", "how much longer it is paused after a cancelled move"),
         Column::new("rate", "size that each node receives per second, or unlimited"),
-        Column::wide("bytes_per_second", "the same in bytes; 0 is no limit"),
+        Column::wide("bytes_per_second", "the same in bytes; 0 means no limit"),
     ],
 };
 
