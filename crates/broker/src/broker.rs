@@ -12,7 +12,7 @@ use crate::admin::Admin;
 use crate::admission::Admission;
 use crate::clock::ClusterClock;
 use crate::config::Config;
-use crate::core::{Core, NodeInfo, Serving, Silences, Trims};
+use crate::core::{Background, Core, NodeInfo, Serving, Silences, Trims};
 use crate::disk::Disk;
 use crate::fetch::Reader;
 use crate::followers::LagClock;
@@ -137,6 +137,7 @@ impl Broker {
         if let Ok(serving) = self.core.serving() {
             serving.host.shutdown().await;
         }
+        self.core.background.stop();
         tracing::info!(node = %self.core.info.id, "stopped");
     }
 
@@ -182,6 +183,7 @@ impl Broker {
             silent_since: Silences::default(),
             draining: watch::Sender::new(false),
             runtime: Handle::current(),
+            background: Background::new(Handle::current()),
             intent_changed: Notify::new(),
             topics_changed: Notify::new(),
             orphans: Mutex::default(),

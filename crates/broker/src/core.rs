@@ -3,6 +3,7 @@
 //! Each part above the core (reading, writing, administration, groups, transactions, queues) has its own state and uses
 //! the core. The core uses none of them.
 
+mod background;
 mod condition;
 mod confirm;
 mod coordinator;
@@ -17,6 +18,7 @@ mod silence;
 mod spans;
 mod trim;
 
+pub(crate) use background::Background;
 pub(crate) use coordinator::{Coordinated, CoordinatorLeader};
 pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub use registration::Registration;
@@ -93,6 +95,7 @@ pub(crate) struct Core {
     pub(crate) silent_since: Silences,
     pub(crate) draining: watch::Sender<bool>,
     pub(crate) runtime: Handle,
+    pub(crate) background: Background,
     /// Wakes `reconcile` before its time.
     pub(crate) intent_changed: Notify,
     /// Topics changed, or a coordinator was taken over: coordinators are told of topics.
@@ -232,7 +235,7 @@ impl Core {
         let news = self.suspects.lock().insert(shard, why.to_owned()).is_none();
         let Some(handle) = self.shard(shard).filter(|_| news) else { return };
         let own = self.info.id;
-        self.runtime.spawn(async move {
+        self.background.spawn(async move {
             let replicas = handle.replicas();
             let best = replicas.iter().filter(|r| r.voter && r.node != own).max_by_key(|r| r.matched);
             if let Some(best) = best {

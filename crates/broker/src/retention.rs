@@ -262,7 +262,7 @@ async fn start_by_size(
 fn propose_quietly(reader: &Reader, shard: &Shard, command: Command) {
     let proposal = shard.propose(command, bytes::Bytes::new());
     let id = shard.id();
-    reader.runtime.spawn(async move {
+    reader.background.spawn(async move {
         if let Err(error) = proposal.await {
             tracing::debug!(shard = %id, %error, "housekeeping postponed to the next round");
         }

@@ -38,9 +38,9 @@ impl Broker {
     pub(super) fn subscribe_events(&self, recent: usize) -> mpsc::Receiver<Event> {
         let (sender, receiver) = mpsc::channel(WAITING);
         let own = self.core.notices.events.subscribe(recent);
-        self.core.runtime.spawn(send_own_events(Arc::clone(&self.core), own, sender.clone()));
+        self.core.background.spawn(send_own_events(Arc::clone(&self.core), own, sender.clone()));
         for node in self.core.routes().nodes.keys().filter(|node| **node != self.core.info.id) {
-            self.core.runtime.spawn(poll_events_of(Arc::clone(&self.core), *node, sender.clone()));
+            self.core.background.spawn(poll_events_of(Arc::clone(&self.core), *node, sender.clone()));
         }
         receiver
     }

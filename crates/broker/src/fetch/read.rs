@@ -118,7 +118,7 @@ impl Reader {
         let (core, ahead, store) = (self.core.clone(), self.ahead.clone(), serving.store.clone());
         let source = self.source.clone();
         let request = ReadRequest { room: room.min(AHEAD_MOST), one_fits: true, ..request };
-        self.runtime.spawn(async move {
+        self.background.spawn(async move {
             let read = core.pool.run(move || source.read(&*store, request)).await;
             // Shutdown does not wait for the rest of this task.
             drop(core);

@@ -26,13 +26,13 @@ impl GroupCoordinator {
             let gone = self.local.take_disconnected();
             if !gone.is_empty() {
                 let coordinator = self.clone();
-                self.runtime.spawn(async move { coordinator.tell_of_disconnected(gone).await });
+                self.background.spawn(async move { coordinator.tell_of_disconnected(gone).await });
             }
             let due = self.local.memory.due(self.clock.monotonic());
             if !due.is_empty() {
                 // Their outcomes are not waited for: without a majority they would stop everything else.
                 let coordinator = self.clone();
-                self.runtime.spawn(async move { coordinator.expire(due).await });
+                self.background.spawn(async move { coordinator.expire(due).await });
             }
             let next = self.local.memory.next_due();
             let wait = next.map_or(LOOK_EVERY, |at| at.since(self.clock.monotonic()).min(LOOK_EVERY));

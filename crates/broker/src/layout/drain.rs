@@ -90,7 +90,7 @@ impl Layout {
             target.remove(position);
             let staying: Vec<NodeId> = target.iter().copied().filter(is_active).collect();
             let (factor, active) = (target.len() + 1, self.active_nodes());
-            if factor > active && !id.is_partition() {
+            if factor > active && active > 0 && !id.is_partition() {
                 continue;
             }
             if factor > active {

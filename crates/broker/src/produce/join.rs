@@ -61,7 +61,7 @@ impl Writer {
         };
         let (answer, proposed) = oneshot::channel();
         let writer = self.clone();
-        self.runtime.spawn(async move {
+        self.background.spawn(async move {
             let context = Context { deadline: Some(now.plus(left)), ..Context::internal() };
             let joined = async {
                 turn.comes().await;

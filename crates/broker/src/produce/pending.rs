@@ -111,7 +111,7 @@ impl InFlight {
     fn abandon(&mut self) {
         if let (Some(proposal), Some(held)) = (self.proposal.take(), self.held.take()) {
             self.writer.metrics.produce_abandoned.inc();
-            self.writer.runtime.spawn(async move {
+            self.writer.background.spawn(async move {
                 let _ = proposal.await;
                 drop(held);
             });

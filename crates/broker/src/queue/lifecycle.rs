@@ -108,7 +108,7 @@ impl QueueManager {
             clock: Arc::clone(&self.clock),
             random: Arc::clone(&self.random),
             metrics: self.metrics.clone(),
-            runtime: self.runtime.clone(),
+            background: self.background.clone(),
             timeout: self.config.forward_timeout,
             grace: self.config.queues.reconnect_grace,
             maintenance: Arc::clone(&self.local.maintenance),

@@ -37,7 +37,7 @@ impl QueueManager {
             if measured.is_none_or(|at| now.since(at) >= MAINTENANCE_INTERVAL) {
                 for queue in self.local.all() {
                     if let Some(missed) = queue.missed() {
-                        self.runtime.spawn(async move { queue.recover_missed(missed).await });
+                        self.background.spawn(async move { queue.recover_missed(missed).await });
                     }
                 }
                 self.update_queue_metrics().await;
@@ -60,7 +60,7 @@ impl QueueManager {
         }
         if queue.take_clock_set_back() {
             let queue = Arc::clone(queue);
-            self.runtime.spawn(async move { queue.adopt().await });
+            self.background.spawn(async move { queue.adopt().await });
         }
         queue.forget_removed();
         if queue.read_state(|state| state.dead().next().is_some()).unwrap_or(false) {
@@ -73,7 +73,7 @@ impl QueueManager {
         let overdue = queue.table.lock().overdue(now, now.plus(EXPIRY_BACKOFF), EXPIRY_BATCH_MAX);
         if !overdue.is_empty() {
             let queue = Arc::clone(queue);
-            self.runtime.spawn(async move { queue.expire_leases(overdue).await });
+            self.background.spawn(async move { queue.expire_leases(overdue).await });
         }
     }
 

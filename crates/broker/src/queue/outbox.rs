@@ -75,7 +75,7 @@ impl QueuePartition {
         drop(outbox);
         if starts_flush {
             let queue = Arc::clone(self);
-            self.env.runtime.spawn(async move { queue.flush().await });
+            self.env.background.spawn(async move { queue.flush().await });
         }
         Some(responses)
     }

@@ -6,6 +6,7 @@ use super::error::Error;
 use super::history::History;
 use super::outbox::Outbox;
 use super::table::{Lease, Table, Takeover};
+use crate::core::Background;
 use crate::fetch::Isolation;
 use crate::forward::RequestError;
 use crate::metrics::Metrics;
@@ -23,7 +24,6 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 
 /// The replicated upper bound of delivered offsets is set this far ahead of the actual deliveries. A new leader cannot
@@ -43,7 +43,7 @@ pub(super) struct Environment {
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
     pub metrics: Metrics,
-    pub runtime: Handle,
+    pub background: Background,
     /// The timeout of a proposal.
     pub timeout: Duration,
     /// How long a new leader waits for workers to report their records before it redelivers them.

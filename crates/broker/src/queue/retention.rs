@@ -57,7 +57,7 @@ impl QueueManager {
         };
         let Some((trim, proposal)) = self.propose_log_start(shard, now, choose) else { return false };
         let (core, shard) = (self.core.clone(), shard.clone());
-        self.runtime.spawn(async move {
+        self.background.spawn(async move {
             match proposal.await {
                 Ok(_) => core.report_dropped(&shard, &trim, DropCause::Size),
                 Err(error) => {

@@ -41,7 +41,7 @@ impl TransactionCoordinator {
             let due = self.local.state.lock().timers.due(self.clock.monotonic());
             for (shard, id) in due {
                 let this = self.clone();
-                self.runtime.spawn(async move { this.time_out(shard, id).await });
+                self.background.spawn(async move { this.time_out(shard, id).await });
             }
             let now = self.clock.monotonic();
             if now.since(measured) >= MEASURE_EVERY {
@@ -160,7 +160,7 @@ impl TransactionCoordinator {
             return;
         }
         let this = self.clone();
-        self.runtime.spawn(async move {
+        self.background.spawn(async move {
             this.drive(&key).await;
             this.local.state.lock().driven.remove(&key);
             // Another decision may have come in the very moment.

@@ -24,16 +24,13 @@ use flotilla_broker::store::{Expected, OpenError};
 use flotilla_raft::Transport as _;
 use flotilla_types::{Clock, StoreId};
 use journal::Journal;
-use request::{Registered, Response};
+use request::{BACKOFF_MAX, BACKOFF_MIN, Registered, Response};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
-
-pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(100);
-pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// Starts to heal, if the node can. Notifies `restart` when the node must start again.
 pub(super) fn start(

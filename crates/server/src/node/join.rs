@@ -10,12 +10,12 @@ use super::blocking::blocking;
 use super::context::Context;
 use super::error::StartError;
 use super::heal::journal::{self, Journal};
-use super::heal::{BACKOFF_MAX, BACKOFF_MIN};
+use super::heal::request::{BACKOFF_MAX, BACKOFF_MIN};
 use super::quarantine::Quarantine;
 use super::storage::Startup;
 use crate::config::Config;
 use crate::http::Readiness;
-use crate::identity::{Exclusion, KnownMembers, Members, files, registration};
+use crate::identity::{Exclusion, Members, files, registration};
 use crate::peer::discovery::{DiscoveryService, NodeState};
 use crate::peer::seeds::discover;
 use flotilla_broker::NodeSpec;
@@ -190,16 +190,6 @@ async fn check_not_running(joiner: &Joiner, node: NodeId) -> Result<(), StartErr
             seed.address
         )))
     })
-}
-
-/// Every address at which a member may respond.
-pub(super) fn addresses(config: &Config, members: &KnownMembers) -> Vec<String> {
-    let peers = members.read().peers(config.node_id, &config.initial_nodes);
-    let mut addresses: Vec<String> =
-        config.join.iter().cloned().chain(peers.into_values().flatten()).collect();
-    addresses.sort();
-    addresses.dedup();
-    addresses
 }
 
 const fn no_store() -> StoreId {

@@ -84,6 +84,8 @@ async fn dev_with(change: impl FnOnce(&mut Config)) -> Dev {
     change(&mut config);
     let node = Node::start(config, OpenMode::Init).await.unwrap();
     assert!(node.wait_ready(PROGRESS).await, "ready");
+    // The coordinators are placed after the feature level is set.
+    node.broker.watch_routes().wait_for(|routes| !routes.coordinators.is_empty()).await.unwrap();
     let channel = channel(&node).await;
     Dev { node, channel, data }
 }

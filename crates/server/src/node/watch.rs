@@ -103,7 +103,7 @@ pub(super) async fn seeds(config: Config, transport: Arc<PeerTransport>, phases:
             if transport.peers().into_iter().any(|peer| transport.state(peer) == PeerState::Up) {
                 continue;
             }
-            let addresses = join::addresses(&config, transport.registry().members());
+            let addresses = join::request::addresses(&config, transport.registry().members());
             let discovered = discover(&addresses, &config.peer, transport.shared.tls.as_ref()).await;
             transport.update_members(|members| members.merge(&discovered.members_of(config.cluster_id)));
             for seed in &discovered.seeds {

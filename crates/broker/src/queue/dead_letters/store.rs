@@ -41,7 +41,7 @@ impl QueueManager {
             return;
         }
         let manager = Arc::clone(self);
-        self.runtime.spawn(async move {
+        self.background.spawn(async move {
             manager.store_dead_letters(&key).await;
             manager.local.dead_lettering.lock().remove(&key);
         });

@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tonic::{Code, Status};
 
+/// The bounds of the backoff between rounds.
+pub(in crate::node) const BACKOFF_MIN: Duration = Duration::from_millis(100);
+pub(in crate::node) const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// Longer than a peer's own retries. The outcome is unknown after a timeout, and the next round repeats the request.
 pub(in crate::node) const REGISTER_TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -41,7 +41,7 @@ pub(in crate::node) enum Response {
 
 impl Joiner {
     pub async fn attempt(&mut self) -> Response {
-        let addresses = super::addresses(&self.config, &self.members);
+        let addresses = addresses(&self.config, &self.members);
         let discovered = discover(&addresses, &self.config.peer, self.tls.as_ref()).await;
         match select_cluster(self.config.cluster_id, &discovered) {
             Ok(Some(cluster)) => self.config.cluster_id = cluster,
@@ -116,6 +116,16 @@ impl Joiner {
             _ => Response::Blocked(format!("node {peer} returned an unexpected response")),
         }
     }
+}
+
+/// Every address at which a member may respond.
+pub(in crate::node) fn addresses(config: &Config, members: &KnownMembers) -> Vec<String> {
+    let peers = members.read().peers(config.node_id, &config.initial_nodes);
+    let mut addresses: Vec<String> =
+        config.join.iter().cloned().chain(peers.into_values().flatten()).collect();
+    addresses.sort();
+    addresses.dedup();
+    addresses
 }
 
 /// The cluster to join; `None` if no member has responded. `configured` is nil if it is not set.

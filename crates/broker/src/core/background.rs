@@ -1,0 +1,34 @@
+//! Detached tasks that end with the broker. They would otherwise keep its store open, and a node that heals or is removed
+//! opens the data directory again in the same process.
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Background {
+    runtime: Handle,
+    stopped: watch::Sender<bool>,
+}
+
+impl Background {
+    pub fn new(runtime: Handle) -> Self {
+        Self { runtime, stopped: watch::Sender::new(false) }
+    }
+
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let sender = self.stopped.clone();
+        self.runtime.spawn(async move {
+            let mut stopped = sender.subscribe();
+            tokio::select! {
+                biased;
+                () = task => {}
+                _ = stopped.wait_for(|stopped| *stopped) => {}
+            }
+        });
+    }
+
+    /// Ends all tasks at their next suspension point, including those that are spawned later.
+    pub fn stop(&self) {
+        self.stopped.send_replace(true);
+    }
+}
