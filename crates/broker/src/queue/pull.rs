@@ -34,6 +34,8 @@ const WAITING_MAX: i64 = 16_384;
 const SETTLEMENTS_MAX: usize = 10_000;
 /// The backoff between attempts while no leader responds.
 const BACKOFF: Duration = Duration::from_millis(50);
+/// A wait ends at once while a ready record cannot be read. After this many such waits, the pull backs off.
+const SHORT_WAITS_MAX: u32 = 8;
 /// Leaders are asked again this often: a partition may have moved.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -76,6 +78,7 @@ impl QueueManager {
         if !self.await_quota_for(&context.principal, Used::Fetched, wait).await.is_zero() {
             return Ok(Vec::new());
         }
+        let mut short_waits = 0;
         loop {
             let leaders = self.queue_leaders(&pull.topic)?;
             let taken = self.take_from(&leaders, pull, records).await;
@@ -85,8 +88,16 @@ impl QueueManager {
                     return Ok(deliveries);
                 }
                 Err(error) if left.is_zero() || !error.is_redirect() => return Err(error),
-                Ok(_) => self.wait_for_any(leaders, &pull.group, left.min(WAIT_MAX)).await,
-                Err(_) => tokio::time::sleep(BACKOFF.min(left)).await,
+                Ok(_) if short_waits < SHORT_WAITS_MAX => {
+                    let started = self.clock.monotonic();
+                    self.wait_for_any(leaders, &pull.group, left.min(WAIT_MAX)).await;
+                    let is_short = self.clock.monotonic().since(started) < BACKOFF;
+                    short_waits = if is_short { short_waits + 1 } else { 0 };
+                }
+                Ok(_) | Err(_) => {
+                    short_waits = 0;
+                    tokio::time::sleep(BACKOFF.min(left)).await;
+                }
             }
         }
     }
