@@ -5,6 +5,7 @@
 
 mod access;
 mod admin;
+mod balance;
 mod catch_up;
 mod clocks;
 mod commands;
@@ -38,9 +39,11 @@ mod jaeger_ui;
 mod lag;
 mod logs;
 mod metrics;
+mod mixed_load;
 #[path = "../../crates/client/tests/mock/mod.rs"]
 mod mock;
 mod moved;
+mod nodes;
 mod pause;
 mod produce;
 mod profiles;

@@ -12,13 +12,13 @@ use crate::admin::Admin;
 use crate::admission::Admission;
 use crate::clock::ClusterClock;
 use crate::config::Config;
-use crate::core::{Core, NodeInfo, Serving, Trims};
+use crate::core::{Background, Core, NodeInfo, Serving, Silences, Trims};
 use crate::disk::Disk;
 use crate::fetch::Reader;
 use crate::followers::LagClock;
 use crate::forward::{Forward, Peers};
 use crate::groups::GroupCoordinator;
-use crate::moves::Mover;
+use crate::moves::{CopyScheduler, Mover};
 use crate::observer::BrokerObserver;
 use crate::planner::keep_planning;
 use crate::pool::Pool;
@@ -109,6 +109,7 @@ impl Broker {
             tasks.spawn_on(core.clone().keep_routes(), on);
             tasks.spawn_on(reconciler.keep_reconciled(), on);
             tasks.spawn_on(Mover::new(broker.admin.clone()).run(), on);
+            tasks.spawn_on(CopyScheduler::new(broker.admin.clone()).run(), on);
             tasks.spawn_on(keep_planning(broker.admin.clone()), on);
             tasks.spawn_on(keep_retention(broker.queues.clone()), on);
             tasks.spawn_on(core.clone().keep_watching_disk(), on);
@@ -140,6 +141,7 @@ impl Broker {
         if let Ok(serving) = self.core.serving() {
             serving.host.shutdown().await;
         }
+        self.core.background.stop();
         tracing::info!(node = %self.core.info.id, "stopped");
     }
 
@@ -163,8 +165,8 @@ impl Broker {
         } else {
             Pool::threads(config.pool_threads as usize, config.pool_queue as usize, metrics.clone())
         };
-        let cluster_clock =
-            Arc::new(ClusterClock::new(clock, config.max_clock_skew, info.initial.len() == 1));
+        let is_alone = transport.peers().iter().all(|node| *node == info.id);
+        let cluster_clock = Arc::new(ClusterClock::new(clock, config.max_clock_skew, is_alone));
         let peers =
             Peers::new(info.id, forward, cluster_clock.clone(), config.forward_timeout, metrics.clone());
         let core = Arc::new(Core {
@@ -182,8 +184,10 @@ impl Broker {
             metrics,
             pool,
             lags: LagClock::default(),
+            silent_since: Silences::default(),
             draining: watch::Sender::new(false),
             runtime: Handle::current(),
+            background: Background::new(Handle::current()),
             intent_changed: Notify::new(),
             topics_changed: Notify::new(),
             orphans: Mutex::default(),

@@ -3,6 +3,7 @@
 //! Each part above the core (reading, writing, administration, groups, transactions, queues) has its own state and uses
 //! the core. The core uses none of them.
 
+mod background;
 mod condition;
 mod confirm;
 mod coordinator;
@@ -13,12 +14,15 @@ mod paging;
 mod permit;
 mod registration;
 mod routing;
+mod silence;
 mod spans;
 mod trim;
 
+pub(crate) use background::Background;
 pub(crate) use coordinator::{Coordinated, CoordinatorLeader};
 pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub use registration::Registration;
+pub(crate) use silence::Silences;
 pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues};
 
 use crate::admission::Admission;
@@ -54,8 +58,7 @@ pub struct NodeInfo {
     pub id: NodeId,
     /// The cluster it was configured for.
     pub cluster: ClusterId,
-    /// Every node of the initial list, this one included, the same on all of them. They vote in the
-    /// controller.
+    /// The nodes that create the cluster, the same on all of them. A node that has joined lists only itself.
     pub initial: Vec<NodeSpec>,
     /// This node as it is reached now.
     pub own: NodeSpec,
@@ -89,8 +92,10 @@ pub(crate) struct Core {
     pub(crate) disk: Disk,
     pub(crate) notices: Arc<Notices>,
     pub(crate) lags: LagClock,
+    pub(crate) silent_since: Silences,
     pub(crate) draining: watch::Sender<bool>,
     pub(crate) runtime: Handle,
+    pub(crate) background: Background,
     /// Wakes `reconcile` before its time.
     pub(crate) intent_changed: Notify,
     /// Topics changed, or a coordinator was taken over: coordinators are told of topics.
@@ -210,6 +215,7 @@ impl Core {
             peer: spec.peer.clone(),
             rack: spec.rack.clone().unwrap_or_default(),
             online: self.is_online(spec.id),
+            is_draining: false,
         }
     }
 
@@ -236,7 +242,7 @@ impl Core {
     pub(crate) fn resign(&self, shard: ShardId) {
         let Some(handle) = self.shard(shard) else { return };
         let own = self.info.id;
-        self.runtime.spawn(async move {
+        self.background.spawn(async move {
             let replicas = handle.replicas();
             let best = replicas.iter().filter(|r| r.voter && r.node != own).max_by_key(|r| r.matched);
             if let Some(best) = best {

@@ -4,6 +4,7 @@ mod clock;
 mod damage;
 mod heal_request;
 mod healing;
+mod moves;
 mod queues;
 
 pub use heal_request::HealError;
@@ -38,7 +39,7 @@ pub enum Status {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `fsync_latency`, `raft_backlog`,
-    /// `broken_shards`, `orphans`, `quarantine`, `healing`, `access`, `upgrade`, `clock`, `queues`.
+    /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`.
     pub name: &'static str,
     /// How well.
     pub status: Status,
@@ -85,8 +86,9 @@ pub(crate) async fn health(admin: &Admin) -> Health {
     let (reports, out_of_service) =
         tokio::join!(admin.gather(online, None), admin.peers.out_of_service(offline));
     let states = admin.states(&routes, routes.partitions().collect()).await;
+    let voters = admin.shard(ShardId::CONTROLLER).map(|shard| shard.leadership().voters).unwrap_or_default();
     Health::of(vec![
-        check_nodes(&routes.nodes.keys().copied().collect::<Vec<_>>(), &reports, &out_of_service),
+        check_nodes(&routes.nodes.keys().copied().collect::<Vec<_>>(), &voters, &reports, &out_of_service),
         check_controller(admin),
         check_coordinators(admin, &reports),
         check_leaders(&states),
@@ -97,6 +99,7 @@ pub(crate) async fn health(admin: &Admin) -> Health {
         check_orphans(&reports),
         check_quarantine(&reports, &out_of_service),
         healing::check_healing(&routes),
+        moves::check_moves(admin, &reports),
         check_access(&reports),
         check_upgrade(admin),
         clock::check_clocks(&routes, &reports),
@@ -113,18 +116,19 @@ fn listed(all: &[String], separator: &str) -> String {
 
 fn check_nodes(
     members: &[NodeId],
+    voters: &BTreeSet<NodeId>,
     reports: &BTreeMap<NodeId, NodeReport>,
     out_of_service: &BTreeMap<NodeId, String>,
 ) -> Check {
     let missing = members.iter().copied().filter(|id| !reports.contains_key(id));
     let (running, silent): (BTreeSet<NodeId>, BTreeSet<NodeId>) =
         missing.partition(|id| out_of_service.contains_key(id));
-    let is_majority_lost = (running.len() + silent.len()) * 2 >= members.len();
+    let is_majority_lost = (&running | &silent).intersection(voters).count() * 2 >= voters.len();
     let non_members = reports.values().flat_map(|report| report.non_members.iter().copied()).collect();
     let problems: Vec<String> = [
         ("no response from", silent),
         ("out of service (see quarantine)", running),
-        ("in initial_nodes but not a member (nodes cannot be added)", non_members),
+        ("in initial_nodes but not a member (start it with `join`)", non_members),
     ]
     .into_iter()
     .filter(|(_, nodes)| !nodes.is_empty())
@@ -374,6 +378,7 @@ mod tests {
             clock: None,
             logs_ahead: Vec::new(),
             past_retention: Vec::new(),
+            version: String::new(),
         };
         BTreeMap::from([(report.node, report)])
     }
@@ -412,14 +417,14 @@ mod tests {
     fn nodes_that_are_out_of_service_or_not_members_are_named() {
         let mut reports = report(DiskState::Normal, 0);
         let out = BTreeMap::from([(NodeId(3), "an old copy".to_owned())]);
-        let nodes = check_nodes(&[1, 2, 3].map(NodeId), &reports, &out);
+        let nodes = check_nodes(&[1, 2, 3].map(NodeId), &[1, 2, 3].map(NodeId).into(), &reports, &out);
         assert_eq!(nodes.status, Status::Unhealthy);
         assert_eq!(nodes.detail, "of 3 nodes, no response from: 1; out of service (see quarantine): 3");
         assert_eq!(check_quarantine(&reports, &out).detail, "node 3: an old copy");
         reports.values_mut().for_each(|report| report.non_members = vec![NodeId(4)]);
-        let nodes = check_nodes(&[NodeId(2)], &reports, &BTreeMap::new());
+        let nodes = check_nodes(&[NodeId(2)], &[NodeId(2)].into(), &reports, &BTreeMap::new());
         assert_eq!(nodes.status, Status::Degraded);
-        assert!(nodes.detail.ends_with("not a member (nodes cannot be added): 4"), "{nodes:?}");
+        assert!(nodes.detail.ends_with("not a member (start it with `join`): 4"), "{nodes:?}");
     }
 
     #[test]

@@ -1,34 +1,50 @@
-//! Runs where the controller leads: sets up the cluster, balances leaders. It proposes and asks, never more.
+//! Runs where the controller leads: sets up the cluster, applies changes of its nodes, and balances replicas and leaders.
 
 mod balance;
+mod nodes;
+mod replicas;
 
 use crate::admin::Admin;
+use crate::admin::balancer::Observed;
 use crate::admin::controller::TransferLeadership;
 use crate::admin::partitions::Role;
 use crate::admin::placement::{self, Candidate};
 use crate::admin::reports::NodeReport;
-use crate::disk::DiskState;
 use crate::forward::Component;
+use crate::layout::COORDINATOR_REPLICAS;
 use crate::routes::PartitionRoute;
 use balance::{Led, NodeView};
 use flotilla_machine::controller::Command;
 use flotilla_types::{Monotonic, NodeId, ShardId};
+use nodes::Fingerprint;
+use replicas::ReplicaPlanner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Replicas of a coordinator, or all nodes if they are fewer.
-const COORDINATOR_REPLICAS: u32 = 3;
 /// Until the cluster is set up, the planner looks this often.
 const SETUP_INTERVAL: Duration = Duration::from_millis(50);
 
+/// What the planner remembers while this node leads the controller.
+#[derive(Debug, Default)]
+struct Memory {
+    online_since: BTreeMap<NodeId, Monotonic>,
+    idle: Option<Fingerprint>,
+    replicas: ReplicaPlanner,
+}
+
 pub(crate) async fn keep_planning(admin: Arc<Admin>) {
-    let mut online_since: BTreeMap<NodeId, Monotonic> = BTreeMap::new();
+    let mut memory = Memory::default();
     loop {
         let leads = admin.led(ShardId::CONTROLLER);
         let routes = admin.routes();
         if leads.is_none() {
-            online_since.clear();
+            memory = Memory::default();
+            *admin.observed.lock() = Observed::default();
+            admin.metrics.balancer_enabled.set(0);
+            // This node may become the leader, and then needs to know for how long others have been unreachable.
+            admin.silences();
+            nodes::record(&admin, None);
         } else if routes.cluster.is_none() {
             set_up(&admin).await;
         } else {
@@ -36,7 +52,7 @@ pub(crate) async fn keep_planning(admin: Arc<Admin>) {
             if routes.coordinators.is_empty() && initialize_level(&admin).await {
                 place_coordinators(&admin).await;
             }
-            plan_once(&admin, &mut online_since).await;
+            plan_once(&admin, &mut memory).await;
         }
         let routes = admin.routes();
         let is_set_up = routes.cluster.is_some() && !routes.coordinators.is_empty();
@@ -68,9 +84,15 @@ async fn place_coordinators(admin: &Admin) {
         .routes()
         .nodes
         .iter()
-        .map(|(id, node)| Candidate { node: *id, rack: node.rack.clone(), replicas: 0, leaders: 0 })
+        .map(|(id, node)| Candidate {
+            node: *id,
+            rack: node.rack.clone(),
+            replicas: 0,
+            leaders: 0,
+            is_online: true,
+        })
         .collect::<Vec<_>>();
-    let replication = COORDINATOR_REPLICAS.min(candidates.len() as u32);
+    let replication = COORDINATOR_REPLICAS.min(candidates.len()) as u32;
     let count = admin.config.groups.coordinators;
     let Some(placement) = placement::place(&candidates, count, replication) else { return };
     match admin.command(Command::PlaceCoordinators { placement, now: admin.clock.wall() }).await {
@@ -79,7 +101,8 @@ async fn place_coordinators(admin: &Admin) {
     }
 }
 
-async fn plan_once(admin: &Admin, online_since: &mut BTreeMap<NodeId, Monotonic>) {
+async fn plan_once(admin: &Admin, memory: &mut Memory) {
+    let Memory { online_since, idle, replicas } = memory;
     let now = admin.clock.monotonic();
     let routes = admin.routes();
     for (id, node) in routes.nodes.iter() {
@@ -92,14 +115,17 @@ async fn plan_once(admin: &Admin, online_since: &mut BTreeMap<NodeId, Monotonic>
             tracing::debug!(node = %id, "node cannot be reached");
         }
     }
+    if let Err(error) = nodes::plan_nodes(admin, idle).await {
+        tracing::warn!(%error, "cannot apply changes of the nodes yet");
+    }
+    let settled = online_since.iter().filter(|(_, since)| now.since(**since) >= admin.config.balance_delay);
+    let settled: BTreeSet<NodeId> = settled.map(|(node, _)| *node).collect();
+    if let Err(error) = replicas.plan(admin, settled).await {
+        tracing::warn!(%error, "cannot balance the replicas yet");
+    }
     if admin.config.balance_moves > 0 {
         balance(admin, now, online_since).await;
     }
-}
-
-/// Whether a node may lead: its disk has room, and it serves data.
-fn has_room(report: &NodeReport) -> bool {
-    report.disk == DiskState::Normal && report.quarantine.is_none()
 }
 
 /// Moves leaders toward the replicas that are preferred and away from nodes without room, a few at a time.
@@ -107,7 +133,7 @@ async fn balance(admin: &Admin, now: Monotonic, online_since: &BTreeMap<NodeId, 
     let routes = admin.routes();
     // Without the partitions: there may be very many, and mostly none has to move.
     let nodes = admin.gather(online_since.keys().copied(), Some(&BTreeSet::new())).await;
-    let is_full = |node: &NodeId| nodes.get(node).is_some_and(|report| !has_room(report));
+    let is_full = |node: &NodeId| nodes.get(node).is_some_and(|report| !report.has_room());
     let is_off = |placed: &PartitionRoute| {
         placed.leader.is_some_and(|(node, _)| Some(&node) != placed.replicas.first() || is_full(&node))
     };
@@ -117,7 +143,7 @@ async fn balance(admin: &Admin, now: Monotonic, online_since: &BTreeMap<NodeId, 
     let reports = admin.gather(online_since.keys().copied(), None).await;
     let views = online_since.iter().map(|(node, since)| {
         let settled = now.since(*since) >= admin.config.balance_delay;
-        (*node, NodeView { settled, room: reports.get(node).is_some_and(has_room) })
+        (*node, NodeView { settled, room: reports.get(node).is_some_and(NodeReport::has_room) })
     });
     let views: BTreeMap<NodeId, NodeView> = views.collect();
     let placed: BTreeMap<ShardId, _> = routes.placed().map(|p| (p.shard, p)).collect();

@@ -116,9 +116,11 @@ pub struct Node {
 /// Housekeeping by hand: tests call the rounds they want.
 pub fn config() -> Config {
     let never = Duration::from_secs(3600);
+    let balancer = crate::config::BalancerConfig { enabled: false, ..Default::default() };
     Config {
         retention_interval: never,
         admission_wait: Duration::from_millis(20),
+        balancer,
         rebuild_damaged: false,
         ..Config::default()
     }

@@ -106,6 +106,14 @@ impl Shard {
         self.membership().on(node).filter(|replica| self.matched.is_reverted(*replica, term))
     }
 
+    /// Leader only: the share of the retained entries that the replica on `node` has, from 0 to 1.
+    pub fn replicated_share(&self, node: NodeId) -> f64 {
+        let first = self.log.purged().map_or(0, |id| id.index + 1);
+        let entries = self.log.last().map_or(0, |id| id.index + 1).saturating_sub(first).max(1);
+        let status = self.replicas().into_iter().find(|status| status.node == node);
+        status.map_or(0, |status| entries.saturating_sub(status.lag)) as f64 / entries as f64
+    }
+
     /// Leader only: applies `change` if the membership is still `from`.
     pub async fn change_membership(&self, from: &Membership, change: &MembershipChange) -> Result<(), Error> {
         let ids =
@@ -122,8 +130,11 @@ impl Shard {
         self.ensure_active().await?;
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: from.entry.map(to_raft) };
         let unchanged = Some(unchanged).filter(|_| !planted(Mutant::StaleMembershipChanged));
-        let changed = self
-            .run_to_end(move |raft| async move { raft.change_membership_if(change, false, unchanged).await });
+        let lock = self.membership_lock.clone();
+        let changed = self.run_to_end(move |raft| async move {
+            let _changing = lock.read().await;
+            raft.change_membership_if(change, false, unchanged).await
+        });
         self.changed(changed.await)
     }
 

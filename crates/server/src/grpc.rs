@@ -6,6 +6,7 @@
 mod access;
 pub mod admin;
 mod authentication;
+mod balancer;
 pub mod call;
 pub mod cluster;
 mod cluster_id;
@@ -14,6 +15,8 @@ pub mod groups;
 mod heal;
 pub mod later;
 pub mod log;
+mod moves;
+mod nodes;
 mod produce;
 pub mod queue;
 mod scrub;

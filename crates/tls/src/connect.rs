@@ -9,6 +9,7 @@ use rustls::pki_types::ServerName;
 use std::error::Error;
 use std::fmt;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -52,6 +53,10 @@ pub struct Connector {
     /// To a server without TLS too.
     takes_plain: bool,
     ended: Ended,
+    /// How many of the host's addresses are tried last.
+    rotation: usize,
+    /// Used instead of resolving the host name.
+    socket: Option<SocketAddr>,
 }
 
 impl fmt::Debug for Connector {
@@ -67,7 +72,20 @@ impl Connector {
         current: impl Fn() -> Arc<ClientConfig> + Send + Sync + 'static,
     ) -> Self {
         let current = Arc::new(current) as Arc<Current>;
-        Self { address: address.to_owned(), current, takes_plain, ended: Ended::default() }
+        let (address, ended) = (address.to_owned(), Ended::default());
+        Self { address, current, takes_plain, ended, rotation: 0, socket: None }
+    }
+
+    /// Moves the first `rotation` addresses of the host name to the end of the list.
+    #[must_use]
+    pub fn with_rotation(self, rotation: usize) -> Self {
+        Self { rotation, ..self }
+    }
+
+    /// Connects to `socket`, if set, instead of resolving the host name. The certificate must still match that name.
+    #[must_use]
+    pub fn with_socket(self, socket: Option<SocketAddr>) -> Self {
+        Self { socket, ..self }
     }
 
     /// Why its last connection ended.
@@ -95,7 +113,13 @@ impl Connector {
     }
 
     async fn reach(&self) -> Result<TcpStream, ConnectError> {
-        let stream = TcpStream::connect(&self.address).await.map_err(ConnectError::Tcp)?;
+        let mut addresses: Vec<_> = match self.socket {
+            Some(socket) => vec![socket],
+            None => tokio::net::lookup_host(&self.address).await.map_err(ConnectError::Tcp)?.collect(),
+        };
+        let first = self.rotation.checked_rem(addresses.len()).unwrap_or(0);
+        addresses.rotate_left(first);
+        let stream = TcpStream::connect(&addresses[..]).await.map_err(ConnectError::Tcp)?;
         // Small requests must not wait for larger company.
         stream.set_nodelay(true).ok();
         Ok(stream)

@@ -59,6 +59,16 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Cluster/UpdateFeatures", false),
     ("/flotilla.v1.Cluster/ResetLogTime", false),
     ("/flotilla.v1.Cluster/HealNode", false),
+    ("/flotilla.v1.Cluster/MoveReplicas", true),
+    ("/flotilla.v1.Cluster/DrainNode", true),
+    ("/flotilla.v1.Cluster/AddNode", false),
+    ("/flotilla.v1.Cluster/RemoveNode", true),
+    ("/flotilla.v1.Cluster/WatchMoves", true),
+    ("/flotilla.v1.Cluster/ListNodes", false),
+    ("/flotilla.v1.Cluster/CheckStop", false),
+    ("/flotilla.v1.Cluster/ListMoves", false),
+    ("/flotilla.v1.Cluster/CancelMoves", false),
+    ("/flotilla.v1.Cluster/UpdateBalancer", false),
     ("/flotilla.v1.Cluster/Scrub", false),
 ];
 

@@ -47,6 +47,12 @@ impl Page {
     }
 }
 
+/// Call after a read from the store. A replica is stopped before its rows are deleted, so the read of a stopped replica
+/// may have missed rows, which proves neither their absence nor corruption.
+pub(super) fn ensure_running(shard: &Shard) -> Result<(), Error> {
+    if shard.is_stopped() { Err(Error::Unconfirmed) } else { Ok(()) }
+}
+
 impl Reader {
     /// Reads batches within the request's limits. Fails if records are missing that were not trimmed and that the source
     /// has not declared as removed.
@@ -65,7 +71,7 @@ impl Reader {
             self.count_read("store");
             page.sources.1 = true;
             let stored =
-                self.read_stored(ReadRequest { from: next, room: left, one_fits, ..request }).await?;
+                self.read_stored(shard, ReadRequest { from: next, room: left, one_fits, ..request }).await?;
             // The log start is read after the batches, so it covers every purge that the read can have seen.
             if let Some(at) = stored.undeclared_gap(next.max(shard.progress().log_start)) {
                 let lost = Error::Corrupt { shard: id, at, why: "the index has a gap".to_owned() };
@@ -89,16 +95,16 @@ impl Reader {
         Ok(page)
     }
 
-    async fn read_stored(&self, request: ReadRequest) -> Result<Stored, Error> {
+    async fn read_stored(&self, shard: &Shard, request: ReadRequest) -> Result<Stored, Error> {
         if let Some(ahead) = self.ahead.take(request.shard, request.from).await {
             let ahead = ahead.cut(request);
-            if !ahead.batches.is_empty() {
+            if !ahead.batches.is_empty() && !shard.is_stopped() {
                 return Ok(ahead);
             }
         }
         let (started, mut repairs) = (self.clock.monotonic(), 0);
         loop {
-            let read = self.read_source(request).await;
+            let read = self.read_source(shard, request).await;
             let Err(Error::Store(error)) = &read else { return read };
             let Some(index) = error.damaged_entry() else { return read };
             self.metrics.corrupt_reads.inc();
@@ -111,11 +117,12 @@ impl Reader {
         }
     }
 
-    async fn read_source(&self, request: ReadRequest) -> Result<Stored, Error> {
+    async fn read_source(&self, shard: &Shard, request: ReadRequest) -> Result<Stored, Error> {
         let store = self.serving().map_err(crate::routes::RouteError::Quarantined)?.store.clone();
         let source = self.source.clone();
         let work = move || source.read(&*store, request);
         let read = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))?;
+        ensure_running(shard)?;
         match &read {
             Err(Error::Store(error)) if error.damaged_entry().is_some() => {}
             Err(error @ (Error::Corrupt { .. } | Error::Store(ReadError::Corrupt { .. }))) => {
@@ -137,7 +144,7 @@ impl Reader {
         let (core, ahead, store) = (self.core.clone(), self.ahead.clone(), serving.store.clone());
         let source = self.source.clone();
         let request = ReadRequest { room: room.min(AHEAD_MOST), one_fits: true, ..request };
-        self.runtime.spawn(async move {
+        self.background.spawn(async move {
             let read = core.pool.run(move || source.read(&*store, request)).await;
             // Shutdown does not wait for the rest of this task.
             drop(core);

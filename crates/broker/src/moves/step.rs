@@ -38,27 +38,38 @@ pub(super) fn next_step(
     if membership.is_joint {
         return Some(Step::Change(MembershipChange::LeaveJoint));
     }
-    let target = set.target();
-    let strays = learners - &target;
-    if !strays.is_empty() {
-        return Some(Step::Change(MembershipChange::RemoveLearners(strays)));
+    let mut target = set.target();
+    let wanted = &target | &set.observers();
+    let unwanted = learners - &wanted;
+    if !unwanted.is_empty() {
+        return Some(Step::Change(MembershipChange::RemoveLearners(unwanted)));
     }
-    // A lost voter leaves first. That costs no availability, and makes room for its successor on the same node.
-    let lost: BTreeSet<ReplicaId> =
-        set.members.iter().filter(|member| member.is_lost()).map(|member| member.id).collect();
+    // A lost or damaged voter leaves first, which makes room for its successor on the same node.
+    let replaced = set.members.iter().filter(|member| member.is_replaced());
+    let replaced: BTreeSet<ReplicaId> = replaced.map(|member| member.id).collect();
     let can_commit = |voters: &BTreeSet<ReplicaId>| (voters & caught_up).len() * 2 > voters.len();
-    if !voters.is_disjoint(&lost) {
-        let next = voters - &lost;
-        return (next.contains(&leader) && can_commit(&next))
-            .then_some(Step::Change(MembershipChange::SetVoters(next)));
+    let is_lost = |id: &ReplicaId| set.members.iter().any(|member| member.id == *id && member.is_lost());
+    let others = voters - &replaced;
+    if others != *voters && can_commit(&others) {
+        if others.contains(&leader) {
+            return Some(Step::Change(MembershipChange::SetVoters(others)));
+        }
+        let successor = others.intersection(caught_up).next().filter(|_| !is_lost(&leader));
+        return successor.map(|id| Step::TransferLeadership(id.node));
     }
+    if voters.iter().any(is_lost) {
+        return None;
+    }
+    // A damaged voter that the majority still needs is swapped like any other, and its successor is added afterwards.
+    target.retain(|id| membership.on(id.node).is_none_or(|current| current == *id));
+    // A voter that becomes an observer leaves the membership, and is then added again here.
     let missing: BTreeSet<ReplicaId> =
-        target.iter().copied().filter(|id| membership.on(id.node).is_none()).collect();
+        wanted.into_iter().filter(|id| membership.on(id.node).is_none()).collect();
     if !missing.is_empty() {
         return Some(Step::Change(MembershipChange::AddLearners(missing)));
     }
     let staying = voters & &target;
-    let next = &staying | &(learners & caught_up);
+    let next = &staying | &(&(learners & &target) & caught_up);
     // Voters are swapped in one change, so that the shard never has less redundancy than before or after the move.
     let is_ready = next == target || staying == *voters;
     if next == *voters || !is_ready || !can_commit(&next) {
@@ -155,6 +166,48 @@ mod tests {
         set.replace_store(NodeId(2), flotilla_types::StoreId::from_number(2), None);
         assert_eq!(step(&set, "1,3", "2#1", "1,3"), "remove learners 2#1");
         assert_eq!(step(&set, "1,3", "", "1,3"), "add learners 2#2");
+    }
+
+    #[test]
+    fn observers_are_learners_until_they_are_selected() {
+        // The selected voters among 1,2,3 and the observer 4#1; then as in the table of moves.
+        let cases: &[(&[u32], [&str; 4])] = &[
+            (&[1, 2, 3], ["1,2,3", "", "1,2,3", "add learners 4#1"]),
+            (&[1, 2, 3], ["1,2,3", "4#1", "1,2,3,4#1", "wait"]),
+            (&[1, 2, 3], ["1,2,3", "4#1,5#2", "1,2,3", "remove learners 5#2"]),
+            (&[1, 2, 4], ["1,2,3", "4#1", "1,2,3", "wait"]),
+            (&[1, 2, 4], ["1,2,3", "4#1", "1,2,4#1", "set voters to 1,2,4#1"]),
+            (&[1, 2, 4], ["1,2,4#1", "", "1,2,4#1", "add learners 3"]),
+            (&[1, 2, 4], ["1,2,4#1", "3", "1,2,3,4#1", "wait"]),
+            (&[2, 3, 4], ["1,2,3", "4#1", "1,2,3,4#1", "transfer leadership to node 2"]),
+            (&[1], ["1,2,3", "4#1", "1,2,3,4#1", "set voters to 1"]),
+        ];
+        for (selected, [voters, learners, caught_up, expected]) in cases {
+            let mut set = moved(&[]);
+            set.add_observer(NodeId(4));
+            set.select_voters(&selected.iter().copied().map(NodeId).collect::<Vec<_>>());
+            assert_eq!(
+                step(&set, voters, learners, caught_up),
+                *expected,
+                "{selected:?} at {voters}+{learners}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_damaged_voter_leaves_only_if_the_others_can_commit() {
+        for (damaged, [voters, learners, caught_up, expected]) in [
+            (2, ["1,2,3", "", "1,2", "wait"]),
+            (2, ["1,2,3", "", "1,3", "set voters to 1,3"]),
+            (2, ["1,3", "", "1,3", "add learners 2#1"]),
+            (2, ["1,3", "2#1", "1,3,2#1", "set voters to 1,2#1,3"]),
+            (1, ["1,2,3", "", "1,3", "wait"]),
+            (1, ["1,2,3", "", "1,2,3", "transfer leadership to node 2"]),
+        ] {
+            let mut set = moved(&[]);
+            set.rebuild(ReplicaId::first(NodeId(damaged)));
+            assert_eq!(step(&set, voters, learners, caught_up), expected, "{damaged} in {voters}+{learners}");
+        }
     }
 
     #[test]

@@ -41,7 +41,7 @@ impl TransactionCoordinator {
             let due = self.local.state.lock().timers.due(self.clock.monotonic());
             for (shard, id) in due {
                 let this = self.clone();
-                self.runtime.spawn(async move { this.time_out(shard, id).await });
+                self.background.spawn(async move { this.time_out(shard, id).await });
             }
             let now = self.clock.monotonic();
             if now.since(measured) >= MEASURE_EVERY {
@@ -64,12 +64,11 @@ impl TransactionCoordinator {
     /// given what is left of their time, at most all of it.
     fn notice_led(self: &Arc<Self>) {
         for placed in &self.routes().coordinators {
-            let Some(shard) = self.shard(placed.shard) else { continue };
-            let leadership = shard.leadership();
-            if !leadership.can_serve() {
+            let leadership = self.shard(placed.shard).map(|shard| shard.leadership());
+            let Some(leadership) = leadership.filter(|leadership| leadership.can_serve()) else {
                 self.local.end(placed.shard);
                 continue;
-            }
+            };
             let before = self.local.state.lock().led.insert(placed.shard, leadership.term);
             if before != Some(leadership.term) {
                 self.look_at_all(placed.shard);
@@ -161,7 +160,7 @@ impl TransactionCoordinator {
             return;
         }
         let this = self.clone();
-        self.runtime.spawn(async move {
+        self.background.spawn(async move {
             this.drive(&key).await;
             this.local.state.lock().driven.remove(&key);
             // Another decision may have come in the very moment.

@@ -1,5 +1,9 @@
 //! `flotilla cluster`.
 
+pub(crate) mod balance;
+pub(crate) mod move_partition;
+pub(crate) mod moves;
+pub(crate) mod nodes;
 pub(crate) mod reset_time;
 pub(crate) mod scrub;
 pub(crate) mod upgrade;
@@ -22,10 +26,10 @@ pub enum Command {
     /// Check the health of the cluster (exit code 10 if unhealthy)
     Health(HealthArguments),
     /// List the nodes of the cluster
-    Nodes {
-        #[command(flatten)]
-        output: OutputArgument,
-    },
+    ///
+    /// The state and load of the nodes require describe on the cluster. They are empty without that permission, and on
+    /// clusters that do not report them.
+    Nodes(nodes::Arguments),
     /// List partitions with their leaders and replicas
     Partitions {
         /// List only partitions without a leader
@@ -53,6 +57,24 @@ pub enum Command {
         #[command(flatten)]
         output: OutputArgument,
     },
+    /// Move the replicas of a partition to other nodes
+    ///
+    /// The partition stays available while it moves, and is then pinned to its nodes. Ctrl-C ends only the progress
+    /// display; `flotilla cluster moves --cancel` reverts the move.
+    #[command(after_help = move_partition::EXAMPLES)]
+    Move(move_partition::Arguments),
+    /// List or cancel the moves of replicas
+    ///
+    /// The list includes healing, and the shards that a drain has yet to move. A cancelled move returns to its previous
+    /// nodes. Cancelling one of the balancer's moves pauses the balancer.
+    #[command(after_help = moves::EXAMPLES)]
+    Moves(moves::Arguments),
+    /// Show or change the balancer's state and the rate of moves
+    ///
+    /// The balancer moves replicas away from nodes that are down and from full disks, spreads them over racks, and evens
+    /// out replica counts and bytes.
+    #[command(after_help = balance::EXAMPLES)]
+    Balance(balance::Arguments),
     /// Show, hold or finalize the feature level during a rolling upgrade
     Upgrade(upgrade::Arguments),
     /// Reset log time to the cluster time after an incorrect clock has advanced it
@@ -87,20 +109,6 @@ pub(crate) const HEALTH: Shape = Shape {
     ],
 };
 
-pub(crate) const NODE: Shape = Shape {
-    what: "a node",
-    columns: &[
-        Column::new("node_id", "node id"),
-        Column::new("endpoint", "address that clients connect to"),
-        Column::new("rack_id", "rack of the node"),
-        Column::new("online", "whether other nodes can reach the node"),
-        Column::new("controller", "whether the node is the controller leader"),
-        Column::wide("draining", "whether replicas are being moved off the node"),
-        Column::wide("version", "software version of the node"),
-        Column::wide("cluster_id", "cluster id"),
-    ],
-};
-
 /// How often a watch looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -111,18 +119,10 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::ResetTime(arguments) => reset_time::run(session, &arguments).await,
         Command::Scrub(arguments) => scrub::run(session, &arguments).await,
         Command::Upgrade(arguments) => upgrade::run(session, arguments).await,
-        Command::Nodes { output } => {
-            let printer = output.printer(&NODE)?;
-            let cluster = session.client().await?.admin().cluster().await?;
-            let rows = cluster.nodes.iter().map(|node| {
-                json!({
-                    "node_id": node.node, "endpoint": node.endpoint, "rack_id": node.rack_id,
-                    "version": node.version, "online": node.online, "draining": node.draining,
-                    "controller": cluster.controller == Some(node.node), "cluster_id": cluster.cluster_id,
-                })
-            });
-            printer.list(rows.collect())
-        }
+        Command::Nodes(arguments) => nodes::run(session, &arguments).await,
+        Command::Move(arguments) => move_partition::run(session, &arguments).await,
+        Command::Moves(arguments) => moves::run(session, &arguments).await,
+        Command::Balance(arguments) => balance::run(session, &arguments).await,
         Command::Partitions { leaderless, under_replicated, node, output } => {
             let printer = output.printer(&PARTITION)?;
             let filter = match node {

@@ -174,7 +174,7 @@ impl ReplicaRole {
     }
 }
 
-fn node_id(number: i32) -> Option<NodeId> {
+pub(super) fn node_id(number: i32) -> Option<NodeId> {
     u32::try_from(number).ok().filter(|n| *n > 0).map(NodeId)
 }
 
@@ -246,7 +246,7 @@ impl Cluster {
 }
 
 impl Node {
-    fn from_wire(wire: v1::Node) -> Option<Self> {
+    pub(super) fn from_wire(wire: v1::Node) -> Option<Self> {
         Some(Self {
             node: node_id(wire.node_id)?,
             endpoint: wire.endpoint,

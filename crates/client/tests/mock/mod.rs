@@ -98,6 +98,15 @@ pub struct KeptSpan {
     pub offset: Option<i64>,
 }
 
+/// The scripted progress streams, and the calls that requested them.
+#[derive(Debug, Default)]
+pub struct Moves {
+    pub streams: VecDeque<Vec<Result<v1::MoveProgress, tonic::Status>>>,
+    /// The method and the node index of each call.
+    pub calls: Vec<(&'static str, usize)>,
+    pub watched: Vec<v1::WatchMovesRequest>,
+}
+
 #[derive(Debug)]
 pub struct Cluster {
     pub id: Mutex<String>,
@@ -120,12 +129,15 @@ pub struct Cluster {
     pub watch_is_silent: std::sync::atomic::AtomicBool,
     /// Nodes that are cut off from the cluster, and so name no controller.
     pub isolated: Mutex<HashSet<usize>>,
+    /// The metadata epoch, and the nodes that are not in the cluster. Those respond without metadata.
+    pub membership: Mutex<(i64, HashSet<usize>)>,
     /// The node of each `GetMetadata` request.
     pub metadata_requests: Mutex<Vec<usize>>,
     /// The node of each watch that has sent its first message.
     pub metadata_watches: Mutex<Vec<usize>>,
     /// The only node that implements `GetFeatures`.
     pub upgraded: Mutex<Option<usize>>,
+    pub moves: Mutex<Moves>,
     pub group: Mutex<groups::Group>,
     pub transactions: Mutex<transactions::Transactions>,
     /// Locked after the partitions.
@@ -164,8 +176,10 @@ impl Mock {
             upgraded: Mutex::default(),
             watch_is_silent: Default::default(),
             isolated: Mutex::default(),
+            membership: Mutex::new((1, HashSet::new())),
             metadata_requests: Mutex::default(),
             metadata_watches: Mutex::default(),
+            moves: Mutex::default(),
             group: Mutex::default(),
             transactions: Mutex::default(),
             queue: Mutex::default(),
@@ -211,6 +225,16 @@ impl Mock {
 
     pub fn clear_script(&self) {
         self.cluster.faults.lock().clear();
+    }
+
+    /// Makes exactly these nodes the members of the cluster.
+    pub fn set_members(&self, members: &[usize]) {
+        {
+            let mut membership = self.cluster.membership.lock();
+            membership.0 += 1;
+            membership.1 = (0..self.runtimes.len()).filter(|node| !members.contains(node)).collect();
+        }
+        self.cluster.changed.send_modify(|epoch| *epoch += 1);
     }
 
     /// Another leadership.
@@ -447,6 +471,16 @@ impl Cluster {
     }
 
     pub fn metadata(&self, node: usize) -> v1::Metadata {
+        let (metadata_epoch, outside) = self.membership.lock().clone();
+        if outside.contains(&node) {
+            let own =
+                v1::Node { node_id: node as i32 + 1, endpoint: self.address(node), ..Default::default() };
+            return v1::Metadata {
+                cluster_id: self.id.lock().clone(),
+                nodes: vec![own],
+                ..Default::default()
+            };
+        }
         let partitions = self.partitions.lock();
         let none = |p: &Partition| v1::Leader { leader_epoch: p.term as i64, ..Default::default() };
         let leader = |p: &Partition| {
@@ -456,6 +490,7 @@ impl Cluster {
             cluster_id: self.id.lock().clone(),
             controller_node_id: i32::from(!self.isolated.lock().contains(&node)),
             nodes: (0..self.endpoints.len())
+                .filter(|node| !outside.contains(node))
                 .map(|node| v1::Node {
                     node_id: node as i32 + 1,
                     endpoint: self.address(node),
@@ -469,7 +504,7 @@ impl Cluster {
                 leaders: partitions.iter().map(leader).collect(),
                 deleted: false,
             }],
-            metadata_epoch: 1,
+            metadata_epoch,
         }
     }
 }

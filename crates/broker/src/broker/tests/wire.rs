@@ -21,6 +21,7 @@ use std::time::Duration;
 fn requests_and_responses_keep_their_bytes() {
     let mut samples = Samples::default();
     samples.admin();
+    samples.balancer();
     samples.groups();
     samples.transactions();
     samples.queues();
@@ -178,7 +179,70 @@ impl Samples {
         self.add("ReportMembership", admin::moves::ReportMembership { reports }, &done);
         let register = json!({"node": 2, "store": "00000000-0000-0000-0000-000000000007", "last_batch": 8, "replaced_batch": 9});
         let registration = json!({"epoch": 40, "controller_generation": 2, "level": 3});
-        self.add("RegisterStore", of::<admin::RegisterStore>(register), registration);
+        self.add("RegisterStore", of::<admin::RegisterStore>(register), &registration);
+        let join = json!({
+            "node": 4, "peer": "127.0.0.1:7504", "client": "127.0.0.1:7404", "rack": "east",
+            "store": "00000000-0000-0000-0000-000000000007", "was_removed": true,
+        });
+        self.add("JoinNode", of::<admin::JoinNode>(&join), json!({"Registered": [4, registration]}));
+        self.add("JoinNode.Member", admin::JoinNode { node: None, ..of(join) }, json!({"Member": 4}));
+        for action in ["Drain", "Remove", "Cancel", "Approve"] {
+            let change = admin::ChangeNodes { nodes: of([4, 5]), action: of(action), validate_only: true };
+            self.add(
+                &format!("ChangeNodes.{action}"),
+                change,
+                json!([{"shards": 3, "warnings": ["few"]}, 41]),
+            );
+        }
+        let request =
+            json!({"topic": "orders", "partition": 1, "to": [4, 1], "unpin": true, "validate_only": true});
+        self.add("MovePartition", of::<admin::MovePartition>(request), &done);
+        self.add(
+            "RebuildReplica",
+            admin::moves::RebuildReplica {
+                shard: of(1024),
+                replica: of(json!({"node": 4, "generation": 2})),
+            },
+            &done,
+        );
+        let mut with_version = report();
+        with_version["version"] = json!("1.2.3");
+        self.add("Report.Version", admin::reports::GetReport { shards: None }, with_version);
+    }
+
+    fn balancer(&mut self) {
+        let reserve = json!({"sender": 1, "demand": {"running": 2, "queued": 3, "has_small": true}});
+        let grant = json!({"slots": 2, "weight": 3, "total_weight": 5});
+        self.add("ReserveCopies", of::<admin::copies::ReserveCopies>(reserve), grant);
+        let load = json!({
+            "has_room": true, "disk_free": 7, "disk_total": 8, "sizes": [[1024, 9]],
+            "copies": [[1024, {"copied_bytes": 5, "bytes_per_second": 6, "queued_on": 4}]],
+        });
+        self.add("GetLoad", admin::load::GetLoad, load);
+        let cancel = admin::CancelMoves { partition: of(json!(["orders", 1])) };
+        self.add("CancelMoves", cancel, json!([{"shards": 1, "warnings": ["paused"]}, 41]));
+        let causes = [
+            "Manual",
+            "Drain",
+            "ReplicationFactor",
+            "Cancel",
+            "NodeDown",
+            "Racks",
+            "DiskUsage",
+            "Balance",
+            "Healing",
+        ];
+        let moves = causes.map(|cause| {
+            json!({
+                "shard": 1024, "partition": ["orders", 1], "cause": cause, "from": [1], "to": [4], "started_at": 1001,
+                "bytes": 9, "copied_bytes": 5, "bytes_per_second": 6, "waiting": "queued",
+            })
+        });
+        let status =
+            json!({"is_enabled": true, "paused_for": {"secs": 60, "nanos": 0}, "bytes_per_second": 65536});
+        let update =
+            admin::UpdateBalancer { enabled: Some(true), bytes_per_second: Some(65536), validate_only: true };
+        self.add("UpdateBalancer", update, json!([{"status": status, "moves": moves}, 41]));
     }
 
     fn groups(&mut self) {
