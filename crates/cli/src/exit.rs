@@ -28,7 +28,7 @@ enum Code {
     Unavailable = 7,
     /// Throttled, overloaded or out of capacity
     Throttled = 8,
-    /// The cluster is unhealthy
+    /// Unhealthy cluster, unsafe stop, or remaining damage
     Unhealthy = 10,
     /// Interrupted by SIGINT or SIGTERM
     Interrupted = 130,

@@ -18,7 +18,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The files of one store, in the order in which they move. All others belong to the disk and stay, like `ballast`.
-const MOVED: [&str; 12] = [
+const MOVED: [&str; 13] = [
     "marker",
     "db",
     "segments",
@@ -27,6 +27,7 @@ const MOVED: [&str; 12] = [
     "members",
     "origin",
     "damaged",
+    "scrub",
     "quarantine",
     "registration",
     "identity.unfinished",
@@ -170,8 +171,8 @@ mod tests {
     use uuid::Uuid;
 
     const NEW: StoreId = StoreId(Uuid::from_u128(9));
-    const SERVER_FILES: [&str; 7] =
-        ["peers", "peer-batches", "members", "origin", "damaged", "quarantine", "registration"];
+    const SERVER_FILES: [&str; 8] =
+        ["peers", "peer-batches", "members", "origin", "damaged", "scrub", "quarantine", "registration"];
 
     fn config() -> Config {
         Config { memory: ByteSize(64 << 20), ballast_max_bytes: ByteSize(0), ..Config::default() }
@@ -199,8 +200,8 @@ mod tests {
 
     #[test]
     fn a_move_continues_after_a_crash_at_each_step() {
-        // The directory, ten files, and the new identity.
-        const STEPS: usize = 12;
+        // The directory, the marker, the database, the segments, the server's files, and both identities.
+        const STEPS: usize = 6 + SERVER_FILES.len();
         for crash_at in 0..=STEPS {
             let home = tempfile::tempdir().unwrap();
             let (root, aside) = (home.path(), home.path().join("quarantined-5"));
