@@ -150,8 +150,17 @@ fn verify_shard(reader: &Reader, log: &LogRows, shard: ShardId) -> Result<Tail, 
             return Err(Defect::Hole { shard, after: purged, found });
         }
     }
+    let applied = marks.applied.map(|applied| applied.id);
     if let (Some(first), Some(last)) = (first, last) {
         let from = first.max(LogIndex((last.index.get() + 1).saturating_sub(END_ROWS)));
+        // No peer may have a copy of an uncommitted entry. Other replicas are then rebuilt, but the controller's must heal.
+        if shard == ShardId::CONTROLLER {
+            let unapplied = applied.map_or(from, |applied| applied.index.next().max(from));
+            match log.read(shard, unapplied..last.index.next(), END_BYTES) {
+                Err(error @ ReadError::Corrupt { .. }) => return Err(Defect::Row(error)),
+                other => other?,
+            };
+        }
         let end = match log.read(shard, from..last.index.next(), END_BYTES) {
             Err(error) if is_repairable(log, shard, &error) => {
                 tracing::warn!(%error, "an entry is damaged and requires a copy from another replica");
@@ -165,7 +174,6 @@ fn verify_shard(reader: &Reader, log: &LogRows, shard: ShardId) -> Result<Tail, 
         }
     }
     let end = last.map(|id| id.index).max(purged);
-    let applied = marks.applied.map(|applied| applied.id);
     match applied {
         Some(applied) if end.is_none_or(|end| end < applied.index) => {
             Err(Defect::AppliedAhead { shard, applied, end })

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::rows::{entry, family};
-use crate::{Identity, MemoryStore, Precondition};
+use crate::{Defect, Identity, MemoryStore, Precondition};
 use std::fs;
 
 const LEN: usize = 2000;
@@ -69,6 +69,31 @@ fn a_damaged_entry_is_named_and_its_repair_survives_a_crash() {
         assert!(read_all(&store) == Ok(originals()), "{place}");
         copy(&path, &killed);
         assert!(read_all(&reopen(&killed)) == Ok(originals()), "{place}, after a crash");
+    }
+}
+
+#[test]
+fn damage_at_the_end_of_a_log_is_quarantined_only_in_an_unapplied_entry_of_the_controller() {
+    for (shard, applied, is_quarantined) in
+        [(SHARD, 4, false), (ShardId::CONTROLLER, 5, false), (ShardId::CONTROLLER, 4, true)]
+    {
+        let home = tempfile::tempdir().unwrap();
+        let store = create(home.path());
+        write(&store, append(shard, 1..=9, LEN)).unwrap();
+        write(&store, apply(shard, applied)).unwrap();
+        drop(store);
+        let segment = fs::read_dir(home.path().join("segments")).unwrap().next().unwrap().unwrap().path();
+        let mut bytes = fs::read(&segment).unwrap();
+        let middle = bytes.len() / 2;
+        bytes[middle] ^= 1;
+        fs::write(&segment, bytes).unwrap();
+        let error = if is_quarantined {
+            let Defect::Row(error) = quarantined(home.path()).why else { panic!("expected a damaged row") };
+            error
+        } else {
+            reopen(home.path()).log_row(shard, LogIndex(5)).unwrap_err()
+        };
+        assert_eq!(error.damaged_entry(), Some(LogIndex(5)), "shard {shard}, applied {applied}");
     }
 }
 
