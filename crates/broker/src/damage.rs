@@ -57,6 +57,15 @@ impl DamagedEntries {
         self.0.send_if_modified(|entries| entries.remove(&(shard, index)).is_some());
     }
 
+    /// The replica was deleted.
+    pub fn forget(&self, shard: ShardId) {
+        self.0.send_if_modified(|entries| {
+            let before = entries.len();
+            entries.retain(|(of, _), _| *of != shard);
+            entries.len() < before
+        });
+    }
+
     /// Records a failed attempt and schedules the next one. Returns whether it was the first.
     pub fn fail(&self, shard: ShardId, index: LogIndex, why: &str, now: Monotonic) -> bool {
         self.report(shard, index);

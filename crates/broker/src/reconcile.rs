@@ -205,6 +205,7 @@ impl Reconciler {
         self.notices.reverted.lock().retain(|(of, _), _| *of != shard);
         self.suspects.lock().remove(&shard);
         self.notices.earlier_damage.lock().remove(&shard);
+        self.notices.damaged_entries.forget(shard);
         self.groups.watermarks.forget(shard);
         // Releases the heartbeats that a deleted coordinator holds.
         self.groups.nudge();

@@ -90,11 +90,19 @@ impl Repairer {
         self.shard(shard)?.progress().applied
     }
 
-    /// The other nodes that have a replica of the shard, or will get one.
-    fn other_replicas(&self, shard: ShardId) -> BTreeSet<NodeId> {
+    /// The nodes that the controller has assigned the shard to.
+    fn placement(&self, shard: ShardId) -> BTreeSet<NodeId> {
         let routes = self.routes();
         let placed = routes.placed().filter(|placed| placed.shard == shard);
-        let mut nodes: BTreeSet<NodeId> = placed.flat_map(|placed| placed.replicas.iter().copied()).collect();
+        placed.flat_map(|placed| placed.replicas.iter().copied()).collect()
+    }
+
+    /// The other nodes that may have a copy of an entry. During a move, a leaving replica may have the only one.
+    fn other_replicas(&self, shard: ShardId) -> BTreeSet<NodeId> {
+        let mut nodes = self.placement(shard);
+        if let Some(set) = self.admin.replica_set(shard) {
+            nodes.extend(set.members.iter().map(|member| member.id.node));
+        }
         if let Some(running) = self.shard(shard) {
             nodes.extend(running.membership().replicas().map(|replica| replica.node));
         } else if shard == ShardId::CONTROLLER {

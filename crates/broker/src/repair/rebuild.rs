@@ -92,7 +92,7 @@ impl Repairer {
                         tracing::warn!(%shard, %replica, "rebuilding a damaged replica");
                     }
                     Err(why) => {
-                        tracing::warn!(%shard, %node, why, "cannot rebuild a damaged replica; retrying")
+                        tracing::warn!(%shard, %node, why, "cannot rebuild a damaged replica; retrying");
                     }
                 }
             }
@@ -134,8 +134,7 @@ impl Repairer {
 
     async fn rebuild(&self, shard: ShardId, node: NodeId) -> Result<ReplicaId, String> {
         let replica = self.replica_on(shard, node).ok_or("its generation is unknown")?;
-        let mut nodes = self.other_replicas(shard);
-        nodes.insert(self.info.id);
+        let nodes = self.voters(shard);
         let mut requests = Vec::new();
         for other in nodes.iter().filter(|other| **other != node) {
             requests.push(self.send(*other, GetIntegrity { shard }));
@@ -145,6 +144,12 @@ impl Repairer {
         check_majority(&intact, nodes.len(), self.mismatch_from(shard))?;
         self.admin.call(RebuildReplica { shard, replica }).await.map_err(|error| error.to_string())?;
         Ok(replica)
+    }
+
+    /// The voters that the controller has recorded. A stopped replica's own membership may be outdated.
+    fn voters(&self, shard: ShardId) -> BTreeSet<NodeId> {
+        let Some(set) = self.admin.replica_set(shard) else { return self.placement(shard) };
+        set.members.iter().filter(|member| member.is_voter).map(|member| member.id.node).collect()
     }
 
     /// If this node's replica stopped on a chain mismatch, its last mark.

@@ -4,7 +4,9 @@ use super::rebuild::{BACKOFF_MIN, GRACE};
 use super::schedule::START_DELAY;
 use super::{ScrubProgress, ScrubbedReplica};
 use crate::admin::CreateTopic;
+use crate::admin::moves::MoveReplicas;
 use crate::fetch::FetchedPartition;
+use crate::forward::Component;
 use crate::testing::{Cluster, batch, context, create, fetch_request};
 use flotilla_store::{Damage, LogRow, Store};
 use flotilla_types::error::Describe;
@@ -234,6 +236,33 @@ async fn replication_to_a_new_replica_waits_for_the_repair() {
     fixture.assert_repaired("replication").await;
     assert_ne!(fixture.generation(follower), Some(Generation::FIRST));
     assert_eq!(fixture.cluster.broker(leader).metrics().repaired_entries.get(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_cannot_start_is_repaired_from_leaving_replicas() {
+    let mut fixture = Fixture::start(false).await;
+    let (shard, node) = (fixture.shard, fixture.follower().await);
+    // Raft reads the first entry at the start. No node has an intact copy yet.
+    NODES.iter().for_each(|node| fixture.damage(*node, Damage::Entry(LogIndex(0))));
+    fixture.restart(node).await;
+    let broker = fixture.cluster.broker(fixture.leader().await);
+    broker.admin.call(MoveReplicas { shard, to: vec![node] }).await.unwrap();
+    let is_placed = |cluster: &Cluster| {
+        cluster
+            .broker(node)
+            .routes()
+            .placed()
+            .any(|placed| placed.shard == shard && placed.replicas == [node])
+    };
+    fixture.cluster.until("the new placement", is_placed).await;
+    assert_eq!(fixture.generation(node), None);
+
+    for other in NODES.into_iter().filter(|other| *other != node) {
+        fixture.cluster.store(other).set_damaged(shard, Damage::Entry(LogIndex(0)), false);
+    }
+    let has_moved = |cluster: &Cluster| cluster.broker(node).core.led(shard).is_some();
+    fixture.cluster.until("the end of the move", has_moved).await;
+    assert_eq!(fixture.batches(node), fixture.entries);
 }
 
 #[tokio::test(start_paused = true)]
