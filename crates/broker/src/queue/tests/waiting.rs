@@ -1,7 +1,9 @@
-//! Which of the workers that wait a change wakes.
+//! Which waiting workers a change wakes, and how waits end when a record cannot be read.
 
 use super::watch::{First, Watch};
 use super::*;
+use crate::testing::fetch_request;
+use flotilla_store::{Damage, Store};
 use tokio::task::JoinSet;
 
 /// Workers that wait until something changes. Each answers whether it was woken for a record.
@@ -49,4 +51,46 @@ async fn a_record_whose_delay_ends_wakes_a_worker_that_waits() {
     let mut workers = waiting(&node, 2).await;
     assert!(workers.join_next().await.unwrap().unwrap().is_some());
     assert_eq!(offsets(&take(&node.broker, 1).await), [0]);
+}
+
+/// A loop that never sleeps stops the paused clock, so the number of reads is checked each time the call yields.
+async fn without_spinning<T>(node: &Node, call: impl Future<Output = T>) -> T {
+    let failed_reads = || node.broker.metrics().corrupt_reads.get();
+    let before = failed_reads();
+    let mut call = std::pin::pin!(call);
+    let checked = std::future::poll_fn(|context| {
+        assert!(failed_reads() - before < 1000, "the read is retried without a backoff");
+        call.as_mut().poll(context)
+    });
+    let result = checked.await;
+    assert!(failed_reads() > before, "the call did not read the damaged record");
+    result
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_reader_spins_on_an_unreadable_partition_beside_an_empty_one() {
+    let node = Node::start(config()).await;
+    let topic = node.topic("orders", 2, TopicConfig::default()).await;
+    node.produce(batch(&topic, &["a"], None)).await.unwrap();
+    let shard = node.broker.routes().topics[&topic].partitions[0].shard;
+    // The record is ready for delivery, but no cache has it.
+    let queue = node.broker.queues.queue_partition(shard, &group(), true).await.unwrap();
+    assert!(node.broker.queues.has_records(&queue).await.unwrap());
+    *queue.delivery_lock.lock().await = crate::queue::batch::BatchCache::default();
+    let row = until("the index row", async || node.store.index_floor(shard, Offset(0)).unwrap()).await;
+    node.store.set_damaged(shard, Damage::Entry(row.log_index), true);
+    node.forget_tail();
+
+    let (context, max_wait) = (context(), Duration::from_secs(1));
+    let pulled = without_spinning(&node, node.broker.pull(&context, Pull { max_wait, ..pull(1) })).await;
+    assert!(pulled.unwrap().is_empty());
+
+    let request = crate::fetch::Request { max_wait, ..fetch_request(&[(&topic, 0, 0), (&topic, 1, 0)]) };
+    let mut fetched = without_spinning(&node, node.broker.fetch(&context, request)).await.unwrap();
+    assert_eq!(fetched.partitions.remove(0).error.map(|error| error.reason), Some(Reason::StorageFailure));
+
+    let partitions = vec![(topic.clone(), PartitionId(0)), (topic, PartitionId(1))];
+    let stream = node.broker.receive(&context, Open { partitions, ..open("a", Vec::new()) }).await.unwrap();
+    let event = without_spinning(&node, stream.next(Room { records: 1, bytes: 1 << 20 })).await;
+    assert_eq!(event.unwrap_err().describe().reason, Reason::StorageFailure);
 }
