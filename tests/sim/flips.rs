@@ -4,11 +4,10 @@
 
 use crate::calls::context;
 use crate::cluster::Cluster;
-use flotilla_broker::Broker;
-use flotilla_store::{Damage, Store};
+use crate::disk::Disk;
+use flotilla_store::{Damage, ReplicaRecord, Store};
 use flotilla_tests::dice::Dice;
-use flotilla_types::{LogId, LogIndex, NodeId, ShardId};
-use std::collections::BTreeMap;
+use flotilla_types::{LogId, LogIndex, NodeId, ReplicaId, ShardId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -31,18 +30,17 @@ pub fn start(cluster: &Arc<Cluster>) -> JoinSet<()> {
 
 async fn run(cluster: Arc<Cluster>, mut dice: Dice) {
     let end = crate::clock::now() + cluster.params.unsafe_for;
-    let mut flipped: BTreeMap<(NodeId, ShardId, LogId), Arc<crate::disk::Disk>> = BTreeMap::new();
+    // Never shrinks: a crash can undo the purge of a damaged entry, and a replaced disk can return.
+    let mut flipped: Vec<(Arc<Disk>, NodeId, ShardId, LogId)> = Vec::new();
     loop {
         tokio::time::sleep(TICK).await;
-        // Wipes and moves remove copies. The damage is undone when it affects the last one.
-        flipped.retain(|(node, shard, id), disk| {
-            let is_damaged = disk.rows().damage().contains(&(*shard, Damage::Entry(id.index)));
-            let stays = is_damaged && has_other_copy(&cluster, *node, *shard, *id);
-            if is_damaged && !stays {
+        // Wipes, moves, removals and purges delete copies. The damage is undone when it affects the last one.
+        for (disk, node, shard, id) in &flipped {
+            let is_damaged = disk.rows().log_row(*shard, id.index).is_err();
+            if is_damaged && !has_other_copy(&cluster, *node, *shard, *id) {
                 disk.rows().set_damaged(*shard, Damage::Entry(id.index), false);
             }
-            stays
-        });
+        }
         if crate::clock::now() < end
             && dice.below(TICKS_PER_FLIP) == 0
             && let Some((node, shard, id)) = choose(&cluster, &mut dice)
@@ -51,7 +49,7 @@ async fn run(cluster: Arc<Cluster>, mut dice: Dice) {
             cluster.trace.fault("flipped bit");
             let disk = cluster.disk(node);
             disk.rows().set_damaged(shard, Damage::Entry(id.index), true);
-            flipped.insert((node, shard, id), disk);
+            flipped.push((disk, node, shard, id));
         }
     }
 }
@@ -78,28 +76,25 @@ fn choose(cluster: &Cluster, dice: &mut Dice) -> Option<(NodeId, ShardId, LogId)
     has_other_copy(cluster, node, shard, id).then_some((node, shard, id))
 }
 
-/// Whether another voter has applied the entry and can read it.
+/// Whether a voter on another member has applied the entry and can read it.
 fn has_other_copy(cluster: &Cluster, damaged: NodeId, shard: ShardId, id: LogId) -> bool {
     let memberships = cluster.ledger.possible_memberships(shard);
-    cluster.ids().into_iter().filter(|node| *node != damaged).any(|node| {
+    let dead = cluster.roster.state.lock().dead.clone();
+    cluster.ids().into_iter().filter(|node| *node != damaged && !dead.contains(node)).any(|node| {
         let disk = cluster.disk(node);
-        let applied = disk.rows().shard_marks(shard).ok().and_then(|marks| marks.applied);
-        memberships
-            .iter()
-            .flat_map(|membership| &membership.configs)
-            .flatten()
-            .any(|voter| voter.node == node)
+        let Ok(marks) = disk.rows().shard_marks(shard) else { return false };
+        let Some(ReplicaRecord::Live(generation)) = marks.replica() else { return false };
+        memberships.iter().any(|membership| membership.is_voter(ReplicaId { node, generation }))
             && disk.is_registered()
-            && applied.is_some_and(|applied| applied.id >= id)
+            && marks.applied.is_some_and(|applied| applied.id >= id)
             && disk.rows().log_row(shard, id.index).is_ok_and(|row| row.is_some_and(|row| row.id == id))
     })
 }
 
-/// Scrubs the cluster, and checks that no disk has damage and that no node reports any.
+/// Scrubs the cluster, and checks that no disk has damage and that no node reports any. The placement must have settled.
 pub async fn audit(cluster: &Cluster) {
-    match cluster.ids().into_iter().find_map(|node| cluster.running(node)) {
-        Some((broker, _)) => scrub(&broker).await.unwrap_or_else(|why| cluster.find(format!("scrub: {why}"))),
-        None => cluster.find("scrub: no node runs".to_owned()),
+    if let Err(why) = scrub(cluster).await {
+        cluster.find(format!("scrub: {why}"));
     }
     if !cluster.until(REPAIR_TIMEOUT, || remaining(cluster).is_empty()).await {
         for damage in remaining(cluster) {
@@ -111,7 +106,9 @@ pub async fn audit(cluster: &Cluster) {
     }
 }
 
-async fn scrub(broker: &Broker) -> Result<(), String> {
+async fn scrub(cluster: &Cluster) -> Result<(), String> {
+    let (broker, _) =
+        cluster.ids().into_iter().find_map(|node| cluster.running(node)).ok_or("no node runs")?;
     let mut token = String::new();
     loop {
         let page = broker.scrub(&context(), None, &token).await.map_err(|error| error.to_string())?;

@@ -90,8 +90,8 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     // Again, for the requests that were in flight at the heal.
     crate::operator::unblock_drains(&admin).await;
     crate::balancer::audit(&admin).await;
-    crate::flips::audit(&cluster).await;
     crate::placement::audit(&cluster).await;
+    crate::flips::audit(&cluster).await;
     crate::operator::audit(&admin).await;
     audit::replicas(&cluster).await;
     crate::builds::audit(&cluster);
