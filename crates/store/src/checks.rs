@@ -153,7 +153,7 @@ fn verify_shard(reader: &Reader, log: &LogRows, shard: ShardId) -> Result<Tail, 
     let applied = marks.applied.map(|applied| applied.id);
     if let (Some(first), Some(last)) = (first, last) {
         let from = first.max(LogIndex((last.index.get() + 1).saturating_sub(END_ROWS)));
-        // No peer may have a copy of an uncommitted entry. Other replicas are then rebuilt, but the controller's must heal.
+        // An uncommitted entry may have no other copy, and the controller cannot be rebuilt, so the node must heal.
         if shard == ShardId::CONTROLLER {
             let unapplied = applied.map_or(from, |applied| applied.index.next().max(from));
             match log.read(shard, unapplied..last.index.next(), END_BYTES) {
