@@ -12,6 +12,9 @@ use flotilla_client::admin::NodeState;
 use flotilla_types::NodeId;
 use serde_json::json;
 
+/// The number of shards that the error of `can-stop` describes.
+const REASONS_SHOWN: usize = 3;
+
 const DRAIN_EXAMPLES: &str = "Examples:
   # Show how much would move
   flotilla node drain 4 --dry-run
@@ -192,11 +195,13 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             if check.can_stop {
                 return printed;
             }
-            Err(Failed::Unhealthy(format!(
-                "{} cannot stop: {}",
-                nodes.names(),
-                printable(&check.reasons.join("; "))
-            )))
+            let shown = &check.reasons[..check.reasons.len().min(REASONS_SHOWN)];
+            let more = match (check.shards as usize).saturating_sub(shown.len()) {
+                0 => String::new(),
+                count => format!("; and {count} more"),
+            };
+            let reasons = printable(&shown.join("; "));
+            Err(Failed::Unhealthy(format!("{} cannot stop: {reasons}{more}", nodes.names())))
         }
         Command::Heal { node, output } => {
             let printer = output.printer(&HEAL)?;

@@ -15,13 +15,14 @@ impl Background {
         Self { runtime, stopped: watch::Sender::new(false) }
     }
 
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    /// The task's result is discarded.
+    pub fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
         let sender = self.stopped.clone();
         self.runtime.spawn(async move {
             let mut stopped = sender.subscribe();
             tokio::select! {
                 biased;
-                () = task => {}
+                _ = task => {}
                 _ = stopped.wait_for(|stopped| *stopped) => {}
             }
         });
