@@ -199,8 +199,8 @@ mod tests {
 
     #[test]
     fn a_move_continues_after_a_crash_at_each_step() {
-        // The directory, ten files, and the new identity.
-        const STEPS: usize = 12;
+        // The directory, the marker, the database, the segments, the server's files, and both identities.
+        const STEPS: usize = 6 + SERVER_FILES.len();
         for crash_at in 0..=STEPS {
             let home = tempfile::tempdir().unwrap();
             let (root, aside) = (home.path(), home.path().join("quarantined-5"));
