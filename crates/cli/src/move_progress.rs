@@ -7,12 +7,17 @@ use crate::signals::Signals;
 use clap::Args;
 use flotilla_client::admin::{MoveProgress, Moves};
 use flotilla_client::{Class, Error};
+use flotilla_types::time::SystemClock;
+use flotilla_types::{Clock, Monotonic};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
+use std::time::Duration;
 
 const CONTINUES: &str = "the moves continue in the background; `flotilla cluster moves` lists them";
 /// Returns the cursor to the start of the line and erases the line.
 const ERASE_LINE: &str = "\r\x1b[K";
+/// Without a terminal, a change of the bytes alone is printed at most this often.
+const BYTES_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) const MOVES: Shape = Shape {
     what: "the result of a request that moves replicas",
@@ -64,9 +69,10 @@ pub(crate) async fn follow(
 ) -> Result<MoveProgress, Failed> {
     let mut signals = Signals::new()?;
     let mut display = StatusLine::new(session.shows_progress());
+    let clock = SystemClock::new();
     loop {
         let progress = moves.progress().clone();
-        display.show(describe(activity, &progress));
+        display.show(activity, &progress, clock.monotonic());
         if progress.is_finished {
             return Ok(progress);
         }
@@ -120,20 +126,37 @@ fn describe(activity: &str, progress: &MoveProgress) -> String {
     ))
 }
 
-/// One updating line on a terminal, and a line for each change elsewhere.
+/// Whether a new line is due without a terminal. Under load, the bytes change with every update.
+fn is_line_due(printed: &MoveProgress, progress: &MoveProgress, age: Duration) -> bool {
+    progress.is_finished
+        || progress.shards_done != printed.shards_done
+        || progress.shards_total != printed.shards_total
+        || progress.waiting != printed.waiting
+        || age >= BYTES_INTERVAL
+}
+
+/// One updating line on a terminal, and a line for each significant change elsewhere.
 struct StatusLine {
     is_shown: bool,
     is_terminal: bool,
     text: String,
+    /// The progress that `text` describes, and when it was printed.
+    printed: Option<(MoveProgress, Monotonic)>,
 }
 
 impl StatusLine {
     fn new(is_shown: bool) -> Self {
-        Self { is_shown, is_terminal: std::io::stderr().is_terminal(), text: String::new() }
+        Self { is_shown, is_terminal: std::io::stderr().is_terminal(), text: String::new(), printed: None }
     }
 
-    fn show(&mut self, text: String) {
-        if !self.is_shown || text == self.text {
+    fn show(&mut self, activity: &str, progress: &MoveProgress, now: Monotonic) {
+        let text = describe(activity, progress);
+        let is_due = self.is_terminal
+            || self
+                .printed
+                .as_ref()
+                .is_none_or(|(printed, at)| is_line_due(printed, progress, now.since(*at)));
+        if !self.is_shown || !is_due || text == self.text {
             return;
         }
         if self.is_terminal {
@@ -144,6 +167,7 @@ impl StatusLine {
             eprintln!("{text}");
         }
         self.text = text;
+        self.printed = Some((progress.clone(), now));
     }
 }
 
@@ -178,6 +202,26 @@ mod tests {
             (progress.waiting, progress.is_finished) = (waiting.map(str::to_owned), is_finished);
             let expected = format!("draining node 4: 2/5 shards, 512B/1.5GiB{end}");
             assert_eq!(describe("draining node 4", &progress), expected);
+        }
+    }
+
+    #[test]
+    fn a_change_of_the_bytes_alone_is_printed_only_after_the_interval() {
+        let printed = MoveProgress::default();
+        for (shards, waiting, is_finished, seconds, expected) in [
+            ((0, 0), None, false, 9, false),
+            ((0, 0), None, false, 10, true),
+            ((1, 0), None, false, 0, true),
+            ((0, 1), None, false, 0, true),
+            ((0, 0), Some("node 3 is offline"), false, 0, true),
+            ((0, 0), None, true, 0, true),
+        ] {
+            let mut progress = printed.clone();
+            (progress.shards_done, progress.shards_total) = shards;
+            (progress.bytes_done, progress.bytes_total) = (512, 1024);
+            (progress.waiting, progress.is_finished) = (waiting.map(str::to_owned), is_finished);
+            let is_due = is_line_due(&printed, &progress, Duration::from_secs(seconds));
+            assert_eq!(is_due, expected, "{progress:?} after {seconds} s");
         }
     }
 
