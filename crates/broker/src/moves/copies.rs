@@ -120,13 +120,13 @@ impl CopyScheduler {
     fn limit_rates(&self) {
         let Ok(serving) = self.admin.serving() else { return };
         let rate = self.admin.move_rate();
-        let share = |grant: &Option<Grant>| match grant {
+        let share = |grant: Option<Grant>| match grant {
             Some(grant) if rate > 0 && grant.weight > 0 => {
                 (rate / u64::from(grant.total_weight.max(1))).max(1).saturating_mul(u64::from(grant.weight))
             }
             _ => rate,
         };
-        serving.host.limit_copies(&self.grants.iter().map(|(node, grant)| (*node, share(grant))).collect());
+        serving.host.limit_copies(&self.grants.iter().map(|(node, grant)| (*node, share(*grant))).collect());
     }
 
     fn record_progress(&mut self, transfers: &[Transfer]) {

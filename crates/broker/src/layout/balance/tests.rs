@@ -268,10 +268,10 @@ fn preferred_leaders_change_only_when_that_is_allowed() {
 /// Moves complete in a random order while the balancer runs.
 #[test]
 fn random_clusters_converge_and_no_move_worsens_the_racks() {
-    for seed in 0..300 {
+    for seed in 0..300_u64 {
         let random = Seeded::new(seed);
         let pick = |words: &[&'static str]| words[random.below(words.len() as u64) as usize];
-        let (count, is_plain) = (3 + random.below(6) as u32, seed % 3 == 0);
+        let (count, is_plain) = (3 + random.below(6) as u32, seed.is_multiple_of(3));
         let word = |_| {
             let flags = ["", "", "", "", "", "", "H", "W", "F", "N", "O", "X"];
             if is_plain { "-".to_owned() } else { format!("{}{}", pick(&["a", "b", "c", "-"]), pick(&flags)) }
