@@ -40,8 +40,19 @@ const NOT_STARTED_PAUSE: Duration = Duration::from_millis(20);
 const AWAY_PAUSE_MIN: Duration = Duration::from_millis(200);
 const AWAY_PAUSE_MAX: Duration = Duration::from_secs(5);
 
-fn away_pauses() -> impl Iterator<Item = Duration> + Send + 'static {
-    std::iter::successors(Some(AWAY_PAUSE_MIN), |pause| Some((*pause * 2).min(AWAY_PAUSE_MAX)))
+/// The longest backoff for a replica that does not run on its connected node. Nothing ends this backoff early.
+const NOT_RUNNING_BACKOFF_MAX: Duration = Duration::from_secs(2);
+
+/// `replica` returns the current state of the replica's node, and whether that node lacks the replica.
+fn backoffs(replica: impl Fn() -> (PeerState, bool)) -> impl Iterator<Item = Duration> {
+    std::iter::successors(Some(AWAY_PAUSE_MIN), move |last| {
+        let max = match replica() {
+            (PeerState::Up, false) => AWAY_PAUSE_MIN,
+            (PeerState::Up, true) => NOT_RUNNING_BACKOFF_MAX,
+            (PeerState::Down | PeerState::Refused, _) => AWAY_PAUSE_MAX,
+        };
+        Some((*last * 2).min(max))
+    })
 }
 
 /// Makes the clients from one shard to its replicas.
@@ -337,8 +348,9 @@ impl RaftNetworkV2<Types> for Peer {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        let is_away = self.network.links.transport.state(self.to.node) != PeerState::Up;
-        is_away.then(|| Backoff::new(away_pauses()))
+        let (links, without_shard) = (self.network.links.clone(), self.network.peers_without_shard.clone());
+        let to = self.to;
+        Some(Backoff::new(backoffs(move || (links.transport.state(to.node), without_shard.has(to)))))
     }
 
     async fn transfer_leader(
@@ -363,7 +375,13 @@ mod tests {
 
     #[test]
     fn a_replica_that_is_away_is_tried_less_and_less_but_never_given_up() {
-        let pauses: Vec<u128> = away_pauses().take(7).map(|pause| pause.as_millis()).collect();
-        assert_eq!(pauses, [200, 400, 800, 1600, 3200, 5000, 5000]);
+        for (replica, expected) in [
+            ((PeerState::Down, false), [200, 400, 800, 1600, 3200, 5000, 5000]),
+            ((PeerState::Up, true), [200, 400, 800, 1600, 2000, 2000, 2000]),
+            ((PeerState::Up, false), [200; 7]),
+        ] {
+            let pauses: Vec<u128> = backoffs(|| replica).take(7).map(|pause| pause.as_millis()).collect();
+            assert_eq!(pauses, expected, "{replica:?}");
+        }
     }
 }

@@ -12,6 +12,8 @@
 use crate::config::Config;
 use crate::host::Host;
 use crate::shard::Shard;
+use crate::types::replica_id;
+use flotilla_types::ReplicaId;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::collections::BTreeMap;
@@ -88,7 +90,8 @@ impl Shard {
             if self.is_quiesced() || self.is_stopped() {
                 return;
             }
-            self.raft.runtime_config().tick(!leads && !hears_leader);
+            // A replica without entries is not a voter.
+            self.raft.runtime_config().tick(!leads && !hears_leader && self.log.last().is_some());
         }
         // Followers that receive heartbeats but cannot respond would never elect a leader that can commit.
         let is_isolated = self.update_isolation(leads);
@@ -98,16 +101,20 @@ impl Shard {
     }
 
     /// Leader only: whether the lease of each replica lasts for two more intervals, one until the next visit and
-    /// one for the answer to its heartbeat.
+    /// one for the answer to its heartbeat. Replicas that are not running are ignored while the others are a majority.
     fn leases_last(&self) -> bool {
         let config = &self.links.config;
         let age_max = config.election_max().saturating_sub(2 * config.heartbeat());
-        let own = crate::types::raft_id(self.replica_id());
         let metrics = self.raft.data_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.heartbeat.as_ref().is_some_and(|acknowledged| {
-            acknowledged.iter().all(|(id, at)| *id == own || at.is_some_and(|at| at.elapsed() < age_max))
-        })
+        let Some(acknowledged) = metrics.borrow_watched().heartbeat.clone() else { return false };
+        let expiring = acknowledged.iter().filter(|(_, at)| at.is_none_or(|at| at.elapsed() >= age_max));
+        let expiring: Vec<ReplicaId> =
+            expiring.map(|(id, _)| replica_id(*id)).filter(|id| *id != self.replica_id()).collect();
+        // A leader without followers must go on, because only a heartbeat shows that a learner has started.
+        expiring.is_empty()
+            || acknowledged.len() > expiring.len() + 1
+                && !expiring.iter().any(|id| self.is_running(*id))
+                && self.is_majority(|id| !expiring.contains(&id))
     }
 
     /// Leader only: sends a heartbeat to each replica that has not just acknowledged something else.
