@@ -21,7 +21,7 @@ pub(crate) mod placement;
 mod progress;
 pub(crate) mod reports;
 mod request;
-mod routing;
+pub(crate) mod routing;
 mod stop_check;
 mod stores;
 mod upgrade;

@@ -23,7 +23,7 @@ use crate::context::current;
 use crate::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_types::trace::TraceContext;
-use flotilla_types::{Clock, NodeId};
+use flotilla_types::{Clock, LogIndex, NodeId};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,6 +46,13 @@ pub trait Forward: Send + Sync + std::fmt::Debug + 'static {
     fn why_out_of_service(&self, node: NodeId) -> BoxFuture<'_, Option<String>> {
         let _ = node;
         Box::pin(std::future::ready(None))
+    }
+
+    /// Whether this node has durably recorded a store of `node` with at least this epoch, and so rejects earlier ones. True
+    /// for a transport that keeps no records of its own.
+    fn has_recorded(&self, node: NodeId, epoch: LogIndex) -> bool {
+        let _ = (node, epoch);
+        true
     }
 }
 
@@ -98,6 +105,11 @@ impl Peers {
         let probes: Vec<_> = nodes.iter().map(|node| self.forward.why_out_of_service(*node)).collect();
         let reasons = futures::future::join_all(probes).await;
         nodes.into_iter().zip(reasons).filter_map(|(node, why)| Some((node, why?))).collect()
+    }
+
+    /// See [`Forward::has_recorded`].
+    pub fn has_recorded(&self, node: NodeId, epoch: LogIndex) -> bool {
+        self.forward.has_recorded(node, epoch)
     }
 
     /// Sends a request to another node, once.

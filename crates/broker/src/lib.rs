@@ -19,6 +19,7 @@
 //! - A batch leaves memory only when the store can read it (`tail::tests`).
 //! - Nothing that intent never named is deleted (`reconcile`).
 //! - A damaged entry is replaced only by a verified copy of the same entry ([`repair`]).
+//! - A forced recovery loses nothing but what its plan names ([`recovery`]).
 //! - A record of a queue group goes to a second worker only once its first hand-out counts no more (`queue::tests`).
 //! - A client's call says nothing about a resource that its caller may not see (`access`).
 //! - An unknown outcome is marked as such ([`produce::Error::is_outcome_unknown`]).
@@ -52,6 +53,7 @@ pub mod produce;
 pub mod queue;
 mod quotas;
 mod reconcile;
+pub mod recovery;
 pub mod repair;
 mod retention;
 pub mod routes;

@@ -164,6 +164,7 @@ flotilla_types::metrics! {
     repaired_entries: Counter = register("flotilla_repaired_entries", "Damaged log entries that were replaced with a copy from another replica");
     repair_failures: Counter = register("flotilla_repair_failures", "Failed attempts to repair a damaged log entry");
     replica_rebuilds: Counter = register("flotilla_replica_rebuilds", "Rebuilds of damaged replicas that this node has requested");
+    forced_shards: Counter = register("flotilla_forced_shards", "Shards that a forced recovery has continued from this node's replica");
     scrub_bytes: Counter = register_with_unit("flotilla_scrub", "Bytes that scrubs have verified", Unit::Bytes);
     scrubs: Counter = register("flotilla_scrubs", "Completed background scrubs");
     scrub_overdue: Gauge = register("flotilla_scrub_overdue", "1 if the background scrub has been running for longer than its period");

@@ -12,6 +12,7 @@ mod node_states;
 mod nodes;
 mod outcome;
 mod placement;
+mod recovery;
 mod replica_set;
 mod replica_sets;
 mod settings;
@@ -28,6 +29,8 @@ pub use node_states::NodeState;
 pub use nodes::{NODES_MAX, Node};
 pub use outcome::{Outcome, Refusal};
 pub use placement::{PlacedPartition, Replica};
+pub use recovery::DECLARED_LOST;
+pub(crate) use recovery::SKIPPED_INDEXES;
 pub use replica_set::{Member, MemberState, MembershipReport, ReplicaSet};
 pub use topics::{LABEL_VALUE_MAX, LABELS_MAX, PARTITIONS_MAX, Topic};
 

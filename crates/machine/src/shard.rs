@@ -2,13 +2,16 @@
 
 use crate::chain::{Chain, Mark};
 use crate::command::Command;
-use crate::controller::Controller;
+use crate::controller::{Controller, SKIPPED_INDEXES};
 use crate::coordinator::Coordinator;
 use crate::outcome::{Applied, Broken, Outcome, PurgeTo};
 use crate::partitions::Partition;
 use crate::row::{Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, LogId, ShardId, TimestampMs};
+use flotilla_types::{
+    ChangeSet, LogId, LogIndex, Mutant, NodeId, ReplicaId, ShardId, StoreId, Term, TimestampMs, planted,
+};
+use std::collections::BTreeMap;
 use xxhash_rust::xxh3::Xxh3;
 
 /// What a shard is for.
@@ -123,6 +126,24 @@ impl Shard {
             shard.chain.check_follows(at)?;
             Ok(shard.finish(at, None, Ruled::unchanged(Outcome::Noop)))
         })
+    }
+
+    /// Turns the controller's state into that of a forced recovery, as of an entry of `term` far beyond the last one. The
+    /// result must be stored as a snapshot. `lost` has a placeholder store for each lost node.
+    pub fn recover_controller(
+        &mut self,
+        term: Term,
+        survivor: ReplicaId,
+        lost: &BTreeMap<NodeId, StoreId>,
+    ) -> Result<LogId, Broken> {
+        let (Rules::Controller(controller), Some(last)) = (&mut self.rules, self.chain.last()) else {
+            return Err(Broken::new("the replica has no state of the controller"));
+        };
+        let skipped = if planted(Mutant::RecoveryReusesIds) { 1 } else { SKIPPED_INDEXES };
+        let at = LogId { term, index: LogIndex(last.index.get().saturating_add(skipped)) };
+        controller.recover(at.index, survivor, lost).map_err(|refusal| Broken::new(refusal.to_string()))?;
+        self.chain.extend(at, None, &mut ChangeSet::default());
+        Ok(at)
     }
 
     fn guarded(

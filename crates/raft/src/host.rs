@@ -57,7 +57,7 @@ pub struct Host {
     observer: Arc<dyn Observer>,
     shards: RwLock<BTreeMap<ShardId, Arc<Shard>>>,
     /// Held while a shard is started, stopped or destroyed.
-    turn: tokio::sync::Mutex<()>,
+    pub(crate) turn: tokio::sync::Mutex<()>,
     me: Weak<Host>,
 }
 
@@ -196,7 +196,7 @@ impl Host {
         Error::Broken { shard, why }
     }
 
-    async fn launch(
+    pub(crate) async fn launch(
         self: &Arc<Self>,
         id: ShardId,
         kind: Kind,
@@ -306,7 +306,7 @@ impl Host {
         let _ = stopped.await;
     }
 
-    async fn halt(&self, id: ShardId) {
+    pub(crate) async fn halt(&self, id: ShardId) {
         let removed = self.shards.write().remove(&id);
         if let Some(shard) = removed {
             self.forget(|_, shard| shard == id);

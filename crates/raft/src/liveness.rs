@@ -41,6 +41,8 @@ struct Peer {
     /// The version of this node's table that was sent last; the frame may be lost.
     sent: u64,
     heard_at: Option<Monotonic>,
+    /// Unlike `heard_at`, this outlasts the connection.
+    last_contact: Option<Monotonic>,
     is_alive: bool,
     is_removed: bool,
 }
@@ -87,6 +89,10 @@ impl Table {
     /// How long ago the last liveness frame of the peer came. [`Duration::MAX`] = none since it is connected.
     pub fn silence(&self, peer: NodeId, now: Monotonic) -> Duration {
         self.peers.get(&peer).map_or(Duration::MAX, |peer| peer.silence(now))
+    }
+
+    pub fn last_contact(&self, peer: NodeId) -> Option<Monotonic> {
+        self.peers.get(&peer)?.last_contact
     }
 
     /// Notes whether this node leads a shard, and whether the shard is quiesced. Returns true if that is
@@ -174,6 +180,7 @@ impl Table {
             (state.incarnation, state.have, state.has, state.sent) = (frame.incarnation, 0, 0, 0);
         }
         state.heard_at = Some(now);
+        state.last_contact = Some(now);
         state.is_alive = true;
         if frame.seen.0 == self.incarnation {
             state.has = state.has.max(frame.seen.1.min(self.version));

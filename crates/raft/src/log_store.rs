@@ -164,7 +164,7 @@ impl LogStore {
     }
 
     /// Entries of `from..to`, from memory or disk: about `max_bytes`, but at least one if there is any.
-    fn read(&self, from: u64, to: u64, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {
+    pub fn read(&self, from: u64, to: u64, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {
         let to = {
             let state = self.inner.state.lock();
             let to = to.min(state.last.map_or(0, |last| last.index + 1));
@@ -215,7 +215,7 @@ impl LogStore {
         }
     }
 
-    async fn write(&self, write: Write) -> io::Result<()> {
+    pub async fn write(&self, write: Write) -> io::Result<()> {
         let (done, wait) = oneshot::channel();
         self.inner.store.submit(
             write,

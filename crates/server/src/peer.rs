@@ -255,6 +255,10 @@ impl Forward for PeerTransport {
     fn why_out_of_service(&self, node: NodeId) -> BoxFuture<'_, Option<String>> {
         Box::pin(self.probe_reason(node))
     }
+
+    fn has_recorded(&self, node: NodeId, epoch: flotilla_types::LogIndex) -> bool {
+        self.registry().stores().of(node).is_some_and(|known| known.epoch >= epoch)
+    }
 }
 
 /// A lane as the wire names it.

@@ -78,6 +78,10 @@ mutants! {
     RepairIgnoresTerm = "repair_ignores_term": "a damaged entry is replaced by any entry with the same index",
     RepairAfterTruncate = "repair_after_truncate": "a repair overwrites an entry that has replaced the damaged one",
     RebuildWithoutMajority = "rebuild_without_majority": "a damaged replica is rebuilt although the others are not an intact majority",
+    RecoveryFromShorterLog = "recovery_from_shorter_log": "a forced recovery continues from the survivor with the shortest log",
+    RecoveryReusesIds = "recovery_reuses_ids": "a recovered controller issues ids that its lost replicas may have issued",
+    RecoveryIgnoresMarkers = "recovery_ignores_markers": "a forced recovery aborts a transaction that a survivor has committed",
+    RecoveryKeepsOffsets = "recovery_keeps_offsets": "a group's offset stays beyond the end of a recovered partition",
 }
 
 /// Whether this mutant is enabled in this process. Panics if [`VARIABLE`] is not a mutant's name, because a

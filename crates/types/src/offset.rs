@@ -81,8 +81,26 @@ impl RecordOffsets {
     }
 }
 
+impl Term {
+    /// The number of terms in an era.
+    const ERA: u64 = 1 << 20;
+
+    /// A forced recovery starts a later era, so offsets from different eras may denote different records.
+    pub const fn era(self) -> u64 {
+        self.0 / Self::ERA
+    }
+
+    /// The first term after a forced recovery. It skips a whole era, because lost replicas may have been ahead.
+    #[must_use]
+    pub const fn after_recovery(self) -> Self {
+        Self(self.era().saturating_add(2).saturating_mul(Self::ERA))
+    }
+}
+
 /// An entry of a shard's log: its index, and the term in which it was appended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize,
+)]
 pub struct LogId {
     /// The term in which it was appended.
     pub term: Term,

@@ -414,7 +414,7 @@ impl Admin {
     }
 
     /// For requests that may be refused, validated or found to change nothing by the controller's state alone.
-    pub(super) async fn confirmed_controller(&self) -> Result<Arc<Shard>, Error> {
+    pub(crate) async fn confirmed_controller(&self) -> Result<Arc<Shard>, Error> {
         self.controller()?
             .confirm_leadership()
             .await
@@ -428,7 +428,7 @@ impl Admin {
         look(&*self.shard(ShardId::CONTROLLER).ok_or_else(stopped)?, read)
     }
 
-    pub(super) fn done(&self) -> Version {
+    pub(crate) fn done(&self) -> Version {
         Version { version: self.version() }
     }
 
@@ -497,7 +497,7 @@ fn place(candidates: &[Candidate], partitions: u32, replication: u32) -> Result<
     })
 }
 
-pub(super) fn look<T>(controller: &Shard, look: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
+pub(crate) fn look<T>(controller: &Shard, look: impl FnOnce(&Controller) -> T) -> Result<T, Error> {
     let looked = controller.read(|shard| shard.controller().map(look));
     looked.ok_or_else(|| Error::Refused("shard 0 is not a controller".to_owned()))
 }

@@ -119,7 +119,7 @@ impl Error {
     }
 
     /// The error for a shard of any kind that cannot serve a request now.
-    pub(super) fn shard_unavailable(shard: ShardId, why: impl Into<String>) -> Self {
+    pub(crate) fn shard_unavailable(shard: ShardId, why: impl Into<String>) -> Self {
         let why = why.into();
         if shard == ShardId::CONTROLLER {
             Self::ControllerAway(why)

@@ -245,14 +245,14 @@ fn reverted_moves(
     moves.collect()
 }
 
-pub(super) fn check_count(nodes: &BTreeSet<NodeId>) -> Result<(), Error> {
+pub(crate) fn check_count(nodes: &BTreeSet<NodeId>) -> Result<(), Error> {
     if !(1..=NODES_MAX).contains(&nodes.len()) {
         return Err(Error::invalid("node_ids", nodes.len(), format!("expected 1 to {NODES_MAX} nodes")));
     }
     Ok(())
 }
 
-pub(super) fn unknown_node(node: NodeId, members: &[NodeId]) -> Error {
+pub(crate) fn unknown_node(node: NodeId, members: &[NodeId]) -> Error {
     let members = members.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let message = format!("node {node} does not exist; the members are {members}");
     Error::remote(Failure::new(Reason::NotFound, message).with("resource", "node"))

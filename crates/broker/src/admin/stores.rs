@@ -45,6 +45,12 @@ impl Admin {
                 format!("node {node} is still running with another data directory: stop that process first");
             return Err(Error::remote(Failure::new(Reason::AlreadyExists, why)));
         }
+        if last_batch.is_some() && look(&controller, |state| state.is_declared_lost(node))? {
+            return Err(Error::Refused(format!(
+                "a forced recovery has declared the data of node {node} lost, and this directory may hold the only copy of \
+                 lost records: stop the node, move the directory away, and start the node again"
+            )));
+        }
         match self.command(Command::ReplaceStore { node, store, last_batch, replaced_batch }).await? {
             Outcome::StoreRegistered { epoch, controller: controller_generation } => {
                 if current != Some(store) {

@@ -4,7 +4,7 @@ use super::{Broker, events};
 use crate::context::{Traced, traced};
 use crate::forward::wire::{Name, encode_failure};
 use crate::forward::{self, Component, Decoded, Message, Peers};
-use crate::{admin, groups, queue, repair, transactions};
+use crate::{admin, groups, queue, recovery, repair, transactions};
 use bytes::Bytes;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, SpanKind};
@@ -63,6 +63,7 @@ impl Broker {
             .or_else(|| message.route(groups::HANDLERS, &*self.groups))
             .or_else(|| message.route(transactions::HANDLERS, &*self.transactions))
             .or_else(|| message.route(queue::HANDLERS, &*self.queues))
+            .or_else(|| message.route(recovery::HANDLERS, &*self.admin))
             .or_else(|| message.route(repair::HANDLERS, &*self.repairer))
             .or_else(|| message.route(events::HANDLERS, self))
             .ok_or_else(|| format!("unknown request {:.80}", message.name.to_string()))?;

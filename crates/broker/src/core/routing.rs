@@ -24,7 +24,7 @@ type Leader = Option<(NodeId, Term)>;
 impl Core {
     pub(crate) async fn keep_routes(self: Arc<Self>) {
         let Ok(serving) = self.serving().cloned() else { return };
-        let Some(controller) = serving.host.shard(ShardId::CONTROLLER) else { return };
+        let Some(mut controller) = serving.host.shard(ShardId::CONTROLLER) else { return };
         let mut intent = controller.watch_progress();
         let mut leaders = serving.host.known_leaders();
         loop {
@@ -33,6 +33,13 @@ impl Core {
                 changed = leaders.changed() => if changed.is_err() { return },
                 () = self.notices.leaders_changed.notified() => {}
                 () = tokio::time::sleep(LOOK_EVERY) => {}
+            }
+            // A forced recovery restarts the replica.
+            if controller.is_stopped()
+                && let Some(restarted) = serving.host.shard(ShardId::CONTROLLER)
+            {
+                intent = restarted.watch_progress();
+                controller = restarted;
             }
             intent.mark_unchanged();
             leaders.mark_unchanged();

@@ -14,6 +14,7 @@ use crate::context::Context;
 use crate::events::{Event, kind};
 use crate::health::{self, HealError, Health};
 use crate::metrics;
+use crate::recovery::RecoveryPlan;
 use crate::routes::Routes;
 use flotilla_types::error::Describe;
 use flotilla_types::{NodeId, Operation, PartitionId, ShardId, TopicId, TopicName};
@@ -37,6 +38,12 @@ impl Broker {
         /// Transfers a partition's leadership to `to`, or by default to the most up-to-date replica.
         transfer_leadership(topic: &TopicName, partition: PartitionId, to: Option<NodeId>)
             -> Result<PartitionState, admin::Error>, needs [cluster(Operation::Alter)];
+        /// Plans a forced recovery of the shards that have no majority without the `lost` nodes. Changes nothing.
+        plan_recovery(lost: &BTreeSet<NodeId>) -> Result<RecoveryPlan, admin::Error>,
+            needs [cluster(Operation::Alter)];
+        /// Applies a recovery plan, if it is still current, and returns it. This may lose acknowledged records.
+        apply_recovery(id: &str) -> Result<RecoveryPlan, admin::Error>,
+            needs [cluster(Operation::Alter)], about id.chars().take(80).collect::<String>();
         /// Starts to move a partition or a coordinator to the nodes `to`, the preferred leader first. A move back cancels it.
         move_replicas(shard: ShardId, to: Vec<NodeId>) -> Result<(), admin::Error>,
             needs [cluster(Operation::Alter)], about shard;

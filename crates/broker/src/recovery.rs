@@ -1,0 +1,45 @@
+//! Forced recovery: continues the shards that have lost their majority from what the surviving nodes have.
+//!
+//! | module | task |
+//! | --- | --- |
+//! | `survey` | collects the position of every replica, and the newest surviving metadata |
+//! | `sources` | decides which shards have no majority, and from which replica each continues |
+//! | `contents` | reads end offsets, open transactions and group offsets |
+//! | `outcomes` | decides how the affected transactions end |
+//! | `plan` | combines these into a plan, and changes nothing |
+//! | `amend` | derives the commands that make a shard consistent with the recovered ones |
+//! | `apply` | executes a plan |
+//!
+//! No step needs the controller's leader before the controller is recovered, and no node stores a plan. After a failure,
+//! a new plan covers the remaining work.
+
+pub(crate) mod amend;
+pub(crate) mod apply;
+pub(crate) mod contents;
+mod outcomes;
+mod plan;
+mod report;
+mod sources;
+pub(crate) mod survey;
+
+pub use report::{EndedTransaction, GroupRewind, PartitionLoss, RecoveryPlan, ShardRecovery, SkippedShard};
+
+use crate::admin::Admin;
+use crate::forward::Handler;
+use std::time::Duration;
+
+/// The timeout of each request to a survivor, and of each wait.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The requests between nodes that this module handles.
+pub(crate) const HANDLERS: &[Handler<Admin>] = &[
+    Handler::of::<survey::SurveyReplicas>(),
+    Handler::of::<survey::ReadTopology>(),
+    Handler::of::<contents::ReadContents>(),
+    Handler::of::<contents::FindEvidence>(),
+    Handler::of::<amend::AmendShard>(),
+    Handler::of::<apply::ForceController>(),
+    Handler::of::<apply::DeclareLost>(),
+    Handler::of::<apply::AwaitFence>(),
+    Handler::of::<apply::ForceReplica>(),
+];

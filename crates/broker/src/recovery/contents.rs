@@ -1,0 +1,256 @@
+//! Reads what a recovery can make inconsistent: end offsets, open transactions and committed offsets.
+
+use crate::admin::{Admin, Error};
+use crate::forward::{RequestError, Wire, declare_request};
+use flotilla_machine::coordinator::Coordinator;
+use flotilla_machine::partitions::{Fate, Partition};
+use flotilla_raft::{Replayed, Shard};
+use flotilla_store::{ReadError, Store};
+use flotilla_types::limits::TRANSACTION_TIMEOUT_MAX_MS;
+use flotilla_types::{
+    GroupId, IndexRow, Offset, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId,
+    TransactionalId,
+};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Index rows per read.
+const SCAN_ROWS: usize = 4096;
+
+/// The shards that a node reads, and whether each is forced. A forced shard is read with its whole log applied.
+pub(crate) type Selection = BTreeMap<ShardId, bool>;
+/// The end offset of each forced partition.
+pub(crate) type Ends = BTreeMap<TopicId, BTreeMap<PartitionId, Offset>>;
+
+/// Identifies a transaction.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct TransactionKey {
+    pub id: TransactionalId,
+    pub producer: ProducerId,
+    pub epoch: ProducerEpoch,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Contents {
+    /// Of the forced partitions.
+    pub extents: BTreeMap<ShardId, Extent>,
+    pub open: Vec<Open>,
+    pub ongoing: Vec<Ongoing>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Extent {
+    /// The high watermark that the replica has applied.
+    pub committed: Offset,
+    pub end: Offset,
+    pub last_record_at: Option<TimestampMs>,
+}
+
+/// A transaction without a marker in a partition, or in a group of a coordinator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Open {
+    pub key: TransactionKey,
+    pub shard: ShardId,
+    pub group: Option<GroupId>,
+    /// A time at which it was ongoing.
+    pub since: TimestampMs,
+}
+
+/// A transaction that its coordinator has not decided.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Ongoing {
+    pub key: TransactionKey,
+    pub partitions: BTreeSet<ShardId>,
+    pub groups: BTreeSet<GroupId>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Evidence {
+    /// The transactions whose outcome is recorded in a coordinator or a partition, and whether each was committed.
+    pub outcomes: Vec<(TransactionKey, bool)>,
+    /// Committed offsets beyond the end of their partition.
+    pub beyond: Vec<(GroupId, TopicId, PartitionId, Offset)>,
+}
+
+declare_request! {
+    /// Reads the extents and the unfinished transactions of some of a node's replicas.
+    struct ReadContents { shards: Selection }
+    wire: Wire::new("ReadContents", "Contents"),
+    handle: |request, admin: &Admin| -> Contents {
+        let mut contents = Contents::default();
+        for (id, is_forced) in request.shards {
+            let shard = admin.running_shard(id)?;
+            let committed = is_forced.then(|| shard.progress().high_watermark);
+            admin.inspect(&shard, is_forced, |state, _| contents.add(id, state, committed))?;
+            tokio::task::yield_now().await;
+        }
+        Ok(contents)
+    }
+}
+
+declare_request! {
+    /// Searches some of a node's replicas for the outcomes of transactions, and for offsets beyond `ends`.
+    struct FindEvidence { shards: Selection, transactions: Vec<(TransactionKey, TimestampMs)>, ends: Ends }
+    wire: Wire::new("FindEvidence", "Evidence"),
+    handle: |request, admin: &Admin| -> Evidence { admin.find_evidence(&request).await }
+}
+
+impl Contents {
+    fn add(&mut self, shard: ShardId, state: &flotilla_machine::Shard, committed: Option<Offset>) {
+        if let Some(partition) = state.partition() {
+            let (end, last_append) = (partition.next_offset(), partition.last_append_time());
+            let last_record_at = Some(last_append).filter(|at| *at != 0);
+            self.extents
+                .extend(committed.map(|committed| (shard, Extent { committed, end, last_record_at })));
+            for (producer, open) in partition.transactions().open() {
+                let key = TransactionKey { id: open.id.clone(), producer, epoch: open.epoch };
+                self.open.push(Open { key, shard, group: None, since: open.since });
+            }
+        }
+        let Some(coordinator) = state.coordinator() else { return };
+        for (group, _) in coordinator.groups().iter() {
+            for pending in coordinator.groups().pendings(group) {
+                let key = TransactionKey {
+                    id: pending.id.clone(),
+                    producer: pending.producer,
+                    epoch: pending.epoch,
+                };
+                self.open.push(Open { key, shard, group: Some(group.clone()), since: pending.touched_at });
+            }
+        }
+        self.ongoing.extend(coordinator.transactions().ongoing().map(|(id, transaction)| Ongoing {
+            key: TransactionKey {
+                id: id.clone(),
+                producer: transaction.producer(),
+                epoch: transaction.epoch(),
+            },
+            partitions: transaction.partitions().keys().copied().collect(),
+            groups: transaction.groups().clone(),
+        }));
+    }
+}
+
+/// The committed offsets that are beyond the end of their partition, each with that end.
+pub(super) fn offsets_beyond<'a>(
+    coordinator: &'a Coordinator,
+    ends: &'a Ends,
+) -> impl Iterator<Item = (&'a GroupId, (TopicId, PartitionId), Offset, Offset)> {
+    coordinator.groups().iter().flat_map(move |(id, group)| {
+        group.offsets().iter().filter_map(move |(&(topic, partition), committed)| {
+            let end = *ends.get(&topic)?.get(&partition)?;
+            (committed.offset > end).then_some((id, (topic, partition), committed.offset, end))
+        })
+    })
+}
+
+/// A coordinator remembers the outcome of an id's last transaction only.
+fn decision(coordinator: &Coordinator, key: &TransactionKey) -> Option<bool> {
+    let known = coordinator.transactions().get(&key.id)?;
+    known.state().decided().filter(|_| known.producer() == key.producer && known.epoch() == key.epoch.next())
+}
+
+/// Whether a marker of this transaction or of a later one has reached the partition.
+fn has_ended(partition: &Partition, key: &TransactionKey) -> bool {
+    partition.producers().get(key.producer).is_some_and(|known| known.epoch > key.epoch)
+}
+
+fn belongs_to(row: &IndexRow, key: &TransactionKey) -> bool {
+    row.transactional && row.producer == Some((key.producer, key.epoch))
+}
+
+/// The last batch of a transaction that was ongoing at `since`. Blocks.
+fn find_batch(
+    store: &dyn Store,
+    shard: ShardId,
+    key: &TransactionKey,
+    since: TimestampMs,
+) -> Result<Option<IndexRow>, ReadError> {
+    let earliest = since.saturating_sub(2 * i64::from(TRANSACTION_TIMEOUT_MAX_MS));
+    let (mut next, mut found) = (store.index_at_time(shard, earliest)?.map(|row| row.base_offset), None);
+    while let Some(from) = next {
+        let rows = store.index_range(shard, from, SCAN_ROWS)?;
+        found = rows.iter().rfind(|row| belongs_to(row, key)).copied().or(found);
+        let is_later =
+            |row: &IndexRow| row.producer.is_some_and(|(id, epoch)| id == key.producer && epoch > key.epoch);
+        next = rows.last().filter(|_| !rows.iter().any(is_later)).map(IndexRow::end_offset);
+    }
+    Ok(found)
+}
+
+impl Admin {
+    pub(super) fn running_shard(&self, shard: ShardId) -> Result<Arc<Shard>, Error> {
+        let why = || format!("node {} does not run a replica of shard {shard}", self.info.id);
+        self.shard(shard).ok_or_else(|| Error::Unavailable(why()))
+    }
+
+    pub(super) fn replay(&self, shard: &Shard) -> Result<Replayed, Error> {
+        shard.replay().map_err(|error| Error::Refused(format!("node {}: {error}", self.info.id)))
+    }
+
+    /// Reads a replica's state, and the index rows that are not in the store.
+    fn inspect<T>(
+        &self,
+        shard: &Shard,
+        is_forced: bool,
+        read: impl FnOnce(&flotilla_machine::Shard, &[IndexRow]) -> T,
+    ) -> Result<T, Error> {
+        if !is_forced {
+            return Ok(shard.read(|state| read(state, &[])));
+        }
+        self.replay(shard).map(|replayed| read(&replayed.state, &replayed.index))
+    }
+
+    async fn find_evidence(&self, request: &FindEvidence) -> Result<Evidence, Error> {
+        let mut evidence = Evidence::default();
+        for (&id, &is_forced) in &request.shards {
+            let shard = self.running_shard(id)?;
+            let ended = self.inspect(&shard, is_forced, |state, unapplied| {
+                if let Some(coordinator) = state.coordinator() {
+                    let decided = request
+                        .transactions
+                        .iter()
+                        .filter_map(|(key, _)| Some((key.clone(), decision(coordinator, key)?)));
+                    evidence.outcomes.extend(decided);
+                    let beyond = offsets_beyond(coordinator, &request.ends);
+                    evidence.beyond.extend(beyond.map(|(group, (topic, partition), offset, _)| {
+                        (group.clone(), topic, partition, offset)
+                    }));
+                }
+                let is_ended = |key| state.partition().is_some_and(|partition| has_ended(partition, key));
+                let ended = request.transactions.iter().filter(|(key, _)| is_ended(key));
+                ended
+                    .map(|(key, since)| {
+                        (key.clone(), *since, unapplied.iter().rfind(|row| belongs_to(row, key)).copied())
+                    })
+                    .collect::<Vec<_>>()
+            })?;
+            for (key, since, unapplied) in ended {
+                let row = match unapplied {
+                    Some(row) => Some(row),
+                    None => self.stored_batch(id, key.clone(), since).await?,
+                };
+                let fate =
+                    self.inspect(&shard, is_forced, |state, _| Some(state.partition()?.fate(&row?)))?;
+                if let Some(fate @ (Fate::Kept | Fate::Aborted)) = fate {
+                    evidence.outcomes.push((key, fate == Fate::Kept));
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(evidence)
+    }
+
+    async fn stored_batch(
+        &self,
+        shard: ShardId,
+        key: TransactionKey,
+        since: TimestampMs,
+    ) -> Result<Option<IndexRow>, Error> {
+        let store = self.serving().map_err(Error::quarantined)?.store.clone();
+        let found = self.pool.run(move || find_batch(&*store, shard, &key, since)).await;
+        found
+            .map_err(|full| Error::Unavailable(full.to_string()))?
+            .map_err(|error| Error::Refused(format!("node {}: {error}", self.info.id)))
+    }
+}

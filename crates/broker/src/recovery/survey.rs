@@ -1,0 +1,206 @@
+//! Collects what the surviving nodes have: the position of every replica, and the newest metadata.
+
+use super::STEP_TIMEOUT;
+use crate::admin::{Admin, Error};
+use crate::forward::{Component, RequestError, Wire, declare_request};
+use flotilla_machine::controller::{Controller, NodeState, ReplicaSet};
+use flotilla_raft::Shard;
+use flotilla_store::ReplicaRecord;
+use flotilla_types::error::Describe;
+use flotilla_types::{
+    LogId, LogIndex, NodeId, PartitionId, Reason, ReplicaId, ShardId, StoreId, Term, TopicId, TopicName,
+};
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The replicas and connections of one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Survey {
+    /// The epoch of its store's registration.
+    pub epoch: LogIndex,
+    pub replicas: BTreeMap<ShardId, ReplicaLog>,
+    /// Replicas that have stopped, with the reasons.
+    pub broken: BTreeMap<ShardId, String>,
+    /// Replicas that are stored and have not started yet.
+    pub not_started: BTreeSet<ShardId>,
+    pub peers: BTreeSet<NodeId>,
+    pub connected: BTreeSet<NodeId>,
+    /// The milliseconds since each peer was last heard.
+    pub silent_ms: BTreeMap<NodeId, u64>,
+}
+
+/// The position of a running replica.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReplicaLog {
+    pub id: ReplicaId,
+    pub term: Term,
+    pub last: Option<LogId>,
+    /// See [`Shard::voter_sets`].
+    pub voters: Vec<BTreeSet<ReplicaId>>,
+    /// It leads and reaches a majority.
+    pub is_serving: bool,
+}
+
+/// The part of the controller's state that a recovery needs.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Topology {
+    pub nodes: BTreeMap<NodeId, Member>,
+    pub removed: BTreeSet<NodeId>,
+    /// The coordinators and the partitions.
+    pub shards: BTreeMap<ShardId, Placed>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Member {
+    pub store: Option<StoreId>,
+    pub epoch: LogIndex,
+    pub is_active: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Placed {
+    /// The target nodes, the preferred leader first.
+    pub nodes: Vec<NodeId>,
+    /// The replicas that must run, including those that are leaving.
+    pub replicas: BTreeSet<ReplicaId>,
+    /// Whether a further replica is in a store that was replaced.
+    pub has_lost: bool,
+    /// `None` for a coordinator.
+    pub partition: Option<(TopicName, TopicId, PartitionId)>,
+}
+
+declare_request! {
+    /// Returns a node's survey.
+    struct SurveyReplicas {}
+    wire: Wire::new("SurveyReplicas", "Survey"),
+    handle: |_, admin: &Admin| -> Survey { admin.survey_here().await }
+}
+
+declare_request! {
+    /// Returns the metadata in a node's whole log of the controller, committed or not.
+    struct ReadTopology {}
+    wire: Wire::new("ReadTopology", "Topology"),
+    handle: |_, admin: &Admin| -> Topology {
+        let replayed = admin.replay(&*admin.running_shard(ShardId::CONTROLLER)?)?;
+        Ok(replayed.state.controller().map(Topology::of).unwrap_or_default())
+    }
+}
+
+impl ReplicaLog {
+    fn of(shard: &Shard) -> Self {
+        let leadership = shard.leadership();
+        Self {
+            id: shard.replica_id(),
+            term: leadership.term,
+            last: shard.last_entry(),
+            voters: shard.voter_sets(),
+            is_serving: leadership.can_serve() && shard.reaches_majority(),
+        }
+    }
+}
+
+impl Topology {
+    pub fn of(controller: &Controller) -> Self {
+        let nodes = controller.nodes().iter().filter(|(_, node)| !node.retired).map(|(id, node)| {
+            let is_active = controller.node_state(*id) == Some(NodeState::Active);
+            (*id, Member { store: node.store, epoch: controller.store_epoch(*id), is_active })
+        });
+        let nodes: BTreeMap<NodeId, Member> = nodes.collect();
+        let shards = controller.placements().map(|(shard, replicas)| {
+            let nodes: Vec<NodeId> = replicas.iter().map(|replica| replica.node).collect();
+            let set = controller.replica_sets().get(&shard).cloned();
+            let members = set.unwrap_or_else(|| ReplicaSet::new(nodes.clone())).members;
+            let replicas: BTreeSet<ReplicaId> =
+                members.iter().filter(|member| !member.is_lost()).map(|member| member.id).collect();
+            let partition = controller.partition_of(shard).and_then(|(name, number, _)| {
+                Some((name.clone(), controller.topics().get(name)?.id, number))
+            });
+            (shard, Placed { nodes, has_lost: replicas.len() < members.len(), replicas, partition })
+        });
+        let removed = controller.removals().into_keys().filter(|node| !nodes.contains_key(node)).collect();
+        Self { nodes, removed, shards: shards.collect() }
+    }
+
+    /// `orders/3`, `coordinator 2` or `controller`.
+    pub fn log_name(&self, shard: ShardId) -> String {
+        match self.shards.get(&shard).map(|placed| &placed.partition) {
+            Some(Some((topic, _, partition))) => format!("{topic}/{partition}"),
+            Some(None) => format!("coordinator {shard}"),
+            None => "controller".to_owned(),
+        }
+    }
+
+    pub fn coordinator_count(&self) -> u32 {
+        self.shards.keys().take_while(|shard| shard.is_coordinator()).count() as u32
+    }
+}
+
+impl Admin {
+    /// Surveys all nodes that are not lost. Fails if one of them does not respond.
+    pub(super) async fn survey(&self, lost: &BTreeSet<NodeId>) -> Result<BTreeMap<NodeId, Survey>, Error> {
+        self.serving().map_err(Error::quarantined)?;
+        let own = self.info.id;
+        if lost.contains(&own) {
+            return Err(still_running(own, own));
+        }
+        let mut nodes: BTreeSet<NodeId> = self.transport.peers().into_iter().chain([own]).collect();
+        nodes.retain(|node| !lost.contains(node) && self.is_online(*node));
+        let requests = nodes.iter().map(|node| self.send_within(*node, SurveyReplicas {}, STEP_TIMEOUT));
+        let responses = join_all(requests.collect::<Vec<_>>()).await;
+        let mut surveys = BTreeMap::new();
+        for (node, response) in nodes.into_iter().zip(responses) {
+            let survey = response.map_err(|error| match error.describe().reason {
+                Reason::InvalidArgument => Error::Refused(format!(
+                    "node {node} runs a build without forced recovery: upgrade it first"
+                )),
+                _ => Error::Refused(format!("node {node} did not report its replicas: {error}")),
+            })?;
+            if let Some(running) = survey.connected.intersection(lost).next() {
+                return Err(still_running(*running, node));
+            }
+            surveys.insert(node, survey);
+        }
+        Ok(surveys)
+    }
+
+    async fn survey_here(&self) -> Result<Survey, Error> {
+        let serving = self.serving().map_err(Error::quarantined)?.clone();
+        let (host, peers) = (serving.host.clone(), self.transport.peers());
+        let broken = self.notices.broken.lock().clone();
+        let not_started = self.pool.run_unqueued(move || {
+            let is_stored = |shard: &ShardId| {
+                serving.host.shard(*shard).is_none()
+                    && !matches!(
+                        serving.host.stored_replica(*shard),
+                        Ok(None | Some(ReplicaRecord::Removed(_)))
+                    )
+            };
+            serving.store.shards().map(|shards| shards.into_iter().filter(is_stored).collect::<BTreeSet<_>>())
+        });
+        let stopped = || Error::Unavailable("the node is stopping".to_owned());
+        let mut not_started =
+            not_started.await.ok_or_else(stopped)?.map_err(|error| Error::Unavailable(error.to_string()))?;
+        not_started.retain(|shard| !broken.contains_key(shard));
+        let running = host.shards().into_iter().filter(|shard| !broken.contains_key(&shard.id()));
+        let silence = |node: &NodeId| Some((*node, host.last_contact(*node)?.as_millis() as u64));
+        Ok(Survey {
+            epoch: self.info.registration.epoch,
+            replicas: running.map(|shard| (shard.id(), ReplicaLog::of(&shard))).collect(),
+            broken,
+            not_started,
+            connected: peers.iter().copied().filter(|node| self.is_online(*node)).collect(),
+            silent_ms: peers.iter().filter_map(silence).collect(),
+            peers: peers.into_iter().collect(),
+        })
+    }
+}
+
+fn still_running(node: NodeId, seen_by: NodeId) -> Error {
+    let how = if node == seen_by {
+        "has received this request".to_owned()
+    } else {
+        format!("is connected to node {seen_by}")
+    };
+    Error::Refused(format!("node {node} is not lost: it {how}; stop it, or do not list it as lost"))
+}

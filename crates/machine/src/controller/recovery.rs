@@ -1,0 +1,78 @@
+//! Forced recovery of the controller's state from one surviving replica.
+//!
+//! The lost replicas may have committed further commands, whose results clients and other shards have seen. Every
+//! counter therefore skips far more values than those commands can have used.
+
+use super::Controller;
+use super::features::CLUSTER_FEATURE;
+use super::node_states::NodeState;
+use super::outcome::Refusal;
+use flotilla_types::{
+    ChangeSet, FeatureLevel, Generation, LogIndex, Mutant, NodeId, ProducerId, ReplicaId, ShardId, StoreId,
+    planted,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The `replaced_batch` of a store that a forced recovery has declared lost. No store reaches it, so it cannot return.
+pub const DECLARED_LOST: u64 = u64::MAX;
+/// Topic ids, store epochs and metadata versions are log indexes.
+pub(crate) const SKIPPED_INDEXES: u64 = 1 << 32;
+const SKIPPED_SHARDS: u32 = 1 << 20;
+const SKIPPED_PRODUCERS: u64 = 1 << 40;
+const SKIPPED_GENERATIONS: u32 = 1 << 16;
+
+impl Controller {
+    /// Makes `survivor` the only voter. Each node in `lost` gets the given placeholder as its store.
+    pub(crate) fn recover(
+        &mut self,
+        at: LogIndex,
+        survivor: ReplicaId,
+        lost: &BTreeMap<NodeId, StoreId>,
+    ) -> Result<(), Refusal> {
+        if self.head.cluster.is_none() {
+            return Err(Refusal::NotBootstrapped);
+        }
+        // The caller stores the whole state as a snapshot.
+        let changes = &mut ChangeSet::default();
+        let level = self.level().max(FeatureLevel::GENERATIONS);
+        self.features.set(CLUSTER_FEATURE, level.get(), changes)?;
+        if !planted(Mutant::RecoveryReusesIds) {
+            self.skip_ids(at, changes);
+        }
+        for (&node, &placeholder) in lost {
+            if self.nodes.check_usable(node).is_ok() {
+                self.replace_store(at, (node, placeholder), (None, DECLARED_LOST), changes)?;
+            } else {
+                // It joined with a command that is lost.
+                self.node_states.update(node, changes, |record| {
+                    record.state = NodeState::Removed;
+                    record.removed_at = Some(at);
+                });
+            }
+        }
+        let members = self.members();
+        self.replica_sets.update(at, (ShardId::CONTROLLER, &members), changes, |set| {
+            set.record(&BTreeSet::from([survivor]), &BTreeSet::new());
+        });
+        self.head.version = at;
+        self.head.commands = 0;
+        self.head.checkpoint = Some(at);
+        Ok(())
+    }
+
+    fn skip_ids(&mut self, at: LogIndex, changes: &mut ChangeSet) {
+        self.head.next_shard = ShardId(self.head.next_shard.get().saturating_add(SKIPPED_SHARDS));
+        self.head.next_producer = ProducerId(self.head.next_producer.get().saturating_add(SKIPPED_PRODUCERS));
+        let placed =
+            self.placements().map(|(shard, replicas)| (shard, replicas.iter().map(|r| r.node).collect()));
+        let shards: Vec<(ShardId, Vec<NodeId>)> =
+            std::iter::once((ShardId::CONTROLLER, self.members())).chain(placed).collect();
+        for (shard, nodes) in shards {
+            self.replica_sets.update(at, (shard, &nodes), changes, |set| {
+                set.generation = Generation(set.generation.get().saturating_add(SKIPPED_GENERATIONS));
+                // A lost command may have moved the shard, so its leader must compare the membership again.
+                set.is_moving = true;
+            });
+        }
+    }
+}
