@@ -55,6 +55,12 @@ impl Shard {
         sets.map(|voters| voters.iter().copied().map(replica_id).collect()).collect()
     }
 
+    /// Whether this replica leads, and a majority of its voters is running. A reachable node does not count if it has lost
+    /// its replica.
+    pub fn leads_majority(&self) -> bool {
+        self.leadership().can_serve() && self.is_majority(|replica| self.is_running(replica))
+    }
+
     /// Applies the rest of the log to a copy of the state. Reads from the disk.
     pub fn replay(&self) -> Result<Replayed, Error> {
         let broken = |why: String| Error::Broken { shard: self.id(), why };
@@ -107,6 +113,23 @@ impl Shard {
         Ok((end, [vote, Write::Append { shard, rows: rows.collect(), keep_cached: false }]))
     }
 
+    /// Stores an override in the stopped replica. Without one, the vote is written again: the restart must not read the
+    /// store before the replica's queued writes are complete.
+    async fn write_stopped(&self, writes: Result<(LogId, [Write; 2]), Error>) -> Result<LogId, Error> {
+        let shard = self.id();
+        let (result, writes) = match writes {
+            Ok((end, writes)) => (Ok(end), Vec::from(writes)),
+            Err(error) => {
+                let vote = self.log.vote().map(|vote| Write::Vote { shard, vote: encode_vote(&vote) });
+                (Err(error), vote.into_iter().collect())
+            }
+        };
+        for write in writes {
+            self.log.write(write).await.map_err(|error| Error::Refused { shard, why: error.to_string() })?;
+        }
+        result
+    }
+
     fn recovered_snapshot(
         &self,
         term: Term,
@@ -137,8 +160,8 @@ impl Shard {
 }
 
 impl Host {
-    /// Restarts a replica with `change` in `term` or a later one, provided that its log still ends at `last` and it cannot
-    /// serve. Returns the new end of the log.
+    /// Restarts a replica with `change` in `term` or a later one, provided that its log still ends at `last` and it does not
+    /// lead a majority. Returns the new end of the log.
     pub async fn force(
         self: &Arc<Self>,
         shard: ShardId,
@@ -155,7 +178,7 @@ impl Host {
             }
             let changed =
                 || Error::Refused { shard, why: "the replica has changed since the plan".to_owned() };
-            if replica.last_entry() != last || replica.leadership().can_serve() {
+            if replica.last_entry() != last || replica.leads_majority() {
                 return Err(changed());
             }
             host.halt(shard).await;
@@ -165,15 +188,7 @@ impl Host {
             } else {
                 Err(changed())
             };
-            let written = async {
-                let (end, writes) = writes?;
-                for write in writes {
-                    let written = replica.log.write(write).await;
-                    written.map_err(|error| Error::Refused { shard, why: error.to_string() })?;
-                }
-                Ok(end)
-            };
-            let written: Result<LogId, Error> = written.await;
+            let written = replica.write_stopped(writes).await;
             host.launch(shard, replica.replica.kind, replica.replica_id().generation, None).await?;
             written
         });

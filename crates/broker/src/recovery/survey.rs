@@ -38,7 +38,7 @@ pub(crate) struct ReplicaLog {
     pub last: Option<LogId>,
     /// See [`Shard::voter_sets`].
     pub voters: Vec<BTreeSet<ReplicaId>>,
-    /// It leads and reaches a majority.
+    /// See [`Shard::leads_majority`].
     pub is_serving: bool,
 }
 
@@ -89,13 +89,12 @@ declare_request! {
 
 impl ReplicaLog {
     fn of(shard: &Shard) -> Self {
-        let leadership = shard.leadership();
         Self {
             id: shard.replica_id(),
-            term: leadership.term,
+            term: shard.leadership().term,
             last: shard.last_entry(),
             voters: shard.voter_sets(),
-            is_serving: leadership.can_serve() && shard.reaches_majority(),
+            is_serving: shard.leads_majority(),
         }
     }
 }
@@ -167,22 +166,29 @@ impl Admin {
     async fn survey_here(&self) -> Result<Survey, Error> {
         let serving = self.serving().map_err(Error::quarantined)?.clone();
         let (host, peers) = (serving.host.clone(), self.transport.peers());
-        let broken = self.notices.broken.lock().clone();
-        let not_started = self.pool.run_unqueued(move || {
-            let is_stored = |shard: &ShardId| {
-                serving.host.shard(*shard).is_none()
+        // One list for both purposes, so that a replica that restarts meanwhile is not missing from the survey.
+        let running = host.shards();
+        let started: BTreeSet<ShardId> = running.iter().map(|shard| shard.id()).collect();
+        let stored = self.pool.run(move || {
+            let is_waiting = |shard: &ShardId| {
+                !started.contains(shard)
                     && !matches!(
                         serving.host.stored_replica(*shard),
                         Ok(None | Some(ReplicaRecord::Removed(_)))
                     )
             };
-            serving.store.shards().map(|shards| shards.into_iter().filter(is_stored).collect::<BTreeSet<_>>())
+            serving
+                .store
+                .shards()
+                .map(|shards| shards.into_iter().filter(is_waiting).collect::<BTreeSet<_>>())
         });
-        let stopped = || Error::Unavailable("the node is stopping".to_owned());
-        let mut not_started =
-            not_started.await.ok_or_else(stopped)?.map_err(|error| Error::Unavailable(error.to_string()))?;
+        let mut not_started = stored
+            .await
+            .map_err(|full| Error::Unavailable(full.to_string()))?
+            .map_err(|error| Error::Unavailable(error.to_string()))?;
+        let broken = self.notices.broken.lock().clone();
         not_started.retain(|shard| !broken.contains_key(shard));
-        let running = host.shards().into_iter().filter(|shard| !broken.contains_key(&shard.id()));
+        let running = running.into_iter().filter(|shard| !broken.contains_key(&shard.id()));
         let silence = |node: &NodeId| Some((*node, host.last_contact(*node)?.as_millis() as u64));
         Ok(Survey {
             epoch: self.info.registration.epoch,
