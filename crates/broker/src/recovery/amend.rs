@@ -52,10 +52,6 @@ impl Leader<Admin> for ShardLeader {
     fn no_leader(&self, _last: Option<Error>) -> Error {
         Error::shard_unavailable(self.0, "a leader election is in progress")
     }
-
-    fn final_error(&self, last: Error, unknown: Option<Error>) -> Error {
-        unknown.unwrap_or(last)
-    }
 }
 
 declare_request! {

@@ -51,7 +51,7 @@ declare_request! {
 }
 
 declare_request! {
-    /// Returns once the node has applied `version` and has durably recorded the new stores of the lost nodes.
+    /// Returns once the node has applied `version`, has durably recorded the new stores of the lost nodes, and may lead.
     struct AwaitFence { version: LogIndex, lost: BTreeSet<NodeId> }
     wire: Wire::new("AwaitFence", "Done"),
     handle: |request, admin: &Admin| -> Version {
@@ -62,6 +62,8 @@ declare_request! {
                 && stores.all(|(node, (_, epoch))| admin.peers.has_recorded(*node, *epoch))
         };
         wait_until(is_fenced, &format!("node {} to reject the lost data directories", admin.info.id)).await?;
+        let is_compared = || admin.cluster_clock.is_compared();
+        wait_until(is_compared, &format!("node {} to compare its clock", admin.info.id)).await?;
         Ok(admin.done())
     }
 }
@@ -136,7 +138,8 @@ impl Admin {
             let request = ForceController { last, term, lost: plan.report.lost_nodes.clone() };
             let at = self.send_within(node, request, STEP_TIMEOUT).await?;
             let is_led = || {
-                self.routes().version >= at.index
+                self.cluster_clock.is_compared()
+                    && self.routes().version >= at.index
                     && self.routes().controller.is_some_and(|(_, of)| of > at.term)
             };
             wait_until(is_led, "the controller's leader").await?;
@@ -214,8 +217,11 @@ impl Admin {
         let _decision = self.placement_decision.lock().await;
         let controller = self.confirmed_controller().await?;
         for (node, store) in request.stores {
-            if look(&controller, |state| state.nodes().get(&node).is_some_and(|known| known.store == store))?
-            {
+            let is_unchanged = look(&controller, |state| {
+                !state.is_declared_lost(node)
+                    && state.nodes().get(&node).is_some_and(|known| known.store == store)
+            })?;
+            if is_unchanged {
                 let store = self.placeholder_store();
                 self.command(Command::ReplaceStore {
                     node,

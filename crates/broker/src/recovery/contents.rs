@@ -217,7 +217,9 @@ impl Admin {
                         (group.clone(), topic, partition, offset)
                     }));
                 }
-                let is_ended = |key| state.partition().is_some_and(|partition| has_ended(partition, key));
+                let is_ended = |key: &TransactionKey| {
+                    state.partition().is_some_and(|partition| has_ended(partition, key))
+                };
                 let ended = request.transactions.iter().filter(|(key, _)| is_ended(key));
                 ended
                     .map(|(key, since)| {

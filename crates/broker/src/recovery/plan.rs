@@ -125,6 +125,11 @@ fn controller_source(surveys: &BTreeMap<NodeId, Survey>) -> Result<Option<Source
                 "the controller's replica on node {node} has stopped: {why}; restart the node, or stop it and list it as lost"
             )));
         }
+        if survey.not_started.contains(&ShardId::CONTROLLER) {
+            return Err(Error::Refused(format!(
+                "the controller's replica on node {node} has not started yet; create another plan later"
+            )));
+        }
         logs.extend(survey.replicas.get(&ShardId::CONTROLLER));
     }
     if has_majority(&logs) {

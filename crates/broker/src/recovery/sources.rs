@@ -1,7 +1,7 @@
 //! Decides which shards have no majority, and from which replica each of them continues. It has no side effects.
 
 use super::survey::{Placed, ReplicaLog, Survey, Topology};
-use flotilla_types::{LogId, Mutant, NodeId, ShardId, planted};
+use flotilla_types::{LogId, Mutant, NodeId, ReplicaId, ShardId, planted};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,9 +38,8 @@ pub(super) fn best(logs: &[&ReplicaLog]) -> Option<Source> {
 /// Whether one of these replicas leads, or can be elected by the others. Their memberships may differ.
 pub(super) fn has_majority(logs: &[&ReplicaLog]) -> bool {
     logs.iter().any(|candidate| {
-        let grants = |voter: &_| logs.iter().any(|log| log.id == *voter && log.last <= candidate.last);
-        let wins =
-            |voters: &BTreeSet<_>| voters.iter().filter(|voter| grants(*voter)).count() * 2 > voters.len();
+        let grants = |voter: ReplicaId| logs.iter().any(|log| log.id == voter && log.last <= candidate.last);
+        let wins = |voters: &BTreeSet<ReplicaId>| is_majority(voters, grants);
         let is_voter = candidate.voters.iter().any(|voters| voters.contains(&candidate.id));
         candidate.is_serving || (is_voter && candidate.voters.iter().all(wins))
     })
@@ -63,7 +62,7 @@ impl Sources {
             let source = best(&logs);
             if has_majority(&logs) || !has_loss(placed, &logs, surveys) {
                 sources.available.extend(source.map(|source| (shard, source)));
-            } else if let Some(reason) = obstacle(shard, source.is_some(), surveys) {
+            } else if let Some(reason) = obstacle(shard, &logs, surveys) {
                 sources.skipped.insert(shard, reason);
             } else if let Some(source) = source {
                 sources.forced.insert(shard, source);
@@ -86,17 +85,29 @@ fn has_loss(placed: &Placed, logs: &[&ReplicaLog], surveys: &BTreeMap<NodeId, Su
         || placed.replicas.iter().chain(voters).any(|replica| !surveys.contains_key(&replica.node))
 }
 
-/// Why forcing the shard could discard entries that a survivor has.
-fn obstacle(shard: ShardId, has_source: bool, surveys: &BTreeMap<NodeId, Survey>) -> Option<String> {
-    surveys.iter().find_map(|(node, survey)| {
-        if survey.not_started.contains(&shard) {
-            return Some(format!(
-                "its replica on node {node} has not started yet; create another plan later"
-            ));
-        }
-        let why = survey.broken.get(&shard).filter(|_| !has_source)?;
-        Some(format!("its only surviving replica, on node {node}, has stopped: {why}"))
+/// Why forcing the shard could discard entries that a survivor has, or lead to two leaders.
+fn obstacle(shard: ShardId, logs: &[&ReplicaLog], surveys: &BTreeMap<NodeId, Survey>) -> Option<String> {
+    if let Some((node, _)) = surveys.iter().find(|(_, survey)| survey.not_started.contains(&shard)) {
+        return Some(format!("its replica on node {node} has not started yet; create another plan later"));
+    }
+    let (node, why) = surveys.iter().find_map(|(node, survey)| Some((node, survey.broken.get(&shard)?)))?;
+    let Some(source) = best(logs) else {
+        return Some(format!("its only surviving replica, on node {node}, has stopped: {why}"));
+    };
+    // Stopped replicas can start again, and elect a leader without the forced one.
+    let may_vote = |voter: ReplicaId| {
+        let is_stopped = surveys.get(&voter.node).is_some_and(|survey| survey.broken.contains_key(&shard));
+        voter.node != source.node && (is_stopped || logs.iter().any(|log| log.id == voter))
+    };
+    logs.iter().flat_map(|log| &log.voters).any(|voters| is_majority(voters, may_vote)).then(|| {
+        format!(
+            "its replica on node {node} has stopped: {why}; restart the node, or stop it and list it as lost"
+        )
     })
+}
+
+fn is_majority(voters: &BTreeSet<ReplicaId>, counts: impl Fn(ReplicaId) -> bool) -> bool {
+    voters.iter().filter(|voter| counts(**voter)).count() * 2 > voters.len()
 }
 
 fn surviving_host(placed: &Placed, surveys: &BTreeMap<NodeId, Survey>) -> Option<NodeId> {

@@ -43,7 +43,8 @@ impl Controller {
             if self.nodes.check_usable(node).is_ok() {
                 self.replace_store(at, (node, placeholder), (None, DECLARED_LOST), changes)?;
             } else {
-                // It joined with a command that is lost.
+                // It joined with a command that is lost, so the cluster had the level that a node's state requires.
+                self.features.set(CLUSTER_FEATURE, level.max(FeatureLevel::NODES).get(), changes)?;
                 self.node_states.update(node, changes, |record| {
                     record.state = NodeState::Removed;
                     record.removed_at = Some(at);
