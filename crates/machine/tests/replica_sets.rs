@@ -1,11 +1,16 @@
-//! Moves and replaced stores in the controller: generations, reports, and when a replica may be deleted.
+//! Moves, replaced stores and forced recovery in the controller: generations, reports, and when a replica may be deleted.
 #![allow(clippy::unwrap_used, reason = "a test fails by it")]
 
 mod harness;
 
-use flotilla_machine::controller::{Command as C, Outcome as O, Refusal};
-use flotilla_types::{Generation, LogIndex, NodeId, ReplicaId, ShardId};
-use harness::cluster::{COORDINATOR, Cluster, PARTITION, ids, nodes};
+use flotilla_machine::controller::{
+    CLUSTER_FEATURE, Command as C, DECLARED_LOST, NodeState, Outcome as O, Refusal,
+};
+use flotilla_machine::{Command, Kind};
+use flotilla_types::{ClusterId, Generation, LogIndex, NodeId, ProducerId, ReplicaId, ShardId};
+use harness::Checked;
+use harness::cluster::{COORDINATOR, Cluster, PARTITION, ids, nodes, spec, store};
+use std::collections::BTreeMap;
 
 #[test]
 fn a_replica_is_removed_only_by_a_report_and_returns_under_a_new_generation() {
@@ -192,4 +197,77 @@ fn a_store_that_is_lost_during_a_rebuild_returns_with_both_generations() {
     assert_eq!((cluster.set(PARTITION).target(), running(&cluster)), (ids("1,2#2,3"), "2#2".to_owned()));
     cluster.replace(1, Some(100));
     assert_eq!((cluster.set(PARTITION).target(), running(&cluster)), (ids("1,2#1,3"), "2".to_owned()));
+}
+
+#[test]
+fn a_forced_recovery_skips_ids_and_leaves_one_voter() {
+    let mut cluster = Cluster::new();
+    let at = cluster.recover(&[2, 3]);
+    assert_eq!(at, LogIndex(5 + (1 << 32)));
+    let controller = cluster.controller();
+    assert_eq!((controller.version(), controller.store_epoch(NodeId(2))), (at, at));
+    assert_eq!(controller.next_shard_id(), ShardId(1025 + (1 << 20)));
+    assert_eq!(controller.next_producer_id(), ProducerId(1 + (1 << 40)));
+    assert_eq!(controller.members(), nodes(&[1, 2, 3, 4, 5]));
+    for shard in [COORDINATOR, PARTITION] {
+        assert_eq!(cluster.set(shard).target(), ids("1,2#65537,3#65538"));
+        assert!(cluster.set(shard).is_moving && cluster.set(shard).has_lost_majority());
+    }
+    let set = cluster.set(ShardId::CONTROLLER);
+    assert_eq!(set.target(), ids("1,2#65537,3#65538,4,5"));
+    assert!(set.members.iter().filter(|member| member.is_voter).map(|member| member.id).eq(ids("1")));
+    assert!(set.is_moving && !set.has_lost_majority());
+}
+
+#[test]
+fn a_node_is_declared_lost_until_it_heals_and_its_old_store_never_returns() {
+    let by_command: fn(&mut Cluster) = |cluster| {
+        let (node, store) = (NodeId(2), store(902));
+        cluster.apply(C::ReplaceStore { node, store, last_batch: None, replaced_batch: DECLARED_LOST });
+    };
+    let by_force: fn(&mut Cluster) = |cluster| _ = cluster.recover(&[2]);
+    for declare_lost in [by_command, by_force] {
+        let mut cluster = Cluster::new();
+        let declared =
+            |cluster: &Cluster| [1, 2].map(|node| cluster.controller().is_declared_lost(NodeId(node)));
+        declare_lost(&mut cluster);
+        assert_eq!(cluster.controller().nodes()[&NodeId(2)].store, Some(store(902)));
+        assert_eq!(cluster.replace(1, Some(100)), O::StoreOutdated);
+        assert_eq!(declared(&cluster), [false, true]);
+
+        assert!(matches!(cluster.replace(2, None), O::StoreRegistered { .. }));
+        assert_eq!(cluster.replace(1, Some(100)), O::StoreOutdated);
+        assert_eq!(declared(&cluster), [false, false]);
+    }
+}
+
+#[test]
+fn a_lost_node_whose_join_is_lost_is_recorded_as_removed() {
+    let mut cluster = Cluster::with_node_changes();
+    let at = cluster.recover(&[2, 9]);
+    assert_eq!(cluster.controller().node_state(NodeId(9)), Some(NodeState::Removed));
+    assert_eq!(cluster.controller().removals(), BTreeMap::from([(NodeId(9), at)]));
+    assert_eq!(cluster.controller().members(), nodes(&[1, 2, 3, 4, 5]));
+}
+
+#[test]
+fn a_forced_recovery_needs_a_bootstrapped_controller_and_raises_it_to_generations() {
+    let recover = |checked: &mut Checked| checked.recover_controller(NodeId(1), &BTreeMap::new());
+    for kind in [Kind::Controller, Kind::Partition] {
+        let mut checked = Checked::new(kind);
+        assert!(recover(&mut checked).is_err(), "{kind:?} without entries");
+        checked.skip().unwrap();
+        assert!(recover(&mut checked).is_err(), "{kind:?} without a cluster");
+    }
+    for (before, after) in [(0, 3), (2, 3), (3, 3), (4, 4)] {
+        let mut checked = Checked::new(Kind::Controller);
+        for command in [
+            C::Bootstrap { cluster: ClusterId::from_number(1), nodes: vec![spec(NodeId(1))] },
+            C::SetFeature { name: CLUSTER_FEATURE.to_owned(), level: before },
+        ] {
+            checked.apply(&Command::Controller(command)).unwrap();
+        }
+        recover(&mut checked).unwrap();
+        assert_eq!(checked.shard.controller().unwrap().level().get(), after);
+    }
 }

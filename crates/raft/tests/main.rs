@@ -18,6 +18,7 @@ mod io_errors;
 mod leases;
 mod order;
 mod quiesce;
+mod recovery;
 mod replicas;
 mod restart;
 mod stopping;

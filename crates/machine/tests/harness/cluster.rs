@@ -128,6 +128,12 @@ impl Cluster {
         self.apply(C::ReplaceStore { node: NodeId(2), store: store(number), last_batch, replaced_batch: 100 })
     }
 
+    /// Forces the controller to continue on node 1, and returns its new index. Node 2 gets the placeholder store 902.
+    pub fn recover(&mut self, lost: &[u32]) -> LogIndex {
+        let lost = lost.iter().map(|node| (NodeId(*node), store(900 + u128::from(*node)))).collect();
+        self.0.recover_controller(NodeId(1), &lost).unwrap().index
+    }
+
     pub fn has_removed(&self, shard: ShardId, id: &str) -> bool {
         self.set(shard).has_removed(ids(id).pop_first().unwrap())
     }

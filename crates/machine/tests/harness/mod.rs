@@ -8,7 +8,8 @@ pub mod script;
 use bytes::Bytes;
 use flotilla_machine::{Append, Applied, Broken, Command, Kind, Shard};
 use flotilla_types::{
-    BatchHeader, ChangeSet, LogId, LogIndex, ProducerEpoch, ProducerId, ProducerStamp, Sequence, Term,
+    BatchHeader, ChangeSet, LogId, LogIndex, NodeId, ProducerEpoch, ProducerId, ProducerStamp, ReplicaId,
+    Sequence, StoreId, Term,
 };
 use std::collections::BTreeMap;
 
@@ -40,6 +41,22 @@ impl Checked {
     /// Skips one of Raft's own entries.
     pub fn skip(&mut self) -> Result<Applied, Broken> {
         self.step(|shard, at| shard.skip(at))
+    }
+
+    /// Forces the controller to continue on `survivor`, and replaces the stored rows as a snapshot does.
+    pub fn recover_controller(
+        &mut self,
+        survivor: NodeId,
+        lost: &BTreeMap<NodeId, StoreId>,
+    ) -> Result<LogId, Broken> {
+        let (term, survivor) = (self.term.after_recovery(), ReplicaId::first(survivor));
+        let at = self.shard.recover_controller(term, survivor, lost)?;
+        assert_eq!(self.replica.recover_controller(term, survivor, lost), Ok(at));
+        assert_eq!((self.shard.applied(), at.term), (Some(at), term));
+        (self.term, self.next) = (term, at.index.next());
+        self.rows = self.shard.rows().into_iter().collect();
+        self.check_rows();
+        Ok(at)
     }
 
     fn step(
