@@ -6,7 +6,7 @@ mod wire;
 
 use super::events;
 use crate::forward::Wire;
-use crate::{admin, groups, queue, repair, transactions};
+use crate::{admin, groups, queue, recovery, repair, transactions};
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/peer_calls.txt");
 
@@ -16,6 +16,7 @@ fn assert_covers_all_requests(covered: &[Wire]) {
     registered.extend(groups::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(transactions::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(queue::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(recovery::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(repair::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(events::HANDLERS.iter().map(|handler| handler.wire));
     for wire in &registered {

@@ -6,6 +6,7 @@ use super::{GOLDEN, assert_covers_all_requests};
 use crate::admin::{self, CreateTopic, controller};
 use crate::forward::wire::encode_failure;
 use crate::forward::{Component, LeaderRequest, Message, Request, RequestError, Wire};
+use crate::recovery::{amend, apply, contents, survey};
 use crate::testing::{Cluster, Script, context, create};
 use crate::transactions::{self, InitProducer, lead};
 use crate::{Config, ForwardError, groups, queue};
@@ -183,6 +184,17 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<admin::access::AwaitVersion>(admin).await;
     table.one_node::<admin::clocks::ReadClock>(admin).await;
     table.one_node::<admin::log_time::ResetLogTime>(admin).await;
+
+    table.row(admin, sample::<apply::DeclareLost>(), &CONTROLLER_WRITE).await;
+    // It goes to another leader, with the same rule.
+    table.row(admin, sample::<amend::AmendShard>(), &CONTROLLER_WRITE).await;
+    table.one_node::<survey::SurveyReplicas>(admin).await;
+    table.one_node::<survey::ReadTopology>(admin).await;
+    table.one_node::<contents::ReadContents>(admin).await;
+    table.one_node::<contents::FindEvidence>(admin).await;
+    table.one_node::<apply::ForceController>(admin).await;
+    table.one_node::<apply::AwaitFence>(admin).await;
+    table.one_node::<apply::ForceReplica>(admin).await;
 
     let groups = &*broker.groups;
     let poll = groups::Heartbeat { leave: None, subscription: None, owned: None, ..sample() };

@@ -27,6 +27,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.queues();
     samples.events();
     samples.repair();
+    samples.recovery();
     samples.failure();
     assert_covers_all_requests(&samples.covered);
     let lines: Vec<String> =
@@ -359,6 +360,45 @@ impl Samples {
         let scrubbed = json!({"shard": 1024, "bytes": 4096, "repaired": 1, "damage": "checksum"});
         let slice = json!({"shards": [scrubbed], "next": cursor, "remaining": 2});
         self.add("Scrub", of::<ScrubNode>(json!({"shards": [1024], "from": cursor})), slice);
+    }
+
+    fn recovery(&mut self) {
+        use crate::recovery::{amend, apply, contents, survey};
+        let (done, last) = (json!({"version": 41}), json!({"term": 3, "index": 40}));
+        let (replica, store) = (json!({"node": 1, "generation": 2}), "00000000-0000-0000-0000-000000000007");
+        let log = json!({"id": replica, "term": 4, "last": last, "voters": [[replica]], "is_serving": true});
+        let surveyed = json!({
+            "epoch": 39, "replicas": {"1024": log}, "broken": {"1025": "halted"}, "not_started": [1026],
+            "peers": [2, 3], "connected": [3], "silent_ms": {"2": 5000},
+        });
+        self.add("SurveyReplicas", survey::SurveyReplicas, surveyed);
+        let placed =
+            json!({"nodes": [1], "replicas": [replica], "has_lost": true, "partition": ["orders", 7, 1]});
+        let member = json!({"store": store, "epoch": 39, "is_active": true});
+        let topology = json!({"nodes": {"1": member}, "removed": [4], "shards": {"1024": placed}});
+        self.add("ReadTopology", survey::ReadTopology, topology);
+
+        let (shards, ends, key) = (json!({"1": false, "1024": true}), json!({"7": {"1": 9}}), holder());
+        let read = json!({
+            "extents": {"1024": {"committed": 8, "end": 9, "last_record_at": 1001}},
+            "open": [{"key": key, "shard": 1, "group": "g", "since": 1001}],
+            "ongoing": [{"key": key, "partitions": [1024], "groups": ["g"]}],
+        });
+        self.add("ReadContents", of::<contents::ReadContents>(json!({"shards": shards})), read);
+        let find = json!({"shards": shards, "transactions": [[key, 1001]], "ends": ends});
+        let evidence = json!({"outcomes": [[key, true]], "beyond": [["g", 7, 1, 12]]});
+        self.add("FindEvidence", of::<contents::FindEvidence>(find), evidence);
+
+        let marker = json!({"group": "g", "producer": 5, "epoch": 6, "commit": true});
+        let amendment = json!({"markers": [marker], "aborts": ["t"], "ends": ends, "forget_ids": true});
+        self.add("AmendShard", of::<amend::AmendShard>(json!({"shard": 1024, "amendment": amendment})), 2);
+        let force = json!({"last": last, "term": 5, "lost": [2, 3]});
+        self.add("ForceController", of::<apply::ForceController>(force), &last);
+        let declare = json!({"stores": {"2": store, "3": null}, "moves": {"1024": [1, 3]}});
+        self.add("DeclareLost", of::<apply::DeclareLost>(declare), &done);
+        self.add("AwaitFence", of::<apply::AwaitFence>(json!({"version": 40, "lost": [2, 3]})), &done);
+        let force = json!({"shard": 1024, "last": last, "term": 5, "amendment": amendment, "lead": true});
+        self.add("ForceReplica", of::<apply::ForceReplica>(force), &last);
     }
 
     fn events(&mut self) {
