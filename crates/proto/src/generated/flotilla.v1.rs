@@ -3347,6 +3347,130 @@ pub mod scrub_response {
         pub reason: ::prost::alloc::string::String,
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlanRecoveryRequest {
+    /// The nodes whose data is permanently lost. They must not be connected, and all other members must
+    /// be. If empty, the plan covers the shards that are lost although their nodes have healed.
+    #[prost(int32, repeated, tag = "1")]
+    pub lost_node_ids: ::prost::alloc::vec::Vec<i32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ApplyRecoveryRequest {
+    /// From `PlanRecovery`, on any node.
+    #[prost(string, tag = "1")]
+    pub plan_id: ::prost::alloc::string::String,
+    /// Must be true.
+    #[prost(bool, tag = "2")]
+    pub accept_data_loss: bool,
+}
+/// What a forced recovery does, and what it may lose.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecoveryPlan {
+    /// Identifies the lost nodes and the logs that the shards continue from. Empty if `shards` is empty.
+    #[prost(string, tag = "1")]
+    pub plan_id: ::prost::alloc::string::String,
+    /// The recovery rejects the data directories of these nodes permanently.
+    #[prost(int32, repeated, tag = "2")]
+    pub lost_node_ids: ::prost::alloc::vec::Vec<i32>,
+    /// The shards without a majority: the controller, then coordinators, then partitions.
+    #[prost(message, repeated, tag = "3")]
+    pub shards: ::prost::alloc::vec::Vec<recovery_plan::Shard>,
+    /// Shards without a majority that remain unavailable.
+    #[prost(message, repeated, tag = "4")]
+    pub skipped_shards: ::prost::alloc::vec::Vec<recovery_plan::SkippedShard>,
+    #[prost(message, repeated, tag = "5")]
+    pub groups: ::prost::alloc::vec::Vec<recovery_plan::GroupRewind>,
+    #[prost(message, repeated, tag = "6")]
+    pub transactions: ::prost::alloc::vec::Vec<recovery_plan::EndedTransaction>,
+}
+/// Nested message and enum types in `RecoveryPlan`.
+pub mod recovery_plan {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Shard {
+        /// 0 for the controller.
+        #[prost(int64, tag = "1")]
+        pub shard_id: i64,
+        /// The name of the log: `orders/3`, `coordinator 2` or `controller`.
+        #[prost(string, tag = "2")]
+        pub log: ::prost::alloc::string::String,
+        /// The node whose replica becomes the only voter.
+        #[prost(int32, tag = "3")]
+        pub node_id: i32,
+        /// No surviving node has any of its entries, so it is recreated empty.
+        #[prost(bool, tag = "4")]
+        pub empty: bool,
+        /// When that node lost contact with the first of the lost replicas. Later changes may be lost, and
+        /// earlier ones too if its replica was lagging. Absent if unknown, for example after a restart.
+        #[prost(message, optional, tag = "5")]
+        pub last_contact_time: ::core::option::Option<::prost_types::Timestamp>,
+        /// Absent for the controller and the coordinators.
+        #[prost(message, optional, tag = "6")]
+        pub partition: ::core::option::Option<PartitionLoss>,
+    }
+    /// The records that a partition may lose. Only the lost replicas had their number.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct PartitionLoss {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(int32, tag = "2")]
+        pub partition: i32,
+        /// Acknowledged records from this offset on may be missing.
+        #[prost(int64, tag = "3")]
+        pub first_missing_offset: i64,
+        /// The next offset after the recovery. The records from `first_missing_offset` to here are kept,
+        /// although they may not have been acknowledged.
+        #[prost(int64, tag = "4")]
+        pub end_offset: i64,
+        /// The highest offset that a group has committed, if it is beyond `end_offset`. The records in
+        /// between are certainly lost.
+        #[prost(int64, optional, tag = "5")]
+        pub known_lost_end_offset: ::core::option::Option<i64>,
+        /// The append time of the last record that is kept.
+        #[prost(message, optional, tag = "6")]
+        pub last_record_time: ::core::option::Option<::prost_types::Timestamp>,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct SkippedShard {
+        #[prost(string, tag = "1")]
+        pub log: ::prost::alloc::string::String,
+        /// The cause and the remedy.
+        #[prost(string, tag = "2")]
+        pub reason: ::prost::alloc::string::String,
+    }
+    /// A committed offset that is beyond the end of a recovered partition, and is reset to that end.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct GroupRewind {
+        #[prost(string, tag = "1")]
+        pub group_id: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(int32, tag = "3")]
+        pub partition: i32,
+        #[prost(int64, tag = "4")]
+        pub from_offset: i64,
+        #[prost(int64, tag = "5")]
+        pub to_offset: i64,
+    }
+    /// A transaction that is open in a recovered shard, or whose coordinator is recovered.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct EndedTransaction {
+        #[prost(string, tag = "1")]
+        pub transactional_id: ::prost::alloc::string::String,
+        #[prost(int64, tag = "2")]
+        pub producer_id: i64,
+        #[prost(int64, tag = "3")]
+        pub producer_epoch: i64,
+        /// Whether it is committed or aborted.
+        #[prost(bool, tag = "4")]
+        pub commit: bool,
+        /// No surviving node has its outcome. It is aborted, although its commit may have been acknowledged.
+        #[prost(bool, tag = "5")]
+        pub uncertain: bool,
+        /// Where it is open: `orders/3` or `group billing`.
+        #[prost(string, repeated, tag = "6")]
+        pub participants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResetLogTimeRequest {
     /// If true, only list the logs that are ahead of the cluster time.
@@ -4005,6 +4129,55 @@ pub mod cluster_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Cluster", "Scrub"));
             self.inner.unary(req, path, codec).await
         }
+        /// Plans a forced recovery of the shards that have lost their majority, and changes nothing. Any
+        /// surviving node serves it, also while the controller has no leader. The default deadline is about
+        /// an hour. The response lists every affected partition, so raise the client's message size limit.
+        pub async fn plan_recovery(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PlanRecoveryRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecoveryPlan>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/PlanRecovery",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "PlanRecovery"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Applies a recovery plan and returns it. This can lose acknowledged records and cannot be undone.
+        /// Fails with INVALID_ARGUMENT if the plan is outdated. It can take minutes, and continues if the
+        /// client disconnects. After a failure or an unknown outcome, do not retry it: a new plan covers the
+        /// remaining shards.
+        pub async fn apply_recovery(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ApplyRecoveryRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecoveryPlan>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Cluster/ApplyRecovery",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Cluster", "ApplyRecovery"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4216,6 +4389,21 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::ScrubRequest>,
         ) -> std::result::Result<tonic::Response<super::ScrubResponse>, tonic::Status>;
+        /// Plans a forced recovery of the shards that have lost their majority, and changes nothing. Any
+        /// surviving node serves it, also while the controller has no leader. The default deadline is about
+        /// an hour. The response lists every affected partition, so raise the client's message size limit.
+        async fn plan_recovery(
+            &self,
+            request: tonic::Request<super::PlanRecoveryRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecoveryPlan>, tonic::Status>;
+        /// Applies a recovery plan and returns it. This can lose acknowledged records and cannot be undone.
+        /// Fails with INVALID_ARGUMENT if the plan is outdated. It can take minutes, and continues if the
+        /// client disconnects. After a failure or an unknown outcome, do not retry it: a new plan covers the
+        /// remaining shards.
+        async fn apply_recovery(
+            &self,
+            request: tonic::Request<super::ApplyRecoveryRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecoveryPlan>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct ClusterServer<T> {
@@ -5258,6 +5446,96 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ScrubSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/PlanRecovery" => {
+                    #[allow(non_camel_case_types)]
+                    struct PlanRecoverySvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::PlanRecoveryRequest>
+                    for PlanRecoverySvc<T> {
+                        type Response = super::RecoveryPlan;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PlanRecoveryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::plan_recovery(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PlanRecoverySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Cluster/ApplyRecovery" => {
+                    #[allow(non_camel_case_types)]
+                    struct ApplyRecoverySvc<T: Cluster>(pub Arc<T>);
+                    impl<
+                        T: Cluster,
+                    > tonic::server::UnaryService<super::ApplyRecoveryRequest>
+                    for ApplyRecoverySvc<T> {
+                        type Response = super::RecoveryPlan;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ApplyRecoveryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::apply_recovery(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ApplyRecoverySvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
