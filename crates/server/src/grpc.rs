@@ -19,6 +19,7 @@ mod moves;
 mod nodes;
 mod produce;
 pub mod queue;
+mod recovery;
 mod scrub;
 mod spans;
 pub mod status;

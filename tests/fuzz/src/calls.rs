@@ -70,6 +70,8 @@ pub const METHODS: &[(&str, bool)] = &[
     ("/flotilla.v1.Cluster/CancelMoves", false),
     ("/flotilla.v1.Cluster/UpdateBalancer", false),
     ("/flotilla.v1.Cluster/Scrub", false),
+    ("/flotilla.v1.Cluster/PlanRecovery", false),
+    ("/flotilla.v1.Cluster/ApplyRecovery", false),
 ];
 
 /// Longest wait for one answer: a fetch may wait as long as it was asked to.

@@ -3,7 +3,7 @@
 use crate::grpc::admin::partition_to_wire;
 use crate::grpc::call::Changes;
 use crate::grpc::moves::{self, Moves};
-use crate::grpc::{Api, balancer, count, features, heal, nodes, scrub, spans};
+use crate::grpc::{Api, balancer, count, features, heal, nodes, recovery, scrub, spans};
 use crate::shutdown::Phase;
 use flotilla_broker::admin;
 use flotilla_broker::health::{self, Health};
@@ -255,6 +255,28 @@ impl Cluster for Api {
         let (context, (topic, token)) = self.calls.accept("Scrub", request, scrub::from_wire)?;
         let work = async { self.broker.scrub(&context, topic.as_ref(), &token).await.map(scrub::to_wire) };
         self.calls.unary("Scrub", &context, Changes::Nothing, work).await
+    }
+
+    async fn plan_recovery(
+        &self,
+        request: Request<v1::PlanRecoveryRequest>,
+    ) -> Result<Response<v1::RecoveryPlan>, Status> {
+        const CALL: &str = "PlanRecovery";
+        let context = self.calls.context_with(&request, recovery::EXTRA_TIME);
+        let lost = self.calls.checked(CALL, &context, recovery::lost_from_wire(request.get_ref()))?;
+        let work = async { self.broker.plan_recovery(&context, &lost).await.map(recovery::to_wire) };
+        self.calls.unary(CALL, &context, Changes::Nothing, work).await
+    }
+
+    async fn apply_recovery(
+        &self,
+        request: Request<v1::ApplyRecoveryRequest>,
+    ) -> Result<Response<v1::RecoveryPlan>, Status> {
+        const CALL: &str = "ApplyRecovery";
+        let context = self.calls.context_with(&request, recovery::EXTRA_TIME);
+        let id = self.calls.checked(CALL, &context, recovery::id_from_wire(request.into_inner()))?;
+        let work = async { self.broker.apply_recovery(&context, &id).await.map(recovery::to_wire) };
+        self.calls.unary(CALL, &context, Changes::State, work).await
     }
 
     type WatchEventsStream = BoxStream<'static, Result<v1::Event, Status>>;

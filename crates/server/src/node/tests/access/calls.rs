@@ -164,6 +164,12 @@ fn cluster() -> Vec<Row> {
             &[("alter", "cluster")],
             Code::Ok,
         ),
+        row(
+            "Cluster/ApplyRecovery",
+            v1::ApplyRecoveryRequest { plan_id: "0".repeat(16), accept_data_loss: true },
+            &[("alter", "cluster")],
+            Code::InvalidArgument,
+        ),
         row("Cluster/CancelMoves", cancel, &[("alter", "cluster")], Code::Ok),
         row(
             "Cluster/CheckStop",
@@ -186,6 +192,7 @@ fn cluster() -> Vec<Row> {
         row("Cluster/ListNodes", v1::ListNodesRequest {}, &[("describe", "cluster")], Code::Ok),
         row("Cluster/ListPartitions", v1::ListPartitionsRequest::default(), &[], Code::Ok),
         row("Cluster/MoveReplicas", stay, &[("alter", "cluster")], Code::Ok),
+        row("Cluster/PlanRecovery", v1::PlanRecoveryRequest::default(), &[("alter", "cluster")], Code::Ok),
         row("Cluster/RemoveNode", remove, &[("alter", "cluster")], Code::NotFound),
         row("Cluster/ResetLogTime", v1::ResetLogTimeRequest::default(), &[("alter", "cluster")], Code::Ok),
         row("Cluster/Scrub", v1::ScrubRequest::default(), &[("alter", "cluster")], Code::Ok),
