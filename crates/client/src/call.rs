@@ -13,6 +13,9 @@ use std::time::Duration;
 
 /// A call without an answer after this is reported.
 const SILENT_AFTER: Duration = Duration::from_millis(1_500);
+/// The timeout of one attempt of a long call. It exceeds the node's deadline, whose error is more specific. Keepalive
+/// pings detect a node that fails in the meantime.
+const LONG_TIMEOUT: Duration = Duration::from_secs(65 * 60);
 
 /// A wait as the contract has it, which knows none beyond 24 days.
 pub(crate) fn wire_ms(wait: Duration) -> i32 {
@@ -28,6 +31,16 @@ pub(crate) enum Repeat {
     IdempotentChange,
     /// It is not: once its outcome is unknown, the caller must check.
     WhileNothingHappened,
+    /// Like `Freely`, for a call that can take minutes. The call timeout limits only the search for a node that accepts it.
+    LongRead,
+    /// Like `WhileNothingHappened`, with the timeouts of `LongRead`.
+    LongChange,
+}
+
+impl Repeat {
+    fn is_long(self) -> bool {
+        matches!(self, Self::LongRead | Self::LongChange)
+    }
 }
 
 /// Makes a call at one node after the other. A node that does not accept connections costs nothing; one
@@ -79,7 +92,7 @@ where
             let left = deadline.since(clock.monotonic());
             let stamp = around.as_ref().map(|around| &around.stamp);
             let attempt = at(client, endpoint, Lane::Control, attempt_timeout(left, repeat), stamp, &call);
-            let result = reported_if_silent(endpoint, attempt).await;
+            let result = reported_if_silent(endpoint, repeat, attempt).await;
             may_be_applied |=
                 repeat == Repeat::IdempotentChange && result.as_ref().is_err_and(Error::is_outcome_unknown);
             match result {
@@ -98,7 +111,11 @@ where
                     if let Some(around) = around {
                         around.retried(&client.tracing, &error);
                     }
-                    failed = error;
+                    // Long calls run while most nodes are down. Only a node's own error has a retry delay, and a
+                    // connection error must not hide it.
+                    if !repeat.is_long() || error.retry_after().is_some() || failed.retry_after().is_none() {
+                        failed = error;
+                    }
                 }
                 Err(error) => return Err(final_error(error, may_be_applied)),
             }
@@ -122,8 +139,11 @@ pub(crate) fn final_error(error: Error, may_be_applied: bool) -> Error {
 }
 
 /// Reports a call whose answer takes long, like one that failed.
-async fn reported_if_silent<T>(endpoint: &str, attempt: impl Future<Output = T>) -> T {
+async fn reported_if_silent<T>(endpoint: &str, repeat: Repeat, attempt: impl Future<Output = T>) -> T {
     let mut attempt = std::pin::pin!(attempt);
+    if repeat.is_long() {
+        return attempt.await;
+    }
     if let Ok(ended) = tokio::time::timeout(SILENT_AFTER, &mut attempt).await {
         return ended;
     }
@@ -138,12 +158,13 @@ fn attempt_timeout(left: Duration, repeat: Repeat) -> Duration {
     match repeat {
         Repeat::Freely | Repeat::IdempotentChange => (left / 2).min(Duration::from_secs(5)),
         Repeat::WhileNothingHappened => left,
+        Repeat::LongRead | Repeat::LongChange => LONG_TIMEOUT,
     }
 }
 
 fn may_repeat(error: &Error, repeat: Repeat) -> bool {
     match error.class() {
-        Class::OutcomeUnknown => repeat != Repeat::WhileNothingHappened,
+        Class::OutcomeUnknown => !matches!(repeat, Repeat::WhileNothingHappened | Repeat::LongChange),
         Class::Retriable => {
             matches!(error.action(), Action::Retry | Action::RefreshMetadata)
                 && !matches!(error.reason(), Some(Reason::UnknownTopicOrPartition))

@@ -212,6 +212,18 @@ impl ClusterService for Node {
     async fn scrub(&self, _: Request<v1::ScrubRequest>) -> Answer<v1::ScrubResponse> {
         Err(Status::unimplemented("not here"))
     }
+    async fn plan_recovery(&self, _: Request<v1::PlanRecoveryRequest>) -> Answer<v1::RecoveryPlan> {
+        let fault = self.cluster.group.lock().admin_faults.pop_front();
+        super::transactions::suffer(fault).await?;
+        Ok(Response::new(v1::RecoveryPlan::default()))
+    }
+    async fn apply_recovery(&self, request: Request<v1::ApplyRecoveryRequest>) -> Answer<v1::RecoveryPlan> {
+        let request = request.into_inner();
+        assert!(request.accept_data_loss);
+        let fault = self.cluster.group.lock().admin_faults.pop_front();
+        super::transactions::suffer(fault).await?;
+        Ok(Response::new(v1::RecoveryPlan { plan_id: request.plan_id, ..Default::default() }))
+    }
     async fn reset_log_time(&self, _: Request<v1::ResetLogTimeRequest>) -> Answer<v1::ResetLogTimeResponse> {
         Err(Status::unimplemented("not here"))
     }
