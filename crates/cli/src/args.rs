@@ -48,6 +48,34 @@ pub struct Global {
     pub verbose: bool,
 }
 
+impl Global {
+    /// The connection and TLS options of the command line, each preceded by a space. A suggested command needs them to
+    /// reach the same cluster.
+    pub(crate) fn connection_options(&self) -> String {
+        let named = [
+            ("--endpoints", &self.endpoints),
+            ("--profile", &self.profile),
+            ("--token-file", &self.token_file),
+            ("--cafile", &self.cafile),
+            ("--cert", &self.cert),
+            ("--cert-key", &self.cert_key),
+        ];
+        let named = named.into_iter().filter_map(|(flag, value)| Some((flag, value.as_ref()?)));
+        let all = named.chain(self.set.iter().map(|setting| ("-X", setting)));
+        all.fold(String::new(), |text, (flag, value)| format!("{text} {flag} {}", shell_word(value)))
+    }
+}
+
+/// Quotes a value for a POSIX shell, if necessary.
+fn shell_word(value: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.,:/=@+".contains(c);
+    if !value.is_empty() && value.chars().all(is_plain) {
+        value.to_owned()
+    } else {
+        format!("'{}'", value.replace('\'', r"'\''"))
+    }
+}
+
 /// Parses a node id, which the API limits to positive 32-bit signed numbers.
 pub(crate) fn node_id() -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(1..=i64::from(i32::MAX))
@@ -136,6 +164,21 @@ fn from_home(home: Option<&OsStr>, typed: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn connection_options_can_be_pasted_into_a_shell() {
+        assert_eq!(Global::default().connection_options(), "");
+        let global = Global {
+            endpoints: Some("a:1,b:2".to_owned()),
+            token_file: Some("ann's token".to_owned()),
+            cafile: Some(String::new()),
+            set: vec!["call_timeout=1m".to_owned()],
+            verbose: true,
+            ..Global::default()
+        };
+        let expected = r" --endpoints a:1,b:2 --token-file 'ann'\''s token' --cafile '' -X call_timeout=1m";
+        assert_eq!(global.connection_options(), expected);
+    }
 
     #[test]
     fn a_path_from_home_is_whole() {

@@ -86,7 +86,12 @@ impl Printer {
     }
 
     pub fn list(self, items: Vec<Value>) -> Result<(), Failed> {
-        Ok(std::io::stdout().write_all(render(self.format, self.shape, &items, true)?.as_bytes())?)
+        Ok(std::io::stdout().write_all(self.list_text(&items)?.as_bytes())?)
+    }
+
+    /// The text that [`Self::list`] prints.
+    pub(crate) fn list_text(self, items: &[Value]) -> Result<String, Failed> {
+        render(self.format, self.shape, items, true)
     }
 
     pub fn one(self, item: Value) -> Result<(), Failed> {

@@ -50,6 +50,7 @@ const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Upgrade status", &crate::cluster::upgrade::NODE, &["cluster upgrade"]),
     ("Time reset", &crate::cluster::reset_time::LOG, &["cluster reset-time"]),
     ("Scrubbed replica", &crate::cluster::scrub::REPLICA, &["cluster scrub"]),
+    ("Recovered shard", &crate::cluster::recover::SHARD, &["cluster recover"]),
     ("Move result", &crate::move_progress::MOVES, &["cluster move", "node drain", "node remove"]),
     ("Move", &crate::cluster::moves::MOVE, &["cluster moves", "cluster balance --dry-run"]),
     ("Balancer", &crate::cluster::balance::BALANCER, &["cluster balance"]),

@@ -254,6 +254,11 @@ impl Session {
         Progress::new(verb, !self.global.no_progress, Arc::clone(&self.clock))
     }
 
+    /// See [`Global::connection_options`].
+    pub(crate) fn connection_options(&self) -> String {
+        self.global.connection_options()
+    }
+
     /// Whether progress lines are wanted.
     pub fn shows_progress(&self) -> bool {
         !self.global.no_progress

@@ -4,6 +4,7 @@ pub(crate) mod balance;
 pub(crate) mod move_partition;
 pub(crate) mod moves;
 pub(crate) mod nodes;
+pub(crate) mod recover;
 pub(crate) mod reset_time;
 pub(crate) mod scrub;
 pub(crate) mod upgrade;
@@ -81,6 +82,12 @@ pub enum Command {
     ResetTime(reset_time::Arguments),
     /// Verify stored data and repair damaged entries (exit code 10 if damage remains)
     Scrub(scrub::Arguments),
+    /// Plan or apply a forced recovery after the loss of a majority (can lose data)
+    ///
+    /// This is the last resort if the data of the lost nodes cannot be restored. Without --apply, the command changes
+    /// nothing: it prints what may be lost, and the command that applies the plan.
+    #[command(after_help = recover::EXAMPLES)]
+    Recover(recover::Arguments),
 }
 
 /// `flotilla cluster health`.
@@ -118,6 +125,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Health(arguments) => health(session, &arguments).await,
         Command::ResetTime(arguments) => reset_time::run(session, &arguments).await,
         Command::Scrub(arguments) => scrub::run(session, &arguments).await,
+        Command::Recover(arguments) => recover::run(session, &arguments).await,
         Command::Upgrade(arguments) => upgrade::run(session, arguments).await,
         Command::Nodes(arguments) => nodes::run(session, &arguments).await,
         Command::Move(arguments) => move_partition::run(session, &arguments).await,

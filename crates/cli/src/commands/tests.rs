@@ -142,6 +142,8 @@ fn flags_mean_what_the_pages_say() {
         "flotilla cluster partitions --under-replicated -o wide",
         "flotilla cluster reset-time --dry-run -o json",
         "flotilla cluster scrub orders -o json",
+        "flotilla cluster recover --lost 2,3 -o json",
+        "flotilla cluster recover --apply 2-3-9f3c5a7be0d14c26 --accept-data-loss",
         "flotilla node heal 2 -o json",
         "flotilla cluster upgrade -o json",
         "flotilla cluster upgrade finalize --without 3,4 --without 5 -o json",
