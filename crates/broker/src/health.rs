@@ -151,7 +151,8 @@ fn check_controller(core: &Core) -> Check {
         None => check(
             "controller",
             Status::Unhealthy,
-            "it has no leader: topics cannot be created or changed; producing and consuming continue"
+            "it has no leader: topics cannot be created or changed; producing and consuming continue; if a \
+             majority of its voters has lost its data, the last resort is `flotilla cluster recover`"
                 .to_owned(),
         ),
     }

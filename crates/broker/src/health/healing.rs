@@ -13,13 +13,17 @@ pub(super) fn check_healing(routes: &Routes) -> Check {
     }
     let has_lost = routes.healing.values().any(|shard| shard.is_lost);
     let recoverable = || routes.healing.values().filter(|shard| !shard.is_lost);
-    let rebuilding = recoverable().flat_map(|shard| &shard.rebuilding);
+    let (waiting, rebuilding): (Vec<&NodeId>, Vec<&NodeId>) = recoverable()
+        .flat_map(|shard| &shard.rebuilding)
+        .partition(|node| routes.declared_lost.contains(*node));
     // A replica that was leaving its node has no successor.
     let removing =
         recoverable().flat_map(|shard| shard.lost.iter().filter(|node| !shard.rebuilding.contains(node)));
     let problems = [
         has_lost.then(|| describe_lost(routes)),
-        count_by_node("replicas being rebuilt", rebuilding),
+        count_by_node("replicas missing since a forced recovery", waiting.into_iter())
+            .map(|counts| format!("{counts} (start each node with an empty data directory, or replace it)")),
+        count_by_node("replicas being rebuilt", rebuilding.into_iter()),
         count_by_node("lost replicas being removed", removing),
     ];
     let detail = problems.into_iter().flatten().collect::<Vec<_>>().join("; ");
@@ -64,7 +68,7 @@ fn describe_lost(routes: &Routes) -> String {
     };
     format!(
         "{} shards have no majority without their lost replicas: {}; start the node on its previous data \
-         directory{alternative}",
+         directory{alternative}; the last resort is `flotilla cluster recover`",
         lost.len(),
         listed(&names, ", ")
     )

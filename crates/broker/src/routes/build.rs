@@ -64,6 +64,12 @@ impl Routes {
                 .iter()
                 .filter_map(|(shard, set)| Some((*shard, healing(set)?)))
                 .collect(),
+            declared_lost: controller
+                .nodes()
+                .keys()
+                .copied()
+                .filter(|id| controller.is_declared_lost(*id))
+                .collect(),
             removals: controller.removals(),
             stores: controller
                 .nodes()

@@ -10,7 +10,7 @@ use flotilla_types::{
     ClusterId, GroupId, LeaderHint, LogIndex, NodeId, PartitionId, ShardId, StoreId, Term, TimestampMs,
     TopicId, TopicName,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// All that a node knows about topics, shards and their leaders.
@@ -34,6 +34,8 @@ pub struct Routes {
     pub access: Arc<Access>,
     /// The shards, including the controller, with a replica that is lost or being rebuilt.
     pub healing: BTreeMap<ShardId, Healing>,
+    /// The nodes whose store a forced recovery has declared lost, and that have not registered a new one.
+    pub declared_lost: BTreeSet<NodeId>,
     /// The current store and its epoch, for each node that has joined or whose store was replaced.
     pub stores: BTreeMap<NodeId, (StoreId, LogIndex)>,
     /// The controller's log index of each node's last removal. A store of that node with a lower epoch must be rejected.

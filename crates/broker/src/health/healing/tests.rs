@@ -30,7 +30,7 @@ fn rebuilds_are_counted_per_node_and_lost_shards_are_named() {
             vec![healing(&[2, 3], &[2, 3, 2], true), healing(&[3], &[], false)],
             Status::Unhealthy,
             "1 shards have no majority without their lost replicas: coordinator 1 (node 2, node 3); start the node on \
-             its previous data directory; replicas being rebuilt: 1 on node 3",
+             its previous data directory; the last resort is `flotilla cluster recover`; replicas being rebuilt: 1 on node 3",
         ),
     ];
     for (shards, status, detail) in cases {
@@ -38,6 +38,20 @@ fn rebuilds_are_counted_per_node_and_lost_shards_are_named() {
         let check = check_healing(&routes);
         assert_eq!((check.status, check.detail.as_str()), (status, detail));
     }
+}
+
+#[test]
+fn a_node_that_a_recovery_declared_lost_is_not_reported_as_rebuilding() {
+    let shards = [healing(&[2, 3], &[], false), healing(&[3], &[], false)];
+    let routes = Routes {
+        healing: (1..).map(ShardId).zip(shards).collect(),
+        declared_lost: BTreeSet::from([NodeId(3)]),
+        ..Routes::default()
+    };
+    let check = check_healing(&routes);
+    let detail = "replicas missing since a forced recovery: 2 on node 3 (start each node with an empty data directory, \
+                  or replace it); replicas being rebuilt: 1 on node 2";
+    assert_eq!((check.status, check.detail.as_str()), (Status::Degraded, detail));
 }
 
 async fn partitions(cluster: &Cluster, filter: &str) -> Vec<PartitionState> {
@@ -98,7 +112,8 @@ async fn a_lost_partition_has_no_leader_although_its_node_is_online() {
     assert_eq!(check.partitions, [(lost.topic.clone(), lost.partition)]);
     let detail = format!(
         "1 shards have no majority without their lost replicas: single/{} (node 2); start the node on its previous \
-         data directory, or delete the topic if its records are not needed",
+         data directory, or delete the topic if its records are not needed; the last resort is \
+         `flotilla cluster recover`",
         lost.partition
     );
     assert_eq!(check.detail, detail);

@@ -58,7 +58,8 @@ impl Blocker {
         let restore = "stop this node and mount or put back its original data directory";
         match self {
             Self::NoMajority => format!(
-                "waiting to heal: the controller has no majority without this node; start the other nodes, or {restore}"
+                "waiting to heal: the controller has no majority without this node; start the other nodes, or \
+                 {restore}; if a majority has lost its data, the last resort is `flotilla cluster recover`"
             ),
             Self::OlderBuild(peer) => format!(
                 "waiting to heal: node {peer} runs an older build; upgrade the other nodes and {finalize}, or {restore}"
@@ -209,6 +210,7 @@ mod tests {
         let finalize = "`flotilla cluster upgrade finalize --without 2`";
         for (blocker, parts) in [
             (of(Status::unavailable("no leader")), ["has no majority", "put back its original"]),
+            (Blocker::NoMajority, ["start the other nodes", "the last resort is `flotilla cluster recover`"]),
             (of(Status::unimplemented("")), ["node 1 runs an older build", finalize]),
             (Blocker::LevelTooLow, ["below feature level 3", finalize]),
             (of(Status::already_exists("stop that process")), ["waiting to heal", "stop that process"]),
