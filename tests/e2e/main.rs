@@ -52,6 +52,7 @@ mod queue_deposed;
 mod queue_killed;
 mod queue_poison;
 mod queue_retention;
+mod recovery;
 mod repair;
 mod restart;
 mod shipped;
