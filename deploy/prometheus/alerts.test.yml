@@ -374,6 +374,23 @@ tests:
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 29m, exp_samples: [] }
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: [] }
 
+  - name: a forced recovery that continues the shards from one node
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_forced_shards_total{node="1"}', values: '0x9 12x80' }
+      - { series: 'flotilla_forced_shards_total{node="2"}', values: '0x90' }
+    alert_rule_test:
+      - eval_time: 11m
+        alertname: FlotillaForcedRecovery
+        exp_alerts:
+          - exp_labels: { severity: warning, node: "1" }
+            exp_annotations:
+              summary: "A forced recovery may have lost acknowledged records."
+              runbook: docs/operating/alerts.md#flotillaforcedrecovery
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 8m, exp_samples: [] }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 75m, exp_samples: [] }
+
   - name: a drain that is blocked for five minutes, and later for twenty across a change of the controller's leader
     interval: 1m
     input_series:

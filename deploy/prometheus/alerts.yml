@@ -58,6 +58,14 @@ groups:
         annotations:
           summary: "Shards are unavailable because they have no majority without their lost replicas."
           runbook: docs/operating/alerts.md#flotillashardslost
+      - alert: FlotillaForcedRecovery
+        expr: 'increase(flotilla_forced_shards_total[1h]) > 0'
+        for: 0s
+        labels:
+          severity: warning
+        annotations:
+          summary: "A forced recovery may have lost acknowledged records."
+          runbook: docs/operating/alerts.md#flotillaforcedrecovery
       - alert: FlotillaMovesBlocked
         expr: 'max(flotilla_blocked_moves) > 0'
         for: 10m
