@@ -7,6 +7,7 @@ mod ahead;
 mod committed;
 mod deliveries;
 mod dense;
+mod divergence;
 mod error;
 pub mod offsets;
 mod raft_log;
@@ -64,6 +65,8 @@ struct Reading {
     bytes: usize,
     /// From memory, from disk.
     sources: (bool, bool),
+    /// Whether the read ended in a long range without visible records.
+    is_skipping: bool,
 }
 
 /// Where what was read was.
@@ -152,7 +155,8 @@ impl Reader {
                 }
             }
             // Without a partition there is nothing to wait for.
-            let failed = answers.is_empty() || answers.iter().any(|answer| answer.error.is_some());
+            let failed = answers.is_empty()
+                || answers.iter().any(|answer| answer.error.is_some() || answer.diverging_offset.is_some());
             let left = wait.saturating_sub(self.clock.monotonic().since(begun));
             let is_enough = bytes >= request.min_bytes.max(1) || (bytes > 0 && is_full(&answers, &readings));
             if failed || draining || is_enough || left.is_zero() {
@@ -165,6 +169,13 @@ impl Reader {
             let before = self.clock.monotonic();
             self.wait_for_news(&mut readings, left).await;
             waited_for += self.clock.monotonic().since(before);
+        }
+        for ((asked, answer), reading) in request.partitions.iter().zip(&mut answers).zip(&readings) {
+            if let Some(reading) = reading
+                && let Err(error) = self.limit_skip(reading, asked, answer).await
+            {
+                answer.error = Some(error.describe());
+            }
         }
         let took = self.clock.monotonic().since(begun);
         let exemplar = context.trace.as_ref().map(|call| self.exemplar(call.context().trace));
@@ -214,7 +225,7 @@ impl Reader {
     /// Finds a partition and checks where the reader wants to begin.
     async fn begin_reading(&self, asked: &FetchPartition, answer: &mut FetchedPartition) -> Option<Reading> {
         match self.try_begin(asked, answer).await {
-            Ok(reading) => Some(reading),
+            Ok(reading) => reading,
             Err(error) => {
                 answer.error = Some(error.describe());
                 None
@@ -222,11 +233,12 @@ impl Reader {
         }
     }
 
+    /// Returns `None` if the client's position has diverged from the log.
     async fn try_begin(
         &self,
         asked: &FetchPartition,
         answer: &mut FetchedPartition,
-    ) -> Result<Reading, Error> {
+    ) -> Result<Option<Reading>, Error> {
         let routes = self.routes();
         let located = self.locate_soon(&routes, &asked.topic, asked.partition, asked.topic_id).await?;
         self.fence(&routes, (&asked.topic, asked.partition), &located.leadership, asked.leader_epoch)?;
@@ -240,13 +252,26 @@ impl Reader {
             now = *progress.borrow_and_update();
         }
         answer.see(&now);
+        if let Some(epoch) = asked.last_fetched_epoch
+            && let Some(offset) = self.diverging_offset(&located.shard, answer, epoch).await?
+        {
+            (answer.diverging_offset, answer.next_offset) = (Some(offset), offset);
+            return Ok(None);
+        }
         if asked.offset < now.log_start || asked.offset > now.high_watermark {
             return Err(out_of_range(asked.offset, &now));
         }
         let default = self.config.fetch_partition_bytes.get();
         let max_bytes = if asked.max_bytes == 0 { default } else { asked.max_bytes };
-        let sources = (false, false);
-        Ok(Reading { shard: located.shard, progress, bound: asked.offset, max_bytes, bytes: 0, sources })
+        Ok(Some(Reading {
+            shard: located.shard,
+            progress,
+            bound: asked.offset,
+            max_bytes,
+            bytes: 0,
+            sources: (false, false),
+            is_skipping: false,
+        }))
     }
 
     /// A reader that waits must hear when the leader moves on, not only when its time is over.
@@ -322,6 +347,7 @@ impl Reader {
             }
         }
         // A long range without visible records: respond now, so that the client's position advances.
+        reading.is_skipping = true;
         Ok(1)
     }
 
@@ -422,6 +448,7 @@ fn empty(asked: &FetchPartition) -> FetchedPartition {
         log_start: Offset(0),
         batches: Vec::new(),
         next_offset: asked.offset,
+        diverging_offset: None,
         sparse: false,
         error: None,
     }
@@ -435,6 +462,8 @@ impl FetchedPartition {
     }
 }
 
+#[cfg(test)]
+pub(crate) mod divergence_tests;
 #[cfg(test)]
 pub(crate) mod gap_tests;
 #[cfg(test)]

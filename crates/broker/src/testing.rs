@@ -246,6 +246,7 @@ pub fn fetch_request(of: &[(&TopicName, u32, u64)]) -> fetch::Request {
         topic_id: None,
         offset: Offset(*offset),
         leader_epoch: None,
+        last_fetched_epoch: None,
         max_bytes: 0,
     };
     fetch::Request {

@@ -44,6 +44,8 @@ pub struct FetchPartition {
     pub offset: Offset,
     /// Fences a client, or this node, with stale knowledge.
     pub leader_epoch: Option<Term>,
+    /// The leader epoch in which the client reached `offset`. Enables divergence detection.
+    pub last_fetched_epoch: Option<Term>,
     /// Stop this partition at this many bytes; 0 = the node's default.
     pub max_bytes: usize,
 }
@@ -67,6 +69,8 @@ pub struct FetchedPartition {
     pub batches: Vec<FetchedBatch>,
     /// Where to go on, also when `batches` is empty.
     pub next_offset: Offset,
+    /// Set if a forced recovery has lost the records from this offset up to the requested one. It equals `next_offset`.
+    pub diverging_offset: Option<Offset>,
     /// Whether records below `next_offset` may have been removed from storage. Set only if the request is sparse.
     pub sparse: bool,
     /// Why there is nothing.

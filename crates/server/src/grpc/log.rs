@@ -81,6 +81,8 @@ fn fetch_from_wire(wire: v1::FetchRequest) -> Result<fetch::Request, Invalid> {
             topic_id: convert::topic_id(wire.topic_id.as_deref())?,
             offset: convert::log::offset_from_wire("fetch_offset", wire.fetch_offset)?,
             leader_epoch: epoch.transpose()?,
+            // Kafka's clients use -1 for an unknown epoch, and older nodes accept any value.
+            last_fetched_epoch: wire.last_fetched_epoch.and_then(|epoch| u64::try_from(epoch).ok()).map(Term),
             max_bytes: count("max_bytes", wire.max_bytes)?,
         })
     };
@@ -108,8 +110,9 @@ fn fetched_to_wire(fetched: FetchedPartition) -> v1::FetchedPartition {
         log_start_offset: fetched.log_start.get() as i64,
         batches: batches.collect(),
         next_offset: fetched.next_offset.get() as i64,
-        diverging_offset: None,
+        diverging_offset: fetched.diverging_offset.map(|offset| offset.get() as i64),
         sparse: fetched.sparse,
+        leader_epoch: fetched.error.is_none().then_some(fetched.leader_epoch.get() as i64),
     }
 }
 
