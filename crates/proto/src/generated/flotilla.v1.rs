@@ -5411,7 +5411,9 @@ pub struct FetchPartition {
     /// The leader epoch known to the client. Used to fence clients with stale metadata.
     #[prost(int64, optional, tag = "4")]
     pub current_leader_epoch: ::core::option::Option<i64>,
-    /// The leader epoch of the last fetched batch, for divergence detection. Currently ignored.
+    /// Enables divergence detection. Set it to the leader_epoch of the response that returned
+    /// fetch_offset as next_offset, or to the epoch that was committed with the offset. Leave it unset
+    /// after a seek.
     #[prost(int64, optional, tag = "5")]
     pub last_fetched_epoch: ::core::option::Option<i64>,
     #[prost(int32, tag = "6")]
@@ -5462,13 +5464,19 @@ pub struct FetchedPartition {
     /// records.
     #[prost(int64, tag = "8")]
     pub next_offset: i64,
-    /// Reserved for divergence detection. Currently never set.
+    /// Set if a forced recovery after last_fetched_epoch has lost the records from this offset up to
+    /// fetch_offset. Their offsets are reused for other records. The response has no batches, and
+    /// next_offset equals this offset.
     #[prost(int64, optional, tag = "9")]
     pub diverging_offset: ::core::option::Option<i64>,
     /// True if records between fetch_offset and next_offset may have been removed from the partition.
     /// Set only if the request set sparse. If false, a gap in a read uncommitted fetch is an error.
     #[prost(bool, tag = "10")]
     pub sparse: bool,
+    /// The epoch of the responding leader. Send it as last_fetched_epoch together with next_offset.
+    /// Unset if error is set, and by older nodes.
+    #[prost(int64, optional, tag = "11")]
+    pub leader_epoch: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeRequest {
