@@ -1,7 +1,7 @@
 //! Delivery ids: a worker settles a record with the one that came with it.
 
 use bytes::Bytes;
-use flotilla_types::{GroupId, LogIndex, Offset, ShardId};
+use flotilla_types::{GroupId, LogIndex, Offset, ShardId, Term};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// One hand-out of one record. It needs no memory of the leader that made it: the partition's replicated state says
@@ -12,8 +12,8 @@ pub(crate) struct DeliveryId {
     pub shard: ShardId,
     /// A hash of the group's name.
     pub group: u64,
-    /// The entry that made the group: one that is deleted and made again is another.
-    pub created: LogIndex,
+    /// See [`DeliveryId::incarnation()`].
+    pub incarnation: u64,
     /// The record.
     pub offset: Offset,
     /// The entry by which the record was available.
@@ -30,11 +30,18 @@ impl DeliveryId {
         xxh3_64(group.as_str().as_bytes())
     }
 
+    /// Combines the entry that created the group with the era of the leader's term. It invalidates the ids of a deleted
+    /// group, and those from before a forced recovery, whose offsets and log indexes may have been reused. The era fills
+    /// the bits from the top, so the value is the log index until the first recovery.
+    pub fn incarnation(created: LogIndex, term: Term) -> u64 {
+        created.get() ^ term.era().reverse_bits()
+    }
+
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::with_capacity(LEN);
         bytes.push(VERSION);
         bytes.extend_from_slice(&self.shard.get().to_be_bytes());
-        for number in [self.group, self.created.get(), self.offset.get(), self.since.get()] {
+        for number in [self.group, self.incarnation, self.offset.get(), self.since.get()] {
             bytes.extend_from_slice(&number.to_be_bytes());
         }
         let sum = checksum(&bytes);
@@ -51,11 +58,11 @@ impl DeliveryId {
             return None;
         }
         let (numbers, _) = numbers.as_chunks::<8>();
-        let [group, created, offset, since] = numbers else { return None };
+        let [group, incarnation, offset, since] = numbers else { return None };
         Some(Self {
             shard: ShardId(u32::from_be_bytes(*shard)),
             group: u64::from_be_bytes(*group),
-            created: LogIndex(u64::from_be_bytes(*created)),
+            incarnation: u64::from_be_bytes(*incarnation),
             offset: Offset(u64::from_be_bytes(*offset)),
             since: LogIndex(u64::from_be_bytes(*since)),
         })
@@ -75,7 +82,7 @@ mod tests {
         let id = DeliveryId {
             shard: ShardId(1024),
             group: DeliveryId::of_group(&GroupId::new("g").unwrap()),
-            created: LogIndex(2),
+            incarnation: 2,
             offset: Offset(u64::MAX - 1),
             since: LogIndex(9),
         };

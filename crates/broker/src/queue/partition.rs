@@ -150,7 +150,12 @@ impl QueuePartition {
     /// The id with which a worker settles a delivery.
     pub(super) fn delivery_id(&self, (offset, since): (Offset, LogIndex)) -> DeliveryId {
         let group = DeliveryId::of_group(&self.group);
-        DeliveryId { shard: self.id(), group, created: self.created, offset, since }
+        DeliveryId { shard: self.id(), group, incarnation: self.incarnation(), offset, since }
+    }
+
+    /// Delivery ids with another incarnation are stale.
+    pub(super) fn incarnation(&self) -> u64 {
+        DeliveryId::incarnation(self.created, self.term)
     }
 
     /// Adds the attributes that identify a record of this group to a span.

@@ -138,8 +138,8 @@ impl Receiver {
     /// Gives the worker a record back that it says it has; `None` if it is not its own any more.
     fn claim(&self, queue: &QueuePartition, id: &[u8]) -> Option<Offset> {
         let id = DeliveryId::decode(id).filter(|id| {
-            let of = (queue.id(), queue.created, DeliveryId::of_group(&self.group));
-            (id.shard, id.created, id.group) == of
+            let of = (queue.id(), queue.incarnation(), DeliveryId::of_group(&self.group));
+            (id.shard, id.incarnation, id.group) == of
         })?;
         let lease = Duration::from_millis(queue.table.lock().policy().lease_ms);
         let clock = &self.manager.clock;

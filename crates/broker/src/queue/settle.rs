@@ -84,8 +84,12 @@ impl QueueManager {
                 }
             };
             let explain = |error| queue.history.lock().explain((id.offset, id.since), said.outcome, error);
-            // The id may be of a deleted group of the same name.
-            answers.push(if id.created == queue.created { answer.map_err(explain) } else { answer });
+            // The id may be of a deleted group of the same name, or from before a forced recovery.
+            answers.push(if id.incarnation == queue.incarnation() {
+                answer.map_err(explain)
+            } else {
+                answer
+            });
         }
         Ok(answers)
     }
@@ -130,8 +134,8 @@ impl Outcome {
 impl QueuePartition {
     /// What the partition has to decide; `None` where the leader's memory was enough.
     fn prepare(&self, id: &DeliveryId, said: &Settlement) -> Result<Option<Decision>, Error> {
-        let DeliveryId { offset, since, created, .. } = *id;
-        if created != self.created {
+        let DeliveryId { offset, since, incarnation, .. } = *id;
+        if incarnation != self.incarnation() {
             return Err(Refusal::Stale { offset }.into());
         }
         let how = match said.outcome {

@@ -9,6 +9,7 @@ mod input;
 mod leaders;
 mod leases;
 mod order;
+mod recovery;
 mod releases;
 mod repeats;
 mod retention;
