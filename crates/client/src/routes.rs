@@ -6,6 +6,9 @@ use flotilla_types::{LeaderHint, NodeId, PartitionId, Term, TopicName};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+/// A forced recovery of the controller advances the metadata epoch by more than this.
+const RECOVERY_EPOCH_JUMP: i64 = 1 << 31;
+
 /// A partition's leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Leadership {
@@ -60,6 +63,9 @@ impl Routes {
         let before = self.clone();
         let current = self.is_current(&news);
         if current {
+            if news.metadata_epoch - self.epoch > RECOVERY_EPOCH_JUMP {
+                self.forget_terms();
+            }
             self.epoch = news.metadata_epoch;
             if !news.nodes.is_empty() {
                 self.nodes = news
@@ -87,13 +93,24 @@ impl Routes {
         *self != before
     }
 
+    /// A recovery can undo the creation of partitions. If they are created again, their leader epochs restart.
+    fn forget_terms(&mut self) {
+        for route in self.topics.values_mut() {
+            for partition in &mut Arc::make_mut(route).partitions {
+                partition.term = Term(0);
+            }
+        }
+    }
+
     fn merge_topic(&mut self, name: TopicName, news: v1::metadata::TopicRoute, current: bool) {
         let known = self.topics.get(&name).filter(|known| known.topic_id == news.topic_id);
         if known.is_none() && !current {
             return; // a deleted topic's route, from a node that lags
         }
         let mut partitions = known.map(|known| known.partitions.clone()).unwrap_or_default();
-        let count = partitions.len().max(news.leaders.len());
+        // Current metadata has fewer partitions only after a forced recovery.
+        let is_complete = current && !news.leaders.is_empty();
+        let count = if is_complete { news.leaders.len() } else { partitions.len().max(news.leaders.len()) };
         partitions.resize_with(count, Leadership::default);
         for (partition, leader) in partitions.iter_mut().zip(&news.leaders) {
             let term = Term(u64::try_from(leader.leader_epoch).unwrap_or(0));
@@ -187,6 +204,24 @@ mod tests {
         assert!(routes.merge(news(7, &[]), true));
         assert!(routes.topic("t").is_none());
         assert!(!routes.merge(news(6, &[("t", "b", &[leader(2, 1)])]), true), "the topic stays deleted");
+    }
+
+    #[test]
+    fn a_forced_recovery_can_undo_changes_to_topics() {
+        let before = [leader(1, 7), leader(2, 7)];
+        for (case, id, after) in [
+            ("an added partition", "a", &[leader(3, 2 << 20)][..]),
+            ("a partition that was added again", "a", &[leader(3, 2 << 20), leader(3, 1)][..]),
+            ("a recreated topic", "older", &[leader(3, 1)][..]),
+        ] {
+            let mut routes = Routes::default();
+            routes.merge(news(5, &[("t", "a", &before), ("created", "b", &before)]), true);
+            routes.merge(news(4 + (1 << 32), &[("t", id, after), ("deleted", "c", after)]), true);
+            let leaders = routes.topic("t").unwrap().partitions.iter();
+            let nodes: Vec<_> = leaders.map(|of| of.leader.as_ref().unwrap().node).collect();
+            assert_eq!(nodes, vec![NodeId(3); after.len()], "{case}");
+            assert!(routes.topic("created").is_none() && routes.topic("deleted").is_some(), "{case}");
+        }
     }
 
     #[test]
