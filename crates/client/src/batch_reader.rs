@@ -15,7 +15,7 @@ pub(crate) struct Read {
     pub(crate) records: Vec<ConsumedRecord>,
     /// Where to go on.
     pub(crate) next: Offset,
-    /// The leadership of the last batch.
+    /// The leader epoch in which `next` was reached.
     pub(crate) epoch: Option<Term>,
     /// Bytes of the bodies, unpacked.
     pub(crate) bytes: usize,

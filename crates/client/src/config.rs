@@ -130,6 +130,10 @@ impl ProducerOptions {
 pub use flotilla_proto::convert::log::Isolation;
 
 /// What a consumer does when its position is out of range.
+///
+/// It also applies if a forced recovery has lost records that the consumer had read. [`Self::Fail`] returns an
+/// error with `diverging_offset` in its metadata. The other policies continue at that offset and report a
+/// [`crate::Truncation`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OutOfRange {
     /// `poll` fails with an error that contains the valid range. The partition is stopped until the next

@@ -9,6 +9,8 @@
 //! - Offsets are not always consecutive. The position advances past aborted and removed records, even if no
 //!   record follows, and a seek into such a gap continues at the next record.
 //! - An out-of-range position causes an error, unless the options specify a reset policy.
+//! - If a forced recovery loses records that were already fetched, their offsets are reused. This causes an
+//!   error too, or a [`Truncation`] with a reset policy.
 //! - After [`Consumer::assign_topic`], partitions that are added to the topic are read from their first
 //!   record.
 //! - While a leader is unavailable, the consumer retries and follows leader changes. [`Consumer::trouble`]
@@ -23,10 +25,11 @@ use crate::routes::Routes;
 use crate::task::Owned;
 use crate::throttle::Throttle;
 use crate::traces::Trail;
-use flotilla_types::{Offset, PartitionId, TimestampMs, TopicName};
+use flotilla_types::{Offset, PartitionId, Term, TimestampMs, TopicName};
 use futures::Stream;
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -42,6 +45,32 @@ pub enum Position {
     Offset(Offset),
     /// The first record appended at or after this time (milliseconds since the Unix epoch).
     Timestamp(TimestampMs),
+}
+
+/// Reports that a forced recovery lost records that the consumer had fetched, and that the consumer has moved
+/// back. The offsets of those records are reused for new ones. See [`Consumer::take_truncations`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Truncation {
+    /// The topic name.
+    pub topic: TopicName,
+    /// The partition number.
+    pub partition: PartitionId,
+    /// The first lost offset, at which the consumer continues.
+    pub offset: Offset,
+    /// The consumer's previous position.
+    pub position: Offset,
+}
+
+impl fmt::Display for Truncation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { topic, partition, offset, position } = self;
+        write!(
+            f,
+            "a forced recovery truncated partition {topic}/{partition}: moved back from offset {position} to \
+             {offset}, where new records replace the lost ones"
+        )
+    }
 }
 
 /// Chunks that wait for the application; their bytes have their own bound.
@@ -64,6 +93,8 @@ pub struct Consumer {
     next_order: u64,
     trail: Option<Arc<Trail>>,
     in_group: bool,
+    /// The lowest truncation of each partition that the application has not taken.
+    truncations: BTreeMap<(TopicName, PartitionId), Truncation>,
 }
 
 /// What one step of a poll brings.
@@ -72,6 +103,8 @@ pub(crate) enum PollStep {
     Records(Vec<ConsumedRecord>),
     /// No records, but the partition's position is another: some were left out.
     Past(TopicName, PartitionId),
+    /// No records, and the partition's position has moved back after a forced recovery.
+    Truncated(TopicName, PartitionId),
 }
 
 #[derive(Debug)]
@@ -80,6 +113,8 @@ struct Assigned {
     progress: Arc<Mutex<Progress>>,
     /// Where the application is; `None` until the first record or a known start.
     position: Option<Offset>,
+    /// The leader epoch of the last chunk since the last seek.
+    epoch: Option<Term>,
     _fetcher: Owned,
 }
 
@@ -111,6 +146,7 @@ impl Consumer {
             next_order: 0,
             trail,
             in_group,
+            truncations: BTreeMap::new(),
         }
     }
 
@@ -120,9 +156,23 @@ impl Consumer {
         if self.partitions.contains_key(&(topic.clone(), partition)) {
             return self.seek(topic.as_str(), partition, position);
         }
+        self.start_fetcher((topic, partition), position, None);
+        Ok(())
+    }
+
+    /// Assigns a partition at a position that was reached in `epoch`, and discards its prefetched records.
+    pub(crate) fn start_fetcher(
+        &mut self,
+        key: (TopicName, PartitionId),
+        position: Position,
+        epoch: Option<Term>,
+    ) {
+        self.drop_current(&key);
+        let (topic, partition) = key;
         self.next_order += 1;
         let number = self.next_order;
-        let (orders, orders_seen) = watch::channel(Order { number, position, paused: false, chosen: number });
+        let (orders, orders_seen) =
+            watch::channel(Order { number, position, epoch, paused: false, chosen: number });
         let progress = Arc::new(Mutex::new(Progress::default()));
         let fetcher = Fetcher {
             client: Arc::clone(&self.client),
@@ -138,9 +188,8 @@ impl Consumer {
             throttle: Throttle::default(),
         };
         let fetcher = Owned::spawn(fetcher.run(orders_seen));
-        let assigned = Assigned { orders, progress, position: None, _fetcher: fetcher };
+        let assigned = Assigned { orders, progress, position: None, epoch: None, _fetcher: fetcher };
         self.partitions.insert((topic, partition), assigned);
-        Ok(())
     }
 
     /// Assigns all partitions of a topic at `position` and returns their count. Partitions that are added
@@ -183,8 +232,9 @@ impl Consumer {
                     self.assign(topic.as_str(), partition, Position::Start)?;
                 }
             }
-            // The topic was recreated with fewer partitions. The fetchers of the remaining ones report that.
+            // The topic was recreated with fewer partitions, or a forced recovery has undone their creation.
             for partition in (count..before).map(PartitionId) {
+                tracing::warn!(%topic, %partition, "the partition no longer exists");
                 self.unassign(topic.as_str(), partition)?;
             }
         }
@@ -207,6 +257,7 @@ impl Consumer {
                 _ => None,
             };
             order.position = position;
+            (assigned.epoch, order.epoch) = (None, None);
             order.chosen = order.number;
         })
     }
@@ -225,6 +276,17 @@ impl Consumer {
     /// The next record has this offset, or a higher one after a gap.
     pub fn position(&self, topic: &str, partition: PartitionId) -> Option<Offset> {
         self.partitions.get(&key(topic, partition).ok()?)?.position()
+    }
+
+    /// The leader epoch in which the position was reached.
+    pub(crate) fn epoch(&self, key: &(TopicName, PartitionId)) -> Option<Term> {
+        self.partitions.get(key)?.epoch()
+    }
+
+    /// Returns the truncations since the last call, at most one per partition. They occur during a poll, before
+    /// the first new record is returned, and only with a [reset policy](crate::OutOfRange).
+    pub fn take_truncations(&mut self) -> Vec<Truncation> {
+        std::mem::take(&mut self.truncations).into_values().collect()
     }
 
     /// Returns the end offset of a partition at this consumer's isolation level, as last reported by the
@@ -271,11 +333,14 @@ impl Consumer {
                 let records: Vec<ConsumedRecord> = rest.by_ref().take(most).collect();
                 let key = (topic.clone(), *partition);
                 let next = records.last().filter(|_| rest.len() > 0).map_or(chunk.next, |r| r.offset.next());
+                let (epoch, is_truncated) = (chunk.epoch, chunk.truncation.is_some());
                 if rest.len() == 0 {
                     self.current = None;
                 }
-                self.advance(&key, next);
-                return Ok(if records.is_empty() {
+                self.advance(&key, next, epoch);
+                return Ok(if is_truncated {
+                    PollStep::Truncated(key.0, key.1)
+                } else if records.is_empty() {
                     PollStep::Past(key.0, key.1)
                 } else {
                     PollStep::Records(records)
@@ -292,13 +357,13 @@ impl Consumer {
         loop {
             if let Some((topic, partition, rest, chunk)) = &mut self.current {
                 let key = (topic.clone(), *partition);
-                let (record, end) = (rest.next(), chunk.next);
+                let (record, end, epoch) = (rest.next(), chunk.next, chunk.epoch);
                 let last = rest.len() == 0;
                 if last {
                     self.current = None;
                 }
                 let next = record.as_ref().filter(|_| !last).map_or(end, |record| record.offset.next());
-                self.advance(&key, next);
+                self.advance(&key, next, epoch);
                 if let Some(record) = record {
                     return Ok(record);
                 }
@@ -330,14 +395,20 @@ impl Consumer {
             let key = (arrival.topic, arrival.partition);
             let wanted = self.partitions.get(&key).is_some_and(|p| p.orders.borrow().number == arrival.order);
             if wanted {
-                return arrival.outcome.map(|chunk| (key, chunk));
+                let chunk = arrival.outcome?;
+                if let Some(truncation) = &chunk.truncation {
+                    let known = self.truncations.entry(key.clone()).or_insert_with(|| truncation.clone());
+                    known.offset = known.offset.min(truncation.offset);
+                }
+                return Ok((key, chunk));
             }
         }
     }
 
-    fn advance(&mut self, key: &(TopicName, PartitionId), to: Offset) {
+    fn advance(&mut self, key: &(TopicName, PartitionId), to: Offset, epoch: Option<Term>) {
         if let Some(assigned) = self.partitions.get_mut(key) {
             assigned.position = Some(to);
+            assigned.epoch = epoch.or(assigned.epoch);
         }
     }
 
@@ -363,6 +434,7 @@ impl Consumer {
         order.number = number;
         if let Some(position) = assigned.position() {
             order.position = Position::Offset(position);
+            order.epoch = assigned.epoch();
         }
         change(assigned, &mut order);
         assigned.orders.send_replace(order);
@@ -375,6 +447,11 @@ impl Assigned {
     fn position(&self) -> Option<Offset> {
         let progress = self.progress.lock();
         self.position.or_else(|| progress.start.filter(|_| progress.order == self.orders.borrow().number))
+    }
+
+    fn epoch(&self) -> Option<Term> {
+        let (order, progress) = (*self.orders.borrow(), self.progress.lock());
+        self.epoch.or(order.epoch).or(progress.start_epoch.filter(|_| progress.order == order.number))
     }
 }
 

@@ -6,7 +6,7 @@ use crate::call;
 use crate::client::Inner;
 use crate::config::{ConsumerOptions, OutOfRange};
 use crate::connection::{DECODE_MAX_BYTES, Lane};
-use crate::consumer::Position;
+use crate::consumer::{Position, Truncation};
 use crate::error::{Class, Error, Result};
 use crate::offsets::{self, OffsetQuery};
 use crate::record::ConsumedRecord;
@@ -30,6 +30,8 @@ const ANSWER_SLACK: Duration = Duration::from_secs(5);
 const UNKNOWN_WAIT: Duration = Duration::from_secs(5);
 /// In an error's metadata: the id of a topic that has taken another one's name.
 const MADE_AGAIN: &str = "new_topic_id";
+/// In an error's metadata: the first offset that a forced recovery has lost.
+const DIVERGING_OFFSET: &str = "diverging_offset";
 
 /// What the consumer asks of a fetcher. Every change gets another number, so that what was fetched for
 /// an earlier one is recognised.
@@ -37,6 +39,8 @@ const MADE_AGAIN: &str = "new_topic_id";
 pub(crate) struct Order {
     pub(crate) number: u64,
     pub(crate) position: Position,
+    /// The leader epoch in which the position was reached. `None` after a seek.
+    pub(crate) epoch: Option<Term>,
     pub(crate) paused: bool,
     /// The order with which the application last set the position; since then it only moved forward.
     pub(crate) chosen: u64,
@@ -56,6 +60,10 @@ pub(crate) struct Arrival {
 pub(crate) struct Chunk {
     pub(crate) records: Vec<ConsumedRecord>,
     pub(crate) next: Offset,
+    /// The leader epoch for positions up to `next`.
+    pub(crate) epoch: Option<Term>,
+    /// Set if the position moves back to `next`. The chunk then has no records.
+    pub(crate) truncation: Option<Truncation>,
     _permits: [OwnedSemaphorePermit; 2],
 }
 
@@ -106,6 +114,10 @@ pub(crate) struct Progress {
     pub(crate) start: Option<Offset>,
     /// The end of what this reader may see, as last heard.
     pub(crate) end: Option<Offset>,
+    /// The era in which `end` was reported.
+    pub(crate) end_era: u64,
+    /// The leader epoch of the first response, in which `start` is valid.
+    pub(crate) start_epoch: Option<Term>,
     /// Why nothing comes at the moment.
     pub(crate) trouble: Option<Error>,
 }
@@ -134,17 +146,22 @@ struct Answered {
 }
 
 impl Answered {
-    /// Where to go on and the leadership of the last batch, if there was anything behind `position`.
+    /// The next position and its leader epoch, if the response advances beyond `position`.
     fn goes_on(&self, position: Offset) -> Option<(Offset, Option<Term>)> {
         let fetched = self.outcome.as_ref().ok().filter(|fetched| fetched.diverging_offset.is_none())?;
         let next = u64::try_from(fetched.next_offset).ok().map(Offset).filter(|next| *next > position)?;
-        let last = fetched.batches.last().and_then(|batch| u64::try_from(batch.leader_epoch).ok());
-        Some((next, last.map(Term)))
+        Some((next, response_epoch(fetched)))
     }
 
     fn bytes(&self) -> usize {
         self.outcome.as_ref().map_or(0, Message::encoded_len)
     }
+}
+
+/// The epoch to send with the response's next offset. Older nodes report only the epochs of batches.
+fn response_epoch(fetched: &v1::FetchedPartition) -> Option<Term> {
+    let epoch = fetched.leader_epoch.or_else(|| fetched.batches.last().map(|batch| batch.leader_epoch))?;
+    u64::try_from(epoch).ok().map(Term)
 }
 
 #[derive(Debug)]
@@ -205,7 +222,7 @@ impl Fetcher {
         });
         let mut backoff = Backoff::default();
         let mut unknown = Unknown::default();
-        let mut epoch = None;
+        let mut epoch = order.epoch;
         let mut asked = Term(0);
         // The answer to a fetch that was sent before the records of the last one were handed over.
         let mut ahead: Option<Answered> = None;
@@ -229,7 +246,7 @@ impl Fetcher {
                 let read = self.unpack(order, position, answered)?;
                 let (next, last) = (read.next, read.epoch);
                 // What was left out moves the application's position too.
-                if next > position && self.keep(order, read).await.is_err() {
+                if next > position && self.keep(order, read, None).await.is_err() {
                     std::future::pending::<()>().await; // the consumer is gone and stops this task
                 }
                 Ok::<_, Error>((next, last))
@@ -245,6 +262,16 @@ impl Fetcher {
                 }
                 Err(error) => error,
             };
+            if let Some(diverging) = error.metadata().get(DIVERGING_OFFSET) {
+                let diverging = diverging.parse().ok().map(Offset).filter(|offset| *offset < position);
+                let Some(offset) = diverging.filter(|_| self.options.out_of_range != OutOfRange::Fail) else {
+                    return error;
+                };
+                // The epoch stays: the log is unchanged below the diverging offset.
+                self.truncate(order, position, offset, epoch).await;
+                position = offset;
+                continue;
+            }
             let clock = &self.client.options.clock;
             match error.reason() {
                 // Retention has removed the first record since it was looked up, and none was read.
@@ -345,6 +372,20 @@ impl Fetcher {
             "offset out of range; resetting the position as configured"
         );
         Ok(elsewhere)
+    }
+
+    /// Moves the application's position back to `offset`, after the records that were prefetched.
+    async fn truncate(&self, order: Order, position: Offset, offset: Offset, epoch: Option<Term>) {
+        tracing::warn!(
+            topic = %self.topic, partition = %self.partition, from = %position, to = %offset,
+            "a forced recovery truncated the log; continuing at the diverging offset"
+        );
+        let truncation =
+            Truncation { topic: self.topic.clone(), partition: self.partition, offset, position };
+        let read = batch_reader::Read { records: Vec::new(), next: offset, epoch, bytes: 0 };
+        if self.keep(order, read, Some(truncation)).await.is_err() {
+            std::future::pending::<()>().await; // the consumer is gone and stops this task
+        }
     }
 
     /// Fetches what follows `position`, after the pause that the last answer asked for.
@@ -480,9 +521,16 @@ impl Fetcher {
     ) -> Result<batch_reader::Read> {
         let name = format!("partition {}/{}", self.topic, self.partition);
         if let Some(diverging) = fetched.diverging_offset {
-            let message = format!("{name}: the log diverges from the consumed records at offset {diverging}");
-            return Err(Error::fatal(Reason::OffsetOutOfRange, message).with("diverging_offset", diverging));
+            let message = format!(
+                "{name}: the log diverges from the consumed records at offset {diverging}, because a forced recovery \
+                 lost the records from there to offset {position}; seek to {diverging} to read the new records"
+            );
+            return Err(Error::fatal(Reason::OffsetOutOfRange, message)
+                .with("topic", &self.topic)
+                .with("partition", self.partition)
+                .with(DIVERGING_OFFSET, diverging));
         }
+        let epoch = response_epoch(&fetched);
         let (density, end) = match self.options.isolation {
             crate::Isolation::ReadCommitted => (Density::Filtered, fetched.last_stable_offset),
             crate::Isolation::ReadUncommitted if fetched.sparse => {
@@ -500,17 +548,29 @@ impl Fetcher {
             }
             read.next = Offset(next);
         }
+        read.epoch = epoch;
         self.note(order, |progress| {
             progress.trouble = None;
+            progress.start_epoch = progress.start_epoch.or(epoch);
+            // Only a forced recovery moves the end back.
+            if let Some(era) = epoch.map(Term::era).filter(|era| *era > progress.end_era) {
+                (progress.end, progress.end_era) = (None, era);
+            }
             progress.end = u64::try_from(end).ok().map(Offset).max(progress.end);
         });
         Ok(read)
     }
 
     /// Hands records over, once there is room for them.
-    async fn keep(&self, order: Order, read: batch_reader::Read) -> std::result::Result<(), ()> {
-        let permits = self.prefetch.take(read.records.len(), read.bytes).await;
-        self.bring(order, Ok(Chunk { records: read.records, next: read.next, _permits: permits })).await
+    async fn keep(
+        &self,
+        order: Order,
+        read: batch_reader::Read,
+        truncation: Option<Truncation>,
+    ) -> std::result::Result<(), ()> {
+        let batch_reader::Read { records, next, epoch, bytes } = read;
+        let permits = self.prefetch.take(records.len(), bytes).await;
+        self.bring(order, Ok(Chunk { records, next, epoch, truncation, _permits: permits })).await
     }
 
     /// Reports an error to the application, and goes on. Dropped if the application has stopped reading.

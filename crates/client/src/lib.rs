@@ -77,7 +77,7 @@ pub mod transactions;
 pub use admin::{Admin, NewTopic, PartitionFilter, TopicUpdate};
 pub use client::Client;
 pub use config::{ConsumerOptions, Isolation, Options, OutOfRange, ProducerOptions, Tls};
-pub use consumer::{Consumer, Position};
+pub use consumer::{Consumer, Position, Truncation};
 pub use error::{Class, Error, Result};
 pub use groups::{GroupConsumer, GroupHandle, GroupOptions};
 pub use offsets::{ListedOffset, OffsetQuery};

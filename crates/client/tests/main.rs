@@ -25,6 +25,7 @@ mod produce;
 mod queue;
 mod queue_faults;
 mod queue_patterns;
+mod recovery;
 mod tls;
 mod topic_changes;
 mod traces;

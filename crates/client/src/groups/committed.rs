@@ -8,7 +8,7 @@ use crate::error::{Error, Result};
 use crate::retry::Backoff;
 use flotilla_proto::v1;
 use flotilla_types::limits::OFFSET_COMMITS_MAX;
-use flotilla_types::{Offset, Reason};
+use flotilla_types::{Offset, Reason, Term};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,9 +57,10 @@ async fn look(shared: &Shared, wanted: &[(Key, u64)]) -> Result<()> {
             failed.error.map_or_else(|| Error::outcome_unknown("no reason was given"), Error::from_wire);
         errors.insert((failed.topic, failed.partition), error);
     }
-    let mut offsets: HashMap<(String, i32), i64> = HashMap::new();
+    let mut offsets: HashMap<(String, i32), (i64, Option<Term>)> = HashMap::new();
     for found in answer.offsets {
-        offsets.insert((found.topic, found.partition), found.committed_offset);
+        let epoch = found.committed_leader_epoch.and_then(|epoch| u64::try_from(epoch).ok()).map(Term);
+        offsets.insert((found.topic, found.partition), (found.committed_offset, epoch));
     }
     let mut first = None;
     for (key, reading) in wanted {
@@ -68,7 +69,8 @@ async fn look(shared: &Shared, wanted: &[(Key, u64)]) -> Result<()> {
             first.get_or_insert(error.context(format!("{}/{}", key.0, key.1)));
             continue;
         }
-        match offsets.get(&name).map(|offset| u64::try_from(*offset)) {
+        let epoch = offsets.get(&name).and_then(|(_, epoch)| *epoch);
+        match offsets.get(&name).map(|(offset, _)| u64::try_from(*offset)) {
             Some(Err(_)) => {
                 first.get_or_insert(Error::outcome_unknown(format!(
                     "committed offset of {}/{} is negative",
@@ -77,7 +79,7 @@ async fn look(shared: &Shared, wanted: &[(Key, u64)]) -> Result<()> {
             }
             found => {
                 let committed = found.and_then(std::result::Result::ok).map(Offset);
-                shared.change(|inside| inside.subscriptions.settle(key, *reading, committed));
+                shared.change(|inside| inside.subscriptions.settle(key, *reading, committed, epoch));
             }
         }
     }

@@ -9,7 +9,7 @@ use super::shared::Shared;
 use super::subscription_state::{Key, Reading};
 use super::{GroupHandle, committed, heartbeat, reconcile};
 use crate::client::Inner;
-use crate::consumer::{Consumer, PollStep, Position};
+use crate::consumer::{Consumer, PollStep, Position, Truncation};
 use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
 use crate::task::Owned;
@@ -189,6 +189,12 @@ impl GroupConsumer {
         self.reader.trouble()
     }
 
+    /// Returns the truncations since the last call. See [`Consumer::take_truncations`]. The next offset commit
+    /// moves the committed offset back too.
+    pub fn take_truncations(&mut self) -> Vec<Truncation> {
+        self.reader.take_truncations()
+    }
+
     /// Waits for records that may be handed out.
     async fn arrived(&mut self, shared: &Shared, most: usize) -> Result<Vec<ConsumedRecord>> {
         let mut versions = shared.watch();
@@ -210,13 +216,18 @@ impl GroupConsumer {
                             self.pass(shared, (topic, partition));
                             continue;
                         }
+                        PollStep::Truncated(topic, partition) => {
+                            self.truncate(shared, &(topic, partition));
+                            continue;
+                        }
                     };
                     let Some(last) = records.last() else { continue };
                     let key = (last.topic.clone(), last.partition);
                     let number = self.reading.get(&key).map_or(0, |reading| reading.number);
                     // Behind them there may be records that were left out.
                     let place = self.reader.position(key.0.as_str(), key.1);
-                    let (next, epoch) = (place.map_or(last.offset.next(), |place| place.max(last.offset.next())), last.leader_epoch);
+                    let next = place.map_or(last.offset.next(), |place| place.max(last.offset.next()));
+                    let epoch = self.reader.epoch(&key).unwrap_or(last.leader_epoch);
                     shared.check_session();
                     let given = shared.look(|inside| {
                         inside.member.may_read() && inside.subscriptions.hand_out(&key, number, next, epoch)
@@ -236,7 +247,15 @@ impl GroupConsumer {
         self.note_starts(shared);
         let number = self.reading.get(&key).map_or(0, |reading| reading.number);
         if let Some(to) = self.reader.position(key.0.as_str(), key.1) {
-            shared.look(|inside| inside.subscriptions.pass(&key, number, to));
+            shared.look(|inside| inside.subscriptions.pass(&key, number, to, self.reader.epoch(&key)));
+        }
+    }
+
+    /// The reader has moved back to the offset at which the log diverged.
+    fn truncate(&self, shared: &Shared, key: &Key) {
+        let number = self.reading.get(key).map_or(0, |reading| reading.number);
+        if let Some(to) = self.reader.position(key.0.as_str(), key.1) {
+            shared.change(|inside| inside.subscriptions.truncate(key, number, to, self.reader.epoch(key)));
         }
     }
 
@@ -284,8 +303,7 @@ impl GroupConsumer {
             };
             if known.is_none_or(|known| known.number != reading.number) {
                 // A new reader, so that nothing fetched before can come after.
-                self.reader.unassign(topic, partition)?;
-                self.reader.assign(topic, partition, start)?;
+                self.reader.start_fetcher(key.clone(), start, reading.epoch);
                 if matches!(start, Position::End | Position::Timestamp(_)) {
                     self.starting.push((key.clone(), reading.number));
                 }

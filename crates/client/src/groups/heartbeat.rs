@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::retry::Backoff;
 use flotilla_proto::convert::errors::leader_from_wire;
 use flotilla_proto::v1;
-use flotilla_types::{Monotonic, Offset, PartitionId, Reason, TopicName};
+use flotilla_types::{Monotonic, Offset, PartitionId, Reason, Term, TopicName};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -159,6 +159,7 @@ fn entry(wire: v1::assignment::Entry) -> Result<((TopicName, PartitionId), Entry
     let entry = Entry {
         assignment_epoch: wire.assignment_epoch,
         committed: committed.map(Offset),
+        leader_epoch: wire.committed_leader_epoch.and_then(|epoch| u64::try_from(epoch).ok()).map(Term),
         topic_id: Some(wire.topic_id).filter(|id| !id.is_empty()),
     };
     Ok(((topic, PartitionId(partition)), entry))

@@ -19,7 +19,7 @@
 
 use super::subscription_state::Key;
 use crate::error::Error;
-use flotilla_types::{Action, Offset, Reason};
+use flotilla_types::{Action, Offset, Reason, Term};
 use std::collections::BTreeMap;
 
 /// The membership state of a group consumer.
@@ -59,6 +59,8 @@ pub(crate) struct Subscription {
 pub(crate) struct Entry {
     pub(crate) assignment_epoch: i64,
     pub(crate) committed: Option<Offset>,
+    /// The leader epoch that was committed with the offset.
+    pub(crate) leader_epoch: Option<Term>,
     /// The topic id that its offsets belong to.
     pub(crate) topic_id: Option<String>,
 }

@@ -126,6 +126,7 @@ async fn reconcile(group: &GroupHandle, revoke: Vec<Key>, take: Target) {
                 assignment_epoch: entry.assignment_epoch,
                 topic_id: entry.topic_id,
                 committed: entry.committed,
+                leader_epoch: entry.leader_epoch,
                 otherwise: start(&shared.options),
                 stable: shared.options.transactional,
             };

@@ -32,6 +32,8 @@ struct Held {
     stage: Stage,
     /// `None`: nothing is committed, and the application has to say where to begin.
     start: Option<Position>,
+    /// The leader epoch in which `start` was reached, if it is known.
+    start_epoch: Option<Term>,
     /// The coordinator is being asked where it is committed; nothing is read until then.
     awaited: bool,
     /// Where to read from if nothing is committed.
@@ -47,7 +49,7 @@ struct Held {
     committed: Option<Offset>,
     /// Nothing was handed out between what is committed and `handed`: those records are left out.
     passed: bool,
-    /// The application went back itself, so the next offset commit may.
+    /// A seek or a truncation moved the position, so the next offset commit may go back.
     rewound: bool,
 }
 
@@ -57,6 +59,8 @@ pub(crate) struct Begin {
     pub(crate) assignment_epoch: i64,
     pub(crate) topic_id: Option<String>,
     pub(crate) committed: Option<Offset>,
+    /// The leader epoch that was committed with the offset.
+    pub(crate) leader_epoch: Option<Term>,
     /// Where to read from if nothing is committed; `None`: the application has to say.
     pub(crate) otherwise: Option<Position>,
     /// What is committed may be out of date: a transaction of the last owner may be about to move it.
@@ -81,6 +85,7 @@ pub(crate) struct Pending {
 pub(crate) struct Reading {
     pub(crate) number: u64,
     pub(crate) start: Option<Position>,
+    pub(crate) epoch: Option<Term>,
     pub(crate) paused: bool,
 }
 
@@ -121,6 +126,7 @@ impl SubscriptionState {
             topic_id: begin.topic_id,
             stage: Stage::Prepared,
             start,
+            start_epoch: begin.committed.and(begin.leader_epoch),
             awaited: begin.stable,
             otherwise: begin.otherwise,
             origin: None,
@@ -177,7 +183,12 @@ impl SubscriptionState {
 
     /// What the reader should be reading.
     pub(crate) fn readable(&self) -> BTreeMap<Key, Reading> {
-        let reading = |held: &Held| Reading { number: held.reading, start: held.start, paused: held.paused };
+        let reading = |held: &Held| Reading {
+            number: held.reading,
+            start: held.start,
+            epoch: held.start_epoch,
+            paused: held.paused,
+        };
         let active = self.held.iter().filter(|(_, held)| held.stage == Stage::Active && !held.awaited);
         active.map(|(key, held)| (key.clone(), reading(held))).collect()
     }
@@ -197,18 +208,37 @@ impl SubscriptionState {
     }
 
     /// Notes that the reader has gone on to `next` over records that are left out.
-    pub(crate) fn pass(&mut self, key: &Key, reading: u64, next: Offset) {
+    pub(crate) fn pass(&mut self, key: &Key, reading: u64, next: Offset, epoch: Option<Term>) {
         let held = self.held.get_mut(key);
         let Some(held) = held.filter(|held| held.stage == Stage::Active && held.reading == reading) else {
             return;
         };
         held.passed = !held.has_uncommitted();
         let before = held.handed.or(held.processed);
-        let place = Some((next, before.and_then(|(_, epoch)| epoch)));
+        let place = Some((next, epoch.or(before.and_then(|(_, epoch)| epoch))));
         if held.handed.is_none() || held.handed == held.processed {
             held.processed = place; // nothing is in hand
         }
         held.handed = place;
+    }
+
+    /// Moves back to `to`, where the log diverged in a forced recovery. Records below it that the application is still
+    /// processing stay uncommitted.
+    pub(crate) fn truncate(&mut self, key: &Key, reading: u64, to: Offset, epoch: Option<Term>) {
+        self.pass(key, reading, to, epoch);
+        // A new number, so that the response to a commit of the lost position does not clear `rewound`.
+        let number = self.number();
+        let held = self.held.get_mut(key);
+        let Some(held) = held.filter(|held| held.stage == Stage::Active && held.reading == reading) else {
+            return;
+        };
+        held.reading = number;
+        (held.start, held.start_epoch) = (Some(Position::Offset(to)), epoch);
+        held.origin = held.origin.map(|origin| origin.min(to));
+        if held.processed.is_some_and(|(processed, _)| processed >= to) {
+            held.processed = held.handed;
+        }
+        held.rewound = true;
     }
 
     /// The application polls, so it is done with what it has. True if a revocation waits for that.
@@ -248,7 +278,7 @@ impl SubscriptionState {
         let reading = self.number();
         let Some(held) = self.held.get_mut(key) else { return false };
         held.reading = reading;
-        held.start = Some(to);
+        (held.start, held.start_epoch) = (Some(to), None);
         held.awaited = false;
         held.handed = None;
         held.processed = match to {
@@ -300,7 +330,7 @@ impl SubscriptionState {
 
     /// What the coordinator has of an awaited partition: reading begins there, or where it would have begun
     /// without this member.
-    pub(crate) fn settle(&mut self, key: &Key, reading: u64, committed: Option<Offset>) {
+    pub(crate) fn settle(&mut self, key: &Key, reading: u64, committed: Option<Offset>, epoch: Option<Term>) {
         self.version += 1;
         if let Some(held) = self.held.get_mut(key)
             && held.reading == reading
@@ -308,6 +338,7 @@ impl SubscriptionState {
         {
             held.awaited = false;
             held.committed = committed;
+            held.start_epoch = committed.and(epoch);
             let began = held.origin.filter(|_| committed.is_none());
             held.processed = began.map(|origin| (origin, None));
             held.start = committed.or(began).map(Position::Offset).or(held.otherwise);
@@ -369,7 +400,7 @@ impl SubscriptionState {
     /// nothing to do because the coordinator has this offset or a later one.
     pub(crate) fn explicit(&self, key: &Key, serial: u64, offset: Offset, metadata: &str) -> Option<Pending> {
         let held = self.held.get(key).filter(|held| held.serial == serial)?;
-        let epoch = held.handed.filter(|(handed, _)| *handed == offset).and_then(|(_, epoch)| epoch);
+        let epoch = held.handed.filter(|(handed, _)| *handed >= offset).and_then(|(_, epoch)| epoch);
         held.wants(offset).then(|| held.pending(key, offset, epoch, metadata.to_owned()))
     }
 

@@ -55,6 +55,8 @@ pub struct Group {
     pub epoch: i64,
     pub members: BTreeMap<String, Member>,
     pub offsets: BTreeMap<i32, i64>,
+    /// The leader epochs that were committed with the offsets.
+    pub leader_epochs: BTreeMap<i32, Option<i64>>,
     /// Every offset commit that was stored, in order.
     pub history: Vec<(i32, i64)>,
     /// Heartbeats seen: member, epoch, full or not, leave.
@@ -95,6 +97,7 @@ impl Default for Group {
             epoch: 0,
             members: BTreeMap::new(),
             offsets: BTreeMap::new(),
+            leader_epochs: BTreeMap::new(),
             history: Vec::new(),
             heartbeats: Vec::new(),
             heartbeat_faults: VecDeque::new(),
@@ -210,6 +213,7 @@ impl Group {
         self.epoch += 1;
         let epoch = self.epoch;
         self.offsets.insert(partition, offset);
+        self.leader_epochs.remove(&partition);
         self.history.retain(|(p, _)| *p != partition);
         for member in self.members.values_mut() {
             if let Some(assigned) = member.assigned.get_mut(&partition) {
@@ -328,6 +332,7 @@ impl Group {
             assignment_epoch: *epoch,
             leader: cluster.leader_of(*partition),
             committed_offset: self.offsets.get(partition).copied(),
+            committed_leader_epoch: self.leader_epochs.get(partition).copied().flatten(),
             topic_id: TOPIC_ID.to_owned(),
         };
         let assignment =
@@ -392,6 +397,7 @@ impl Group {
                     }
                     self.numbers.insert(partition, (holding, request.commit_number));
                     self.offsets.insert(partition, offset.committed_offset);
+                    self.leader_epochs.insert(partition, offset.committed_leader_epoch);
                     self.history.push((partition, offset.committed_offset));
                 }
             }
@@ -543,6 +549,7 @@ impl Groups for super::services::Node {
             topic: TOPIC.to_owned(),
             partition: *partition,
             committed_offset: *offset,
+            committed_leader_epoch: group.leader_epochs.get(partition).copied().flatten(),
             ..Default::default()
         });
         let offsets = offsets.collect();

@@ -247,6 +247,21 @@ impl Mock {
         self.cluster.changed.send_modify(|epoch| *epoch += 1);
     }
 
+    /// A forced recovery that loses the records from `end` on, which must be a batch boundary.
+    pub fn recover(&self, partition: usize, end: u64) {
+        self.with_partition(partition, |partition| {
+            partition.batches.retain(|(base, ..)| *base < end);
+            partition.next_offset = end;
+            partition.term = Term(partition.term).after_recovery().get();
+            partition.producers.retain(|_, producer| {
+                producer.last.retain(|(_, _, base)| *base < end);
+                producer.next = producer.last.back().map_or(0, |(sequence, count, _)| sequence + count);
+                producer.next > 0
+            });
+        });
+        self.cluster.changed.send_modify(|epoch| *epoch += 1);
+    }
+
     /// The contexts that came with calls of this name.
     pub fn heard(&self, call: &str) -> Vec<String> {
         let heard = self.cluster.heard.lock();
@@ -429,6 +444,8 @@ impl Cluster {
             answer.error = Some(to_wire(refusal));
         } else if partition.leader != Some(node) {
             answer.error = Some(to_wire(&self.not_leader(partition)));
+        } else if let Some(diverging) = partition.diverging_offset(asked) {
+            (answer.diverging_offset, answer.next_offset) = (Some(diverging), diverging);
         } else if offset < partition.log_start || offset > partition.next_offset {
             let message =
                 format!("offset {offset} is not in {}..{}", partition.log_start, partition.next_offset);
@@ -467,6 +484,7 @@ impl Cluster {
             }
             self.fetched_bytes.fetch_add(bytes, std::sync::atomic::Ordering::Relaxed);
         }
+        answer.leader_epoch = answer.error.is_none().then_some(partition.term as i64);
         answer
     }
 
@@ -528,6 +546,13 @@ pub fn refused(
 }
 
 impl Partition {
+    fn diverging_offset(&self, request: &v1::FetchPartition) -> Option<i64> {
+        let era = Term(request.last_fetched_epoch? as u64).era();
+        let first = self.batches.iter().find(|(_, term, _)| Term(*term).era() > era);
+        let offset = first.map_or(self.next_offset, |(base, ..)| *base) as i64;
+        (era < Term(self.term).era() && request.fetch_offset > offset).then_some(offset)
+    }
+
     fn is_aborted(&self, batch: &Batch) -> bool {
         let Some(stamp) = batch.header.producer else { return false };
         let of = (stamp.id.get() as i64, stamp.epoch.get() as i64);

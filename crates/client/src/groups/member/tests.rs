@@ -8,7 +8,8 @@ fn key(partition: u32) -> Key {
 }
 
 fn target(partitions: &[(u32, i64)]) -> Target {
-    let entry = |epoch| Entry { assignment_epoch: epoch, committed: None, topic_id: None };
+    let entry =
+        |epoch| Entry { assignment_epoch: epoch, committed: None, leader_epoch: None, topic_id: None };
     partitions.iter().map(|(p, epoch)| (key(*p), entry(*epoch))).collect()
 }
 

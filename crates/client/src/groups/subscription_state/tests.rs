@@ -11,6 +11,7 @@ fn begin(committed: Option<u64>) -> Begin {
         assignment_epoch: 3,
         topic_id: None,
         committed: committed.map(Offset),
+        leader_epoch: None,
         otherwise: Some(Position::Start),
         stable: false,
     }
@@ -55,24 +56,24 @@ fn a_record_is_processed_when_more_is_asked_for_and_not_before() {
 fn records_that_are_left_out_are_behind_the_group() {
     let mut subscriptions = with(1, Some(5));
     let number = reading(&subscriptions, 0);
-    subscriptions.pass(&key(0), number, Offset(7));
+    subscriptions.pass(&key(0), number, Offset(7), None);
     assert!(subscriptions.has_passed() && subscriptions.is_drained(&key(0)));
     assert_eq!(offsets(&subscriptions.processed(|_| true)), [(0, 7)], "nobody has them in hand");
     assert_eq!(offsets(&subscriptions.handed()), [(0, 7)]);
     // Behind records that are in hand they count with those.
     assert!(hand_out(&mut subscriptions, 0, 9));
-    subscriptions.pass(&key(0), number, Offset(12));
+    subscriptions.pass(&key(0), number, Offset(12), None);
     assert!(!subscriptions.has_passed());
     assert_eq!(offsets(&subscriptions.processed(|_| true)), [(0, 7)]);
     assert_eq!(offsets(&subscriptions.handed()), [(0, 12)]);
     subscriptions.all_processed();
     assert_eq!(offsets(&subscriptions.processed(|_| true)), [(0, 12)]);
-    subscriptions.pass(&key(0), number + 1, Offset(20));
+    subscriptions.pass(&key(0), number + 1, Offset(20), None);
     assert_eq!(subscriptions.position(&key(0)), Some(Offset(12)), "another reading");
     // What was only passed over is not lost.
     let mut subscriptions = with(1, Some(5));
     let number = reading(&subscriptions, 0);
-    subscriptions.pass(&key(0), number, Offset(7));
+    subscriptions.pass(&key(0), number, Offset(7), None);
     subscriptions.remove(&key(0));
     assert!(!subscriptions.is_torn());
 }
@@ -184,4 +185,38 @@ fn a_pause_lasts_over_a_seek() {
     subscriptions.seek(&key(0), Position::Offset(Offset(9)));
     assert!(subscriptions.readable()[&key(0)].paused);
     assert!(!subscriptions.pause(&key(7), true), "not held");
+}
+
+#[test]
+fn a_truncation_is_committed_although_a_commit_of_the_lost_position_was_in_flight() {
+    let mut subscriptions = with(1, Some(5));
+    hand_out(&mut subscriptions, 0, 30);
+    subscriptions.all_processed();
+    let in_flight = subscriptions.processed(|_| true);
+    subscriptions.truncate(&key(0), reading(&subscriptions, 0), Offset(10), Some(Term(1)));
+    subscriptions.stored(&in_flight[0]);
+    assert_eq!(offsets(&subscriptions.processed(|_| true)), [(0, 10)]);
+    let Reading { start, epoch, .. } = subscriptions.readable()[&key(0)];
+    assert_eq!((start, epoch), (Some(Position::Offset(Offset(10))), Some(Term(1))));
+}
+
+#[test]
+fn a_truncation_does_not_mark_records_as_processed() {
+    let mut subscriptions = with(1, Some(5));
+    hand_out(&mut subscriptions, 0, 30);
+    subscriptions.truncate(&key(0), reading(&subscriptions, 0), Offset(10), Some(Term(1)));
+    assert_eq!(subscriptions.processed(|_| true), []);
+    assert_eq!(offsets(&subscriptions.handed()), [(0, 10)]);
+}
+
+#[test]
+fn the_committed_epoch_applies_until_a_seek() {
+    let mut subscriptions = SubscriptionState::default();
+    subscriptions.assign(key(0), Begin { leader_epoch: Some(Term(3)), ..begin(Some(5)) });
+    subscriptions.activate(|_| true);
+    assert_eq!(subscriptions.readable()[&key(0)].epoch, Some(Term(3)));
+    subscriptions.pass(&key(0), reading(&subscriptions, 0), Offset(7), Some(Term(4)));
+    assert_eq!(subscriptions.processed(|_| true)[0].leader_epoch, Some(Term(4)));
+    subscriptions.seek(&key(0), Position::Offset(Offset(9)));
+    assert_eq!(subscriptions.readable()[&key(0)].epoch, None);
 }
