@@ -9,6 +9,7 @@ use crate::hints::{Hints, partition_hints};
 use crate::record_writer::{self, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
+use crate::warnings::warn;
 use flotilla_client::groups::{Event, OffsetReset, State};
 use flotilla_client::{Admin, GroupConsumer, GroupOptions};
 use futures::StreamExt;
@@ -129,6 +130,9 @@ async fn follow(
         let wait = arguments.idle_timeout.unwrap_or(LOOK_EVERY).min(LOOK_EVERY);
         // Asking says that what was printed may be committed.
         let records = consumer.poll_up_to(most, wait).await?;
+        for truncation in consumer.take_truncations() {
+            warn(&truncation.to_string());
+        }
         let now = session.clock.monotonic();
         if records.is_empty() {
             if arguments.idle_timeout.is_some_and(|idle| now.since(last_record) >= idle) {

@@ -10,6 +10,7 @@ use crate::output::Output;
 use crate::record_writer::{self, Printing, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
+use crate::warnings::warn;
 use clap::{Args, ValueEnum};
 use flotilla_client::{Client, ConsumedRecord, Consumer, ConsumerOptions, Isolation, OutOfRange, Position};
 use flotilla_types::{Offset, PartitionId, TopicName};
@@ -115,6 +116,8 @@ struct Stop {
     idle: Option<Duration>,
     /// First offset that is not printed, by partition.
     ends: Option<BTreeMap<(TopicName, PartitionId), Offset>>,
+    /// The end offset that each partition in `ends` last reported.
+    log_ends: BTreeMap<(TopicName, PartitionId), Offset>,
 }
 
 /// Runs `consume`.
@@ -131,7 +134,7 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
     if arguments.until_end && span.to.is_none() {
         span.to = Some(Point::End);
     }
-    let stop = Stop { records: arguments.num, idle: arguments.idle_timeout, ends: None };
+    let stop = Stop { records: arguments.num, idle: arguments.idle_timeout, ..Stop::default() };
     read(session, &arguments.topics, span, stop, &arguments.reading).await
 }
 
@@ -232,6 +235,9 @@ async fn follow(
             return Ok(());
         }
         let records = consumer.poll(stop.idle.unwrap_or(LOOK_EVERY).min(LOOK_EVERY)).await?;
+        for truncation in consumer.take_truncations() {
+            warn(&truncation.to_string());
+        }
         let now = session.clock.monotonic();
         if records.is_empty() {
             if stop.idle.is_some_and(|idle| now.since(last_record) >= idle) {
@@ -289,6 +295,12 @@ fn take(stop: &mut Stop, record: &ConsumedRecord) -> bool {
 fn finish_partitions(consumer: &mut Consumer, stop: &mut Stop) {
     let Some(ends) = &mut stop.ends else { return };
     ends.retain(|(topic, partition), end| {
+        // After a forced recovery, the partition may never reach the end that it had before.
+        if let Some(log_end) = consumer.end(topic.as_str(), *partition)
+            && stop.log_ends.insert((topic.clone(), *partition), log_end).is_some_and(|last| log_end < last)
+        {
+            *end = log_end.min(*end);
+        }
         let read = consumer.position(topic.as_str(), *partition).is_some_and(|position| position >= *end);
         if read {
             let _ = consumer.unassign(topic.as_str(), *partition);
