@@ -85,15 +85,16 @@ fn rows(cluster: &Cluster, shard: ShardId) {
     }
 }
 
-/// Offset and value of every record of a partition that readers of what is committed get, and the log's ends.
+/// Waits until no transaction is open in a partition. Returns its start and end offsets, and the value at each offset.
 pub async fn scan(
     caller: &Caller,
     topic: &TopicName,
     partition: PartitionId,
+    isolation: Isolation,
 ) -> Result<(u64, u64, BTreeMap<u64, u64>), String> {
     let mut why = String::new();
     for _ in 0..200 {
-        match try_scan(caller, topic, partition).await {
+        match try_scan(caller, topic, partition, isolation).await {
             Ok(scanned) => return Ok(scanned),
             Err(error) => why = error.to_string(),
         }
@@ -106,6 +107,7 @@ async fn try_scan(
     caller: &Caller,
     topic: &TopicName,
     partition: PartitionId,
+    isolation: Isolation,
 ) -> Result<(u64, u64, BTreeMap<u64, u64>), Unanswered> {
     let committed = Isolation::ReadCommitted;
     let start = bound(caller, topic, partition, Position::Earliest, committed).await?;
@@ -116,7 +118,7 @@ async fn try_scan(
     let mut records = BTreeMap::new();
     let mut next = start;
     while next < end {
-        let fetched = fetch(caller, topic, partition, next, Duration::ZERO).await?;
+        let fetched = fetch(caller, topic, partition, next, Duration::ZERO, isolation).await?;
         records.extend(crate::batches::records_from(&fetched.batches, next));
         if fetched.next_offset.get() <= next {
             return Err(later(&format!("nothing came at {next}")));

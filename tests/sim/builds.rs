@@ -4,6 +4,7 @@
 
 use crate::calls::context;
 use crate::cluster::Cluster;
+use crate::params::WITH_RECOVERY;
 use flotilla_broker::admin::FeatureUpdate;
 use flotilla_tests::dice::Dice;
 use flotilla_types::{FeatureLevel, LevelRange, NodeId};
@@ -27,7 +28,8 @@ impl Builds {
     /// The builds of a seed.
     pub fn new(seed: u64) -> Self {
         Self {
-            is_mixed: AtomicBool::new(seed.is_multiple_of(3)),
+            // A forced recovery requires the current build on all survivors.
+            is_mixed: AtomicBool::new(seed.is_multiple_of(3) && seed < WITH_RECOVERY),
             dice: Mutex::new(Dice::new(seed ^ 0x001e_7e15)),
         }
     }

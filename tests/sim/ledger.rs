@@ -1,7 +1,7 @@
 //! Records the replicas and memberships of all shards from the writes to the disks, and checks each write:
 //!
 //! - A replica belongs to one store and starts empty at most once.
-//! - A shard has one first entry, which names only the first generation.
+//! - A shard has one first entry, which names only the first generation, unless a forced recovery recreates it.
 //! - A membership has at most one replica per node.
 //! - A learner is promoted only if the preceding membership is on its disk.
 //! - A voter of the newest committed membership is not deleted.
@@ -204,7 +204,7 @@ impl Ledger {
             }
             return;
         }
-        if entry.index == LogIndex(0) {
+        if entry.index == LogIndex(0) && entry.term.era() == 0 {
             if history.memberships.keys().any(|other| other.index == LogIndex(0)) {
                 self.report(shard, format!("node {node} initialized it again, with {replicas}"));
             }

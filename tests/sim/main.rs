@@ -5,8 +5,9 @@
 //! the same bytes. A run makes faults for a while ([`nemesis`]), heals, lets clients go on, and then compares what they
 //! were told with what is there ([`run`], [`audit`]).
 //!
-//! Without arguments, as a test: the first hundred seeds, the first ones with workers of a queue group or with
-//! changes of the nodes, and those that found something once, some of them twice, which must print the same.
+//! Without arguments, as a test: the first hundred seeds, the first ones with workers of a queue group, with
+//! changes of the nodes or with a forced recovery ([`recovery`]), and those that found something once. Some run twice, and
+//! must print the same output.
 //! `scripts/sim` runs new seeds, or those that are named.
 //!
 //! This package does not know gRPC: clients here call the broker.
@@ -44,6 +45,7 @@ mod probes;
 mod producers;
 mod readers;
 mod record;
+mod recovery;
 mod redundancy;
 mod registration;
 mod roster;

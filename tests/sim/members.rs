@@ -4,6 +4,7 @@ use crate::batches::records_from;
 use crate::calls::{Caller, PATIENCE, Unanswered, context};
 use crate::readers::fetch;
 use crate::record::Record;
+use flotilla_broker::fetch::Isolation;
 use flotilla_broker::groups::{
     Assignment, CommitOffsets, Heartbeat, HeartbeatAnswer, Leave, OffsetCommit, Subscription,
 };
@@ -184,7 +185,15 @@ impl Member {
     async fn work(&mut self, partition: u32) -> bool {
         let Some(position) = self.state.owned.get(&partition).copied() else { return true };
         let at = PartitionId(partition);
-        let Ok(fetched) = fetch(&self.caller, &self.topic, at, position, Duration::from_millis(20)).await
+        let Ok(fetched) = fetch(
+            &self.caller,
+            &self.topic,
+            at,
+            position,
+            Duration::from_millis(20),
+            Isolation::ReadCommitted,
+        )
+        .await
         else {
             return true;
         };

@@ -481,4 +481,8 @@ impl Forward for Wire {
             Ok(answer)
         })
     }
+
+    fn has_recorded(&self, node: NodeId, epoch: LogIndex) -> bool {
+        self.peers.has_recorded(node, epoch)
+    }
 }

@@ -8,6 +8,8 @@ use std::time::Duration;
 pub const WITH_WORKERS: u64 = 10_000_000_000;
 /// Added to a seed, it selects joins, drains and removals of nodes, and fewer clients.
 pub const WITH_NODE_CHANGES: u64 = 2 * WITH_WORKERS;
+/// Added to a seed, it selects the scenario of [`crate::recovery`]. The seeds below it combine the two other options.
+pub const WITH_RECOVERY: u64 = 2 * WITH_NODE_CHANGES;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
@@ -109,6 +111,10 @@ impl Params {
             unsafe_for: Duration::from_secs(45),
             healed_for: Duration::from_secs(15),
         };
+        if seed >= WITH_RECOVERY {
+            // That scenario chooses its own clients and faults.
+            return Self { nodes: dice.one_of(&[3, 5]), retention_bytes: None, faults: Vec::new(), ..params };
+        }
         let params = if seed >= WITH_NODE_CHANGES { params.with_node_changes() } else { params };
         if seed % WITH_NODE_CHANGES >= WITH_WORKERS { params.with_workers() } else { params }
     }

@@ -45,10 +45,17 @@ impl KnownPeers {
         self.0.lock().is_member(node)
     }
 
-    /// Whether a handshake is accepted. An unknown node needs a store that the controller has registered.
+    /// Whether a handshake is accepted. An unknown node needs a store that the controller has registered, and a known
+    /// node a store that has not been replaced.
     pub fn accepts(&self, node: NodeId, epoch: LogIndex) -> bool {
         let state = self.0.lock();
-        !state.is_removed(node, epoch) && (epoch > LogIndex(0) || state.epochs.contains_key(&node))
+        let is_current = state.epochs.get(&node).map_or(epoch > LogIndex(0), |known| epoch >= *known);
+        is_current && !state.is_removed(node, epoch)
+    }
+
+    /// Whether a store of `node` with at least this epoch is recorded.
+    pub fn has_recorded(&self, node: NodeId, epoch: LogIndex) -> bool {
+        self.0.lock().epochs.get(&node).is_some_and(|known| *known >= epoch)
     }
 
     /// Records a node from the configuration, a handshake or the routing table.
@@ -91,7 +98,7 @@ fn raise<K: Ord, V: Ord + Copy>(records: &mut BTreeMap<K, V>, updates: impl Into
     }
 }
 
-/// Applies each routing table of one life, and closes the connections to removed stores.
+/// Applies each routing table of one life, and closes the connections to removed and replaced stores.
 pub async fn follow(
     net: Arc<Net>,
     life: Arc<Life>,

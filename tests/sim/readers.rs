@@ -15,6 +15,9 @@ use tokio::sync::watch;
 /// A reader that had to skip what was removed goes on as another: so many numbers further.
 const LIVES: u32 = 100_000;
 
+/// The timeout of a long poll.
+const MAX_WAIT: Duration = Duration::from_millis(300);
+
 /// How long a slow reader stands still, at most.
 const SLOW: Duration = Duration::from_secs(6);
 
@@ -47,7 +50,7 @@ impl Reader {
             let fetched = tokio::select! {
                 biased;
                 _ = stopped.wait_for(|stopped| *stopped) => break,
-                fetched = fetch(&self.caller, &self.topic, self.partition, next, Duration::from_millis(300)) => fetched,
+                fetched = fetch(&self.caller, &self.topic, self.partition, next, MAX_WAIT, Isolation::ReadCommitted) => fetched,
             };
             match fetched {
                 Ok(fetched) => {
@@ -104,6 +107,7 @@ pub async fn fetch(
     partition: PartitionId,
     offset: u64,
     max_wait: Duration,
+    isolation: Isolation,
 ) -> Result<FetchedPartition, Unanswered> {
     let leader = caller.leader(topic, partition).await;
     let of = topic.clone();
@@ -122,7 +126,7 @@ pub async fn fetch(
                 min_bytes: 1,
                 max_bytes: 0,
                 max_wait,
-                isolation: Isolation::ReadCommitted,
+                isolation,
                 sparse: true,
             };
             let mut fetched = broker.fetch(&context(), request).await.map_err(|error| error.describe())?;

@@ -27,7 +27,7 @@ pub struct Roster {
 /// What the operator has done and observed.
 #[derive(Debug, Default)]
 pub struct State {
-    /// The nodes that have joined, or have begun to.
+    /// The nodes that have joined or are joining.
     pub joined: BTreeSet<NodeId>,
     /// The members that may be draining, including those whose request has an unknown outcome.
     pub leaving: BTreeSet<NodeId>,

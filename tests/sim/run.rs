@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::leases;
 use crate::members::Member;
 use crate::nemesis::{self, Nemesis};
-use crate::params::Params;
+use crate::params::{Params, WITH_RECOVERY};
 use crate::probes::Probe;
 use crate::producers::Producer;
 use crate::readers::Reader;
@@ -15,6 +15,7 @@ use crate::trace::Trace;
 use crate::transactors::{self, Fate, Transactor};
 use crate::workers::{Deliveries, Worker, make_group};
 use flotilla_broker::admin::CreateTopic;
+use flotilla_broker::fetch::Isolation;
 use flotilla_tests::checkers::check_all;
 use flotilla_tests::digest::{Digest, Outcome};
 use flotilla_tests::history::{Operation, Stage};
@@ -39,6 +40,9 @@ const END: Duration = Duration::from_secs(90);
 pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     let all_kinds = nemesis::kinds();
     let params = Params::of(seed, all_kinds.len());
+    if seed >= WITH_RECOVERY {
+        return Box::pin(crate::recovery::run(params, is_traced)).await;
+    }
     let kinds: Vec<&str> = params.faults.iter().map(|kind| all_kinds[*kind]).collect();
     println!("{params:?}\nfaults: {kinds:?}");
     let trace = Arc::new(Trace::new(is_traced));
@@ -46,8 +50,8 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     let cluster = Cluster::start(params.clone(), trace.clone()).await;
     let admin = Caller::new(&cluster, 1);
     let (log, transacted) = (name("log"), name("tx"));
-    create(&admin, &log, params.partitions, params.retention_bytes).await;
-    create(&admin, &transacted, TRANSACTED, None).await;
+    create(&admin, &log, params.partitions, 3, params.retention_bytes).await;
+    create(&admin, &transacted, TRANSACTED, 3, None).await;
     let (queue, deliveries) = (GroupId::new("mail").expect("a name"), Deliveries::default());
     if params.workers > 0 {
         make_group(&admin, &queue, &log).await;
@@ -67,7 +71,7 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
 
     let (mut scans, mut stored) = (BTreeMap::new(), BTreeMap::new());
     for partition in 0..params.partitions {
-        match audit::scan(&admin, &log, PartitionId(partition)).await {
+        match audit::scan(&admin, &log, PartitionId(partition), Isolation::ReadCommitted).await {
             Ok((start, end, records)) => {
                 stored.extend(records.iter().map(|(offset, value)| ((partition, *offset), *value)));
                 let records = records.into_iter().collect();
@@ -77,7 +81,7 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
         }
     }
     for partition in 0..TRANSACTED {
-        match audit::scan(&admin, &transacted, PartitionId(partition)).await {
+        match audit::scan(&admin, &transacted, PartitionId(partition), Isolation::ReadCommitted).await {
             Ok((_, _, records)) => drop(scans.insert(partition, records)),
             Err(why) => cluster.find(why),
         }
@@ -106,16 +110,24 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     found
 }
 
-fn name(name: &str) -> TopicName {
+/// Converts a valid topic name.
+pub fn name(name: &str) -> TopicName {
     TopicName::new(name).expect("a name")
 }
 
-async fn create(admin: &Caller, topic: &TopicName, partition_count: u32, retention_bytes: Option<u64>) {
+/// Retries until the topic exists.
+pub async fn create(
+    admin: &Caller,
+    topic: &TopicName,
+    partition_count: u32,
+    replication_factor: u32,
+    retention_bytes: Option<u64>,
+) {
     loop {
         let create = CreateTopic {
             name: topic.clone(),
             partition_count,
-            replication_factor: 3,
+            replication_factor,
             config: TopicConfig {
                 retention: Some(Retention::Unlimited),
                 retention_bytes,
@@ -288,13 +300,11 @@ fn report(
     transactions: &[transactors::Transaction],
     found: &[String],
 ) {
-    let trace = &cluster.trace;
     let digest = Digest::of(events);
     let sent = |wanted: fn(&Outcome) -> bool| digest.sent.iter().filter(|sent| wanted(&sent.outcome)).count();
     let acknowledged = sent(|outcome| matches!(outcome, Outcome::Acknowledged(_)));
     let (failed, unknown) = (sent(|o| *o == Outcome::Failed), sent(|o| *o == Outcome::Unknown));
     let fate = |wanted: Fate| transactions.iter().filter(|transaction| transaction.fate == wanted).count();
-    let faults = trace.faults();
     println!(
         "records: {acknowledged} acknowledged, {failed} refused, {unknown} unknown; transactions: {} committed, {} \
          aborted, {} unknown; {} leaderships, {} lives",
@@ -304,6 +314,12 @@ fn report(
         cluster.leaderships(),
         cluster.lives()
     );
+    summarize(&cluster.trace, found);
+}
+
+/// Prints the end of a report, which [`crate::seeds`] parses.
+pub fn summarize(trace: &Trace, found: &[String]) {
+    let faults = trace.faults();
     println!("faults made: {} {faults:?}", faults.values().sum::<u64>());
     for (what, times) in trace.happened().iter().filter(|(_, times)| **times > 0) {
         println!("sometimes: {times} {what}");

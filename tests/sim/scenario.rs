@@ -15,7 +15,7 @@ pub struct Scenario {
     pub caller: Caller,
     /// The history.
     pub record: Arc<Record>,
-    /// One of [`crate::nemesis::kinds`].
+    /// One of [`crate::nemesis::kinds`], or the name of a scenario that runs without the nemesis.
     pub kind: &'static str,
 }
 

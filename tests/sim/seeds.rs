@@ -1,6 +1,6 @@
 //! Many seeds, each in a process of its own, some at once; and what they come to.
 
-use crate::params::{WITH_NODE_CHANGES, WITH_WORKERS};
+use crate::params::{WITH_NODE_CHANGES, WITH_RECOVERY, WITH_WORKERS};
 use crate::trace::SOMETIMES;
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -19,8 +19,10 @@ const FIRST_WITH_WORKERS: u64 = 15;
 const FIRST: u64 = 100;
 /// The test also runs this many seeds with changes of the nodes. The last one has workers too.
 const FIRST_WITH_NODE_CHANGES: u64 = 12;
+/// The number of seeds with a forced recovery in the test.
+const FIRST_WITH_RECOVERY: u64 = 8;
 /// Of these, so many are run twice and must print the same.
-const TWICE: usize = 20;
+const TWICE: usize = 21;
 
 /// What one seed printed.
 struct Told {
@@ -54,6 +56,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
         seeds.insert(0, WITH_NODE_CHANGES + 1);
         seeds.extend((2..FIRST_WITH_NODE_CHANGES).map(|seed| WITH_NODE_CHANGES + seed));
         seeds.push(WITH_NODE_CHANGES + WITH_WORKERS + FIRST_WITH_NODE_CHANGES);
+        seeds.insert(0, WITH_RECOVERY + 1);
+        seeds.extend((2..=FIRST_WITH_RECOVERY).map(|seed| WITH_RECOVERY + seed));
     }
     seeds.extend(fresh_seeds(fresh));
     let told = run_all(&seeds, is_traced);
@@ -69,7 +73,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
     sum_up(&told, again.len(), &differ)
 }
 
-/// Half of them have workers, and half have changes of the nodes.
+/// One in five has a forced recovery. Of the others, half have workers, and half have changes of the nodes.
 fn fresh_seeds(count: usize) -> Vec<u64> {
     let mut bytes = vec![0; count * 4];
     if count > 0 {
@@ -78,7 +82,8 @@ fn fresh_seeds(count: usize) -> Vec<u64> {
     }
     let seeds =
         bytes.chunks(4).map(|four| u64::from(u32::from_le_bytes([four[0], four[1], four[2], four[3]])));
-    (0_u64..).zip(seeds).map(|(number, seed)| WITH_WORKERS * (number % 4) + seed).collect()
+    let families = [0, WITH_WORKERS, WITH_NODE_CHANGES, WITH_NODE_CHANGES + WITH_WORKERS, WITH_RECOVERY];
+    families.into_iter().cycle().zip(seeds).map(|(family, seed)| family + seed).collect()
 }
 
 /// Runs each seed in a process of its own, as many at once as there are processors.
