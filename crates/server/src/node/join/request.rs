@@ -7,8 +7,8 @@ use crate::peer::seeds::{Discovered, Seed, discover};
 use flotilla_broker::NodeSpec;
 use flotilla_proto::peer::v1 as wire;
 use flotilla_tls::NodeTls;
+use flotilla_types::endpoint::is_loopback;
 use flotilla_types::{ClusterId, FeatureLevel, LevelRange, NodeId, StoreId};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use tonic::Code;
 
@@ -168,8 +168,4 @@ fn describe_wait(discovered: &Discovered) -> String {
 fn is_remote(seed: &Seed) -> bool {
     !seed.socket.ip().to_canonical().is_loopback()
         && !seed.members.addresses().any(|(_, address)| is_loopback(address))
-}
-
-fn is_loopback(address: &str) -> bool {
-    address.starts_with("localhost:") || address.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_loopback())
 }
