@@ -106,7 +106,7 @@ impl ShardLayout {
 }
 
 impl Layout {
-    /// All nodes have room until the caller sets otherwise.
+    /// All nodes have room until [`Layout::set_room`] is called.
     pub fn new(controller: &Controller, silence: impl Fn(NodeId) -> Option<Duration>) -> Self {
         let members = controller.nodes().iter().filter(|(_, node)| !node.retired);
         let nodes = members.map(|(id, node)| {
@@ -131,6 +131,13 @@ impl Layout {
         let set = controller.controller_set();
         let voters = set.target().into_iter().map(|id| id.node).collect();
         Self { nodes, shards, controller: ShardLayout::of(voters, &set) }
+    }
+
+    /// Applies the nodes' disk reports. `has_room` returns `None` for a node without a report.
+    pub fn set_room(&mut self, has_room: impl Fn(NodeId) -> Option<bool>) {
+        for (id, node) in &mut self.nodes {
+            node.has_room = has_room(*id).unwrap_or(true);
+        }
     }
 
     pub fn active_nodes(&self) -> usize {

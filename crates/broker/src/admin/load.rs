@@ -65,9 +65,7 @@ impl Admin {
     /// Like [`Admin::layout`], with the nodes that have no room marked.
     pub(crate) fn layout_with(&self, loads: &BTreeMap<NodeId, NodeLoad>) -> Result<Layout, Error> {
         let mut layout = self.layout()?;
-        for (id, node) in &mut layout.nodes {
-            node.has_room = loads.get(id).is_none_or(|load| load.has_room);
-        }
+        layout.set_room(|id| loads.get(&id).map(|load| load.has_room));
         Ok(layout)
     }
 }

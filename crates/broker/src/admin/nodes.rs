@@ -1,6 +1,7 @@
 //! Requests to drain, remove and approve nodes. They only record the node's state; the planner moves the replicas.
 
 use super::controller::look;
+use super::reports::NodeReport;
 use super::routing::ControllerLeader;
 use super::{Admin, Error};
 use crate::context::Context;
@@ -187,9 +188,7 @@ impl Admin {
     pub(crate) async fn check_disks(&self, layout: &mut Layout) {
         let online = layout.nodes.iter().filter(|(_, node)| node.is_online()).map(|(id, _)| *id);
         let reports = self.gather(online.collect::<Vec<_>>(), Some(&BTreeSet::new())).await;
-        for (id, report) in reports {
-            layout.nodes.entry(id).and_modify(|node| node.has_room = report.has_room());
-        }
+        layout.set_room(|id| reports.get(&id).map(NodeReport::has_room));
     }
 }
 

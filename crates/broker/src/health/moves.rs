@@ -13,9 +13,7 @@ pub(super) fn check_moves(admin: &Admin, reports: &BTreeMap<NodeId, NodeReport>)
         Ok(layout) => layout,
         Err(error) => return check(NAME, Status::Degraded, error.to_string()),
     };
-    for (id, node) in &mut layout.nodes {
-        node.has_room = reports.get(id).is_none_or(NodeReport::has_room);
-    }
+    layout.set_room(|id| reports.get(&id).map(NodeReport::has_room));
     let moving = layout.shards.values().filter(|shard| shard.reason.is_some()).count();
     let mut details = vec![format!("moving shards: {moving}")];
     details.extend(layout.leaving_nodes().into_iter().map(|node| {
