@@ -45,6 +45,9 @@ impl Broker {
         apply_recovery(id: &str) -> Result<RecoveryPlan, admin::Error>,
             needs [cluster(Operation::Alter)], about id.chars().take(80).collect::<String>();
         /// Starts to move a partition or a coordinator to the nodes `to`, the preferred leader first. A move back cancels it.
+        ///
+        /// Only tests and the simulation call this. Unlike [`Broker::move_partition`], it accepts destinations that are
+        /// draining, offline or full.
         move_replicas(shard: ShardId, to: Vec<NodeId>) -> Result<(), admin::Error>,
             needs [cluster(Operation::Alter)], about shard;
         /// Starts to move a partition to the nodes that an operator has chosen.
