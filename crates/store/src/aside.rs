@@ -6,7 +6,7 @@
 
 use crate::config::Config;
 use crate::database::{self, Access};
-use crate::directory::{self, ASIDE_PREFIX, Directory, io_error};
+use crate::directory::{self, ASIDE_PREFIX, Directory, STORE_FILES, io_error};
 use crate::error::OpenError;
 use crate::identity::{BadIdentity, Identity};
 use crate::opening::{Expected, Found, check_identity, find, read_if_there};
@@ -16,23 +16,6 @@ use flotilla_types::{FeatureLevel, StoreId, TimestampMs};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-
-/// The files of one store, in the order in which they move. All others belong to the disk and stay, like `ballast`.
-const MOVED: [&str; 13] = [
-    "marker",
-    "db",
-    "segments",
-    "peers",
-    "peer-batches",
-    "members",
-    "origin",
-    "damaged",
-    "scrub",
-    "quarantine",
-    "registration",
-    "identity.unfinished",
-    "identity",
-];
 
 /// A locked data directory whose store may be replaced.
 #[derive(Debug)]
@@ -112,7 +95,7 @@ impl Replaceable {
             directory::create_directory(&aside)?;
         }
         let keeps_files = directory::exists(&aside)?;
-        for name in MOVED {
+        for name in STORE_FILES {
             let (from, to) = (root.join(name), aside.join(name));
             if !directory::exists(&from)? {
                 continue;

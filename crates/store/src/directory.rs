@@ -26,6 +26,24 @@ const DIRECTORY_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 /// Followed by a Unix time in milliseconds.
 pub(crate) const ASIDE_PREFIX: &str = "quarantined-";
+/// The files of one store, in the order in which they are moved [`aside`](crate::aside).
+pub(crate) const STORE_FILES: [&str; 13] = [
+    "marker",
+    "db",
+    "segments",
+    "peers",
+    "peer-batches",
+    "members",
+    "origin",
+    "damaged",
+    "scrub",
+    "quarantine",
+    "registration",
+    "identity.unfinished",
+    "identity",
+];
+/// The files that stay when the store is replaced. A new file system has a `lost+found`.
+const DISK_FILES: [&str; 5] = ["lock", "healing", "heal-cooldown", "ballast", "lost+found"];
 
 /// The directory, locked.
 #[derive(Debug)]
@@ -175,30 +193,10 @@ pub(crate) fn holds_nothing_foreign(root: &Path) -> Result<bool, OpenError> {
 }
 
 fn foreign_file(root: &Path) -> Result<Option<String>, OpenError> {
-    // A fresh file system has a lost+found.
-    const OURS: [&str; 18] = [
-        "lock",
-        "identity",
-        "identity.unfinished",
-        "marker",
-        "db",
-        "segments",
-        "peers",
-        "peer-batches",
-        "members",
-        "origin",
-        "quarantine",
-        "damaged",
-        "scrub",
-        "registration",
-        "healing",
-        "heal-cooldown",
-        "ballast",
-        "lost+found",
-    ];
     for file in fs::read_dir(root).map_err(io_error("list", root))? {
         let name = file.map_err(io_error("list", root))?.file_name().to_string_lossy().into_owned();
-        let ours = OURS.contains(&name.as_str())
+        let ours = STORE_FILES.contains(&name.as_str())
+            || DISK_FILES.contains(&name.as_str())
             || name.starts_with("damaged-log-")
             || name.starts_with(ASIDE_PREFIX)
             || Path::new(&name).extension().is_some_and(|extension| extension == "new");
