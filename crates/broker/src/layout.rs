@@ -37,6 +37,9 @@ pub(crate) struct NodeLayout {
     pub silence: Option<Duration>,
     /// Whether its disk accepts new replicas.
     pub has_room: bool,
+    /// Its disk report is missing, so `has_room` is an assumption. It is then the last choice for a new replica, but
+    /// keeps its running moves, whose progress would be lost.
+    pub is_unreported: bool,
     /// Its replicas once all running moves have completed.
     pub replicas: u32,
 }
@@ -112,7 +115,17 @@ impl Layout {
         let nodes = members.map(|(id, node)| {
             let (rack, state) =
                 (node.rack.clone().unwrap_or_default(), controller.node_state(*id).unwrap_or_default());
-            (*id, NodeLayout { rack, state, silence: silence(*id), has_room: true, replicas: 0 })
+            (
+                *id,
+                NodeLayout {
+                    rack,
+                    state,
+                    silence: silence(*id),
+                    has_room: true,
+                    is_unreported: false,
+                    replicas: 0,
+                },
+            )
         });
         let mut nodes: BTreeMap<NodeId, NodeLayout> = nodes.collect();
         let mut shards = BTreeMap::new();
@@ -136,7 +149,8 @@ impl Layout {
     /// Applies the nodes' disk reports. `has_room` returns `None` for a node without a report.
     pub fn set_room(&mut self, has_room: impl Fn(NodeId) -> Option<bool>) {
         for (id, node) in &mut self.nodes {
-            node.has_room = has_room(*id).unwrap_or(true);
+            let reported = has_room(*id);
+            (node.has_room, node.is_unreported) = (reported.unwrap_or(true), reported.is_none());
         }
     }
 

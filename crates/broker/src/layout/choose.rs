@@ -25,7 +25,14 @@ impl Layout {
         let candidates = self.nodes.iter().filter(|(id, node)| !staying.contains(id) && accepts(node));
         let best = candidates.min_by_key(|(id, node)| {
             let rack_peers = self.rack_peers(**id, staying);
-            (!node.is_available(), rack_peers, !shard.voters.contains(id), node.replicas, **id)
+            (
+                !node.is_available(),
+                node.is_unreported,
+                rack_peers,
+                !shard.voters.contains(id),
+                node.replicas,
+                **id,
+            )
         });
         best.map(|(id, _)| *id)
     }

@@ -26,7 +26,7 @@ fn node(word: &str) -> NodeLayout {
     let silence =
         word.contains('X').then_some(REPLACE_AFTER).or(word.contains('O').then_some(Duration::ZERO));
     let rack = word.chars().filter(char::is_ascii_lowercase).collect();
-    NodeLayout { rack, state, silence, has_room: !word.contains('F'), replicas: 0 }
+    NodeLayout { rack, state, silence, has_room: !word.contains('F'), is_unreported: false, replicas: 0 }
 }
 
 /// One word for each node, from node 1 on. Node 1 is the controller's only voter.
@@ -91,6 +91,30 @@ fn only_an_automatic_move_gets_another_destination() {
         assert_eq!(layout.shards[&PARTITION].target, ids(after), "{nodes}");
         let blocker = (after == "124").then_some((PARTITION, Blocker::DestinationUnavailable(NodeId(4))));
         assert_eq!(layout.blocked(), Vec::from_iter(blocker), "{nodes}");
+    }
+}
+
+#[test]
+fn a_node_without_a_disk_report_is_the_last_choice_but_keeps_its_moves() {
+    // The reports of nodes 4 and 5, the target before the drain of node 3 is planned, and the target afterwards.
+    for (fourth, fifth, before, after) in [
+        (Some(true), Some(true), "123", "124"),
+        (None, Some(true), "123", "125"),
+        (None, None, "123", "124"),
+        (Some(false), None, "123", "125"),
+        (None, Some(true), "124", "124"),
+        (Some(false), Some(true), "124", "125"),
+    ] {
+        let mut layout = build("- - D - -", &[(PARTITION, "123")]);
+        layout.plan(PARTITION, ids(before), MoveReason::Drain);
+        layout.set_room(|node| match node.get() {
+            4 => fourth,
+            5 => fifth,
+            _ => Some(true),
+        });
+        layout.required_moves(usize::MAX);
+        assert_eq!(layout.shards[&PARTITION].target, ids(after), "{before} with {fourth:?} and {fifth:?}");
+        assert_eq!(layout.blocker(PARTITION), None);
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) async fn plan_nodes(admin: &Admin, idle: &mut Option<Fingerprint>) ->
     // An operator may have cancelled a drain while the reports were collected.
     let disks = layout.nodes;
     let mut layout = admin.layout()?;
-    layout.set_room(|id| disks.get(&id).map(|node| node.has_room));
+    layout.set_room(|id| disks.get(&id).filter(|node| !node.is_unreported).map(|node| node.has_room));
     // A removal changes the controller's replicas, which the next one must wait for.
     if let Some(&node) = layout.removable_nodes().first() {
         admin.command(Command::RemoveNode { node }).await?;

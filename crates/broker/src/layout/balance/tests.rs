@@ -44,7 +44,17 @@ impl Model {
                 has('X').then_some(POLICY.node_down_after).or(has('O').then_some(Duration::from_secs(899)));
             let state = if has('D') { NodeState::Draining } else { NodeState::Active };
             let rack = word.chars().filter(char::is_ascii_lowercase).collect();
-            layout.nodes.insert(id, NodeLayout { rack, state, silence, has_room: !has('F'), replicas: 0 });
+            layout.nodes.insert(
+                id,
+                NodeLayout {
+                    rack,
+                    state,
+                    silence,
+                    has_room: !has('F'),
+                    is_unreported: has('N'),
+                    replicas: 0,
+                },
+            );
             let percent = if has('H') { 85 } else { 78 * u64::from(has('W')) };
             if silence.is_none() && !has('N') {
                 usage

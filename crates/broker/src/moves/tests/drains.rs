@@ -6,7 +6,7 @@ use crate::admin::NodeStatus::{Active, Drained, Draining, Removed};
 use crate::admin::{ChangeNodes, MovePartition, MoveScope, NodeAction};
 use crate::health::Status;
 use crate::testing::{Cluster, context};
-use flotilla_types::{NodeId, PartitionId};
+use flotilla_types::{NodeId, PartitionId, ShardId};
 
 /// Waits until the partition has a learner on `node`.
 async fn await_learner(fixture: &Fixture, node: u32) {
@@ -97,8 +97,11 @@ async fn a_dead_destination_is_reported_and_then_replaced() {
     let mut fixture = Fixture::start(5, 3).await;
     fixture.produce().await;
     fixture.cluster.silence(NodeId(5));
+    // Otherwise node 4 would be preferred, because only its disk report arrives.
+    fixture.drop_requests(fixture.leader(ShardId::CONTROLLER).await, "Report");
     fixture.change(NodeAction::Drain, &[3]).await.unwrap();
     await_learner(&fixture, 5).await;
+    fixture.cluster.replace_script(None);
     fixture.cluster.kill(NodeId(5));
 
     let why = "partition orders/0: its new replica is on node 5, which is offline or has a full disk";

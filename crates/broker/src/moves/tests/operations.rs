@@ -2,7 +2,7 @@
 
 use super::Fixture;
 use crate::admin::{ChangeNodes, Error, MoveScope, NodeAction, NodePlan, NodeStatus, Topic, UpdateTopic};
-use crate::testing::{Cluster, context};
+use crate::testing::{Cluster, Script, context};
 use crate::{Broker, health};
 use flotilla_machine::controller::Controller;
 use flotilla_types::topic::TopicConfig;
@@ -52,6 +52,16 @@ impl Fixture {
             validate_only: false,
         };
         self.broker().update_topic(&context(), update).await
+    }
+
+    /// The requests with this name that `from` sends to other nodes get no response.
+    pub(super) fn drop_requests(&self, from: NodeId, name: &str) {
+        self.cluster.replace_script(Some(Script {
+            from,
+            name: name.to_owned(),
+            replies: vec![None],
+            attempts: 0,
+        }));
     }
 
     pub(super) async fn statuses(&self) -> Vec<NodeStatus> {
