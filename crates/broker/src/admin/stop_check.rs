@@ -33,8 +33,8 @@ impl Admin {
 
     async fn try_check_stop(&self, nodes: &BTreeSet<NodeId>) -> Result<StopCheck, Error> {
         check_count(nodes)?;
-        // Without a leader of the controller the local state must do, and the result then names the controller.
-        let is_fresh = self.freshen().await.is_ok();
+        // If the controller does not respond, the check uses the local state and reports the controller as a problem.
+        let freshened = self.freshen().await;
         let layout = self.layout()?;
         let members: Vec<NodeId> = layout.nodes.keys().copied().collect();
         self.check_known(nodes)?;
@@ -48,8 +48,15 @@ impl Admin {
         let mut problems = Vec::new();
         let controller = &layout.controller;
         let remaining = controller.voters.iter().filter(|node| stays(ShardId::CONTROLLER, node)).count();
-        if !is_fresh {
-            problems.push((ShardId::CONTROLLER, "has no leader".to_owned()));
+        if let Err(error) = freshened {
+            let known = self.shard(ShardId::CONTROLLER).and_then(|shard| shard.leadership().known());
+            let problem = match known {
+                Some((leader, _)) if layout.is_online(leader) => {
+                    format!("is led by node {leader}, but its current state is unknown ({error})")
+                }
+                _ => "has no leader".to_owned(),
+            };
+            problems.push((ShardId::CONTROLLER, problem));
         } else if remaining < controller.quorum {
             problems.push((ShardId::CONTROLLER, too_few(remaining, controller.quorum)));
         }

@@ -180,6 +180,24 @@ async fn nodes_can_stop_only_if_every_shard_keeps_a_majority() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_check_distinguishes_a_slow_controller_from_one_without_a_leader() {
+    let mut fixture = Fixture::with_learner(3).await;
+    let (leader, nodes) = (fixture.leader(ShardId::CONTROLLER).await, ids(&[4]));
+    fixture.drop_requests(NodeId(4), "Version");
+    let check = fixture.cluster.broker(NodeId(4)).check_stop(&context(), &nodes).await.unwrap();
+    let cause = "controller cannot be reached: no response within 2s";
+    let expected =
+        format!("the controller is led by node {leader}, but its current state is unknown ({cause})");
+    assert_eq!(check.reasons, [expected]);
+
+    fixture.cluster.kill(NodeId(2));
+    fixture.cluster.kill(NodeId(3));
+    sleep(Duration::from_secs(10)).await;
+    let check = fixture.broker().check_stop(&context(), &nodes).await.unwrap();
+    assert_eq!(check.reasons, ["the controller has no leader"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_replica_can_be_rebuilt_in_turn() {
     let fixture = Fixture::start(3, 3).await;
     let shard = fixture.shard;
