@@ -56,14 +56,14 @@ impl fmt::Display for UpdateBalancer {
 pub struct BalancerStatus {
     /// Whether it is switched on.
     pub is_enabled: bool,
-    /// For how much longer it starts no moves, because one was cancelled.
+    /// For how much longer it only replaces nodes that are down, because a move was cancelled.
     pub paused_for: Option<Duration>,
     /// The rate at which each node receives replicas. 0 is unlimited.
     pub bytes_per_second: u64,
 }
 
 impl BalancerStatus {
-    /// Whether it may start moves.
+    /// Whether it is switched on and not paused.
     pub fn is_active(&self) -> bool {
         self.is_enabled && self.paused_for.is_none()
     }

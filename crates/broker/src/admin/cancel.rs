@@ -108,7 +108,8 @@ impl Admin {
         if pauses_balancer && self.balancer_status().is_enabled {
             let pause = flotilla_types::duration::format(self.config.balancer.pause_after_cancel);
             warnings.push(format!(
-                "the balancer resumes in {pause}; to prevent that, run `flotilla cluster balance off`"
+                "the balancer resumes in {pause}, and still moves replicas away from nodes that are down; to stop it, \
+                 run `flotilla cluster balance off`"
             ));
         }
         self.start_moves(moves).await?;

@@ -21,7 +21,8 @@ pub struct BalancerConfig {
     /// No move starts while this many shards move, except away from a node that is down. Default 64, which leaves most
     /// of `moves.shards_max` to drains.
     pub moves_max: u32,
-    /// No move starts for this long after one of the balancer's moves was cancelled. Default 10m.
+    /// No move starts for this long after one of the balancer's moves was cancelled, except away from a node that is
+    /// down. Default 10m.
     #[serde(with = "flotilla_types::duration")]
     pub pause_after_cancel: Duration,
 }

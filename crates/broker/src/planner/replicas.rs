@@ -1,9 +1,9 @@
 //! Runs the balancer: decides when a round is due, collects the nodes' loads, and starts the moves.
 
 use super::nodes::Fingerprint;
-use crate::admin::balancer::Observed;
+use crate::admin::balancer::{BalancerStatus, Observed};
 use crate::admin::{Admin, Error};
-use crate::layout::{DiskReport, Layout, Usage};
+use crate::layout::{DiskReport, Layout, Policy, Usage};
 use flotilla_types::{FeatureLevel, Monotonic, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct ReplicaPlanner {
     /// When each node was last seen gaining or losing a replica.
     changed_at: BTreeMap<NodeId, Monotonic>,
-    /// The cluster and its settled nodes when the last round found nothing to do.
-    balanced: Option<(Fingerprint, BTreeSet<NodeId>)>,
+    /// The cluster, its settled nodes and whether the balancer was active, when the last round found nothing to do.
+    balanced: Option<(Fingerprint, BTreeSet<NodeId>, bool)>,
     /// When the loads were last collected.
     measured_at: Option<Monotonic>,
     /// Whether that round started moves, or had to wait for running moves or for reports.
@@ -25,15 +25,15 @@ impl ReplicaPlanner {
         let (now, status) = (admin.clock.monotonic(), admin.balancer_status());
         admin.metrics.balancer_enabled.set(i64::from(status.is_enabled));
         self.observe(admin, settled.clone(), now);
-        if !status.is_active() || admin.require_level(FeatureLevel::NODES).is_err() {
+        if !status.is_enabled || admin.require_level(FeatureLevel::NODES).is_err() {
             self.balanced = None;
             return Ok(());
         }
-        let state = (Fingerprint::of(admin), settled);
+        let state = (Fingerprint::of(admin), settled, status.is_active());
         let is_due = self.is_unfinished
             || self.measured_at.is_none_or(|at| now.since(at) >= admin.config.balancer.interval);
         let is_changed = self.balanced.as_ref() != Some(&state);
-        if is_due || (is_changed && may_have_work(admin, &state.1)?) {
+        if is_due || (is_changed && may_have_work(admin, &state.1, status)?) {
             self.balanced = None;
             self.is_unfinished = self.balance(admin).await?;
             self.measured_at = Some(now);
@@ -60,17 +60,18 @@ impl ReplicaPlanner {
         let loads = admin.gather_loads().await;
         let _decision = admin.placement_decision.lock().await;
         // An operator may have switched the balancer off or cancelled a move while the loads were collected.
-        if !admin.balancer_status().is_active() {
+        let status = admin.balancer_status();
+        if !status.is_enabled {
             return Ok(false);
         }
         let (mut layout, usage, policy) =
-            (admin.layout_with(&loads)?, admin.balancer_usage(&loads), admin.balancer_policy());
+            (admin.layout_with(&loads)?, admin.balancer_usage(&loads), current_policy(admin, status));
         let is_busy = layout.running_moves() > 0;
         let is_complete = is_complete(&layout, &usage);
         // A round over very many partitions would delay the other tasks of its thread.
         let Ok(moves) = admin.pool.run(move || layout.balance(&usage, policy)).await else { return Ok(true) };
         if moves.is_empty() {
-            if !is_busy && is_complete {
+            if status.is_active() && !is_busy && is_complete {
                 admin.note_even_leaders().await?;
             }
             return Ok(is_busy || !is_complete);
@@ -87,9 +88,15 @@ impl ReplicaPlanner {
     }
 }
 
+/// A paused balancer only replaces the replicas of nodes that are down, because lost redundancy must not wait.
+fn current_policy(admin: &Admin, status: BalancerStatus) -> Policy {
+    let policy = admin.balancer_policy();
+    if status.is_active() { policy } else { Policy { moves_max: 0, spreads_leaders: false, ..policy } }
+}
+
 /// Whether the placement alone suggests a move. Disk usage and bytes are checked only every `balancer.interval`.
-fn may_have_work(admin: &Admin, settled: &BTreeSet<NodeId>) -> Result<bool, Error> {
-    let (mut layout, policy) = (admin.layout()?, admin.balancer_policy());
+fn may_have_work(admin: &Admin, settled: &BTreeSet<NodeId>, status: BalancerStatus) -> Result<bool, Error> {
+    let (mut layout, policy) = (admin.layout()?, current_policy(admin, status));
     let usage = Usage {
         disks: settled.iter().map(|node| (*node, DiskReport::default())).collect(),
         sizes: layout.shards.keys().map(|shard| (*shard, 0)).collect(),

@@ -165,6 +165,26 @@ async fn cancelled_moves_of_the_balancer_restart_only_after_its_pause() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_paused_balancer_replaces_the_replicas_of_a_dead_node() {
+    let long_pause = |config: &mut Config| {
+        enable(config);
+        config.balancer.pause_after_cancel = Duration::from_secs(3600);
+    };
+    let mut fixture = Fixture::filled(Cluster::start(3, long_pause).await, 12, 3, 4).await;
+    fixture.update(None, Some(64 << 10)).await.unwrap();
+    fixture.cluster.join(NodeId(4)).await;
+    fixture.cluster.until("the balancer's moves", |_| fixture.counts() == [9; 4]).await;
+    fixture.cancel(None).await.unwrap();
+    assert!(fixture.update(None, Some(0)).await.unwrap().status.paused_for.is_some());
+    fixture.await_counts(fixture.counts()).await;
+
+    fixture.cluster.kill(NodeId(3));
+    fixture.await_counts([12, 12, 0, 12]).await;
+    assert!(fixture.broker().admin.balancer_status().paused_for.is_some());
+    assert_eq!(fixture.records().await, 4);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_move_is_cancelled_while_an_old_replica_is_down() {
     let mut fixture = Fixture::with_learner(3).await;
     fixture.cluster.silence(NodeId(4));
