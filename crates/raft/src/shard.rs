@@ -249,7 +249,6 @@ impl Shard {
             is_leader: leads && has_begun && !self.is_stopped() && self.broken().is_none(),
             is_isolated: leads && self.isolated.load(Ordering::Acquire),
             voters: membership.voter_ids().map(node).collect(),
-            joint: membership.get_joint_config().len() > 1,
             learners: membership.learner_ids().map(node).collect(),
         }
     }

@@ -16,9 +16,6 @@ pub struct Leadership {
     /// does not advertise itself until the majority is back.
     pub is_isolated: bool,
     pub voters: BTreeSet<NodeId>,
-    /// The voters are changing. Until that is finished, decisions need a majority of the old and one of the
-    /// new voters.
-    pub joint: bool,
     pub learners: BTreeSet<NodeId>,
 }
 

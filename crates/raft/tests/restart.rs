@@ -138,7 +138,7 @@ async fn a_change_of_voters_that_is_half_done_is_seen_and_finished_by_the_next_l
     let (leader, goal) = (cluster.shard(LEADER, SHARD), voters.clone());
     let changing = tokio::spawn(async move { change(&leader, SetVoters(first(goal))).await });
     eventually("the first step", || {
-        [2, 3].map(NodeId).iter().all(|id| cluster.shard(*id, SHARD).leadership().joint).then_some(())
+        [2, 3].map(NodeId).iter().all(|id| cluster.shard(*id, SHARD).membership().is_joint).then_some(())
     })
     .await;
     cluster.kill(LEADER);
@@ -146,11 +146,11 @@ async fn a_change_of_voters_that_is_half_done_is_seen_and_finished_by_the_next_l
     stuck.store(false, Ordering::Release);
 
     let next = cluster.shard(cluster.leader(SHARD).await, SHARD);
-    assert!(next.leadership().joint, "the change is not finished yet");
+    assert!(next.membership().is_joint, "the change is not finished yet");
     change(&next, LeaveJoint).await.unwrap();
     eventually("the new voters alone", || {
         let now = next.leadership();
-        (!now.joint && now.voters == voters).then_some(())
+        (!next.membership().is_joint && now.voters == voters).then_some(())
     })
     .await;
     cluster.append(SHARD, b"y").await;
