@@ -37,6 +37,9 @@ pub(crate) struct NodeLayout {
     pub silence: Option<Duration>,
     /// Whether its disk accepts new replicas.
     pub has_room: bool,
+    /// Its disk report is missing, so `has_room` is an assumption. It is then the last choice for a new replica, but
+    /// keeps its running moves, whose progress would be lost.
+    pub is_unreported: bool,
     /// Its replicas once all running moves have completed.
     pub replicas: u32,
 }
@@ -106,13 +109,23 @@ impl ShardLayout {
 }
 
 impl Layout {
-    /// All nodes have room until the caller sets otherwise.
+    /// All nodes have room until [`Layout::set_room`] is called.
     pub fn new(controller: &Controller, silence: impl Fn(NodeId) -> Option<Duration>) -> Self {
         let members = controller.nodes().iter().filter(|(_, node)| !node.retired);
         let nodes = members.map(|(id, node)| {
             let (rack, state) =
                 (node.rack.clone().unwrap_or_default(), controller.node_state(*id).unwrap_or_default());
-            (*id, NodeLayout { rack, state, silence: silence(*id), has_room: true, replicas: 0 })
+            (
+                *id,
+                NodeLayout {
+                    rack,
+                    state,
+                    silence: silence(*id),
+                    has_room: true,
+                    is_unreported: false,
+                    replicas: 0,
+                },
+            )
         });
         let mut nodes: BTreeMap<NodeId, NodeLayout> = nodes.collect();
         let mut shards = BTreeMap::new();
@@ -131,6 +144,14 @@ impl Layout {
         let set = controller.controller_set();
         let voters = set.target().into_iter().map(|id| id.node).collect();
         Self { nodes, shards, controller: ShardLayout::of(voters, &set) }
+    }
+
+    /// Applies the nodes' disk reports. `has_room` returns `None` for a node without a report.
+    pub fn set_room(&mut self, has_room: impl Fn(NodeId) -> Option<bool>) {
+        for (id, node) in &mut self.nodes {
+            let reported = has_room(*id);
+            (node.has_room, node.is_unreported) = (reported.unwrap_or(true), reported.is_none());
+        }
     }
 
     pub fn active_nodes(&self) -> usize {
