@@ -77,6 +77,7 @@ async fn fetch_end(broker: &Broker, topic: TopicName, offset: Offset) -> Option<
         topic_id: None,
         offset,
         leader_epoch: None,
+        last_fetched_epoch: None,
         max_bytes: 1,
     };
     let request = fetch::Request {

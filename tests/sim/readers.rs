@@ -119,6 +119,7 @@ pub async fn fetch(
                 topic_id: None,
                 offset: Offset(offset),
                 leader_epoch: None,
+                last_fetched_epoch: None,
                 max_bytes: 0,
             };
             let request = Request {

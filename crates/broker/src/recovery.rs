@@ -21,6 +21,8 @@ mod plan;
 mod report;
 mod sources;
 pub(crate) mod survey;
+#[cfg(test)]
+mod tests;
 
 pub use report::{EndedTransaction, GroupRewind, PartitionLoss, RecoveryPlan, ShardRecovery, SkippedShard};
 

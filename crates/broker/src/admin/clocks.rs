@@ -4,7 +4,7 @@ use super::Admin;
 use crate::clock::{ClockState, Reading, Sample, agreed, best_guess};
 use crate::forward::{Wire, declare_request};
 use flotilla_raft::Host;
-use flotilla_types::{FeatureLevel, NodeId};
+use flotilla_types::{FeatureLevel, NodeId, ShardId};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
@@ -39,7 +39,12 @@ impl Admin {
             let peers: Vec<NodeId> = peers.collect();
             let online = 1 + peers.iter().filter(|node| self.is_online(**node)).count();
             let now = self.clock.monotonic();
-            connected_at = (online * 2 > peers.len() + 1).then(|| connected_at.unwrap_or(now));
+            // After a forced recovery, a minority of the nodes runs the controller.
+            let has_controller = host
+                .shard(ShardId::CONTROLLER)
+                .is_some_and(|shard| shard.leadership().known().is_some() && shard.reaches_majority());
+            let is_connected = online * 2 > peers.len() + 1 || has_controller;
+            connected_at = is_connected.then(|| connected_at.unwrap_or(now));
             let is_overdue = connected_at.is_some_and(|at| now.since(at) >= STARTUP_TIMEOUT);
             self.compare_clocks(&host, &peers, is_overdue).await;
             if self.cluster_clock.is_compared() {

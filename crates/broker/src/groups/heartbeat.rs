@@ -301,6 +301,7 @@ impl GroupCoordinator {
             partition: p.partition,
             assignment_epoch: p.assignment_epoch.get(),
             committed: p.committed.map(flotilla_types::Offset::get),
+            leader_epoch: p.leader_epoch.map(flotilla_types::Term::get),
         });
         let told = Assignment { group_epoch: assignment.group_epoch.get(), entries: entries.collect() };
         Ok(self.answer(assignment.member_epoch, time, Some(told)))

@@ -45,7 +45,7 @@ impl Admin {
         plan.report.lost_nodes.clone_from(lost);
         plan.controller = controller_source(&plan.surveys)?;
         plan.topology = if let Some(source) = plan.controller {
-            self.send_within(source.node, ReadTopology {}, STEP_TIMEOUT).await?
+            self.send_within(source.node, ReadTopology, STEP_TIMEOUT).await?
         } else {
             self.freshen().await?;
             self.read_controller(Topology::of)?

@@ -70,16 +70,22 @@ pub(crate) struct Placed {
     pub partition: Option<(TopicName, TopicId, PartitionId)>,
 }
 
+/// Returns a node's survey.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct SurveyReplicas;
+
 declare_request! {
-    /// Returns a node's survey.
-    struct SurveyReplicas {}
+    type SurveyReplicas;
     wire: Wire::new("SurveyReplicas", "Survey"),
     handle: |_, admin: &Admin| -> Survey { admin.survey_here().await }
 }
 
+/// Returns the metadata in a node's whole log of the controller, committed or not.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ReadTopology;
+
 declare_request! {
-    /// Returns the metadata in a node's whole log of the controller, committed or not.
-    struct ReadTopology {}
+    type ReadTopology;
     wire: Wire::new("ReadTopology", "Topology"),
     handle: |_, admin: &Admin| -> Topology {
         let replayed = admin.replay(&*admin.running_shard(ShardId::CONTROLLER)?)?;
@@ -145,7 +151,7 @@ impl Admin {
         }
         let mut nodes: BTreeSet<NodeId> = self.transport.peers().into_iter().chain([own]).collect();
         nodes.retain(|node| !lost.contains(node) && self.is_online(*node));
-        let requests = nodes.iter().map(|node| self.send_within(*node, SurveyReplicas {}, STEP_TIMEOUT));
+        let requests = nodes.iter().map(|node| self.send_within(*node, SurveyReplicas, STEP_TIMEOUT));
         let responses = join_all(requests.collect::<Vec<_>>()).await;
         let mut surveys = BTreeMap::new();
         for (node, response) in nodes.into_iter().zip(responses) {

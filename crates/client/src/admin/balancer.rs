@@ -85,7 +85,7 @@ pub enum MoveReason {
 pub struct Balancer {
     /// Whether it is switched on.
     pub is_enabled: bool,
-    /// For how much longer it starts no moves, because one was cancelled.
+    /// For how much longer it only replaces nodes that are down, because a move was cancelled.
     pub paused_for: Option<Duration>,
     /// The rate at which each node receives replicas. 0 is unlimited.
     pub bytes_per_second: u64,

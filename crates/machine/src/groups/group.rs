@@ -172,6 +172,7 @@ impl Group {
                 partition: *partition,
                 assignment_epoch: *epoch,
                 committed: self.offset(*topic_id, *partition).map(|committed| committed.offset),
+                leader_epoch: self.offset(*topic_id, *partition).and_then(|committed| committed.leader_epoch),
             }));
         }
         partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));

@@ -2,7 +2,9 @@
 
 use super::command::{Assignor, Overdue};
 use super::refusal::Refusal;
-use flotilla_types::{GroupEpoch, GroupId, LogIndex, MemberId, Offset, PartitionId, TopicId, TopicName};
+use flotilla_types::{
+    GroupEpoch, GroupId, LogIndex, MemberId, Offset, PartitionId, Term, TopicId, TopicName,
+};
 
 /// The outcome of one command.
 #[derive(Clone, Debug, PartialEq)]
@@ -78,6 +80,8 @@ pub struct AssignedPartition {
     pub assignment_epoch: GroupEpoch,
     /// The next record to read, where one was committed.
     pub committed: Option<Offset>,
+    /// The leader epoch that was committed with the offset.
+    pub leader_epoch: Option<Term>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -2936,7 +2936,7 @@ pub struct UpdateBalancerResponse {
 pub struct Balancer {
     #[prost(bool, tag = "1")]
     pub enabled: bool,
-    /// For how much longer it starts no moves, because one was cancelled.
+    /// For how much longer it only replaces nodes that are down, because a move was cancelled.
     #[prost(message, optional, tag = "2")]
     pub paused_for: ::core::option::Option<::prost_types::Duration>,
     /// The rate at which each node receives replicas. 0 is unlimited.
@@ -7954,6 +7954,10 @@ pub mod assignment {
         /// Send this ID with offset commits for the partition.
         #[prost(string, tag = "6")]
         pub topic_id: ::prost::alloc::string::String,
+        /// The leader epoch that was committed with the offset, if any. Send it as last_fetched_epoch in
+        /// the first fetch.
+        #[prost(int64, optional, tag = "7")]
+        pub committed_leader_epoch: ::core::option::Option<i64>,
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

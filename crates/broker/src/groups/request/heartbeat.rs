@@ -101,4 +101,7 @@ pub struct Assigned {
     pub assignment_epoch: u64,
     /// Where to go on; `None` = nothing was committed.
     pub committed: Option<u64>,
+    /// The leader epoch that was committed with the offset. Older nodes omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_epoch: Option<u64>,
 }

@@ -21,6 +21,7 @@ pub fn assignment_to_wire(routes: &Routes, assignment: Assignment) -> v1::Assign
             assignment_epoch: assigned.assignment_epoch as i64,
             leader: leader.as_ref().map(errors::leader_to_wire),
             committed_offset: assigned.committed.map(|offset| offset as i64),
+            committed_leader_epoch: assigned.leader_epoch.map(|epoch| epoch as i64),
             topic_id: assigned.topic_id.to_wire(),
         }
     };
