@@ -12,7 +12,7 @@ use crate::admin::Admin;
 use crate::admission::Admission;
 use crate::clock::ClusterClock;
 use crate::config::Config;
-use crate::core::{Background, Core, NodeInfo, Serving, Silences, Trims};
+use crate::core::{Background, Core, NodeInfo, Serving, Silences, Trims, Watermarks};
 use crate::disk::Disk;
 use crate::fetch::Reader;
 use crate::followers::LagClock;
@@ -194,6 +194,7 @@ impl Broker {
             suspects: Mutex::default(),
             expired: Mutex::default(),
             trims: Trims::default(),
+            watermarks: Watermarks::default(),
             requires_auth,
             is_exposed,
             max_batch_bytes,

@@ -17,6 +17,7 @@ mod routing;
 mod silence;
 mod spans;
 mod trim;
+mod watermarks;
 
 pub(crate) use background::Background;
 pub(crate) use coordinator::{Coordinated, CoordinatorLeader};
@@ -24,6 +25,7 @@ pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub use registration::Registration;
 pub(crate) use silence::Silences;
 pub(crate) use trim::{DropCause, ForcedTrim, SaveDeadLetters, Trims, of_queues};
+pub(crate) use watermarks::Watermarks;
 
 use crate::admission::Admission;
 use crate::clock::ClusterClock;
@@ -107,6 +109,7 @@ pub(crate) struct Core {
     /// Partitions led here that still have records past their retention time, and where those end.
     pub(crate) expired: Mutex<BTreeMap<ShardId, Offset>>,
     pub(crate) trims: Trims,
+    pub(crate) watermarks: Watermarks,
     /// Whether callers must say who they are.
     pub(crate) requires_auth: bool,
     /// Whether others than programs on this machine reach it without saying who they are.

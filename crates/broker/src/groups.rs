@@ -50,7 +50,6 @@ pub(crate) use timers::Timers;
 use crate::core::Core;
 use crate::fetch::Reader;
 use crate::forward::Handler;
-use ends::Watermarks;
 use heartbeat::{Connections, Disconnected};
 use lag::Times;
 use memory::Memory;
@@ -105,7 +104,6 @@ impl Deref for GroupCoordinator {
 /// What a node keeps for groups besides the replicated state.
 #[derive(Debug, Default)]
 pub(crate) struct Local {
-    pub watermarks: Watermarks,
     /// For how long groups lag.
     times: Times,
     pub memory: Memory,

@@ -206,7 +206,7 @@ impl Reconciler {
         self.suspects.lock().remove(&shard);
         self.notices.earlier_damage.lock().remove(&shard);
         self.notices.damaged_entries.forget(shard);
-        self.groups.watermarks.forget(shard);
+        self.watermarks.forget(shard);
         // Releases the heartbeats that a deleted coordinator holds.
         self.groups.nudge();
         removed.is_ok()

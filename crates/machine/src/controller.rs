@@ -29,8 +29,8 @@ pub use node_states::NodeState;
 pub use nodes::{NODES_MAX, Node};
 pub use outcome::{Outcome, Refusal};
 pub use placement::{PlacedPartition, Replica};
-pub use recovery::DECLARED_LOST;
 pub(crate) use recovery::SKIPPED_INDEXES;
+pub use recovery::{DECLARED_LOST, placeholder_store};
 pub use replica_set::{Member, MemberState, MembershipReport, ReplicaSet};
 pub use topics::{LABEL_VALUE_MAX, LABELS_MAX, PARTITIONS_MAX, Topic};
 

@@ -4,7 +4,7 @@
 mod harness;
 
 use flotilla_machine::controller::{
-    CLUSTER_FEATURE, Command as C, DECLARED_LOST, NodeState, Outcome as O, Refusal,
+    CLUSTER_FEATURE, Command as C, DECLARED_LOST, NodeState, Outcome as O, Refusal, placeholder_store,
 };
 use flotilla_machine::{Command, Kind};
 use flotilla_types::{ClusterId, Generation, LogIndex, NodeId, ProducerId, ReplicaId, ShardId};
@@ -222,7 +222,7 @@ fn a_forced_recovery_skips_ids_and_leaves_one_voter() {
 #[test]
 fn a_node_is_declared_lost_until_it_heals_and_its_old_store_never_returns() {
     let by_command: fn(&mut Cluster) = |cluster| {
-        let (node, store) = (NodeId(2), store(902));
+        let (node, store) = (NodeId(2), placeholder_store(902));
         cluster.apply(C::ReplaceStore { node, store, last_batch: None, replaced_batch: DECLARED_LOST });
     };
     let by_force: fn(&mut Cluster) = |cluster| _ = cluster.recover(&[2]);
@@ -231,7 +231,7 @@ fn a_node_is_declared_lost_until_it_heals_and_its_old_store_never_returns() {
         let declared =
             |cluster: &Cluster| [1, 2].map(|node| cluster.controller().is_declared_lost(NodeId(node)));
         declare_lost(&mut cluster);
-        assert_eq!(cluster.controller().nodes()[&NodeId(2)].store, Some(store(902)));
+        assert_eq!(cluster.controller().nodes()[&NodeId(2)].store, Some(placeholder_store(902)));
         assert_eq!(cluster.replace(1, Some(100)), O::StoreOutdated);
         assert_eq!(declared(&cluster), [false, true]);
 

@@ -149,7 +149,7 @@ impl GroupCoordinator {
         // No leader has to be asked about offsets below a known watermark, or one of a replica here.
         let above = |(target, asked): &&(Target, &OffsetCommit)| {
             let here = self.shard(target.shard).map_or(0, |shard| shard.progress().high_watermark.get());
-            asked.offset as u64 > here.max(self.local.watermarks.known(target.shard))
+            asked.offset as u64 > here.max(self.watermarks.known(target.shard))
         };
         let unknown = targets.iter().filter(above).map(|(t, _)| (t.shard, t.leader, Want::Ends)).collect();
         let ends = self.ends(unknown).await;

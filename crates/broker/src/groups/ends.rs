@@ -1,13 +1,11 @@
 //! Where logs begin and end, as their leaders say: what offsets of groups are held to.
 //!
 //! A partition's leader may be any node, so the partitions are grouped into one request per node.
-//! A high watermark never goes back, so what was heard once is enough for every offset below it.
 
 use super::GroupCoordinator;
 use super::peers::PARTITIONS_PER_REQUEST;
 use crate::forward::{Wire, declare_request};
 use flotilla_types::{NodeId, Offset, ShardId, TimestampMs};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -33,26 +31,6 @@ pub(crate) struct End {
     pub offset: Option<u64>,
 }
 
-/// The highest watermark heard of each partition.
-#[derive(Debug, Default)]
-pub(crate) struct Watermarks(Mutex<BTreeMap<ShardId, u64>>);
-
-impl Watermarks {
-    pub fn heard(&self, shard: ShardId, high_watermark: u64) {
-        let mut known = self.0.lock();
-        let known = known.entry(shard).or_default();
-        *known = high_watermark.max(*known);
-    }
-
-    pub fn known(&self, shard: ShardId) -> u64 {
-        self.0.lock().get(&shard).copied().unwrap_or(0)
-    }
-
-    pub fn forget(&self, shard: ShardId) {
-        self.0.lock().remove(&shard);
-    }
-}
-
 declare_request! {
     struct GetEnds { #[serde(rename = "asked")] partitions: Vec<(ShardId, Want)> }
     wire: Wire::new("Ends", "Ends"),
@@ -67,7 +45,7 @@ impl GroupCoordinator {
         let queries = wanted.into_iter().map(|(shard, leader, want)| (leader, (shard, want))).collect();
         let mut ends = BTreeMap::new();
         for (shard, end) in self.query_leaders(queries, |partitions| GetEnds { partitions }).await {
-            self.local.watermarks.heard(shard, end.high_watermark);
+            self.watermarks.heard(shard, end.high_watermark);
             ends.insert(shard, end);
         }
         ends
@@ -109,20 +87,5 @@ impl GroupCoordinator {
             ends.push((id, end));
         }
         ends
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_watermark_never_goes_back() {
-        let known = Watermarks::default();
-        known.heard(ShardId(1024), 7);
-        known.heard(ShardId(1024), 5);
-        assert_eq!((known.known(ShardId(1024)), known.known(ShardId(1025))), (7, 0));
-        known.forget(ShardId(1024));
-        assert_eq!(known.known(ShardId(1024)), 0);
     }
 }

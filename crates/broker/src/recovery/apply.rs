@@ -18,7 +18,7 @@ use crate::admin::routing::ControllerLeader;
 use crate::admin::{Admin, Error};
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
-use flotilla_machine::controller::{Command, DECLARED_LOST};
+use flotilla_machine::controller::{Command, DECLARED_LOST, placeholder_store};
 use flotilla_raft::Override;
 use flotilla_types::{FeatureLevel, LogId, LogIndex, NodeId, ShardId, StoreId, Term};
 use futures::future::try_join_all;
@@ -36,7 +36,7 @@ declare_request! {
     struct ForceController { last: Option<LogId>, term: Term, lost: BTreeSet<NodeId> }
     wire: Wire::new("ForceController", "Forced"),
     handle: |request, admin: &Admin| -> LogId {
-        let lost = request.lost.iter().map(|node| (*node, admin.placeholder_store())).collect();
+        let lost = request.lost.iter().map(|node| (*node, placeholder_store(admin.random.bits()))).collect();
         admin.force(ShardId::CONTROLLER, request.last, request.term, Override::Controller(lost)).await
     }
 }
@@ -63,6 +63,7 @@ declare_request! {
         };
         wait_until(is_fenced, &format!("node {} to reject the lost data directories", admin.info.id)).await?;
         let is_compared = || admin.cluster_clock.is_compared();
+        admin.watermarks.clear();
         wait_until(is_compared, &format!("node {} to compare its clock", admin.info.id)).await?;
         Ok(admin.done())
     }
@@ -102,6 +103,7 @@ impl Admin {
                 Error::Refused(format!(
                     "the recovery is incomplete: {error}; create a new plan for the remaining shards"
                 ))
+                .with_outcome_unknown()
             });
             match &applied {
                 Ok(()) => tracing::warn!(plan = plan.report.id, "completed the forced recovery"),
@@ -222,7 +224,7 @@ impl Admin {
                     && state.nodes().get(&node).is_some_and(|known| known.store == store)
             })?;
             if is_unchanged {
-                let store = self.placeholder_store();
+                let store = placeholder_store(self.random.bits());
                 self.command(Command::ReplaceStore {
                     node,
                     store,
@@ -279,10 +281,5 @@ impl Admin {
             tracing::warn!(%shard, %at, "forced recovery: this replica is now the only voter of its shard");
         }
         Ok(at)
-    }
-
-    /// The id of a store that does not exist.
-    fn placeholder_store(&self) -> StoreId {
-        StoreId::from_number((u128::from(self.random.bits()) << 64) | u128::from(self.random.bits()))
     }
 }

@@ -67,8 +67,10 @@ pub(crate) struct Ongoing {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Evidence {
-    /// The transactions whose outcome is recorded in a coordinator or a partition, and whether each was committed.
+    /// The transactions that have ended in a partition, and whether each was committed.
     pub outcomes: Vec<(TransactionKey, bool)>,
+    /// The same according to their coordinators, whose last entries may never have been committed.
+    pub decisions: Vec<(TransactionKey, bool)>,
     /// Committed offsets beyond the end of their partition.
     pub beyond: Vec<(GroupId, TopicId, PartitionId, Offset)>,
 }
@@ -211,7 +213,7 @@ impl Admin {
                         .transactions
                         .iter()
                         .filter_map(|(key, _)| Some((key.clone(), decision(coordinator, key)?)));
-                    evidence.outcomes.extend(decided);
+                    evidence.decisions.extend(decided);
                     let beyond = offsets_beyond(coordinator, &request.ends);
                     evidence.beyond.extend(beyond.map(|(group, (topic, partition), offset, _)| {
                         (group.clone(), topic, partition, offset)

@@ -14,7 +14,12 @@ use crate::forward::Component;
 use flotilla_types::{Mutant, NodeId, ShardId, Term, TimestampMs, planted};
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
+
+/// A shard that elects no leader within this time must not block the recovery of the others.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
+const ELECTION_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A plan, with everything that is needed to apply it.
 #[derive(Debug, Default)]
@@ -41,6 +46,22 @@ impl Admin {
         if !lost.is_empty() {
             check_count(lost)?;
         }
+        let started = self.clock.monotonic();
+        let mut plan = self.select_sources(lost).await?;
+        while plan.awaits_election() && self.clock.monotonic().since(started) < ELECTION_TIMEOUT {
+            tokio::time::sleep(ELECTION_BACKOFF).await;
+            plan = self.select_sources(lost).await?;
+        }
+        let (contents, evidence) = if plan.sources.forced.is_empty() {
+            <(Contents, Evidence)>::default()
+        } else {
+            self.find_effects(&mut plan).await?
+        };
+        plan.describe(&contents, &evidence, self.clock.wall());
+        Ok(plan)
+    }
+
+    async fn select_sources(&self, lost: &BTreeSet<NodeId>) -> Result<Plan, Error> {
         let mut plan = Plan { surveys: self.survey(lost).await?, ..Plan::default() };
         plan.report.lost_nodes.clone_from(lost);
         plan.controller = controller_source(&plan.surveys)?;
@@ -52,12 +73,6 @@ impl Admin {
         };
         plan.check_nodes(self.info.id)?;
         plan.sources = Sources::select(&plan.topology, &plan.surveys);
-        let (contents, evidence) = if plan.sources.forced.is_empty() {
-            <(Contents, Evidence)>::default()
-        } else {
-            self.find_effects(&mut plan).await?
-        };
-        plan.describe(&contents, &evidence, self.clock.wall());
         Ok(plan)
     }
 
@@ -97,8 +112,11 @@ impl Admin {
         }
         for part in try_join_all(requests).await? {
             evidence.outcomes.extend(part.outcomes);
+            evidence.decisions.extend(part.decisions);
             evidence.beyond.extend(part.beyond);
         }
+        let marked: BTreeSet<_> = evidence.outcomes.iter().map(|(key, _)| key.clone()).collect();
+        evidence.outcomes.extend(evidence.decisions.drain(..).filter(|(key, _)| !marked.contains(key)));
 
         report.transactions = affected.decide(&evidence.outcomes, topology, amendments);
         for (group, ..) in &evidence.beyond {
@@ -150,6 +168,15 @@ impl Plan {
     pub fn term(&self) -> Term {
         let replicas = self.surveys.values().flat_map(|survey| survey.replicas.values());
         replicas.map(|log| log.term).max().unwrap_or_default().after_recovery()
+    }
+
+    /// Whether a shard with a majority has no leader yet. Its replicas may not have applied all committed entries.
+    fn awaits_election(&self) -> bool {
+        let is_led = |(shard, source): (&ShardId, &Source)| {
+            let log = self.surveys.get(&source.node).and_then(|survey| survey.replicas.get(shard));
+            log.is_some_and(|log| log.is_serving)
+        };
+        !self.sources.forced.is_empty() && !self.sources.available.iter().all(is_led)
     }
 
     /// Every node must be either lost or a survivor that the metadata knows.

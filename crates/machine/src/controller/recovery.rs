@@ -21,7 +21,21 @@ const SKIPPED_SHARDS: u32 = 1 << 20;
 const SKIPPED_PRODUCERS: u64 = 1 << 40;
 const SKIPPED_GENERATIONS: u32 = 1 << 16;
 
+/// The upper half of a placeholder's id. No real store has it, because it is not a valid UUID version.
+const PLACEHOLDER: u128 = u128::MAX << 64;
+
+/// The id of a store that does not exist. It takes the place of a store that was declared lost.
+pub const fn placeholder_store(random: u64) -> StoreId {
+    StoreId::from_number(PLACEHOLDER | random as u128)
+}
+
 impl Controller {
+    /// Whether a forced recovery has declared the node's store lost, and the node has not registered a new one since.
+    pub fn is_declared_lost(&self, node: NodeId) -> bool {
+        let store = self.nodes().get(&node).and_then(|node| node.store);
+        store.is_some_and(|store| store.get() & PLACEHOLDER == PLACEHOLDER)
+    }
+
     /// Makes `survivor` the only voter. Each node in `lost` gets the given placeholder as its store.
     pub(crate) fn recover(
         &mut self,

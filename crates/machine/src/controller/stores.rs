@@ -2,7 +2,6 @@
 
 use super::Controller;
 use super::outcome::{Outcome, Refusal};
-use super::recovery::DECLARED_LOST;
 use super::replica_set::MemberState;
 use crate::encoding::fields;
 use crate::outcome::Broken;
@@ -55,12 +54,6 @@ impl Controller {
         self.stores.0.get(&node).map_or(LogIndex(0), |history| history.epoch)
     }
 
-    /// Whether a forced recovery has declared the node's store lost, and the node has not registered a new one since.
-    pub fn is_declared_lost(&self, node: NodeId) -> bool {
-        let current = self.stores.0.get(&node).zip(self.nodes().get(&node).and_then(|node| node.store));
-        current.is_some_and(|(history, store)| history.former.get(&store) == Some(&DECLARED_LOST))
-    }
-
     pub(super) fn replace_store(
         &mut self,
         at: LogIndex,
@@ -91,10 +84,6 @@ impl Controller {
                 .update(at, (shard, &nodes), changes, |set| set.replace_store(node, old, returning));
         }
         history.former.insert(old, replaced_batch);
-        if replaced_batch == DECLARED_LOST {
-            // A placeholder is marked by listing itself. Its replacement overwrites the entry.
-            history.former.insert(store, DECLARED_LOST);
-        }
         history.epoch = at;
         self.stores.put(node, history, changes);
         Ok(self.registered(node))

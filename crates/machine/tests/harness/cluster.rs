@@ -130,7 +130,12 @@ impl Cluster {
 
     /// Forces the controller to continue on node 1, and returns its new index. Node 2 gets the placeholder store 902.
     pub fn recover(&mut self, lost: &[u32]) -> LogIndex {
-        let lost = lost.iter().map(|node| (NodeId(*node), store(900 + u128::from(*node)))).collect();
+        let lost = lost
+            .iter()
+            .map(|node| {
+                (NodeId(*node), flotilla_machine::controller::placeholder_store(900 + u64::from(*node)))
+            })
+            .collect();
         self.0.recover_controller(NodeId(1), &lost).unwrap().index
     }
 

@@ -386,7 +386,8 @@ impl Samples {
         });
         self.add("ReadContents", of::<contents::ReadContents>(json!({"shards": shards})), read);
         let find = json!({"shards": shards, "transactions": [[key, 1001]], "ends": ends});
-        let evidence = json!({"outcomes": [[key, true]], "beyond": [["g", 7, 1, 12]]});
+        let evidence =
+            json!({"outcomes": [[key, true]], "decisions": [[key, false]], "beyond": [["g", 7, 1, 12]]});
         self.add("FindEvidence", of::<contents::FindEvidence>(find), evidence);
 
         let marker = json!({"group": "g", "producer": 5, "epoch": 6, "commit": true});
