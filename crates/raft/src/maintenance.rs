@@ -103,6 +103,7 @@ impl Host {
         if news.returned {
             // The peer may have lost what it knew, and has to learn that this node hears it.
             self.news.notify_one();
+            self.peer_returned(from);
         }
         for led in &news.led {
             self.follow_leader(from, *led);
@@ -132,12 +133,17 @@ impl Host {
     pub(crate) fn peer_up(self: &Arc<Self>, peer: NodeId) {
         self.links.peer_connected();
         self.news.notify_one();
+        self.peer_returned(peer);
+    }
+
+    /// Resumes the led shards with a replica on `peer`, which may have quiesced without it, and ends their backoff.
+    fn peer_returned(&self, peer: NodeId) {
         let shards = self.shards();
         self.runtime.spawn(async move {
-            for shard in shards {
-                if !shard.is_quiesced() && shard.leads() {
-                    let replica = shard.membership().on(peer).map(crate::types::raft_id);
-                    let _ = shard.raft.trigger().reset_backoff(replica).await;
+            for shard in shards.into_iter().filter(|shard| shard.leads()) {
+                if let Some(replica) = shard.membership().on(peer) {
+                    shard.resume("a peer has returned");
+                    let _ = shard.raft.trigger().reset_backoff(Some(crate::types::raft_id(replica))).await;
                 }
             }
         });
@@ -181,13 +187,7 @@ impl Host {
         let offers: Vec<(QuiesceOffer, BTreeSet<NodeId>)> = self
             .shards()
             .into_iter()
-            .filter_map(|shard| {
-                let offer = shard.quiesce_offer(now, idle)?;
-                let leadership = shard.leadership();
-                let mut others: BTreeSet<NodeId> = &leadership.voters | &leadership.learners;
-                others.remove(&self.links.node);
-                others.iter().all(|node| self.is_alive(*node)).then_some((offer, others))
-            })
+            .filter_map(|shard| shard.quiesce_offer(now, idle))
             .take(QUIESCE_MAX_SHARDS)
             .collect();
         if offers.is_empty() {
@@ -221,10 +221,7 @@ impl Host {
             let all = others
                 .iter()
                 .all(|peer| agreed.get(peer).is_some_and(|agreed| agreed.contains(&offer.shard)));
-            if all
-                && others.iter().all(|peer| self.is_alive(*peer))
-                && shard.quiesce_as_leader(&offer, now, idle)
-            {
+            if all && shard.quiesce_as_leader(&offer, &others, now, idle) {
                 self.announce(&shard, &shard.leadership());
                 continue;
             }

@@ -101,8 +101,31 @@ async fn an_idle_shard_keeps_no_memory_though_a_node_is_away() {
         cluster.nodes.values().all(|node| node.host.metrics().cache_bytes.get() == 0).then_some(())
     })
     .await;
-    assert!(!cluster.shard(leader, SHARD).is_quiesced());
     assert_eq!(offset(&cluster.append(SHARD, b"y").await), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shard_quiesces_without_a_failed_node_and_resumes_when_it_returns() {
+    let mut cluster = Cluster::start(3, quiescing()).await;
+    cluster.start_shard(SHARD, &[1, 2, 3]).await;
+    cluster.append(SHARD, b"x").await;
+    let leader = cluster.leader(SHARD).await;
+    let others: Vec<_> = cluster.nodes.keys().copied().filter(|id| *id != leader).collect();
+    cluster.kill(others[0]);
+    cluster.append(SHARD, b"y").await;
+    all_quiesced(&cluster, SHARD).await;
+
+    cluster.revive(others[0]).await;
+    cluster.converge(SHARD).await;
+    all_quiesced(&cluster, SHARD).await;
+
+    // Without a majority, the leader must stay active to notice that it is isolated.
+    cluster.kill(others[0]);
+    all_quiesced(&cluster, SHARD).await;
+    cluster.kill(others[1]);
+    let replica = cluster.shard(leader, SHARD);
+    eventually("an isolated leader", || replica.leadership().is_isolated.then_some(())).await;
+    assert!(!replica.is_quiesced());
 }
 
 #[tokio::test(start_paused = true)]
