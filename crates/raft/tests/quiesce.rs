@@ -116,6 +116,7 @@ async fn a_shard_quiesces_without_a_failed_node_and_resumes_when_it_returns() {
     all_quiesced(&cluster, SHARD).await;
 
     cluster.revive(others[0]).await;
+    cluster.start_shard(SHARD, &[1, 2, 3]).await;
     cluster.converge(SHARD).await;
     all_quiesced(&cluster, SHARD).await;
 

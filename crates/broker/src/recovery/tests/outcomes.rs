@@ -76,7 +76,7 @@ fn a_transaction_is_committed_only_if_a_survivor_has_recorded_its_commit() {
         sources
             .forced
             .extend(forced.iter().map(|&shard| (ShardId(shard), Source { node: NodeId(1), last: None })));
-        // The commit of the producer's previous transaction is no evidence.
+        // The commit of the producer's previous transaction does not count.
         let mut outcomes = vec![(TransactionKey { epoch: ProducerEpoch(5), ..key.clone() }, true)];
         outcomes.extend(recorded.map(|commit| (key.clone(), commit)));
 
