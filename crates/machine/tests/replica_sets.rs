@@ -9,7 +9,7 @@ use flotilla_machine::controller::{
 use flotilla_machine::{Command, Kind};
 use flotilla_types::{ClusterId, Generation, LogIndex, NodeId, ProducerId, ReplicaId, ShardId};
 use harness::Checked;
-use harness::cluster::{COORDINATOR, Cluster, PARTITION, ids, nodes, spec, store};
+use harness::cluster::{COORDINATOR, Cluster, PARTITION, ids, nodes, spec};
 use std::collections::BTreeMap;
 
 #[test]
