@@ -2,7 +2,6 @@
 //!
 //! Counters get the suffix `_total` when they are shown, and a unit stands in the name.
 
-use crate::admin::MoveCause;
 use crate::exemplar::{Exemplar, Seconds};
 use crate::newest::Newest;
 use crate::quotas::Used;
@@ -53,6 +52,10 @@ pub struct BoundLabel {
 
 /// The causes in the metric of dropped queue records.
 pub(crate) const DROP_CAUSES: [&str; 2] = ["size", "trim"];
+
+/// The reasons in the metric of started moves.
+const MOVE_REASONS: [&str; 8] =
+    ["manual", "drain", "replication_factor", "cancel", "node_down", "racks", "disk_usage", "balance"];
 
 /// Label of the changes of groups.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -300,8 +303,7 @@ impl Metrics {
         for cause in flotilla_machine::queue::Cause::ALL {
             drop(self.queue_dead_letters.get_or_create(&CauseLabel { cause: cause.name() }));
         }
-        for reason in flotilla_machine::controller::MoveReason::ALL {
-            let reason = MoveCause::from(reason).name();
+        for reason in MOVE_REASONS {
             drop(self.moves_started.get_or_create(&ReasonLabel { reason }));
         }
         for cause in DROP_CAUSES {
