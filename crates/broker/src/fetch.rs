@@ -463,6 +463,7 @@ impl FetchedPartition {
 }
 
 #[cfg(test)]
+#[path = "fetch/divergence/tests.rs"]
 pub(crate) mod divergence_tests;
 #[cfg(test)]
 pub(crate) mod gap_tests;

@@ -181,7 +181,9 @@ async fn a_paused_balancer_replaces_the_replicas_of_a_dead_node() {
     fixture.cluster.kill(NodeId(3));
     fixture.await_counts([12, 12, 0, 12]).await;
     assert!(fixture.broker().admin.balancer_status().paused_for.is_some());
-    assert_eq!(fixture.records().await, 4);
+    // One fetch does not return all of these records.
+    let leader = fixture.cluster.broker(fixture.leader(fixture.shard).await);
+    assert_eq!(leader.core.shard(fixture.shard).unwrap().progress().high_watermark.get(), 4);
 }
 
 #[tokio::test(start_paused = true)]
