@@ -29,6 +29,20 @@ pub enum MoveReason {
     Balance,
 }
 
+impl MoveReason {
+    /// In the order of their stored values.
+    pub const ALL: [Self; 8] = [
+        Self::Manual,
+        Self::Drain,
+        Self::ReplicationFactor,
+        Self::Cancel,
+        Self::NodeDown,
+        Self::Racks,
+        Self::DiskUsage,
+        Self::Balance,
+    ];
+}
+
 impl Field for MoveReason {
     fn put(&self, out: &mut Vec<u8>) {
         out.push(match self {
@@ -44,17 +58,7 @@ impl Field for MoveReason {
     }
 
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-        match u8::take(reader)? {
-            0 => Ok(Self::Manual),
-            1 => Ok(Self::Drain),
-            2 => Ok(Self::ReplicationFactor),
-            3 => Ok(Self::Cancel),
-            4 => Ok(Self::NodeDown),
-            5 => Ok(Self::Racks),
-            6 => Ok(Self::DiskUsage),
-            7 => Ok(Self::Balance),
-            _ => Err(Bad("an unknown reason for a move")),
-        }
+        Self::ALL.get(usize::from(u8::take(reader)?)).copied().ok_or(Bad("an unknown reason for a move"))
     }
 }
 
