@@ -349,7 +349,7 @@ impl Store for Mounted {
     fn disk(&self) -> Result<DiskUsage, String> {
         let usage = self.disk.store.disk()?;
         let free = self.disk.state.lock().free.unwrap_or(usage.free);
-        Ok(DiskUsage { total: TOTAL, free, used: TOTAL - free })
+        Ok(DiskUsage { total: TOTAL, free, used: TOTAL - free, reserved: 0 })
     }
 
     fn close(&self) -> Result<(), WriteError> {

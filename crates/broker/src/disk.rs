@@ -126,7 +126,7 @@ mod tests {
     const GIB: u64 = 1 << 30;
 
     fn usage(free: u64) -> DiskUsage {
-        DiskUsage { total: 100 * GIB, free, used: 0 }
+        DiskUsage { total: 100 * GIB, free, used: 0, reserved: 0 }
     }
 
     #[test]

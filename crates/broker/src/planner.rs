@@ -234,13 +234,23 @@ mod tests {
     async fn leaders_leave_a_disk_that_gets_full_also_where_they_are_preferred() {
         let (cluster, _) = balanced().await;
         let full = NodeId(2);
-        cluster.broker(full).core.disk.observe(DiskUsage { total: 100 << 30, free: 7 << 30, used: 0 });
+        cluster.broker(full).core.disk.observe(DiskUsage {
+            total: 100 << 30,
+            free: 7 << 30,
+            used: 0,
+            reserved: 0,
+        });
         let is_left = |cluster: &Cluster| {
             let routes = cluster.broker(NodeId(1)).routes();
             routes.placed().all(|p| p.leader.is_some_and(|(node, _)| node != full))
         };
         cluster.until("no leader on the full disk", is_left).await;
-        cluster.broker(full).core.disk.observe(DiskUsage { total: 100 << 30, free: 70 << 30, used: 0 });
+        cluster.broker(full).core.disk.observe(DiskUsage {
+            total: 100 << 30,
+            free: 70 << 30,
+            used: 0,
+            reserved: 0,
+        });
         cluster.until("every leader where it is preferred again", is_preferred).await;
     }
 }

@@ -469,6 +469,9 @@ impl Config {
     pub(crate) fn advertised(&self, peer: String, client: String) -> InitialNode {
         let unlisted = InitialNode { node_id: self.node_id, peer, client, rack: self.rack.clone() };
         let mut own = self.listed().cloned().unwrap_or(unlisted);
+        if own.rack.is_empty() {
+            own.rack.clone_from(&self.rack);
+        }
         for (address, set) in
             [(&mut own.peer, &self.advertise.peer), (&mut own.client, &self.advertise.client)]
         {

@@ -36,6 +36,7 @@ impl Disk {
             // Without the space reserved for root: a server does not run as root.
             free: stat.f_bavail * stat.f_frsize,
             used: self.used().map_err(failed)?,
+            reserved: stat.f_bfree.saturating_sub(stat.f_bavail) * stat.f_frsize,
         })
     }
 

@@ -129,6 +129,8 @@ pub struct DiskUsage {
     pub free: u64,
     /// Size of the store.
     pub used: u64,
+    /// The part of `total` that is unused, but reserved for root. `df` counts it neither as used nor as available.
+    pub reserved: u64,
 }
 
 /// The right to queue some bytes. Dropping it gives it back.

@@ -334,7 +334,7 @@ impl Store for MemoryStore {
     fn disk(&self) -> Result<DiskUsage, String> {
         const TOTAL: u64 = 1 << 40;
         let used = self.read(ShardId(0), Tables::weight).map_err(|error| error.to_string())?;
-        Ok(DiskUsage { total: TOTAL, free: TOTAL.saturating_sub(used), used })
+        Ok(DiskUsage { total: TOTAL, free: TOTAL.saturating_sub(used), used, reserved: 0 })
     }
 
     fn close(&self) -> Result<(), WriteError> {

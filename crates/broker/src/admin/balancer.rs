@@ -76,6 +76,9 @@ pub struct BalancerPlan {
     pub status: BalancerStatus,
     /// For a dry run: the next moves, at most 1,000 that copy data.
     pub moves: Vec<MoveDescription>,
+    /// For a dry run: why nodes do not receive their share of the replicas.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// What the planner on the controller's leader has observed of the nodes.
@@ -93,8 +96,8 @@ declare_request! {
     leader: ControllerLeader = |_| ControllerLeader,
     retry: |request| if request.validate_only { Retry::Safe } else { Retry::InDoubt },
     handle: |request, admin: &Admin| -> (BalancerPlan, LogIndex) {
-        let moves = admin.update_balancer_here(request).await?;
-        Ok((BalancerPlan { status: admin.balancer_status(), moves }, admin.done().version))
+        let plan = admin.update_balancer_here(request).await?;
+        Ok((plan, admin.done().version))
     }
 }
 
@@ -128,7 +131,7 @@ impl Admin {
         Ok(plan)
     }
 
-    async fn update_balancer_here(&self, request: UpdateBalancer) -> Result<Vec<MoveDescription>, Error> {
+    async fn update_balancer_here(&self, request: UpdateBalancer) -> Result<BalancerPlan, Error> {
         self.confirmed_controller().await?;
         if request.validate_only {
             return self.preview_balancer().await;
@@ -142,22 +145,24 @@ impl Admin {
             self.set_cluster_setting(ENABLED, Some(enabled.to_string())).await?;
             self.set_cluster_setting(CANCELLED_AT, None).await?;
         }
-        Ok(Vec::new())
+        Ok(BalancerPlan { status: self.balancer_status(), moves: Vec::new(), warnings: Vec::new() })
     }
 
-    async fn preview_balancer(&self) -> Result<Vec<MoveDescription>, Error> {
+    async fn preview_balancer(&self) -> Result<BalancerPlan, Error> {
         let loads = self.gather_loads().await;
         let (mut layout, usage) = (self.layout_with(&loads)?, self.balancer_usage(&loads));
+        let warnings = layout.excluded_nodes(&usage, self.balancer_policy());
         layout.required_moves(usize::MAX);
         let most = layout.running_moves() + PREVIEW_MAX;
         let moves =
             layout.balance(&usage, Policy { repairs_max: most, moves_max: most, ..self.balancer_policy() });
-        self.read_controller(|controller| {
+        let moves: Vec<MoveDescription> = self.read_controller(|controller| {
             moves
                 .into_iter()
                 .map(|planned| MoveDescription::planned(controller, planned, &usage.sizes))
                 .collect()
-        })
+        })?;
+        Ok(BalancerPlan { status: self.balancer_status(), moves, warnings })
     }
 
     /// According to this node's replica of the controller.

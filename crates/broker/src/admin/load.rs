@@ -19,6 +19,7 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct NodeLoad {
     pub has_room: bool,
     pub disk_free: u64,
+    /// Without reserved space, so that the usage in percent is the one that `df` prints.
     pub disk_total: u64,
     pub sizes: Vec<(ShardId, u64)>,
     pub copies: Vec<(ShardId, CopyProgress)>,
@@ -39,7 +40,7 @@ pub(crate) fn record_bytes(shard: &Shard) -> u64 {
 }
 
 impl Admin {
-    fn node_load(&self) -> NodeLoad {
+    pub(crate) fn node_load(&self) -> NodeLoad {
         let usage = self.disk.usage();
         let shards = self.serving().map(|serving| serving.host.shards()).unwrap_or_default();
         let led =
@@ -48,7 +49,13 @@ impl Admin {
         let copies =
             self.copies.progress.lock().iter().map(|(shard, progress)| (*shard, *progress)).collect();
         let has_room = self.disk.state() == DiskState::Normal && self.quarantined().is_none();
-        NodeLoad { has_room, disk_free: usage.free, disk_total: usage.total, sizes, copies }
+        NodeLoad {
+            has_room,
+            disk_free: usage.free,
+            disk_total: usage.total.saturating_sub(usage.reserved),
+            sizes,
+            copies,
+        }
     }
 
     /// The loads of the online nodes that respond in time.

@@ -7,7 +7,7 @@ mod even;
 #[cfg(test)]
 mod tests;
 
-use super::{Layout, ShardLayout};
+use super::{Layout, NodeLayout, ShardLayout};
 use flotilla_machine::controller::{MoveReason, PlannedMove};
 use flotilla_types::{NodeId, ShardId};
 use std::cmp::Reverse;
@@ -47,6 +47,13 @@ pub(crate) struct Policy {
     pub moves_max: usize,
     /// Whether preferred leaders may change. Otherwise they are an operator's choice.
     pub spreads_leaders: bool,
+}
+
+impl Policy {
+    /// The usage up to which a disk receives replicas, and down to which it is relieved.
+    fn fill_percent(&self) -> u64 {
+        self.disk_percent.saturating_sub(DISK_MARGIN_PERCENT)
+    }
 }
 
 /// A node's load once all running and planned moves have completed.
@@ -95,6 +102,29 @@ impl Layout {
             balancer.spread_leaders(false);
         }
         balancer.moves
+    }
+
+    /// Explains, for each active node that the balancer cannot give replicas to, why not.
+    pub fn excluded_nodes(&self, usage: &Usage, policy: Policy) -> Vec<String> {
+        let limit = policy.fill_percent();
+        let reason = |id: &NodeId, node: &NodeLayout| {
+            match usage.disks.get(id) {
+            _ if !node.is_online() => Some("it is offline".to_owned()),
+            _ if !node.has_room => Some("its disk is nearly full, or it is quarantined".to_owned()),
+            None => Some("it has only just come online, or has not reported its disk usage".to_owned()),
+            Some(disk) => Load { disk: *disk, ..Load::default() }.exceeds(0, limit).then(|| {
+                let percent = (u128::from(disk.used) * 100).div_ceil(u128::from(disk.total));
+                format!(
+                    "its disk is {percent} % full, and disks are filled only to {limit} %; free some space, or \
+                     raise broker.balancer.disk_percent"
+                )
+            }),
+        }
+        };
+        let active = self.nodes.iter().filter(|(_, node)| node.is_active());
+        active
+            .filter_map(|(id, node)| Some(format!("node {id} receives no replicas: {}", reason(id, node)?)))
+            .collect()
     }
 
     /// The nodes whose replicas are replaced. If many nodes are unreachable, the network is the more likely cause, and
@@ -204,7 +234,7 @@ impl<'a> Balancer<'a> {
             shards.retain(|id| self.size(*id) > 0);
             shards.sort_by_key(|id| Reverse(self.size(*id)));
             for id in shards {
-                if !self.has_budget(1) || !self.loads[&from].exceeds(0, self.fill_percent()) {
+                if !self.has_budget(1) || !self.loads[&from].exceeds(0, self.policy.fill_percent()) {
                     break;
                 }
                 if let Some(to) = self.destination(id, from, |to| self.allows(id, from, to)) {
@@ -220,7 +250,7 @@ impl<'a> Balancer<'a> {
         let candidates = self.loads.iter().filter(|(to, _)| !shard.target.contains(to) && accepts(**to));
         let best = candidates.min_by_key(|(to, load)| {
             let replicas = if id.is_partition() { load.partitions } else { load.coordinators };
-            let is_filled = load.exceeds(self.size(id), self.fill_percent());
+            let is_filled = load.exceeds(self.size(id), self.policy.fill_percent());
             (
                 Reverse(self.rack_gain(shard, from, **to)),
                 !shard.voters.contains(to),
@@ -244,15 +274,13 @@ impl<'a> Balancer<'a> {
     /// Whether the replica can move without worsening the rack spread or the disk usage.
     fn allows(&self, id: ShardId, from: NodeId, to: NodeId) -> bool {
         let shard = &self.layout.shards[&id];
-        !shard.is_moving && self.fits(id, to, self.fill_percent()) && self.rack_gain(shard, from, to) >= 0
+        !shard.is_moving
+            && self.fits(id, to, self.policy.fill_percent())
+            && self.rack_gain(shard, from, to) >= 0
     }
 
     fn fits(&self, id: ShardId, to: NodeId, percent: u64) -> bool {
         self.layout.nodes[&to].has_room && !self.loads[&to].exceeds(self.size(id), percent)
-    }
-
-    fn fill_percent(&self) -> u64 {
-        self.policy.disk_percent.saturating_sub(DISK_MARGIN_PERCENT)
     }
 
     fn urgent_percent(&self) -> u64 {

@@ -133,14 +133,14 @@ async fn a_full_disk_refuses_records_and_topics_but_not_reads() {
     let node = Node::start(config).await;
     let topic = node.topic("orders", 1, TopicConfig::default()).await;
     node.produce(batch(&topic, &["x"], None)).await.unwrap();
-    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 9 << 30, used: 0 });
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 9 << 30, used: 0, reserved: 0 });
     let failure = node.produce(batch(&topic, &["y"], None)).await.unwrap_err().describe();
     assert_eq!(failure.reason, Reason::DiskFull);
     assert!(failure.retry_after.is_some() && !failure.outcome_unknown);
     let created = node.broker.create_topic(&context(), crate::testing::create("more")).await;
     assert_eq!(created.unwrap_err().describe().reason, Reason::DiskFull);
     assert_eq!(node.fetch(&topic, 0, Duration::ZERO).await.batches.len(), 1);
-    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 50 << 30, used: 0 });
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 50 << 30, used: 0, reserved: 0 });
     assert!(node.produce(batch(&topic, &["y"], None)).await.is_ok());
 }
 

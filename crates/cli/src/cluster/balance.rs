@@ -5,6 +5,7 @@ use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
 use crate::session::Session;
+use crate::warnings::warn;
 use clap::{Args, ValueEnum};
 use flotilla_client::admin::{Balancer, BalancerUpdate};
 use flotilla_types::bytesize::ByteSize;
@@ -64,7 +65,9 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     (update.enabled, update.bytes_per_second) =
         (arguments.state.map(|state| state == State::On), arguments.rate);
     if arguments.dry_run {
-        return printer.list(admin.update_balancer(update, true).await?.moves.iter().map(row).collect());
+        let plan = admin.update_balancer(update, true).await?;
+        plan.warnings.iter().for_each(|warning| warn(warning));
+        return printer.list(plan.moves.iter().map(row).collect());
     }
     // Showing the settings requires only `describe`.
     let balancer = if update == BalancerUpdate::default() {

@@ -109,6 +109,8 @@ pub struct BalancerPlan {
     pub balancer: Balancer,
     /// For a dry run, the moves that the balancer would start if it were on.
     pub moves: Vec<ShardMove>,
+    /// For a dry run, why nodes receive no replicas from the balancer.
+    pub warnings: Vec<String>,
 }
 
 /// The result of [`Admin::cancel_move`] and [`Admin::cancel_all_moves`].
@@ -157,10 +159,11 @@ impl Admin {
                 v1::UpdateBalancerRequest { enabled: update.enabled, bytes_per_second, validate_only };
             async move { cluster(channel).update_balancer(request).await }
         });
-        let v1::UpdateBalancerResponse { balancer, moves } = response.await?;
+        let v1::UpdateBalancerResponse { balancer, moves, warnings } = response.await?;
         Ok(BalancerPlan {
             balancer: Balancer::from_wire(balancer.unwrap_or_default()),
             moves: moves.into_iter().map(ShardMove::from_wire).collect(),
+            warnings,
         })
     }
 

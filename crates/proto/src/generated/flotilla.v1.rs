@@ -2931,6 +2931,9 @@ pub struct UpdateBalancerResponse {
     /// Set only with `validate_only`.
     #[prost(message, repeated, tag = "2")]
     pub moves: ::prost::alloc::vec::Vec<ShardMove>,
+    /// Set only with `validate_only`: why nodes receive no replicas from the balancer.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Balancer {

@@ -106,6 +106,21 @@ fn an_address_to_listen_on_is_not_one_to_tell_others() {
 }
 
 #[test]
+fn rack_applies_unless_the_node_has_one_in_initial_nodes() {
+    for (node, rack, expected) in
+        [("2", "a", "a"), ("2", "", ""), ("3", "a", "b"), ("3", "", "b"), ("4", "a", "a")]
+    {
+        let overrides = Overrides { set: env(&[("node_id", node), ("rack", rack)]), ..Overrides::default() };
+        let config = load(Some(written(SOUND).path()), env(&[]), &overrides).unwrap();
+        assert_eq!(
+            config.advertised(String::new(), String::new()).rack,
+            expected,
+            "node {node}, rack {rack:?}"
+        );
+    }
+}
+
+#[test]
 fn join_replaces_the_ids_and_requires_usable_addresses() {
     let read = |set: &[(&str, &str)]| {
         let overrides = Overrides { set: env(set), ..Overrides::default() };

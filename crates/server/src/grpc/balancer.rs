@@ -47,6 +47,7 @@ pub(super) fn plan_to_wire(plan: BalancerPlan) -> v1::UpdateBalancerResponse {
     v1::UpdateBalancerResponse {
         balancer: Some(status_to_wire(plan.status)),
         moves: plan.moves.into_iter().map(move_to_wire).collect(),
+        warnings: plan.warnings,
     }
 }
 

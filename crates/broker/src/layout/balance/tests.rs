@@ -317,3 +317,23 @@ fn random_clusters_converge_and_no_move_worsens_the_racks() {
         );
     }
 }
+
+#[test]
+fn each_active_node_that_receives_no_replicas_is_explained() {
+    let model = Model::new("- O F N W H D");
+    let full = |percent: u64| {
+        format!(
+            "its disk is {percent} % full, and disks are filled only to 75 %; free some space, or raise \
+             broker.balancer.disk_percent"
+        )
+    };
+    let expected = [
+        (2, "it is offline".to_owned()),
+        (3, "its disk is nearly full, or it is quarantined".to_owned()),
+        (4, "it has only just come online, or has not reported its disk usage".to_owned()),
+        (5, full(78)),
+        (6, full(85)),
+    ];
+    let expected = expected.map(|(node, reason)| format!("node {node} receives no replicas: {reason}"));
+    assert_eq!(model.layout.excluded_nodes(&model.usage, POLICY), expected);
+}

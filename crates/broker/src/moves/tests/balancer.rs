@@ -8,6 +8,7 @@ use crate::admin::{
 };
 use crate::testing::{Cluster, batch, context, create};
 use crate::{Broker, Config};
+use flotilla_store::DiskUsage;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{Clock, LevelRange, NodeId, PartitionId};
 use std::sync::Arc;
@@ -122,6 +123,15 @@ async fn a_dead_node_loses_its_replicas_after_the_delay_and_regains_them_when_it
     fixture.cluster.restart(NodeId(4), LevelRange::SUPPORTED).await;
     fixture.await_counts([3; 4]).await;
     assert_eq!(fixture.records().await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reserved_space_does_not_count_as_disk_usage() {
+    let fixture = Fixture::filled(Cluster::start(3, enable).await, 1, 3, 1).await;
+    let broker = fixture.broker();
+    broker.core.disk.observe(DiskUsage { total: 250 << 30, free: 40 << 30, used: 0, reserved: 160 << 30 });
+    let load = broker.admin.node_load();
+    assert_eq!((load.disk_free, load.disk_total), (40 << 30, 90 << 30));
 }
 
 #[tokio::test(start_paused = true)]

@@ -120,7 +120,7 @@ async fn while_no_dead_letter_can_be_stored_the_log_is_not_filled_with_tries() {
     for _ in 0..3 {
         append(&node, &vec![over.clone(); 5_000]).await;
     }
-    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 9 << 30, used: 0 });
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 9 << 30, used: 0, reserved: 0 });
     let ask_in_vain = async || {
         let pull = Pull { max_wait: Duration::from_secs(20), ..pull(10) };
         assert_eq!(offsets(&node.broker.pull(&context(), pull).await.unwrap()), [0_u64; 0]);
@@ -199,7 +199,7 @@ async fn a_replay_does_not_wait_for_a_full_disk_with_every_letter() {
     node.produce(batch(&topic(), &["a", "b", "c"], None)).await.unwrap();
     reject_all(&node).await;
     until_letters(&node.broker, 3).await;
-    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 9 << 30, used: 0 });
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 9 << 30, used: 0, reserved: 0 });
     let (all, begun) = (selection("", &[]), node.clock.monotonic());
     let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Topic, 0, false).await;
     assert_eq!(finish(run).await, (3, 0, 3));

@@ -94,7 +94,7 @@ async fn node_with_manual_disk(values: &[&str]) -> Node {
 /// A full disk accepts settlements and trims, but no dead letters.
 fn set_disk_full(node: &Node, is_full: bool) {
     let free = if is_full { 9 << 30 } else { 90 << 30 };
-    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free, used: 0 });
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free, used: 0, reserved: 0 });
 }
 
 async fn replay_letter(node: &Node, offset: u64) {

@@ -229,7 +229,7 @@ async fn with_a_full_disk_transactions_are_decided_and_told() {
     let (first, second) = (hold(&node, "first").await, hold(&node, "second").await);
     put(&node, &first, 0, &["a"]).await;
     put(&node, &second, 0, &["b"]).await;
-    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 1 << 30, used: 0 });
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 1 << 30, used: 0, reserved: 0 });
     node.broker.core.serving().unwrap().host.set_full(true);
     assert_eq!(reason(node.produce(request(&first, 0, 1, &["c"])).await), Reason::DiskFull);
     for (holder, commit) in [(&first, true), (&second, false)] {
@@ -245,7 +245,7 @@ async fn with_a_full_disk_transactions_are_decided_and_told() {
     assert_eq!(read(&node, 0, COMMITTED).await, (vec![0], 2));
     let again = hold(&node, "first").await;
     assert!(again.epoch > first.epoch, "an id is taken over with a full disk too");
-    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 50 << 30, used: 0 });
+    node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 50 << 30, used: 0, reserved: 0 });
     node.broker.core.serving().unwrap().host.set_full(false);
     assert_eq!(put(&node, &again, 0, &["d"]).await, 2);
     end(&node, &again, true).await;
