@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
-/// A shard that elects no leader within this time must not block the recovery of the others.
+/// How long a plan waits for the leaders of the shards that are not forced.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 const ELECTION_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -48,10 +48,12 @@ impl Admin {
         }
         let started = self.clock.monotonic();
         let mut plan = self.select_sources(lost).await?;
-        while plan.awaits_election() && self.clock.monotonic().since(started) < ELECTION_TIMEOUT {
+        while !plan.leaderless().is_empty() && self.clock.monotonic().since(started) < ELECTION_TIMEOUT {
             tokio::time::sleep(ELECTION_BACKOFF).await;
             plan = self.select_sources(lost).await?;
         }
+        plan.sources.skip_unelectable(&plan.topology, &plan.surveys);
+        plan.check_leaders()?;
         let (contents, evidence) = if plan.sources.forced.is_empty() {
             <(Contents, Evidence)>::default()
         } else {
@@ -170,13 +172,20 @@ impl Plan {
         replicas.map(|log| log.term).max().unwrap_or_default().after_recovery()
     }
 
-    /// Whether a shard with a majority has no leader yet. Its replicas may not have applied all committed entries.
-    fn awaits_election(&self) -> bool {
-        let is_led = |(shard, source): (&ShardId, &Source)| {
-            let log = self.surveys.get(&source.node).and_then(|survey| survey.replicas.get(shard));
-            log.is_some_and(|log| log.is_serving)
-        };
-        !self.sources.forced.is_empty() && !self.sources.available.iter().all(is_led)
+    fn leaderless(&self) -> Vec<ShardId> {
+        self.sources.leaderless(&self.topology, &self.surveys)
+    }
+
+    /// Without a leader, a shard's transactions and offsets may be outdated, and it cannot be amended.
+    fn check_leaders(&self) -> Result<(), Error> {
+        let leaderless = self.leaderless();
+        let Some((first, others)) = leaderless.split_first() else { return Ok(()) };
+        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        Err(Error::Unavailable(format!(
+            "the plan requires a leader for {}{more}; retry, and if the election does not complete, check the \
+             connections between the surviving nodes or restart them",
+            self.topology.log_name(*first)
+        )))
     }
 
     /// Every node must be either lost or a survivor that the metadata knows.

@@ -56,9 +56,7 @@ impl Sources {
         }
         let mut hosts = hosts.into_iter().cycle();
         for (&shard, placed) in &topology.shards {
-            let running = surveys.values().filter_map(|survey| survey.replicas.get(&shard));
-            // Any other replica has been removed, and is about to be deleted.
-            let logs: Vec<&ReplicaLog> = running.filter(|log| placed.replicas.contains(&log.id)).collect();
+            let logs = running_logs(shard, placed, surveys);
             let source = best(&logs);
             if has_majority(&logs) || !has_loss(placed, &logs, surveys) {
                 sources.available.extend(source.map(|source| (shard, source)));
@@ -76,6 +74,48 @@ impl Sources {
         }
         sources
     }
+
+    /// The shards whose state a plan needs, but which have no leader. Their replicas may not have applied all committed
+    /// entries. A plan that forces no shard needs no state.
+    pub fn leaderless(&self, topology: &Topology, surveys: &BTreeMap<NodeId, Survey>) -> Vec<ShardId> {
+        let mut leaderless = Vec::new();
+        if self.forced.is_empty() {
+            return leaderless;
+        }
+        for (&shard, placed) in &topology.shards {
+            if self.forced.contains_key(&shard) || self.skipped.contains_key(&shard) {
+                continue;
+            }
+            let is_stopped =
+                |survey: &Survey| survey.broken.contains_key(&shard) || survey.not_started.contains(&shard);
+            let has_state = self.available.contains_key(&shard) || surveys.values().any(is_stopped);
+            if has_state && !running_logs(shard, placed, surveys).iter().any(|log| log.is_serving) {
+                leaderless.push(shard);
+            }
+        }
+        leaderless
+    }
+
+    /// Skips the leaderless shards that cannot elect a leader, which would otherwise block the recovery of all others.
+    pub fn skip_unelectable(&mut self, topology: &Topology, surveys: &BTreeMap<NodeId, Survey>) {
+        let reason = "it has lost no replica, but too few are running; check `flotilla cluster health`";
+        for shard in self.leaderless(topology, surveys) {
+            if !has_majority(&running_logs(shard, &topology.shards[&shard], surveys)) {
+                self.available.remove(&shard);
+                self.skipped.insert(shard, reason.to_owned());
+            }
+        }
+    }
+}
+
+fn running_logs<'a>(
+    shard: ShardId,
+    placed: &Placed,
+    surveys: &'a BTreeMap<NodeId, Survey>,
+) -> Vec<&'a ReplicaLog> {
+    let running = surveys.values().filter_map(|survey| survey.replicas.get(&shard));
+    // Any other replica has been removed, and is about to be deleted.
+    running.filter(|log| placed.replicas.contains(&log.id)).collect()
 }
 
 /// Whether the shard has lost a replica. One that has not may lack a majority only because it is being created.

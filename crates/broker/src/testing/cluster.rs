@@ -366,7 +366,12 @@ impl Cluster {
         self.net.raft.isolate(id);
     }
 
-    /// Undoes [`Cluster::silence`] for all nodes.
+    /// Drops all traffic between two nodes.
+    pub fn cut(&self, a: NodeId, b: NodeId) {
+        self.net.raft.cut(a, b);
+    }
+
+    /// Undoes [`Cluster::silence`] and [`Cluster::cut`] for all nodes.
     pub fn end_silence(&self) {
         self.net.raft.heal();
     }

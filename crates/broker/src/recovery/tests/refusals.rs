@@ -5,7 +5,7 @@ use crate::ForwardError;
 use crate::recovery::plan::lost_nodes;
 use crate::testing::{Script, context};
 use flotilla_types::NodeId;
-use flotilla_types::Reason::{InvalidArgument, NotFound};
+use flotilla_types::Reason::{InvalidArgument, LeaderNotAvailable, NotFound};
 use flotilla_types::error::Describe;
 
 #[test]
@@ -90,6 +90,27 @@ async fn invalid_and_outdated_requests_are_refused() {
         let failure = result.unwrap_err().describe();
         assert_eq!((failure.reason, failure.message), (reason, message));
     }
+}
+
+/// Both replicas of `pair` survive, but cannot reach each other.
+#[tokio::test(start_paused = true)]
+async fn no_plan_is_created_or_applied_while_a_shard_with_a_majority_has_no_leader() {
+    let (mut fixture, _) = Fixture::with_orders(4, &[4]).await;
+    fixture.topic("pair", &[2, 3]).await;
+    fixture.lose(&[4]).await;
+    let (broker, plan) = (fixture.broker(), fixture.plan(&[4]).await);
+    fixture.cluster.cut(NodeId(2), NodeId(3));
+    replicate().await;
+
+    let planned = broker.plan_recovery(&context(), &ids(&[4])).await;
+    let applied = broker.apply_recovery(&context(), &plan.id).await;
+    for result in [planned, applied] {
+        let failure = result.unwrap_err().describe();
+        assert_eq!(failure.reason, LeaderNotAvailable, "{failure}");
+        assert!(failure.message.starts_with("the plan requires a leader for pair/0; retry"), "{failure}");
+    }
+    fixture.cluster.end_silence();
+    assert_eq!(sources_of(&fixture.apply(&plan).await), ["orders/0 empty on 1"]);
 }
 
 /// Node 4 applies the plan, and one kind of its requests to node 5 fails.

@@ -1,7 +1,7 @@
 //! Which shards have no majority, and from which replica each continues.
 
 use super::fixture::ids;
-use crate::recovery::sources::{Sources, best, has_majority};
+use crate::recovery::sources::{Source, Sources, best, has_majority};
 use crate::recovery::survey::{Member, Placed, ReplicaLog, Survey, Topology};
 use flotilla_types::{Generation, LogId, LogIndex, NodeId, ReplicaId, ShardId, Term};
 use std::collections::{BTreeMap, BTreeSet};
@@ -158,6 +158,36 @@ fn a_shard_is_skipped_while_a_stopped_replica_may_have_more_entries() {
             stopped.not_started.insert(SHARD);
         }
         assert_eq!(select(&topology, &surveys), expected, "{logs:?}");
+    }
+}
+
+#[test]
+fn a_leaderless_shard_blocks_a_plan_only_if_it_can_elect_a_leader() {
+    // The running logs, whether the replica on node 2 is damaged, and whether the shard is awaited and then skipped.
+    let cases: [(&[&str], bool, bool, bool); 6] = [
+        (&["1 1-5 1,2 leads", "2 1-5 1,2"], false, false, false),
+        (&["1 1-5 1,2", "2 1-5 1,2"], false, true, false),
+        (&["1 1-5 1,2"], true, true, true),
+        (&[], true, true, true),
+        // A shard that is being created.
+        (&["1 0-0 1,2"], false, true, true),
+        (&[], false, false, false),
+    ];
+    for (logs, is_damaged, is_awaited, is_skipped) in cases {
+        let (topology, mut surveys) = survey("1,2", logs);
+        if is_damaged {
+            surveys.get_mut(&NodeId(2)).unwrap().broken.insert(SHARD, String::new());
+        }
+        let mut sources = Sources::select(&topology, &surveys);
+        assert!(sources.leaderless(&topology, &surveys).is_empty(), "no shard is forced");
+        sources.forced.insert(ShardId(1025), Source { node: NodeId(1), last: None });
+        assert_eq!(sources.leaderless(&topology, &surveys).contains(&SHARD), is_awaited, "{logs:?}");
+
+        sources.skip_unelectable(&topology, &surveys);
+        let is_blocking = sources.leaderless(&topology, &surveys).contains(&SHARD);
+        assert_eq!(is_blocking, is_awaited && !is_skipped, "{logs:?}");
+        assert_eq!(sources.skipped.contains_key(&SHARD), is_skipped, "{logs:?}");
+        assert!(!is_skipped || sources.available.is_empty(), "a skipped shard is not read");
     }
 }
 
