@@ -186,12 +186,15 @@ impl Admin {
         // A deposed leader may not have seen a hold.
         self.version_here().await?;
         let (features, is_new) = (self.features()?, self.is_set(INITIAL));
-        if let (Some(common), Some(left)) = (features.common_level(), features.finalize_in)
-            && (is_new || left.is_zero())
-        {
-            self.raise(&features, common, if is_new { "new cluster" } else { "delay elapsed" }).await?;
+        let due = if is_new {
+            features.initial_level().filter(|_| !features.held)
+        } else {
+            features.common_level().filter(|_| features.finalize_in == Some(Duration::ZERO))
+        };
+        if let Some(level) = due {
+            self.raise(&features, level, if is_new { "new cluster" } else { "delay elapsed" }).await?;
         }
-        if features.held || features.is_capped() || features.common_level().is_some() {
+        if features.held || features.is_capped() || due.is_some() {
             self.set(INITIAL, None).await?;
         }
         Ok(())

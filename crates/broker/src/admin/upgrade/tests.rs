@@ -232,6 +232,18 @@ async fn an_excluded_node_returns_only_with_a_newer_build() {
 }
 
 #[test]
+fn a_new_cluster_counts_a_node_that_has_stopped_after_its_handshake() {
+    // The last handshake of node 3, which is offline, and the level of the new cluster.
+    for (third, expected) in [(None, None), (Some(NEW), Some(LATEST)), (Some(OLD), Some(BASE))] {
+        let mut nodes = NODES.map(|node| NodeSupport { node, levels: Some(NEW), online: true });
+        nodes[2] = NodeSupport { node: NODES[2], levels: third, online: false };
+        let features = Features { level: BASE, held: false, finalize_in: None, nodes: nodes.to_vec() };
+        assert_eq!(features.initial_level(), expected, "{third:?}");
+        assert_eq!(features.common_level(), None, "an upgrade still waits for the node");
+    }
+}
+
+#[test]
 fn finalize_selects_the_highest_level_of_all_counted_nodes() {
     // The highest level of each node, negative if it is offline; the excluded nodes; the result at level 1.
     let cases: [([i32; 3], &[NodeId], Option<u32>); 8] = [

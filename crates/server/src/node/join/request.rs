@@ -110,7 +110,8 @@ impl Joiner {
                 Response::Member { node: self.own.id, peer }
             }
             (wire::JoinOutcome::LevelTooLow, _) => Response::Blocked(format!(
-                "the cluster is below feature level {}; upgrade all nodes and run `flotilla cluster upgrade finalize`",
+                "the cluster is below feature level {}; upgrade and start all nodes, then run \
+                 `flotilla cluster upgrade finalize`, with `--without NODE` for a node that stays offline",
                 FeatureLevel::NODES
             )),
             _ => Response::Blocked(format!("node {peer} returned an unexpected response")),
