@@ -20,6 +20,8 @@ use xxhash_rust::xxh3::Xxh3;
 /// How long a plan waits for the leaders of the shards that are not forced.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 const ELECTION_BACKOFF: Duration = Duration::from_millis(500);
+/// Shards that are read in one round of requests, so that the timeout of a request holds for any number of partitions.
+pub(super) const SHARDS_PER_ROUND: usize = 32;
 
 /// A plan, with everything that is needed to apply it.
 #[derive(Debug, Default)]
@@ -81,20 +83,17 @@ impl Admin {
     /// Adds the amendments to the plan.
     async fn find_effects(&self, plan: &mut Plan) -> Result<(Contents, Evidence), Error> {
         let Plan { report, topology, sources, amendments, .. } = plan;
-        let mut selections: BTreeMap<NodeId, Selection> = BTreeMap::new();
-        for (shard, source) in sources.available.iter().chain(&sources.forced) {
-            if source.last.is_some() {
-                selections.entry(source.node).or_default().insert(*shard, sources.forced.contains_key(shard));
+        let (rounds, mut contents) = (read_rounds(sources), Contents::default());
+        for selections in &rounds {
+            let mut requests = Vec::new();
+            for (node, shards) in selections {
+                requests.push(self.send_within(*node, ReadContents { shards: shards.clone() }, STEP_TIMEOUT));
             }
-        }
-        let (mut contents, mut requests) = (Contents::default(), Vec::new());
-        for (node, shards) in &selections {
-            requests.push(self.send_within(*node, ReadContents { shards: shards.clone() }, STEP_TIMEOUT));
-        }
-        for part in try_join_all(requests).await? {
-            contents.extents.extend(part.extents);
-            contents.open.extend(part.open);
-            contents.ongoing.extend(part.ongoing);
+            for part in try_join_all(requests).await? {
+                contents.extents.extend(part.extents);
+                contents.open.extend(part.open);
+                contents.ongoing.extend(part.ongoing);
+            }
         }
 
         let mut ends = Ends::new();
@@ -107,15 +106,20 @@ impl Admin {
             }
         }
         let affected = Affected::find(&contents, topology, sources);
-        let (mut evidence, mut requests) = (Evidence::default(), Vec::new());
-        for (node, shards) in selections {
-            let request = FindEvidence { shards, transactions: affected.undecided(), ends: ends.clone() };
-            requests.push(self.send_within(node, request, STEP_TIMEOUT));
-        }
-        for part in try_join_all(requests).await? {
-            evidence.outcomes.extend(part.outcomes);
-            evidence.decisions.extend(part.decisions);
-            evidence.beyond.extend(part.beyond);
+        let mut evidence = Evidence::default();
+        for selections in rounds {
+            let mut requests = Vec::new();
+            for (node, shards) in selections {
+                let has_groups = shards.keys().any(|shard| shard.is_coordinator());
+                let ends = if has_groups { ends.clone() } else { Ends::new() };
+                let request = FindEvidence { shards, transactions: affected.undecided(), ends };
+                requests.push(self.send_within(node, request, STEP_TIMEOUT));
+            }
+            for part in try_join_all(requests).await? {
+                evidence.outcomes.extend(part.outcomes);
+                evidence.decisions.extend(part.decisions);
+                evidence.beyond.extend(part.beyond);
+            }
         }
         let marked: BTreeSet<_> = evidence.outcomes.iter().map(|(key, _)| key.clone()).collect();
         evidence.outcomes.extend(evidence.decisions.drain(..).filter(|(key, _)| !marked.contains(key)));
@@ -134,6 +138,21 @@ impl Admin {
         }
         Ok((contents, evidence))
     }
+}
+
+/// The shards with entries, in rounds that have one request per node.
+pub(super) fn read_rounds(sources: &Sources) -> Vec<BTreeMap<NodeId, Selection>> {
+    let all = sources.available.iter().chain(&sources.forced);
+    let with_entries: Vec<_> = all.filter(|(_, source)| source.last.is_some()).collect();
+    let mut rounds = Vec::new();
+    for chunk in with_entries.chunks(SHARDS_PER_ROUND) {
+        let mut selections: BTreeMap<NodeId, Selection> = BTreeMap::new();
+        for &(shard, source) in chunk {
+            selections.entry(source.node).or_default().insert(*shard, sources.forced.contains_key(shard));
+        }
+        rounds.push(selections);
+    }
+    rounds
 }
 
 /// The replica that the controller continues from. `None` if it has a majority.

@@ -1,6 +1,7 @@
 //! Which shards have no majority, and from which replica each continues.
 
 use super::fixture::ids;
+use crate::recovery::plan::{SHARDS_PER_ROUND, read_rounds};
 use crate::recovery::sources::{Source, Sources, best, has_majority};
 use crate::recovery::survey::{Member, Placed, ReplicaLog, Survey, Topology};
 use flotilla_types::{Generation, LogId, LogIndex, NodeId, ReplicaId, ShardId, Term};
@@ -204,4 +205,23 @@ fn shards_without_a_survivor_are_spread_over_the_active_nodes() {
         let moves: Vec<_> = Sources::select(&topology, &surveys).moves.into_values().collect();
         assert_eq!(moves, expected.map(|node| vec![NodeId(node)]), "{draining:?}");
     }
+}
+
+#[test]
+fn many_shards_are_read_once_each_in_requests_of_bounded_size() {
+    let (mut sources, mut expected) = (Sources::default(), Vec::new());
+    for number in 0..1000_u32 {
+        let (shard, node, is_forced) = (ShardId(1024 + number), NodeId(1 + number % 2), number >= 100);
+        let shards = if is_forced { &mut sources.forced } else { &mut sources.available };
+        shards.insert(shard, Source { node, last: Some(LogId::default()) });
+        expected.push((shard, node, is_forced));
+    }
+    sources.forced.insert(ShardId(1), Source { node: NodeId(1), last: None });
+    let mut read = Vec::new();
+    for (node, shards) in read_rounds(&sources).into_iter().flatten() {
+        assert!(shards.len() <= SHARDS_PER_ROUND);
+        read.extend(shards.into_iter().map(|(shard, is_forced)| (shard, node, is_forced)));
+    }
+    read.sort_unstable();
+    assert_eq!(read, expected);
 }
