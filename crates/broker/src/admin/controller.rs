@@ -234,7 +234,10 @@ impl Admin {
         let after = count.unwrap_or(before);
         check_count(&config, before, after)?;
         let factor = update.new_replication_factor();
-        let moves = factor.map(|factor| self.plan_factor(&current, factor)).transpose()?;
+        let moves = match factor {
+            Some(factor) => self.plan_factor(&current, factor).await?,
+            None => Vec::new(),
+        };
         let replicas =
             factor.unwrap_or(current.partitions.first().map_or(1, |placed| placed.replicas.len() as u32));
         let placement = place(&candidates, after - before, replicas)?;
@@ -243,7 +246,7 @@ impl Admin {
                 let (config, labels) = (config.clone(), labels.clone());
                 self.command(Command::UpdateTopic { topic: current.id, config, labels }).await?;
             }
-            self.start_moves(moves.unwrap_or_default()).await?;
+            self.start_moves(moves).await?;
             if after > before {
                 let from = before;
                 self.command(Command::AddPartitions { topic: current.id, from, placement }).await?;

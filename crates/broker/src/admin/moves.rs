@@ -174,8 +174,11 @@ impl Admin {
     }
 
     /// The moves that give each partition of a topic `factor` replicas.
-    pub(super) fn plan_factor(&self, topic: &Topic, factor: u32) -> Result<Vec<PlannedMove>, Error> {
+    pub(super) async fn plan_factor(&self, topic: &Topic, factor: u32) -> Result<Vec<PlannedMove>, Error> {
         let mut layout = self.layout()?;
+        if topic.partitions.iter().any(|placed| placed.replicas.len() < factor as usize) {
+            self.check_disks(&mut layout).await;
+        }
         let mut moves = Vec::new();
         for placed in &topic.partitions {
             let to =

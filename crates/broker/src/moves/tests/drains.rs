@@ -6,7 +6,9 @@ use crate::admin::NodeStatus::{Active, Drained, Draining, Removed};
 use crate::admin::{ChangeNodes, MovePartition, MoveScope, NodeAction};
 use crate::health::Status;
 use crate::testing::{Cluster, context};
+use flotilla_store::DiskUsage;
 use flotilla_types::{NodeId, PartitionId, ShardId};
+use std::time::Duration;
 
 /// Waits until the partition has a learner on `node`.
 async fn await_learner(fixture: &Fixture, node: u32) {
@@ -84,7 +86,10 @@ async fn a_removal_is_cancelled_while_an_old_replica_is_down() {
 async fn a_cancelled_drain_does_not_revert_a_change_of_the_factor() {
     let fixture = Fixture::with_learner(2).await;
     fixture.cluster.silence(NodeId(4));
+    // Otherwise node 3 would be preferred, because only its disk report arrives.
+    fixture.drop_requests(fixture.leader(ShardId::CONTROLLER).await, "Report");
     fixture.set_factor(3).await.unwrap();
+    fixture.cluster.replace_script(None);
     assert_eq!(fixture.placement(), [1, 2, 4].map(NodeId));
     fixture.change(NodeAction::Drain, &[2]).await.unwrap();
     fixture.cluster.until("a new target", |_| !fixture.placement().contains(&NodeId(2))).await;
@@ -151,4 +156,24 @@ async fn a_manual_move_pins_a_partition_but_a_drain_still_moves_it() {
     assert!(is_pinned());
     broker.move_partition(&context(), request(&[], false)).await.unwrap();
     assert_eq!((fixture.records().await, is_pinned()), (1, false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_higher_replication_factor_avoids_a_full_disk() {
+    for full in 0..2 {
+        let cluster = Cluster::start(3, |config| {
+            config.groups.coordinators = 1;
+            config.disk.interval = Duration::from_secs(3600);
+        })
+        .await;
+        let fixture = Fixture::on(cluster, 1).await;
+        let first = fixture.placement()[0];
+        let mut others = fixture.cluster.ids();
+        others.retain(|node| *node != first);
+        let usage = DiskUsage { total: 100 << 30, free: 7 << 30, used: 0 };
+        fixture.cluster.broker(others.remove(full)).core.disk.observe(usage);
+        fixture.set_factor(2).await.unwrap();
+        fixture.cluster.until("the new placement", |_| fixture.placement().len() == 2).await;
+        assert_eq!(fixture.placement(), [first, others[0]]);
+    }
 }
