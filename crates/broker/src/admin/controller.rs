@@ -1,7 +1,7 @@
 //! Admin requests to the controller's leader and to partition leaders, and their handlers.
 
 use super::placement::{self, Candidate};
-use super::routing::{ControllerLeader, PartitionLeader};
+use super::routing::{ControllerLeader, ShardLeader};
 use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, mask, validate};
 use crate::core::DropCause;
 use crate::disk::DiskState;
@@ -112,7 +112,7 @@ impl LeaderRequest for DeleteTopic {
 declare_request! {
     struct TrimPartition { shard: ShardId, before: Option<Offset> }
     wire: Wire::new("Trim", "Trimmed"),
-    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    leader: ShardLeader = |request| ShardLeader(request.shard),
     retry: |_| Retry::InDoubt,
     handle: |request, admin: &Admin| -> Trimmed { admin.trim_here(request.shard, request.before).await }
 }

@@ -1,4 +1,4 @@
-//! Where admin requests go: to the controller's leader, or to the leader of a partition.
+//! Where admin requests go: to the controller's leader, or to the leader of another shard.
 
 use super::error::BLOCKED_BY;
 use super::{Admin, Error};
@@ -37,20 +37,23 @@ impl Leader<Admin> for ControllerLeader {
     }
 }
 
-pub(crate) struct PartitionLeader(pub ShardId);
+/// The leader of a partition or a coordinator.
+pub(crate) struct ShardLeader(pub ShardId);
 
-impl Leader<Admin> for PartitionLeader {
+impl Leader<Admin> for ShardLeader {
     const BACKOFF: Duration = Duration::from_millis(50);
 
     fn find(&self, admin: &Admin) -> Result<Option<NodeId>, Error> {
-        match admin.routes().of_shard(self.0) {
-            Some((_, _, placed)) => Ok(placed.leader.map(|(node, _)| node)),
+        let routes = admin.routes();
+        let placed = routes.placed().find(|placed| placed.shard == self.0);
+        match placed {
+            Some(placed) => Ok(admin.who_leads(placed)),
             None => Err(Error::NotFound { what: "partition", name: format!("of shard {}", self.0) }),
         }
     }
 
     fn no_leader(&self, _last: Option<Error>) -> Error {
-        Error::NoLeader("a leader election is in progress".to_owned())
+        Error::shard_unavailable(self.0, "a leader election is in progress")
     }
 
     /// A blocked request is not retried, because the leader has already waited for the blocking operation.

@@ -1,18 +1,16 @@
 //! Derives the commands that make a partition or a coordinator consistent with the forced shards.
 
 use super::contents::{Ends, offsets_beyond};
+use crate::admin::routing::ShardLeader;
 use crate::admin::{Admin, Error};
-use crate::forward::{Leader, Retry, Wire, declare_request};
+use crate::forward::{Retry, Wire, declare_request};
 use flotilla_machine::groups::{self, OffsetCommit};
 use flotilla_machine::partitions::Marker;
 use flotilla_machine::{Command, Shard as State, transactions};
 use flotilla_types::limits::OFFSET_COMMITS_MAX;
-use flotilla_types::{
-    GroupId, LogId, NodeId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TransactionalId,
-};
+use flotilla_types::{GroupId, LogId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TransactionalId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// The changes to one shard. Repeating them before the forced partitions are available has no further effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,25 +31,6 @@ pub(crate) struct EndMarker {
     pub producer: ProducerId,
     pub epoch: ProducerEpoch,
     pub commit: bool,
-}
-
-/// The leader of a partition or a coordinator.
-pub(crate) struct ShardLeader(ShardId);
-
-impl Leader<Admin> for ShardLeader {
-    const BACKOFF: Duration = Duration::from_millis(50);
-
-    fn find(&self, admin: &Admin) -> Result<Option<NodeId>, Error> {
-        Ok(admin
-            .routes()
-            .placed()
-            .find(|placed| placed.shard == self.0)
-            .and_then(|placed| admin.who_leads(placed)))
-    }
-
-    fn no_leader(&self, _last: Option<Error>) -> Error {
-        Error::shard_unavailable(self.0, "a leader election is in progress")
-    }
 }
 
 declare_request! {

@@ -186,8 +186,7 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<admin::log_time::ResetLogTime>(admin).await;
 
     table.row(admin, sample::<apply::DeclareLost>(), &CONTROLLER_WRITE).await;
-    // It goes to another leader, with the same rule.
-    table.row(admin, sample::<amend::AmendShard>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<amend::AmendShard>(), &TRIM).await;
     table.one_node::<survey::SurveyReplicas>(admin).await;
     table.one_node::<survey::ReadTopology>(admin).await;
     table.one_node::<contents::ReadContents>(admin).await;
