@@ -6,6 +6,7 @@ mod table;
 
 pub(crate) use build::Source;
 pub use error::RouteError;
+pub(crate) use table::log_name;
 pub use table::{Changes, Healing, Node, PartitionRoute, Routes, TopicRoute};
 
 #[cfg(test)]

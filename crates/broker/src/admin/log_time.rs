@@ -5,7 +5,6 @@
 use super::{Admin, Error};
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
-use crate::routes::Routes;
 use flotilla_machine::Command;
 use flotilla_types::{FeatureLevel, NodeId, ShardId, TimestampMs};
 use futures::future::join_all;
@@ -55,9 +54,8 @@ impl Admin {
             logs.extend(response?);
         }
         logs.sort_unstable();
-        let named = |(shard, ms): (ShardId, i64)| {
-            (log_name(&routes, shard), Duration::from_millis(ms.unsigned_abs()))
-        };
+        let named =
+            |(shard, ms): (ShardId, i64)| (routes.log_name(shard), Duration::from_millis(ms.unsigned_abs()));
         Ok(LogTimeReset { cluster_time: self.clock.wall(), logs: logs.into_iter().map(named).collect() })
     }
 
@@ -100,14 +98,5 @@ impl Admin {
             Some((shard.id(), log_time.saturating_sub(now)))
         });
         ahead.collect()
-    }
-}
-
-/// `orders/3` for a partition, `coordinator 2` otherwise.
-pub(crate) fn log_name(routes: &Routes, shard: ShardId) -> String {
-    match routes.of_shard(shard) {
-        Some((topic, partition, _)) => format!("{}/{partition}", topic.name),
-        None if shard.is_partition() => format!("shard {shard}"),
-        None => format!("coordinator {shard}"),
     }
 }

@@ -1,7 +1,6 @@
 //! The health check `clock`: nodes whose clock is wrong, and logs whose time is ahead.
 
 use super::{Check, Status, check, listed};
-use crate::admin::log_time::log_name;
 use crate::admin::reports::NodeReport;
 use crate::clock::approximately;
 use crate::routes::Routes;
@@ -13,7 +12,7 @@ pub(super) fn check_clocks(routes: &Routes, reports: &BTreeMap<NodeId, NodeRepor
     let mut problems: Vec<String> = reports.values().filter_map(problem).collect();
     let ahead = || reports.values().flat_map(|report| &report.logs_ahead);
     if let Some(most) = ahead().map(|(_, ms)| *ms).max() {
-        let names: Vec<String> = ahead().map(|(shard, _)| log_name(routes, *shard)).collect();
+        let names: Vec<String> = ahead().map(|(shard, _)| routes.log_name(*shard)).collect();
         problems.push(format!(
             "log time is up to {} ahead of the clocks in {}: if the clocks are right now, run `flotilla cluster reset-time`",
             approximately(most),

@@ -52,11 +52,10 @@ fn count_by_node<'a>(what: &str, nodes: impl Iterator<Item = &'a NodeId>) -> Opt
 fn describe_lost(routes: &Routes) -> String {
     let lost: BTreeMap<ShardId, &Healing> =
         routes.healing.iter().filter(|(_, shard)| shard.is_lost).map(|(id, shard)| (*id, shard)).collect();
-    let internal = lost.iter().filter(|(id, _)| !id.is_partition()).map(|(id, shard)| {
-        let name =
-            if *id == ShardId::CONTROLLER { "controller".to_owned() } else { format!("coordinator {id}") };
-        format!("{name} ({})", lost_nodes(shard))
-    });
+    let internal = lost
+        .iter()
+        .filter(|(id, _)| !id.is_partition())
+        .map(|(id, shard)| format!("{} ({})", routes.log_name(*id), lost_nodes(shard)));
     let partitions = routes.partitions().filter_map(|(topic, partition, placed)| {
         lost.get(&placed.shard).map(|shard| format!("{}/{partition} ({})", topic.name, lost_nodes(shard)))
     });

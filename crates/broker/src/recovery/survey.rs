@@ -3,6 +3,7 @@
 use super::STEP_TIMEOUT;
 use crate::admin::{Admin, Error};
 use crate::forward::{Component, RequestError, Wire, declare_request};
+use crate::routes::log_name;
 use flotilla_machine::controller::{Controller, NodeState, ReplicaSet};
 use flotilla_raft::Shard;
 use flotilla_store::ReplicaRecord;
@@ -129,11 +130,8 @@ impl Topology {
 
     /// `orders/3`, `coordinator 2` or `controller`.
     pub fn log_name(&self, shard: ShardId) -> String {
-        match self.shards.get(&shard).map(|placed| &placed.partition) {
-            Some(Some((topic, _, partition))) => format!("{topic}/{partition}"),
-            Some(None) => format!("coordinator {shard}"),
-            None => "controller".to_owned(),
-        }
+        let partition = self.shards.get(&shard).and_then(|placed| placed.partition.as_ref());
+        log_name(shard, partition.map(|(topic, _, number)| (topic, *number)))
     }
 
     pub fn coordinator_count(&self) -> u32 {

@@ -5,7 +5,6 @@
 
 use super::Repairer;
 use super::scrub::{Cursor, Slice};
-use crate::admin::log_time::log_name;
 use crate::admin::{Error, find};
 use crate::forward::{Component, RequestError, Wire, declare_request};
 use flotilla_types::{NodeId, ShardId, TopicName};
@@ -105,10 +104,7 @@ impl Repairer {
             next.extend(slice.next.map(|cursor| (node, cursor)));
             page.remaining_replicas += slice.remaining;
             page.replicas.extend(slice.shards.into_iter().map(|scrubbed| ScrubbedReplica {
-                log: match scrubbed.shard {
-                    ShardId::CONTROLLER => "controller".to_owned(),
-                    shard => log_name(&routes, shard),
-                },
+                log: routes.log_name(scrubbed.shard),
                 node,
                 checked_bytes: scrubbed.bytes,
                 repaired_entries: scrubbed.repaired,

@@ -186,15 +186,29 @@ impl Routes {
     /// How messages name a shard.
     pub fn shard_name(&self, shard: ShardId) -> String {
         match self.of_shard(shard) {
-            Some((topic, partition, _)) => format!("partition {}/{partition}", topic.name),
+            Some(_) => format!("partition {}", self.log_name(shard)),
             None if shard == ShardId::CONTROLLER => "the controller".to_owned(),
-            None if shard.is_partition() => format!("shard {shard}"),
-            None => format!("coordinator {shard}"),
+            None => log_name(shard, None),
         }
+    }
+
+    /// How lists name a shard: `orders/3`, `coordinator 2` or `controller`.
+    pub(crate) fn log_name(&self, shard: ShardId) -> String {
+        log_name(shard, self.of_shard(shard).map(|(topic, partition, _)| (&topic.name, partition)))
     }
 
     /// The partition that a shard carries.
     pub fn of_shard(&self, shard: ShardId) -> Option<(&Arc<TopicRoute>, PartitionId, &PartitionRoute)> {
         self.partitions().find(|(_, _, partition)| partition.shard == shard)
+    }
+}
+
+/// `orders/3`, `coordinator 2` or `controller`. The shard of an unknown partition is `shard 1024`.
+pub(crate) fn log_name(shard: ShardId, partition: Option<(&TopicName, PartitionId)>) -> String {
+    match partition {
+        Some((topic, partition)) => format!("{topic}/{partition}"),
+        None if shard == ShardId::CONTROLLER => "controller".to_owned(),
+        None if shard.is_partition() => format!("shard {shard}"),
+        None => format!("coordinator {shard}"),
     }
 }
