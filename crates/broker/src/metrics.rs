@@ -53,10 +53,6 @@ pub struct BoundLabel {
 /// The causes in the metric of dropped queue records.
 pub(crate) const DROP_CAUSES: [&str; 2] = ["size", "trim"];
 
-/// The reasons in the metric of started moves.
-const MOVE_REASONS: [&str; 8] =
-    ["manual", "drain", "replication_factor", "cancel", "node_down", "racks", "disk_usage", "balance"];
-
 /// Label of the changes of groups.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct CauseLabel {
@@ -303,8 +299,8 @@ impl Metrics {
         for cause in flotilla_machine::queue::Cause::ALL {
             drop(self.queue_dead_letters.get_or_create(&CauseLabel { cause: cause.name() }));
         }
-        for reason in MOVE_REASONS {
-            drop(self.moves_started.get_or_create(&ReasonLabel { reason }));
+        for reason in flotilla_machine::controller::MoveReason::ALL {
+            drop(self.moves_started.get_or_create(&ReasonLabel { reason: reason.name() }));
         }
         for cause in DROP_CAUSES {
             drop(self.queue_dropped.get_or_create(&CauseLabel { cause }));

@@ -1,8 +1,7 @@
 //! A node's disk usage, and the sizes and copies of the shards that it leads. This is much smaller than a full report.
 
 use super::copies::CopyProgress;
-use super::{Admin, Error};
-use crate::disk::DiskState;
+use super::{Admin, Error, reports};
 use crate::forward::{Component, Wire, declare_request};
 use crate::layout::Layout;
 use flotilla_machine::partitions::Partition;
@@ -47,7 +46,7 @@ impl Admin {
         let sizes = led.map(|shard| (shard.id(), record_bytes(shard))).collect();
         let copies =
             self.copies.progress.lock().iter().map(|(shard, progress)| (*shard, *progress)).collect();
-        let has_room = self.disk.state() == DiskState::Normal && self.quarantined().is_none();
+        let has_room = reports::has_room(self.disk.state(), self.quarantined());
         NodeLoad { has_room, disk_free: usage.free, disk_total: usage.total, sizes, copies }
     }
 

@@ -52,23 +52,6 @@ impl From<MoveReason> for MoveCause {
     }
 }
 
-impl MoveCause {
-    /// The name in metrics.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Manual => "manual",
-            Self::Drain => "drain",
-            Self::ReplicationFactor => "replication_factor",
-            Self::Cancel => "cancel",
-            Self::NodeDown => "node_down",
-            Self::Racks => "racks",
-            Self::DiskUsage => "disk_usage",
-            Self::Balance => "balance",
-            Self::Healing => "healing",
-        }
-    }
-}
-
 /// A move of one partition or coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveDescription {

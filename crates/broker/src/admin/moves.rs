@@ -1,7 +1,6 @@
 //! Requests to the controller that start a move and record its progress.
 
 use super::controller::{Version, look};
-use super::move_list::MoveCause;
 use super::nodes::unknown_node;
 use super::routing::ControllerLeader;
 use super::{Admin, Error};
@@ -212,8 +211,7 @@ impl Admin {
         let shards = moves.len();
         if shards > 0 {
             self.expect_uneven_leaders(&moves).await?;
-            let reasons: Vec<_> =
-                moves.iter().map(|planned| MoveCause::from(planned.reason).name()).collect();
+            let reasons: Vec<_> = moves.iter().map(|planned| planned.reason.name()).collect();
             self.command(Command::StartMoves { moves, now: self.clock.wall() }).await?;
             for reason in reasons {
                 self.metrics.moves_started.get_or_create(&ReasonLabel { reason }).inc();

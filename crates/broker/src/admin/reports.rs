@@ -62,10 +62,14 @@ pub(crate) struct NodeReport {
 }
 
 impl NodeReport {
-    /// Whether the node may lead and receive replicas: its disk has room, and it serves data.
     pub fn has_room(&self) -> bool {
-        self.disk == DiskState::Normal && self.quarantine.is_none()
+        has_room(self.disk, self.quarantine.as_deref())
     }
+}
+
+/// Whether a node may lead and receive replicas: its disk has room, and it serves data.
+pub(super) fn has_room(disk: DiskState, quarantine: Option<&str>) -> bool {
+    disk == DiskState::Normal && quarantine.is_none()
 }
 
 declare_request! {

@@ -41,6 +41,20 @@ impl MoveReason {
         Self::DiskUsage,
         Self::Balance,
     ];
+
+    /// The name in metrics.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Manual => "manual",
+            Self::Drain => "drain",
+            Self::ReplicationFactor => "replication_factor",
+            Self::Cancel => "cancel",
+            Self::NodeDown => "node_down",
+            Self::Racks => "racks",
+            Self::DiskUsage => "disk_usage",
+            Self::Balance => "balance",
+        }
+    }
 }
 
 impl Field for MoveReason {
