@@ -18,7 +18,7 @@ use flotilla_types::{Monotonic, ReplicaId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use step::{Step, next_step};
+use step::{Step, is_unreported, next_step};
 use tokio::task::JoinSet;
 
 /// Interval between two rounds while this node leads a moving shard.
@@ -84,31 +84,14 @@ impl Mover {
     /// The next action, and the replica set that it is based on.
     fn plan(&self, shard: &Shard, membership: &Membership) -> Option<(Action, ReplicaSet)> {
         let set = self.admin.replica_set(shard.id())?;
-        let action = match self.step_before_report(shard, &set, membership) {
+        let (leader, caught_up) = (shard.replica_id(), shard.caught_up(membership));
+        let action = match next_step(&set, membership, leader, &caught_up, |node| self.admin.is_online(node))
+        {
             Some(step) => Action::Step(step),
             None if is_unreported(&set, membership) => Action::Report,
             None => return None,
         };
         Some((action, set))
-    }
-
-    /// The next step, unless a report must precede it. A copy can wait indefinitely for its node, which must not keep a
-    /// recovered shard unavailable or the other replicas from voting.
-    fn step_before_report(&self, shard: &Shard, set: &ReplicaSet, membership: &Membership) -> Option<Step> {
-        // No request is routed to the leader of a forced shard before this report.
-        if set.has_lost_majority() && is_unreported(set, membership) {
-            return None;
-        }
-        let (leader, caught_up) = (shard.replica_id(), shard.caught_up(membership));
-        let step = next_step(set, membership, leader, &caught_up)?;
-        let Step::Change(MembershipChange::AddLearners(missing)) = &step else { return Some(step) };
-        if missing.iter().any(|learner| self.admin.is_online(learner.node)) {
-            return Some(step);
-        }
-        let assumed = Membership { learners: &membership.learners | missing, ..membership.clone() };
-        let has_new_voter =
-            set.members.iter().any(|member| !member.is_voter && membership.voters.contains(&member.id));
-        next_step(set, &assumed, leader, &caught_up).or((!has_new_voter).then_some(step))
     }
 
     /// The learners whose copy may start now. Each small one is charged to its node's rate.
@@ -221,13 +204,6 @@ impl Mover {
             tracing::warn!(%error, "cannot report the progress of moves to the controller yet");
         }
     }
-}
-
-/// Whether a report of this membership would change the replica set.
-fn is_unreported(set: &ReplicaSet, membership: &Membership) -> bool {
-    let mut recorded = set.clone();
-    recorded.record(&membership.voters, &membership.learners);
-    membership.is_committed && !membership.is_joint && recorded != *set
 }
 
 async fn execute(admin: &Admin, shard: &Shard, membership: &Membership, step: &Step) -> Outcome {

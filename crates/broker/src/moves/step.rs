@@ -23,8 +23,39 @@ impl fmt::Display for Step {
     }
 }
 
-/// `None` if the move is complete or must wait.
+/// Whether a report of this membership would change the replica set.
+pub(super) fn is_unreported(set: &ReplicaSet, membership: &Membership) -> bool {
+    let mut recorded = set.clone();
+    recorded.record(&membership.voters, &membership.learners);
+    membership.is_committed && !membership.is_joint && recorded != *set
+}
+
+/// `None` if the move is complete, must wait, or must be reported first. A copy can wait indefinitely for its node, which
+/// must not keep a recovered shard unavailable or the other replicas from voting.
 pub(super) fn next_step(
+    set: &ReplicaSet,
+    membership: &Membership,
+    leader: ReplicaId,
+    caught_up: &BTreeSet<ReplicaId>,
+    is_online: impl Fn(NodeId) -> bool,
+) -> Option<Step> {
+    // No request is routed to the leader of a forced shard before this report.
+    if set.has_lost_majority() && is_unreported(set, membership) {
+        return None;
+    }
+    let step = step_in_order(set, membership, leader, caught_up)?;
+    let Step::Change(MembershipChange::AddLearners(missing)) = &step else { return Some(step) };
+    if missing.iter().any(|learner| is_online(learner.node)) {
+        return Some(step);
+    }
+    let assumed = Membership { learners: &membership.learners | missing, ..membership.clone() };
+    let has_new_voter =
+        set.members.iter().any(|member| !member.is_voter && membership.voters.contains(&member.id));
+    step_in_order(set, &assumed, leader, caught_up).or((!has_new_voter).then_some(step))
+}
+
+/// The next step if all nodes are online.
+fn step_in_order(
     set: &ReplicaSet,
     membership: &Membership,
     leader: ReplicaId,
@@ -115,7 +146,7 @@ mod tests {
             learners: ids(learners),
             ..Membership::default()
         };
-        let step = next_step(set, &membership, ReplicaId::first(NodeId(1)), &ids(caught_up));
+        let step = next_step(set, &membership, ReplicaId::first(NodeId(1)), &ids(caught_up), |_| true);
         step.map_or("wait".to_owned(), |step| step.to_string())
     }
 
@@ -151,6 +182,17 @@ mod tests {
                 *expected,
                 "{moves:?} at {voters}+{learners}"
             );
+        }
+    }
+
+    #[test]
+    fn a_learner_on_an_offline_node_does_not_delay_the_promotion_of_another() {
+        let (set, voters, learners) = (moved(&[&[1, 2, 3, 4, 5]]), ids("1,2,3"), ids("4#1"));
+        let membership = Membership { is_committed: true, voters, learners, ..Membership::default() };
+        for (is_online, expected) in [(true, "add learners 5#2"), (false, "set voters to 1,2,3,4#1")] {
+            let leader = ReplicaId::first(NodeId(1));
+            let step = next_step(&set, &membership, leader, &ids("1,2,3,4#1"), |_| is_online);
+            assert_eq!(step.unwrap().to_string(), expected);
         }
     }
 
@@ -216,7 +258,7 @@ mod tests {
         let next = |is_committed, is_joint| {
             let membership =
                 Membership { is_committed, is_joint, voters: all.clone(), ..Membership::default() };
-            next_step(&set, &membership, ReplicaId::first(NodeId(1)), &all)
+            next_step(&set, &membership, ReplicaId::first(NodeId(1)), &all, |_| true)
         };
         assert_eq!(next(false, false), None);
         assert_eq!(next(false, true), None);
