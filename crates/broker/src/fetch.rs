@@ -7,7 +7,7 @@ mod ahead;
 mod committed;
 mod deliveries;
 mod dense;
-mod divergence;
+pub(crate) mod divergence;
 mod error;
 pub mod offsets;
 mod raft_log;
@@ -462,9 +462,6 @@ impl FetchedPartition {
     }
 }
 
-#[cfg(test)]
-#[path = "fetch/divergence/tests.rs"]
-pub(crate) mod divergence_tests;
 #[cfg(test)]
 pub(crate) mod gap_tests;
 #[cfg(test)]

@@ -34,22 +34,21 @@ const APPEND_TTL_HEARTBEATS: u32 = 20;
 /// Pause before a vote is requested again from a node that has not started the shard yet.
 const NOT_STARTED_PAUSE: Duration = Duration::from_millis(20);
 
-/// The first and the longest pause between attempts to reach a replica whose node is not connected. For each
-/// attempt openraft reads the log or the snapshot, in vain, and there may be thousands of shards. Once the node
-/// is connected, the pause ends.
-const AWAY_PAUSE_MIN: Duration = Duration::from_millis(200);
-const AWAY_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The first and the longest backoff for a replica whose node is not connected. Each attempt makes openraft read the log
+/// or the snapshot, and there may be thousands of shards. The backoff ends when the node connects.
+const DISCONNECTED_BACKOFF_MIN: Duration = Duration::from_millis(200);
+const DISCONNECTED_BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// The longest backoff for a replica that does not run on its connected node. Nothing ends this backoff early.
 const NOT_RUNNING_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// `replica` returns the current state of the replica's node, and whether that node lacks the replica.
 fn backoffs(replica: impl Fn() -> (PeerState, bool)) -> impl Iterator<Item = Duration> {
-    std::iter::successors(Some(AWAY_PAUSE_MIN), move |last| {
+    std::iter::successors(Some(DISCONNECTED_BACKOFF_MIN), move |last| {
         let max = match replica() {
-            (PeerState::Up, false) => AWAY_PAUSE_MIN,
+            (PeerState::Up, false) => DISCONNECTED_BACKOFF_MIN,
             (PeerState::Up, true) => NOT_RUNNING_BACKOFF_MAX,
-            (PeerState::Down | PeerState::Refused, _) => AWAY_PAUSE_MAX,
+            (PeerState::Down | PeerState::Refused, _) => DISCONNECTED_BACKOFF_MAX,
         };
         Some((*last * 2).min(max))
     })
@@ -331,12 +330,17 @@ impl RaftNetworkV2<Types> for Peer {
             drop(snapshot);
             tokio::select! {
                 closed = cancel => return Err(StreamingError::Closed(closed)),
-                () = links.wait_for_peer(self.to.node, AWAY_PAUSE_MAX) => {}
+                () = links.wait_for_peer(self.to.node, DISCONNECTED_BACKOFF_MAX) => {}
             }
             // After this error openraft tries again at once.
             let (id, target) = (vote.leader_id.voted_for, raft_id(self.to));
             let action = RPCTypes::InstallSnapshot;
-            return Err(StreamingError::Timeout(Timeout { action, id, target, timeout: AWAY_PAUSE_MAX }));
+            return Err(StreamingError::Timeout(Timeout {
+                action,
+                id,
+                target,
+                timeout: DISCONNECTED_BACKOFF_MAX,
+            }));
         }
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),

@@ -101,7 +101,7 @@ impl Shard {
     }
 
     /// Leader only: whether the lease of each replica lasts for two more intervals, one until the next visit and
-    /// one for the answer to its heartbeat. Replicas that are not running are ignored while the others are a majority.
+    /// one for the heartbeat's response. Replicas that are not running are ignored while the others are a majority.
     fn leases_last(&self) -> bool {
         let config = &self.links.config;
         let age_max = config.election_max().saturating_sub(2 * config.heartbeat());

@@ -82,3 +82,6 @@ impl Reader {
         Ok(row.map(|row| (row.base_offset..row.end_offset(), row.term)))
     }
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

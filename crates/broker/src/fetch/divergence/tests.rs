@@ -1,14 +1,16 @@
 //! Fetches after a forced recovery from a replica that lacks the end of the log.
 
-use super::*;
 use crate::admin::{CreateTopic, Trim};
+use crate::fetch::{FetchedPartition, Request};
 use crate::testing::{Cluster, batch, context, create, fetch_request};
 use crate::transactions::{Holder, InitProducer};
 use crate::{Broker, produce};
 use flotilla_types::{
-    NodeId, PartitionId, ProducerStamp, Reason, Sequence, ShardId, TopicName, TransactionalId,
+    NodeId, Offset, PartitionId, ProducerStamp, Reason, Sequence, ShardId, Term, TopicName, TransactionalId,
 };
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// The records that survive, in batches of two.
 pub(crate) const KEPT: u64 = 6;

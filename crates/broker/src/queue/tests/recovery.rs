@@ -1,7 +1,7 @@
 //! Queue groups after a forced recovery.
 
 use super::*;
-use crate::fetch::divergence_tests::{Fixture, KEPT, OLD_END};
+use crate::fetch::divergence::tests::{Fixture, KEPT, OLD_END};
 
 /// The survivor has neither the group nor the last records, so the group is created again and offsets are reused.
 #[tokio::test(start_paused = true)]
