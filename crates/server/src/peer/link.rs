@@ -57,6 +57,9 @@ pub(super) struct Link {
     /// For forwarded calls; connects when first used.
     calls: Mutex<Option<(String, Channel)>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
+    /// The failed connection attempts of each lane.
+    #[cfg(test)]
+    pub(super) failed_attempts: Mutex<[usize; 2]>,
 }
 
 impl Link {
@@ -77,6 +80,8 @@ impl Link {
             log: Mutex::default(),
             calls: Mutex::default(),
             tasks: Mutex::default(),
+            #[cfg(test)]
+            failed_attempts: Mutex::default(),
         }
     }
 
@@ -322,6 +327,10 @@ impl Keeper {
                 Err(None) => return,
             };
             if let Some(link) = self.link.upgrade() {
+                #[cfg(test)]
+                {
+                    link.failed_attempts.lock()[self.lane as usize] += 1;
+                }
                 link.log_not_connected(labels.lane, &why);
             }
             if let Some(probe) = probes.next() {

@@ -245,15 +245,36 @@ async fn a_lost_peer_is_reported_and_found_again() {
     let not_sent = one.transport.call(TWO, Bytes::new(), None).await.unwrap_err();
     assert!(matches!(not_sent, ForwardError::Unreachable { .. }), "{not_sent:?}");
 
+    // The lanes connect independently, so their results can arrive out of order while the listener closes or opens.
+    await_failed_attempts(&one, TWO).await;
+    let reported = one.ear.states.lock().clone();
+    assert_eq!(reported.last(), Some(&(TWO, PeerState::Refused)));
+    await_failed_attempts(&one, TWO).await;
+    assert_eq!(*one.ear.states.lock(), reported, "further refusals are not reported");
+
     let (listener, _) = listen(&at.to_string()).await;
     let _serving = two.serve(listener);
     until("up again", || one.transport.state(TWO) == PeerState::Up).await;
     one.transport.send(TWO, frame(2, Lane::Data, 10)).await.unwrap();
     until("arrived", || two.ear.frames.lock().len() == 1).await;
     assert_eq!(two.ear.frames.lock()[0].1.call, 2, "what was sent while it was away is forgotten");
-    let states: Vec<PeerState> = one.ear.states.lock().iter().map(|(_, state)| *state).collect();
-    let states: Vec<PeerState> = states.into_iter().filter(|state| *state != PeerState::Down).collect();
-    assert_eq!(states, [PeerState::Up, PeerState::Refused, PeerState::Up], "gone is said once");
+    until("reported", || one.ear.states.lock().last() == Some(&(TWO, PeerState::Up))).await;
+    let mut states: Vec<PeerState> = one.ear.states.lock().iter().map(|(_, state)| *state).collect();
+    assert!(states.windows(2).all(|pair| pair[0] != pair[1]), "only changes are reported: {states:?}");
+    states.retain(|state| *state != PeerState::Down);
+    states.dedup_by(|next, previous| *next == PeerState::Refused && *previous == PeerState::Refused);
+    assert_eq!(states, [PeerState::Up, PeerState::Refused, PeerState::Up]);
+}
+
+/// Waits until each lane has failed a connection attempt that started after this call.
+async fn await_failed_attempts(from: &End, to: NodeId) {
+    let link = Arc::clone(&from.transport.links.read()[&to]);
+    let [control, data] = *link.failed_attempts.lock();
+    until("failed attempts", || {
+        let now = *link.failed_attempts.lock();
+        now[0] >= control + 2 && now[1] >= data + 2
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
