@@ -1,7 +1,7 @@
 //! Admin requests to the controller's leader and to partition leaders, and their handlers.
 
 use super::placement::{self, Candidate};
-use super::routing::{ControllerLeader, PartitionLeader};
+use super::routing::{ControllerLeader, ShardLeader};
 use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, mask, validate};
 use crate::core::DropCause;
 use crate::disk::DiskState;
@@ -112,7 +112,7 @@ impl LeaderRequest for DeleteTopic {
 declare_request! {
     struct TrimPartition { shard: ShardId, before: Option<Offset> }
     wire: Wire::new("Trim", "Trimmed"),
-    leader: PartitionLeader = |request| PartitionLeader(request.shard),
+    leader: ShardLeader = |request| ShardLeader(request.shard),
     retry: |_| Retry::InDoubt,
     handle: |request, admin: &Admin| -> Trimmed { admin.trim_here(request.shard, request.before).await }
 }
@@ -234,7 +234,10 @@ impl Admin {
         let after = count.unwrap_or(before);
         check_count(&config, before, after)?;
         let factor = update.new_replication_factor();
-        let moves = factor.map(|factor| self.plan_factor(&current, factor)).transpose()?;
+        let moves = match factor {
+            Some(factor) => self.plan_factor(&current, factor).await?,
+            None => Vec::new(),
+        };
         let replicas =
             factor.unwrap_or(current.partitions.first().map_or(1, |placed| placed.replicas.len() as u32));
         let placement = place(&candidates, after - before, replicas)?;
@@ -243,7 +246,7 @@ impl Admin {
                 let (config, labels) = (config.clone(), labels.clone());
                 self.command(Command::UpdateTopic { topic: current.id, config, labels }).await?;
             }
-            self.start_moves(moves.unwrap_or_default()).await?;
+            self.start_moves(moves).await?;
             if after > before {
                 let from = before;
                 self.command(Command::AddPartitions { topic: current.id, from, placement }).await?;

@@ -17,9 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use xxhash_rust::xxh3::Xxh3;
 
-/// A shard that elects no leader within this time must not block the recovery of the others.
+/// How long a plan waits for the leaders of the shards that are not forced.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 const ELECTION_BACKOFF: Duration = Duration::from_millis(500);
+/// Shards that are read in one round of requests, so that the timeout of a request holds for any number of partitions.
+pub(super) const SHARDS_PER_ROUND: usize = 32;
 
 /// A plan, with everything that is needed to apply it.
 #[derive(Debug, Default)]
@@ -48,10 +50,12 @@ impl Admin {
         }
         let started = self.clock.monotonic();
         let mut plan = self.select_sources(lost).await?;
-        while plan.awaits_election() && self.clock.monotonic().since(started) < ELECTION_TIMEOUT {
+        while !plan.leaderless().is_empty() && self.clock.monotonic().since(started) < ELECTION_TIMEOUT {
             tokio::time::sleep(ELECTION_BACKOFF).await;
             plan = self.select_sources(lost).await?;
         }
+        plan.sources.skip_unelectable(&plan.topology, &plan.surveys);
+        plan.check_leaders()?;
         let (contents, evidence) = if plan.sources.forced.is_empty() {
             <(Contents, Evidence)>::default()
         } else {
@@ -79,20 +83,17 @@ impl Admin {
     /// Adds the amendments to the plan.
     async fn find_effects(&self, plan: &mut Plan) -> Result<(Contents, Evidence), Error> {
         let Plan { report, topology, sources, amendments, .. } = plan;
-        let mut selections: BTreeMap<NodeId, Selection> = BTreeMap::new();
-        for (shard, source) in sources.available.iter().chain(&sources.forced) {
-            if source.last.is_some() {
-                selections.entry(source.node).or_default().insert(*shard, sources.forced.contains_key(shard));
+        let (rounds, mut contents) = (read_rounds(sources), Contents::default());
+        for selections in &rounds {
+            let mut requests = Vec::new();
+            for (node, shards) in selections {
+                requests.push(self.send_within(*node, ReadContents { shards: shards.clone() }, STEP_TIMEOUT));
             }
-        }
-        let (mut contents, mut requests) = (Contents::default(), Vec::new());
-        for (node, shards) in &selections {
-            requests.push(self.send_within(*node, ReadContents { shards: shards.clone() }, STEP_TIMEOUT));
-        }
-        for part in try_join_all(requests).await? {
-            contents.extents.extend(part.extents);
-            contents.open.extend(part.open);
-            contents.ongoing.extend(part.ongoing);
+            for part in try_join_all(requests).await? {
+                contents.extents.extend(part.extents);
+                contents.open.extend(part.open);
+                contents.ongoing.extend(part.ongoing);
+            }
         }
 
         let mut ends = Ends::new();
@@ -105,15 +106,20 @@ impl Admin {
             }
         }
         let affected = Affected::find(&contents, topology, sources);
-        let (mut evidence, mut requests) = (Evidence::default(), Vec::new());
-        for (node, shards) in selections {
-            let request = FindEvidence { shards, transactions: affected.undecided(), ends: ends.clone() };
-            requests.push(self.send_within(node, request, STEP_TIMEOUT));
-        }
-        for part in try_join_all(requests).await? {
-            evidence.outcomes.extend(part.outcomes);
-            evidence.decisions.extend(part.decisions);
-            evidence.beyond.extend(part.beyond);
+        let mut evidence = Evidence::default();
+        for selections in rounds {
+            let mut requests = Vec::new();
+            for (node, shards) in selections {
+                let has_groups = shards.keys().any(|shard| shard.is_coordinator());
+                let ends = if has_groups { ends.clone() } else { Ends::new() };
+                let request = FindEvidence { shards, transactions: affected.undecided(), ends };
+                requests.push(self.send_within(node, request, STEP_TIMEOUT));
+            }
+            for part in try_join_all(requests).await? {
+                evidence.outcomes.extend(part.outcomes);
+                evidence.decisions.extend(part.decisions);
+                evidence.beyond.extend(part.beyond);
+            }
         }
         let marked: BTreeSet<_> = evidence.outcomes.iter().map(|(key, _)| key.clone()).collect();
         evidence.outcomes.extend(evidence.decisions.drain(..).filter(|(key, _)| !marked.contains(key)));
@@ -132,6 +138,21 @@ impl Admin {
         }
         Ok((contents, evidence))
     }
+}
+
+/// The shards with entries, in rounds that have one request per node.
+pub(super) fn read_rounds(sources: &Sources) -> Vec<BTreeMap<NodeId, Selection>> {
+    let all = sources.available.iter().chain(&sources.forced);
+    let with_entries: Vec<_> = all.filter(|(_, source)| source.last.is_some()).collect();
+    let mut rounds = Vec::new();
+    for chunk in with_entries.chunks(SHARDS_PER_ROUND) {
+        let mut selections: BTreeMap<NodeId, Selection> = BTreeMap::new();
+        for &(shard, source) in chunk {
+            selections.entry(source.node).or_default().insert(*shard, sources.forced.contains_key(shard));
+        }
+        rounds.push(selections);
+    }
+    rounds
 }
 
 /// The replica that the controller continues from. `None` if it has a majority.
@@ -170,13 +191,20 @@ impl Plan {
         replicas.map(|log| log.term).max().unwrap_or_default().after_recovery()
     }
 
-    /// Whether a shard with a majority has no leader yet. Its replicas may not have applied all committed entries.
-    fn awaits_election(&self) -> bool {
-        let is_led = |(shard, source): (&ShardId, &Source)| {
-            let log = self.surveys.get(&source.node).and_then(|survey| survey.replicas.get(shard));
-            log.is_some_and(|log| log.is_serving)
-        };
-        !self.sources.forced.is_empty() && !self.sources.available.iter().all(is_led)
+    fn leaderless(&self) -> Vec<ShardId> {
+        self.sources.leaderless(&self.topology, &self.surveys)
+    }
+
+    /// Without a leader, a shard's transactions and offsets may be outdated, and it cannot be amended.
+    fn check_leaders(&self) -> Result<(), Error> {
+        let leaderless = self.leaderless();
+        let Some((first, others)) = leaderless.split_first() else { return Ok(()) };
+        let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        Err(Error::Unavailable(format!(
+            "the plan requires a leader for {}{more}; retry, and if the election does not complete, check the \
+             connections between the surviving nodes or restart them",
+            self.topology.log_name(*first)
+        )))
     }
 
     /// Every node must be either lost or a survivor that the metadata knows.
