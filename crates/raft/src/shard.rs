@@ -17,7 +17,7 @@ use crate::types::{Data, Raft, Reply, from_raft, node, raft_id};
 use bytes::Bytes;
 use flotilla_machine::Command;
 use flotilla_types::trace::{Journey, Stage};
-use flotilla_types::{LogIndex, Offset, ReplicaId, ShardId, Term};
+use flotilla_types::{LogIndex, NodeId, Offset, ReplicaId, ShardId, Term};
 use futures::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ForwardToLeader;
@@ -152,6 +152,11 @@ impl Shard {
 
     pub fn leadership(&self) -> Leadership {
         self.leadership.borrow().clone()
+    }
+
+    /// The same as [`Leadership::known`], without copying the membership.
+    pub fn known_leader(&self) -> Option<(NodeId, Term)> {
+        self.leadership.borrow().known()
     }
 
     pub fn watch_leadership(&self) -> watch::Receiver<Leadership> {

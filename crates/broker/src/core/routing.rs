@@ -105,7 +105,7 @@ impl Core {
         let Ok(serving) = self.serving() else { return KnownLeaders::default() };
         let mut leaders = KnownLeaders::clone(&serving.host.known_leaders().borrow());
         for shard in serving.host.shards() {
-            if let Some((node, term)) = shard.leadership().known() {
+            if let Some((node, term)) = shard.known_leader() {
                 let known = leaders.entry(shard.id()).or_insert((node, term));
                 if term > known.1 {
                     *known = (node, term);
