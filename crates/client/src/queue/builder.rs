@@ -5,7 +5,7 @@ use super::config::QueueOptions;
 use super::consumer::QueueConsumer;
 use crate::client::Inner;
 use crate::error::{Error, Result};
-use flotilla_types::{TopicName, name};
+use flotilla_types::{TopicName, duration, name};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +16,7 @@ pub struct QueueBuilder {
     group: String,
     topics: Vec<String>,
     options: QueueOptions,
+    handler_timeout: Option<Duration>,
 }
 
 impl QueueBuilder {
@@ -61,6 +62,14 @@ impl QueueBuilder {
         self
     }
 
+    /// Limits how long a [handler](QueueConsumer::run) may run. A handler that exceeds the limit is cancelled
+    /// at its next `.await`, and its attempt fails with a reason such as `timed out after 30s`. Default: no
+    /// limit. [`start`](Self::start) rejects a value outside [`QueueOptions::HANDLER_TIMEOUT`].
+    pub fn handler_timeout(mut self, timeout: Duration) -> Self {
+        self.handler_timeout = Some(timeout);
+        self
+    }
+
     /// Validates the configuration and starts receiving records.
     ///
     /// Must be called inside a tokio runtime.
@@ -77,7 +86,12 @@ impl QueueBuilder {
         if topics.is_empty() {
             return Err(Error::invalid("no topics were given"));
         }
-        Ok(QueueConsumer::start(self.client, self.group, topics, self.options))
+        let range = QueueOptions::HANDLER_TIMEOUT;
+        if let Some(timeout) = self.handler_timeout.filter(|timeout| !range.contains(timeout)) {
+            let [timeout, min, max] = [timeout, *range.start(), *range.end()].map(duration::format);
+            return Err(Error::invalid(format!("handler_timeout is {timeout}, expected {min} to {max}")));
+        }
+        Ok(QueueConsumer::start(self.client, self.group, topics, self.options, self.handler_timeout))
     }
 }
 
@@ -100,6 +114,6 @@ impl crate::Client {
     /// ```
     pub fn queue(&self, group: impl Into<String>) -> QueueBuilder {
         let (topics, options) = (Vec::new(), QueueOptions::default());
-        QueueBuilder { client: self.inner(), group: group.into(), topics, options }
+        QueueBuilder { client: self.inner(), group: group.into(), topics, options, handler_timeout: None }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::breaker::BreakerOptions;
 use flotilla_types::limits;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Settings of a [`super::QueueConsumer`].
@@ -14,7 +15,8 @@ pub struct QueueOptions {
     /// can start within about 200 ms. With zero, it requests a record only when it can start one. Default 500.
     pub prefetch: usize,
     /// The lease duration. The worker extends the lease of an in-flight record until the record is settled.
-    /// If the worker crashes, the record is redelivered after this time. Default 30 s, at most 12 h.
+    /// If the worker crashes, the record is redelivered after this time. Default: zero, which means the
+    /// group's `lease_duration`. Other values are clamped to between 1 s and 12 h.
     pub lease: Duration,
     /// The maximum total time for which a record is leased, even if its handler is still running. Default 12
     /// h.
@@ -33,7 +35,7 @@ impl Default for QueueOptions {
         Self {
             concurrency: 1,
             prefetch: 500,
-            lease: Duration::from_secs(30),
+            lease: Duration::ZERO,
             lease_max: Duration::from_secs(12 * 3_600),
             settle_timeout: Duration::from_secs(60),
             close_timeout: Duration::from_secs(30),
@@ -44,16 +46,21 @@ impl Default for QueueOptions {
 
 /// Records that one consumer has at most.
 const RECORDS_MAX: usize = 10_000;
-/// A lease that is shorter could end between two looks.
-const LEASE_MIN: Duration = Duration::from_secs(1);
 
 impl QueueOptions {
+    /// The valid range of an explicit [`lease`](Self::lease).
+    pub const LEASE: RangeInclusive<Duration> = Duration::from_secs(1)..=limits::QUEUE_LEASE_MAX;
+    /// The valid range of a [handler timeout](super::QueueBuilder::handler_timeout).
+    pub const HANDLER_TIMEOUT: RangeInclusive<Duration> = Duration::from_millis(1)..=limits::QUEUE_LEASE_MAX;
+
     /// The same, with every value inside its bounds.
     pub(crate) fn bounded(mut self) -> Self {
         self.concurrency = self.concurrency.clamp(1, RECORDS_MAX);
         self.prefetch = self.prefetch.min(RECORDS_MAX);
-        // Leaders refuse a longer one, and the worker would take its records for lost.
-        self.lease = self.lease.clamp(LEASE_MIN, limits::QUEUE_LEASE_MAX);
+        if !self.lease.is_zero() {
+            // Leaders reject a longer extension, which the worker would treat as a lost lease.
+            self.lease = self.lease.clamp(*Self::LEASE.start(), *Self::LEASE.end());
+        }
         self.lease_max = self.lease_max.max(self.lease);
         self
     }
@@ -67,6 +74,8 @@ mod tests {
     fn leases_are_such_as_leaders_give() {
         let lease = |lease| QueueOptions { lease, ..QueueOptions::default() }.bounded().lease;
         assert_eq!(lease(Duration::from_secs(24 * 3_600)), limits::QUEUE_LEASE_MAX);
-        assert_eq!((lease(Duration::ZERO), lease(2 * LEASE_MIN)), (LEASE_MIN, 2 * LEASE_MIN));
+        let second = Duration::from_secs(1);
+        assert_eq!((lease(second / 2), lease(2 * second)), (second, 2 * second));
+        assert_eq!(lease(Duration::ZERO), Duration::ZERO, "the group's lease applies");
     }
 }

@@ -14,9 +14,6 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often leases and waits are looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
-
 /// A worker of a queue group. Created by [`crate::Client::queue`]. All methods of [`QueueHandle`] are
 /// available on it.
 ///
@@ -25,7 +22,16 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub struct QueueConsumer {
     handle: QueueHandle,
-    _tasks: Vec<Owned>,
+    pub(super) handler_timeout: Option<Duration>,
+    tasks: Vec<Owned>,
+}
+
+impl Drop for QueueConsumer {
+    fn drop(&mut self) {
+        // Before the tasks are aborted, which would fail the same settlements asynchronously.
+        self.handle.shared.abandon();
+        self.tasks.clear();
+    }
 }
 
 impl Deref for QueueConsumer {
@@ -42,11 +48,12 @@ impl QueueConsumer {
         group: String,
         topics: Vec<TopicName>,
         options: QueueOptions,
+        handler_timeout: Option<Duration>,
     ) -> Self {
         let shared = Arc::new(Shared::new(client, group, options));
         let mut tasks = vec![Owned::spawn(keep(Arc::clone(&shared)))];
         tasks.extend(topics.into_iter().map(|topic| Owned::spawn(topic::run(Arc::clone(&shared), topic))));
-        Self { handle: QueueHandle { shared }, _tasks: tasks }
+        Self { handle: QueueHandle { shared }, handler_timeout, tasks }
     }
 
     /// Returns a handle for inspecting this worker from other tasks.
@@ -128,7 +135,7 @@ async fn keep(shared: Arc<Shared>) {
             }
             continue;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(shared.look(|inside| inside.leases.check_interval())).await;
         let now = shared.now();
         let over = shared.look(|inside| inside.leases.look(now));
         if !over.is_empty() {

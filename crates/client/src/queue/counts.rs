@@ -12,6 +12,8 @@ pub struct SettlementCounts {
     pub acknowledged: u64,
     /// Retries that took effect.
     pub retried: u64,
+    /// The number of `retried` records that failed their last attempt, and so were dead-lettered.
+    pub exhausted: u64,
     /// Rejections that took effect.
     pub rejected: u64,
     /// Releases that took effect, excluding those of unprocessed records.
@@ -31,11 +33,14 @@ impl SettlementCounts {
     pub(super) fn count(&mut self, ending: &Ending, result: &Result<()>) {
         let counter = match (ending.outcome, result) {
             (Outcome::Extend | Outcome::Unspecified, _) => return,
-            _ if ending.unprocessed => return,
+            _ if !ending.is_counted() => return,
             (_, Err(error)) if error.is_outcome_unknown() => &mut self.unknown,
             (_, Err(_)) => &mut self.refused,
             (Outcome::Ack, Ok(())) => &mut self.acknowledged,
-            (Outcome::Retry, Ok(())) => &mut self.retried,
+            (Outcome::Retry, Ok(())) => {
+                self.exhausted += u64::from(ending.is_last_attempt);
+                &mut self.retried
+            }
             (Outcome::Reject, Ok(())) => &mut self.rejected,
             (Outcome::Release, Ok(())) => &mut self.released,
         };

@@ -1,7 +1,7 @@
 //! How work on a record ends, and what a handler's error says about it.
 
 use flotilla_proto::v1::settle_request::Outcome;
-use flotilla_types::limits;
+use flotilla_types::{duration, limits};
 use std::fmt;
 use std::time::Duration;
 
@@ -17,11 +17,13 @@ pub(crate) struct Ending {
     pub(crate) reason: String,
     /// Of a release: the record was only prefetched or displayed.
     pub(crate) unprocessed: bool,
+    /// Whether a retry dead-letters the record. Set when the record is settled.
+    pub(crate) is_last_attempt: bool,
 }
 
 impl Ending {
     pub(crate) fn new(outcome: Outcome) -> Self {
-        Self { outcome, delay: None, reason: String::new(), unprocessed: false }
+        Self { outcome, delay: None, reason: String::new(), unprocessed: false, is_last_attempt: false }
     }
 
     /// A release that does not count towards the record's limit of releases.
@@ -42,6 +44,11 @@ impl Ending {
         }
         self.reason = reason;
         self
+    }
+
+    /// Whether it is the application's result for a record, as opposed to an extension or the release of a prefetched one.
+    pub(crate) fn is_counted(&self) -> bool {
+        !self.unprocessed && self.outcome != Outcome::Extend
     }
 
     /// For spans and messages.
@@ -88,6 +95,11 @@ impl HandlerError {
     pub fn retry_after(delay: Duration, reason: impl fmt::Display) -> Self {
         // No handler hears that a longer one is refused, and its record would come again when the lease ends.
         Self(Self::retry(reason).0.after(Some(delay.min(limits::QUEUE_DELAY_MAX))))
+    }
+
+    /// Like [`Self::retry`], with the reason that the handler exceeded a time limit.
+    pub fn timed_out(limit: Duration) -> Self {
+        Self::retry(format!("timed out after {}", duration::format(limit)))
     }
 
     /// Dead-letters the record immediately. Use it for records that can never be processed.

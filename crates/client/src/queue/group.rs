@@ -12,6 +12,9 @@ use flotilla_types::{Reason, TopicName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// `max_deliveries` of the default policy, which leaders do not send.
+const MAX_DELIVERIES_DEFAULT: u32 = 5;
+
 #[derive(Debug, Default)]
 pub(crate) struct GroupView {
     /// The policy that a leader last reported, unless it is the default.
@@ -20,10 +23,19 @@ pub(crate) struct GroupView {
     pub(crate) reported: BTreeSet<TopicName>,
 }
 
+impl GroupView {
+    /// The number of failed attempts after which a record is dead-lettered.
+    pub(crate) fn max_deliveries(&self) -> u32 {
+        self.custom_policy.as_ref().and_then(|policy| policy.max_deliveries).unwrap_or(MAX_DELIVERIES_DEFAULT)
+    }
+}
+
 /// Records what a leader reports about the group.
 pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
     let is_new = shared.look(|inside| {
         inside.group.custom_policy = state.custom_policy.map(QueuePolicy::from_wire);
+        let lease = inside.group.custom_policy.as_ref().and_then(|policy| policy.lease_duration);
+        inside.leases.set_group_lease(lease);
         state.created && inside.group.reported.insert(topic.clone())
     });
     if is_new {

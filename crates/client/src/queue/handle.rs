@@ -45,6 +45,12 @@ impl QueueHandle {
         *self.shared.settlements.lock()
     }
 
+    /// Returns the error of the first settlement that was rejected or received no response. Settlements that
+    /// are only [unconfirmed](Error::is_settlement_unconfirmed) are not errors in this sense.
+    pub fn settlement_error(&self) -> Option<Error> {
+        self.shared.settlement_error.get().cloned()
+    }
+
     /// Returns up to 100 notices since the last call, oldest first. Notices are also logged as warnings.
     pub fn take_notices(&self) -> Vec<Notice> {
         self.shared.look(|inside| inside.notices.drain(..).collect())

@@ -16,6 +16,7 @@ pub(crate) struct Lease {
     pub(crate) id: Bytes,
     pub(crate) key: Key,
     pub(crate) offset: Offset,
+    pub(crate) attempt: u32,
     is_settled: AtomicBool,
     is_lost: AtomicBool,
     lost: Notify,
@@ -24,9 +25,9 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    pub(crate) fn new(id: Bytes, key: Key, offset: Offset) -> Self {
+    pub(crate) fn new(id: Bytes, key: Key, offset: Offset, attempt: u32) -> Self {
         let (is_settled, is_lost) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { id, key, offset, is_settled, is_lost, lost: Notify::new(), span: Mutex::new(None) }
+        Self { id, key, offset, attempt, is_settled, is_lost, lost: Notify::new(), span: Mutex::new(None) }
     }
 
     /// Whether the caller is the first to settle it, and so has to.

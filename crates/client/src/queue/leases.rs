@@ -25,6 +25,10 @@ use std::time::Duration;
 
 /// A record that waits here for longer goes to another worker.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+/// The longest interval between two checks of leases and timeouts.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(200);
+/// `lease_duration` of the default policy, which leaders do not send.
+const GROUP_LEASE_DEFAULT: Duration = Duration::from_secs(30);
 
 /// A record as it came.
 #[derive(Debug)]
@@ -68,6 +72,11 @@ enum Stage {
         lease: Arc<Lease>,
         /// `None` while an extension is on its way, and once there are no more.
         extend_at: Option<Monotonic>,
+        /// After this the application sees the lease as lost. The worker still claims and extends it, because a new
+        /// leader may not have redelivered the record.
+        expires_at: Monotonic,
+        /// The leader has reported that the lease is lost.
+        is_revoked: bool,
     },
     Settling,
 }
@@ -81,6 +90,8 @@ struct Held {
 #[derive(Debug)]
 pub(crate) struct Leases {
     options: QueueOptions,
+    /// The group's `lease_duration`. Every delivery starts with it, even if the worker has its own.
+    group_lease: Duration,
     credit: Credit,
     held: HashMap<Bytes, Held>,
     /// In the order they came.
@@ -95,6 +106,7 @@ impl Leases {
     pub(crate) fn new(options: QueueOptions) -> Self {
         Self {
             options,
+            group_lease: GROUP_LEASE_DEFAULT,
             credit: Credit::new(options.concurrency, options.prefetch),
             held: HashMap::new(),
             waiting: VecDeque::new(),
@@ -103,6 +115,25 @@ impl Leases {
             is_closing: false,
             probe: Probe::Unspecified,
         }
+    }
+
+    /// Sets the lease duration of the group's policy; `None` for the default policy.
+    pub(crate) fn set_group_lease(&mut self, lease: Option<Duration>) {
+        self.group_lease = lease.unwrap_or(GROUP_LEASE_DEFAULT);
+    }
+
+    /// The duration that extensions request.
+    fn lease(&self) -> Duration {
+        if self.options.lease.is_zero() { self.group_lease } else { self.options.lease }
+    }
+
+    fn shortest_lease(&self) -> Duration {
+        self.lease().min(self.group_lease)
+    }
+
+    /// The interval at which [`Self::look`] must be called.
+    pub(crate) fn check_interval(&self) -> Duration {
+        (self.shortest_lease() / 10).min(CHECK_INTERVAL_MAX)
     }
 
     /// Records in work, and records that wait for a place.
@@ -124,7 +155,7 @@ impl Leases {
     pub(crate) fn open(&mut self, key: &Key) -> Vec<Bytes> {
         self.credit.open(key);
         self.refill();
-        let is_lost = |held: &Held| matches!(&held.stage, Stage::InWork { lease, .. } if lease.is_lost());
+        let is_lost = |held: &Held| matches!(held.stage, Stage::InWork { is_revoked: true, .. });
         let is_here = |held: &Held| held.key == *key && !is_lost(held);
         self.held.iter().filter(|(_, held)| is_here(held)).map(|(id, _)| id.clone()).collect()
     }
@@ -145,11 +176,9 @@ impl Leases {
                 arrival.start = Start::Unconfirmed;
             }
         }
+        // A new leader restores a lease with the group's duration, which may end before the next extension is due.
         for held in self.held.values_mut().filter(|held| held.key == *key) {
-            if let Stage::InWork { lease, extend_at, .. } = &mut held.stage
-                && extend_at.is_none()
-                && !lease.is_lost()
-            {
+            if let Stage::InWork { extend_at, is_revoked: false, .. } = &mut held.stage {
                 *extend_at = Some(now);
             }
         }
@@ -206,12 +235,18 @@ impl Leases {
             self.confirm_starts(now);
         }
         let mut begun = Vec::with_capacity(count);
+        let extend_in_max = self.shortest_lease() / 3;
         for (came, arrival) in self.waiting.drain(..count) {
             let key = (arrival.record.topic.clone(), arrival.record.partition);
-            let lease = Arc::new(Lease::new(arrival.id.clone(), key, arrival.record.offset));
+            let lease = Arc::new(Lease::new(arrival.id.clone(), key, arrival.record.offset, arrival.attempt));
             if let Some(held) = self.held.get_mut(&arrival.id) {
-                let extend_at = Some(came.plus(arrival.extend_in));
-                held.stage = Stage::InWork { since: now, lease: Arc::clone(&lease), extend_at };
+                held.stage = Stage::InWork {
+                    since: now,
+                    lease: Arc::clone(&lease),
+                    extend_at: Some(came.plus(arrival.extend_in.min(extend_in_max))),
+                    expires_at: came.plus(self.group_lease),
+                    is_revoked: false,
+                };
             }
             begun.push(Begun { arrival, lease });
         }
@@ -275,7 +310,9 @@ impl Leases {
 
     /// What time brings: leases to extend, records that have waited for too long, settlements without an answer.
     pub(crate) fn look(&mut self, now: Monotonic) -> Vec<Finished> {
-        while self.waiting.front().is_some_and(|(since, _)| now.since(*since) >= WAIT_MAX) {
+        // The lease of a waiting record is not extended, and its expiry would count as a failed attempt.
+        let wait_max = WAIT_MAX.min(self.group_lease / 2);
+        while self.waiting.front().is_some_and(|(since, _)| now.since(*since) >= wait_max) {
             if let Some((_, arrival)) = self.waiting.pop_front() {
                 self.release(&arrival.id, now);
                 self.credit.fall_behind();
@@ -283,9 +320,11 @@ impl Leases {
         }
         let mut due = Vec::new();
         for (id, held) in &mut self.held {
-            if let Stage::InWork { since, extend_at, .. } = &mut held.stage
-                && extend_at.is_some_and(|at| at <= now)
-            {
+            let Stage::InWork { since, lease, extend_at, expires_at, .. } = &mut held.stage else { continue };
+            if *expires_at <= now {
+                lease.lose();
+            }
+            if extend_at.is_some_and(|at| at <= now) {
                 *extend_at = None;
                 if now.since(*since) < self.options.lease_max {
                     due.push((id.clone(), held.key.clone()));
@@ -293,7 +332,7 @@ impl Leases {
             }
         }
         for (id, key) in due {
-            let extension = Ending::new(Outcome::Extend).after(Some(self.options.lease));
+            let extension = Ending::new(Outcome::Extend).after(Some(self.lease()));
             let settlement = self.settlement(&id, &key, extension, now);
             self.outbox(&key).push(settlement);
         }
@@ -336,7 +375,7 @@ impl Leases {
                 }
             };
             if settlement.extends() {
-                self.extended(&settlement.id, outcome.is_ok(), now);
+                self.extended(&settlement, outcome.is_ok(), now);
             } else {
                 self.held.remove(&settlement.id);
                 finished.push((settlement, outcome));
@@ -346,23 +385,24 @@ impl Leases {
         (finished, ended)
     }
 
-    fn extended(&mut self, id: &Bytes, is_extended: bool, now: Monotonic) {
-        if self.held.get(id).is_some_and(|held| matches!(held.stage, Stage::Waiting)) {
-            if !is_extended {
-                self.lost(std::slice::from_ref(id));
-            } else if let Some((_, arrival)) = self.waiting.iter_mut().find(|(_, arrival)| arrival.id == *id)
-            {
-                arrival.start = Start::Allowed;
-            }
+    fn extended(&mut self, extension: &Settlement, is_extended: bool, now: Monotonic) {
+        let id = &extension.id;
+        if !is_extended {
+            self.lost(std::slice::from_ref(id));
             return;
         }
-        let Some(Held { stage: Stage::InWork { lease, extend_at, .. }, .. }) = self.held.get_mut(id) else {
-            return;
-        };
-        if is_extended {
-            *extend_at = Some(now.plus(self.options.lease / 3));
-        } else {
-            lease.lose();
+        match self.held.get_mut(id).map(|held| &mut held.stage) {
+            Some(Stage::Waiting) => {
+                if let Some((_, arrival)) = self.waiting.iter_mut().find(|(_, arrival)| arrival.id == *id) {
+                    arrival.start = Start::Allowed;
+                }
+            }
+            Some(Stage::InWork { extend_at, expires_at, .. }) => {
+                let lease = extension.ending.delay.unwrap_or(self.group_lease);
+                *extend_at = Some(now.plus(lease / 3));
+                *expires_at = now.plus(lease);
+            }
+            Some(Stage::Settling) | None => {}
         }
     }
 
@@ -374,8 +414,9 @@ impl Leases {
                     self.held.remove(id);
                     self.waiting.retain(|(_, arrival)| arrival.id != *id);
                 }
-                Some(Stage::InWork { lease, extend_at, .. }) => {
+                Some(Stage::InWork { lease, extend_at, is_revoked, .. }) => {
                     *extend_at = None;
+                    *is_revoked = true;
                     lease.lose();
                 }
                 // The answer says whether it counts.
@@ -399,6 +440,12 @@ impl Leases {
             }
         }
         over.unwrap_or_default()
+    }
+
+    /// Like [`Self::leave`], for every partition.
+    pub(crate) fn leave_all(&mut self) -> Vec<Settlement> {
+        let keys: Vec<Key> = self.outboxes.keys().cloned().collect();
+        keys.iter().flat_map(|key| self.leave(key)).collect()
     }
 
     /// Nothing more is begun; what waits goes to other workers.

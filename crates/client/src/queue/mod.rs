@@ -19,7 +19,7 @@
 //! [`patterns`] for examples.
 //!
 //! *One worker at a time.* An in-flight record is leased, and its lease is extended while it is being
-//! processed. A worker is notified when it loses a lease ([`LeasedRecord::lost`]), unless it is disconnected.
+//! processed. [`LeasedRecord::lost`] reports a lost lease, also while the worker is disconnected.
 //!
 //! *Settlements are retried.* A settlement that receives no response is resent to the current leader until
 //! one responds. It succeeds only if that same settlement took effect. See [`Settling`].

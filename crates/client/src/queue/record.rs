@@ -28,7 +28,6 @@ use tokio::sync::oneshot;
 #[must_use = "dropping an unsettled record counts as a failed attempt"]
 pub struct LeasedRecord {
     record: ConsumedRecord,
-    attempt: u32,
     hand_outs: u32,
     lease: Arc<Lease>,
     shared: Arc<Shared>,
@@ -48,7 +47,7 @@ impl fmt::Debug for LeasedRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("LeasedRecord")
             .field("record", &self.record)
-            .field("attempt", &self.attempt)
+            .field("attempt", &self.attempt())
             .field("is_lost", &self.is_lost())
             .finish_non_exhaustive()
     }
@@ -59,7 +58,6 @@ impl LeasedRecord {
         let Begun { arrival, lease } = begun;
         Self {
             record: arrival.record,
-            attempt: arrival.attempt,
             hand_outs: arrival.hand_outs,
             lease,
             shared: Arc::clone(shared),
@@ -77,7 +75,7 @@ impl LeasedRecord {
     /// Returns the attempt number, starting at 1. Only failed attempts increment it, so it is unchanged after
     /// a release or a leader failure.
     pub fn attempt(&self) -> u32 {
-        self.attempt
+        self.lease.attempt
     }
 
     /// Returns how many times the record has been delivered, including this delivery. The count may be too
@@ -91,8 +89,8 @@ impl LeasedRecord {
         &self.lease.id
     }
 
-    /// Returns whether the leader has revoked the lease. If so, another worker may have the record, and
-    /// processing should stop. A worker that is disconnected from the leader is not notified.
+    /// Returns whether the lease is lost: the leader has revoked it, or it has run out because the worker
+    /// could not extend it. If so, another worker may have the record, and processing should stop.
     pub fn is_lost(&self) -> bool {
         self.lease.is_lost()
     }

@@ -18,7 +18,7 @@ use crate::traces::Trail;
 use flotilla_types::{Monotonic, Reason};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{oneshot, watch};
 
 /// Notices that are kept until the application takes them. The oldest are dropped.
@@ -50,6 +50,8 @@ pub(crate) struct Shared {
     has_ended: watch::Sender<bool>,
     inside: Mutex<Inside>,
     pub(crate) settlements: Mutex<SettlementCounts>,
+    /// The first failure among the counted settlements.
+    pub(crate) settlement_error: OnceLock<Error>,
     version: watch::Sender<u64>,
 }
 
@@ -75,6 +77,7 @@ impl Shared {
             has_ended: watch::Sender::new(false),
             inside: Mutex::new(inside),
             settlements: Mutex::default(),
+            settlement_error: OnceLock::new(),
             version: watch::Sender::new(0),
         }
     }
@@ -154,6 +157,7 @@ impl Shared {
         let now = self.now();
         let around = self.trail.as_ref().and_then(|trail| trail.settle(lease.span()));
         let left = self.change(|inside| {
+            let ending = Ending { is_last_attempt: lease.attempt >= inside.group.max_deliveries(), ..ending };
             let settlement = inside.leases.settlement(&lease.id, &lease.key, ending, now);
             inside.leases.settle(Settlement { answer: Some(answer), around, ..settlement }, now)
         });
@@ -168,6 +172,9 @@ impl Shared {
             self.settlements.lock().count(&ending, &outcome);
             if let Err(error) = &outcome {
                 tracing::debug!(topic = %key.0, partition = %key.1, ending = ending.name(), %error, "failed to settle a record");
+                if ending.is_counted() && !error.is_settlement_unconfirmed() {
+                    self.settlement_error.get_or_init(|| error.clone());
+                }
             }
             if let (Some(trail), Some(around)) = (&self.trail, around) {
                 outcome = trail.settled(*around, &key, ending.name(), outcome);
@@ -176,6 +183,13 @@ impl Shared {
                 let _ = answer.send(outcome); // the application may not want to know
             }
         }
+    }
+
+    /// Fails all pending settlements with an unknown outcome, so that the counts are complete when the consumer is gone.
+    pub(crate) fn abandon(&self) {
+        let pending = self.change(|inside| inside.leases.leave_all());
+        let error = || Error::outcome_unknown("the worker stopped before a leader responded to a settlement");
+        self.finish(pending.into_iter().map(|settlement| (settlement, Err(error()))));
     }
 
     /// A partition is not read any more.

@@ -15,13 +15,16 @@ use std::any::Any;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 impl QueueConsumer {
     /// Runs `handler` for each record in a separate task, with up to
     /// [`QueueOptions::concurrency`](super::QueueOptions::concurrency) tasks at a time. `Ok` acknowledges the
     /// record, a [`HandlerError`] specifies another settlement, and a panic counts as a failed attempt. The
-    /// record's lease is extended while its handler runs.
+    /// record's lease is extended while its handler runs. A handler is cancelled if it exceeds the
+    /// [handler timeout](super::QueueBuilder::handler_timeout), but not if it loses its lease; see
+    /// [`LeasedRecord::lost`].
     ///
     /// Consecutive failures open the circuit breaker; see [`BreakerOptions`](super::BreakerOptions). Returns
     /// on the first topic or partition error.
@@ -42,7 +45,7 @@ impl QueueConsumer {
         F: Future<Output = std::result::Result<(), HandlerError>> + Send + 'static,
     {
         let shared = Arc::clone(&self.handle().shared);
-        let handler = Arc::new(handler);
+        let (handler, timeout) = (Arc::new(handler), self.handler_timeout);
         let tasks = Group::default();
         let (endings, mut ended) = mpsc::channel(shared.options.concurrency);
         let mut breaker = Breaker::new(shared.options.breaker);
@@ -67,7 +70,7 @@ impl QueueConsumer {
                         let (handler, endings) = (Arc::clone(&handler), endings.clone());
                         tasks.spawn(async move {
                             let is_fresh = record.attempt() <= 1;
-                            let ending = handle(running, &*handler, record).await;
+                            let ending = handle(running, &*handler, record, timeout).await;
                             let _ = endings.send((ending, is_fresh)).await; // the loop may be over
                         });
                     }
@@ -137,14 +140,25 @@ impl Drop for Running {
 }
 
 /// Runs the handler for one record, and says how that ended.
-async fn handle<H, F>(running: Running, handler: &H, record: LeasedRecord) -> Ending
+async fn handle<H, F>(
+    running: Running,
+    handler: &H,
+    record: LeasedRecord,
+    timeout: Option<Duration>,
+) -> Ending
 where
     H: Fn(LeasedRecord) -> F,
     F: Future<Output = std::result::Result<(), HandlerError>>,
 {
     let mut processing = record.process();
     // Also what the handler does before its first pause.
-    let handled = AssertUnwindSafe(async { handler(record).await }).catch_unwind().await;
+    let handled = AssertUnwindSafe(async { handler(record).await }).catch_unwind();
+    let handled = match timeout {
+        Some(limit) => tokio::time::timeout(limit, handled)
+            .await
+            .unwrap_or_else(|_| Ok(Err(HandlerError::timed_out(limit)))),
+        None => handled.await,
+    };
     let ending = match handled {
         Ok(Ok(())) => Ending::new(Outcome::Ack),
         Ok(Err(HandlerError(ending))) => ending,

@@ -268,3 +268,69 @@ fn a_start_is_confirmed_only_for_records_with_a_place_and_before_they_start() {
     assert!(leases.begin(9, at(0)).is_empty());
     assert!(told(&mut leases, at(0)).0.is_empty(), "record 2 has no place");
 }
+
+/// The durations that the next extensions request.
+fn extensions(leases: &mut Leases, now: Monotonic) -> Vec<Duration> {
+    leases.look(now);
+    let mut durations = Vec::new();
+    while let Some(request) = leases.outbox(&key()).next("billing", now) {
+        if let Request::Settle(request) = request {
+            let delays = request.settlements.into_iter().filter_map(|settlement| settlement.delay);
+            durations.extend(delays.map(|delay| Duration::try_from(delay).unwrap()));
+        }
+    }
+    durations
+}
+
+#[test]
+fn the_lease_of_the_group_applies_unless_the_worker_sets_one() {
+    let ms = Duration::from_millis;
+    // The worker's lease, the group's, the time of the first extension, and the duration that it requests.
+    for (own, group, first, expected) in [
+        (None, None, 1_000, 30_000),
+        (None, Some(300), 100, 300),
+        (None, Some(120_000), 1_000, 120_000),
+        (Some(30_000), Some(1_500), 500, 30_000),
+        (Some(1_500), None, 500, 1_500),
+    ] {
+        let default = QueueOptions::default();
+        let mut leases = Leases::new(QueueOptions { lease: own.map_or(default.lease, ms), ..default });
+        leases.open(&key());
+        leases.set_group_lease(group.map(ms));
+        arrive(&mut leases, 0..1, at(0));
+        let begun = leases.begin(1, at(0));
+        assert_eq!(extensions(&mut leases, at(first - 1)).len(), 0);
+        assert_eq!(extensions(&mut leases, at(first)), [ms(expected)]);
+        answer(&mut leases, 0, None, at(first));
+        assert_eq!(extensions(&mut leases, at(first + expected / 3)), [ms(expected)]);
+
+        // That extension receives no response.
+        leases.look(at(first + expected - 1));
+        assert!(!begun[0].lease.is_lost());
+        leases.look(at(first + expected));
+        assert!(begun[0].lease.is_lost());
+        leases.close_stream(&key(), at(first + expected));
+        assert_eq!(leases.open(&key()), ["0"], "no leader has revoked it");
+    }
+}
+
+#[test]
+fn a_lease_is_extended_as_soon_as_its_stream_is_reopened() {
+    let mut leases = worker(1);
+    arrive(&mut leases, 0..1, at(0));
+    leases.begin(1, at(0));
+    assert_eq!(extensions(&mut leases, at(1_000)), [LEASE]);
+    answer(&mut leases, 0, None, at(1_000));
+    leases.close_stream(&key(), at(2_000));
+    leases.open(&key());
+    assert_eq!(extensions(&mut leases, at(2_000)), [LEASE]);
+}
+
+#[test]
+fn a_prefetched_record_is_released_before_a_short_lease_expires() {
+    let mut leases = worker(1);
+    leases.set_group_lease(Some(Duration::from_millis(400)));
+    arrive(&mut leases, 0..1, at(0));
+    leases.look(at(200));
+    assert_eq!(told(&mut leases, at(200)).0, [(Outcome::Release, 0)]);
+}
