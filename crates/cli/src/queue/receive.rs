@@ -9,6 +9,7 @@
 //!
 //! SIGINT and SIGTERM end it in order: what was not begun goes to other workers at once.
 
+use super::exec::options::{JobOptions, duration_in};
 use super::worker::{
     CLOSE_TIMEOUT, POLL_INTERVAL, has_failed, print_hints, print_notices, start, unconfirmed, write,
 };
@@ -27,7 +28,12 @@ const EXAMPLES: &str = "Without --ack, --reject or --exec, the command previews 
 releases them to the queue.
 
 With --exec, the shell command receives the value on stdin, or the record as formatted by --format or \
---output json. Its environment contains RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET and RECORD_ATTEMPT.
+--output json. Its environment contains RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT and \
+RECORD_JOB_ID.
+
+A job is the shell command with all its descendants. It is terminated if it exceeds --job-timeout or loses its \
+lease. On the first SIGINT or SIGTERM, the worker waits for running jobs. The second terminates them, and the third \
+kills them.
 
 Exit codes of the shell command:
   0             acknowledge the record
@@ -42,6 +48,8 @@ Examples:
   flotilla queue receive orders -g billing --ack --output jsonl
   # Run a command for each record, eight at a time
   flotilla queue receive orders -g billing --exec ./charge -c 8
+  # Fail an attempt that takes longer than five minutes
+  flotilla queue receive orders -g billing --exec ./charge --job-timeout 5m
   # Process a single record
   flotilla queue receive orders -g billing --exec 'jq -e .amount' -n 1";
 
@@ -64,17 +72,24 @@ pub struct Arguments {
     /// Run a shell command for each record. Its exit code determines how the record is settled; see below
     #[arg(long, value_name = "COMMAND", group = "ending")]
     pub(super) exec: Option<String>,
-    /// Number of --exec commands to run concurrently
-    #[arg(short = 'c', long, value_name = "COUNT", default_value_t = 1, requires = "exec", conflicts_with_all = ["ack", "reject"], value_parser = clap::value_parser!(u16).range(1..=1_000))]
-    pub(super) concurrency: u16,
     /// Stop after this many records [default: 10 when previewing]
     #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) num: Option<u64>,
     /// Stop if no record arrives for this long [default: 2s when previewing]
     #[arg(long, value_parser = crate::args::duration, value_name = "TIME")]
     pub(super) idle_timeout: Option<Duration>,
+    /// Lease duration, from 1s to 12h. If the worker crashes, its records are redelivered after this time [default: the
+    /// group's lease duration]
+    #[arg(long, value_parser = lease, value_name = "TIME", allow_hyphen_values = true)]
+    pub(super) lease_duration: Option<Duration>,
+    #[command(flatten)]
+    pub(super) jobs: JobOptions,
     #[command(flatten)]
     printing: Printing,
+}
+
+fn lease(text: &str) -> Result<Duration, String> {
+    duration_in(text, QueueOptions::LEASE)
 }
 
 /// Records that are shown and given back, unless told otherwise.
@@ -149,6 +164,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         // No more than are to be shown are kept from other workers.
         concurrency: left.map_or(MOST_AT_ONCE, |left| left.min(LOOK_RECORDS_MAX) as usize),
         prefetch: if left.is_some() { 0 } else { QueueOptions::default().prefetch },
+        lease: arguments.lease_duration.unwrap_or_default(),
         close_timeout: CLOSE_TIMEOUT,
         ..QueueOptions::default()
     };

@@ -1,0 +1,229 @@
+//! The handler of `--exec`: runs a record's job, enforces its limits and determines the settlement.
+
+use super::job::Supervisor;
+use super::options::JobOptions;
+use super::shutdown::{Shutdown, Stage};
+use super::status::{Meaning, is_signalled, meaning};
+use crate::queue::worker::write;
+use crate::record_writer::Writer;
+use flotilla_client::queue::{HandlerError, LeasedRecord};
+use flotilla_types::{Clock, Monotonic, duration};
+use std::io;
+use std::os::fd::AsFd;
+use std::process::ExitStatus;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::io::Interest;
+use tokio::net::unix::pipe;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+/// A service manager that signals all processes can end a job before the worker has handled its own signal. The worker
+/// waits this long for it.
+const SIGNAL_DELAY: Duration = Duration::from_millis(250);
+/// After the shell has exited, processes such as the reader of a process substitution have this long to finish.
+const LINGER: Duration = Duration::from_millis(250);
+/// The interval at which the stop conditions are checked, and the longest wait for the state of an output stream.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval at which adopted processes are reaped while jobs are running.
+const REAP_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) struct Runner {
+    pub(super) supervisor: Supervisor,
+    pub(super) shutdown: Shutdown,
+    command: String,
+    writer: Writer,
+    job_timeout: Option<Duration>,
+    grace_period: Duration,
+    /// The maximum number of jobs to start.
+    jobs_max: Option<u64>,
+    clock: Arc<dyn Clock>,
+    state: Mutex<State>,
+    /// Wakes [`Runner::stopped`] when a record is released because no more jobs may start. Until the worker stops, that
+    /// record is redelivered in a loop.
+    declined: Notify,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    pub(super) started: u64,
+    pub(super) running: u64,
+    /// Why the command cannot run for any record.
+    pub(super) unusable: Option<String>,
+    /// A job failed while the worker's stdout or stderr had no reader.
+    is_output_closed: bool,
+    /// When the last job ended.
+    idle_since: Monotonic,
+}
+
+/// What ended a job.
+#[derive(Clone, Copy, Debug)]
+enum End {
+    Exited(ExitStatus),
+    TimedOut(Duration),
+    LeaseLost,
+    Shutdown,
+}
+
+impl Runner {
+    pub(super) fn start(
+        command: &str,
+        writer: Writer,
+        options: &JobOptions,
+        jobs_max: Option<u64>,
+        clock: Arc<dyn Clock>,
+    ) -> io::Result<Self> {
+        let supervisor = Supervisor::start(Arc::clone(&clock))
+            .map_err(|error| io::Error::new(error.kind(), format!("--exec cannot start sh: {error}")))?;
+        Ok(Self {
+            supervisor,
+            shutdown: Shutdown::new(),
+            command: command.to_owned(),
+            writer,
+            job_timeout: options.job_timeout,
+            grace_period: options.grace_period,
+            jobs_max,
+            state: Mutex::new(State { idle_since: clock.monotonic(), ..State::default() }),
+            clock,
+            declined: Notify::new(),
+        })
+    }
+
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn may_start(&self, state: &State) -> bool {
+        let is_broken = state.unusable.is_some() || state.is_output_closed;
+        !is_broken && !self.shutdown.has_started() && self.jobs_max.is_none_or(|max| state.started < max)
+    }
+
+    /// Waits until no more jobs may start, or none has run for `idle_timeout`.
+    pub(super) async fn stopped(&self, idle_timeout: Option<Duration>) {
+        loop {
+            {
+                let state = self.state();
+                let idle = self.clock.monotonic().since(state.idle_since);
+                let is_idle = state.running == 0 && idle_timeout.is_some_and(|limit| idle >= limit);
+                if is_idle || !self.may_start(&state) {
+                    return;
+                }
+            }
+            let _ = timeout(CHECK_INTERVAL, self.declined.notified()).await;
+        }
+    }
+
+    /// Reaps the orphans of long-running jobs for as long as it is polled.
+    pub(super) async fn reap_orphans(&self) {
+        loop {
+            sleep(REAP_INTERVAL).await;
+            let has_jobs = self.state().running > 0;
+            if has_jobs {
+                self.supervisor.scan().await;
+            }
+        }
+    }
+
+    pub(super) async fn handle(&self, record: LeasedRecord) -> Result<(), HandlerError> {
+        {
+            let mut state = self.state();
+            if !self.may_start(&state) {
+                self.declined.notify_one();
+                return Err(HandlerError::release_unprocessed());
+            }
+            state.started += 1;
+            state.running += 1;
+        }
+        // A job that the worker terminated has not completed, whatever its exit code is.
+        let result = match self.run_job(&record).await {
+            Ok(End::Exited(status)) => self.result_of(status).await,
+            Ok(End::TimedOut(limit)) => Err(HandlerError::timed_out(limit)),
+            Ok(End::LeaseLost | End::Shutdown) => Err(HandlerError::release()),
+            Err(error) => Err(self.stop_as_unusable(error.to_string())),
+        };
+        let mut state = self.state();
+        state.running -= 1;
+        state.idle_since = self.clock.monotonic();
+        result
+    }
+
+    /// Returns after all processes of the job have exited.
+    async fn run_job(&self, record: &LeasedRecord) -> io::Result<End> {
+        let mut input = Vec::new();
+        write(&self.writer, record, &mut input);
+        let environment = vec![
+            ("RECORD_TOPIC", record.topic.to_string()),
+            ("RECORD_PARTITION", record.partition.to_string()),
+            ("RECORD_OFFSET", record.offset.to_string()),
+            ("RECORD_ATTEMPT", record.attempt().to_string()),
+        ];
+        let mut job = self.supervisor.spawn(&self.command, environment)?;
+        let limit = self.job_timeout.unwrap_or_default();
+        let end = tokio::select! {
+            biased;
+            status = job.wait_for_shell(&input) => End::Exited(status?),
+            () = record.lost() => End::LeaseLost,
+            () = sleep(limit), if self.job_timeout.is_some() => End::TimedOut(limit),
+            () = self.shutdown.reached(Stage::Terminating) => End::Shutdown,
+        };
+        if matches!(end, End::Exited(_)) {
+            let _ = timeout(LINGER, job.wait_for_all()).await;
+        }
+        let grace = async {
+            let _ = timeout(self.grace_period, self.shutdown.reached(Stage::Killing)).await;
+        };
+        // Reported afterwards, because a full stderr pipe must not delay the termination.
+        let signal = job.terminate(grace).await;
+        report(record, end, signal);
+        Ok(end)
+    }
+
+    async fn result_of(&self, status: ExitStatus) -> Result<(), HandlerError> {
+        let is_stopping = is_signalled(status)
+            && timeout(SIGNAL_DELAY, self.shutdown.reached(Stage::Draining)).await.is_ok();
+        match meaning(status, is_stopping) {
+            Meaning::Done => Ok(()),
+            Meaning::Dead(why) => Err(HandlerError::reject(why)),
+            Meaning::Stopped => Err(HandlerError::release()),
+            Meaning::Unusable(why) => Err(self.stop_as_unusable(why)),
+            Meaning::Again(why) => {
+                // Every further job would fail on its first write, until all records are dead-lettered.
+                if is_closed(io::stdout()).await || is_closed(io::stderr()).await {
+                    self.state().is_output_closed = true;
+                    eprintln!("stopping: a job failed ({why}) after the worker's output was closed");
+                    return Err(HandlerError::release());
+                }
+                Err(HandlerError::retry(why))
+            }
+        }
+    }
+
+    fn stop_as_unusable(&self, why: String) -> HandlerError {
+        self.state().unusable = Some(why);
+        HandlerError::release()
+    }
+}
+
+/// Reports a job that did not end by itself. `signal` is the last one that it was sent.
+fn report(record: &LeasedRecord, end: End, signal: Option<&str>) {
+    let cause = match end {
+        End::Exited(_) if signal.is_none() => return,
+        End::Exited(_) => "left background processes".to_owned(),
+        End::TimedOut(limit) => format!("timed out after {}", duration::format(limit)),
+        End::LeaseLost => "lost its lease".to_owned(),
+        End::Shutdown => "was interrupted by the shutdown".to_owned(),
+    };
+    let action = signal.map(|signal| format!("; terminated with {signal}")).unwrap_or_default();
+    eprintln!("warning: the job for {}/{}@{} {cause}{action}", record.topic, record.partition, record.offset);
+}
+
+/// Whether `stream` is a pipe or socket without a reader, or a terminal that has hung up.
+async fn is_closed(stream: impl AsFd) -> bool {
+    // This only registers the descriptor for polling, which fails for regular files. It stays in blocking mode.
+    let Ok(sender) = stream.as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked)
+    else {
+        return false;
+    };
+    let ready = timeout(CHECK_INTERVAL, sender.ready(Interest::WRITABLE)).await;
+    matches!(ready, Ok(Ok(ready)) if ready.is_write_closed())
+}

@@ -1,0 +1,14 @@
+//! Replaces the standard library's `eprintln!` in this crate.
+
+/// Prints a line to stderr with one write, so that it does not interleave with the output of child processes. Unlike the
+/// standard macro, it does not panic if stderr is closed, which would abort a command before it has shut down gracefully.
+macro_rules! eprintln {
+    () => {
+        eprintln!("")
+    };
+    ($($argument:tt)+) => {{
+        let mut line = format!($($argument)+);
+        line.push('\n');
+        let _ = ::std::io::Write::write_all(&mut ::std::io::stderr(), line.as_bytes());
+    }};
+}
