@@ -17,6 +17,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 8..=9, ..] => FeatureLevel::RETENTION,
         [1, 50..=52, ..] => FeatureLevel::GENERATIONS,
         [1, 53..=59, ..] => FeatureLevel::NODES,
+        [1, 115..=118, ..] => FeatureLevel::QUEUE_CONTROL,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -36,6 +37,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(28..=29)) => FeatureLevel::RETENTION,
         ([1, ..], Some(42..=43)) => FeatureLevel::GENERATIONS,
         ([1, ..], Some(44..=45)) => FeatureLevel::NODES,
+        ([1, ..], Some(30)) => FeatureLevel::QUEUE_CONTROL,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

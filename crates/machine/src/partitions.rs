@@ -482,6 +482,7 @@ impl Partition {
         self.message_ids.undecided_rows(out);
         self.queues.rows(out);
         self.time_resets.rows(out);
+        self.queues.pause_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -500,7 +501,8 @@ impl Partition {
             | RowKind::QueuePolicy
             | RowKind::QueueSettled
             | RowKind::QueueRecord
-            | RowKind::QueueDropped => self.queues.load(row),
+            | RowKind::QueueDropped
+            | RowKind::QueuePause => self.queues.load(row),
             RowKind::TimeResets => self.time_resets.load(row),
             _ => Err(row.misplaced()),
         }

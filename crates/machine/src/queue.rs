@@ -74,6 +74,16 @@ impl Queues {
             }
             Command::Configure { group, policy, .. } => self.configure(step, group, policy.as_ref()),
             Command::Delete { group, .. } => Ok(self.delete(step, group)),
+            Command::Pause { group, until, .. } => self.pause(step, group, *until),
+            Command::CreatePaused { group, policy, until, .. } => {
+                self.create_paused(step, group, policy, *until)
+            }
+            Command::Seek { group, to, rewind, .. } => {
+                self.update(step, group, |queue, step, touched| queue.seek(step, *to, *rewind, touched))
+            }
+            Command::Expire { group, offsets, .. } => self.update(step, group, |queue, step, touched| {
+                Outcome::Settled(offsets.iter().map(|offset| queue.expire(step, *offset, touched)).collect())
+            }),
         };
         answer.unwrap_or_else(Outcome::Refused)
     }
@@ -85,12 +95,56 @@ impl Queues {
         settlements: &[Settlement],
         reach: Offset,
     ) -> Result<Outcome, Refusal> {
+        self.update(step, group, |queue, step, touched| {
+            queue.head.reach = queue.head.reach.max(reach);
+            Outcome::Settled(settlements.iter().map(|one| queue.settle(step, one, touched)).collect())
+        })
+    }
+
+    /// Changes the state of a group's records, and writes the affected rows.
+    fn update(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &GroupId,
+        change: impl FnOnce(&mut Queue, &Step<'_>, &mut Touched) -> Outcome,
+    ) -> Result<Outcome, Refusal> {
         let queue = self.0.get_mut(group).ok_or_else(|| Refusal::UnknownGroup(group.clone()))?;
         let (before, mut touched) = (queue.head.clone(), Touched::default());
-        queue.head.reach = queue.head.reach.max(reach);
-        let settled = settlements.iter().map(|one| queue.settle(step, one, &mut touched)).collect();
+        let outcome = change(queue, step, &mut touched);
         queue.write(group, &before, &touched, step.changes);
-        Ok(Outcome::Settled(settled))
+        Ok(outcome)
+    }
+
+    fn pause(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &GroupId,
+        until: Option<TimestampMs>,
+    ) -> Result<Outcome, Refusal> {
+        let queue = self.0.get_mut(group).ok_or_else(|| Refusal::UnknownGroup(group.clone()))?;
+        if queue.paused_until != until {
+            let name = group.as_str().as_bytes();
+            match until {
+                Some(until) => row::put(step.changes, RowKind::QueuePause, name, &until),
+                None => row::delete(step.changes, RowKind::QueuePause, name),
+            }
+            queue.paused_until = until;
+        }
+        Ok(Outcome::Configured { created: queue.head.created })
+    }
+
+    fn create_paused(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &GroupId,
+        policy: &Policy,
+        until: TimestampMs,
+    ) -> Result<Outcome, Refusal> {
+        if let Some(queue) = self.0.get(group) {
+            return Ok(Outcome::Configured { created: queue.head.created });
+        }
+        self.configure(step, group, Some(policy))?;
+        self.pause(step, group, Some(until))
     }
 
     fn configure(
@@ -130,6 +184,9 @@ impl Queues {
         }
         if queue.dropped > 0 {
             row::delete(step.changes, RowKind::QueueDropped, group.as_str().as_bytes());
+        }
+        if queue.paused_until.is_some() {
+            row::delete(step.changes, RowKind::QueuePause, group.as_str().as_bytes());
         }
         row::delete(step.changes, RowKind::Queue, group.as_str().as_bytes());
         Outcome::Deleted { existed: true }
@@ -180,6 +237,15 @@ impl Queues {
         out.extend(dropped.map(|(_, name, queue)| row::row(RowKind::QueueDropped, name, &queue.dropped)));
     }
 
+    /// Separate from `rows`, because the partition's time resets sort between the two.
+    pub(crate) fn pause_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        for (group, queue) in &self.0 {
+            if let Some(until) = queue.paused_until {
+                out.push(row::row(RowKind::QueuePause, group.as_str().as_bytes(), &until));
+            }
+        }
+    }
+
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
         match row.kind {
             RowKind::Queue => {
@@ -192,6 +258,10 @@ impl Queues {
             RowKind::QueueDropped => {
                 let group = group_id(&row, row.id)?;
                 self.loaded(&group)?.dropped = row.value()?;
+            }
+            RowKind::QueuePause => {
+                let group = group_id(&row, row.id)?;
+                self.loaded(&group)?.paused_until = Some(row.value()?);
             }
             RowKind::QueueSettled => {
                 let (group, from) = record_id(&row)?;

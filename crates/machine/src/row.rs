@@ -20,6 +20,7 @@
 //! | 27 returned record | group, 0, offset | failures, delay, why it becomes a dead letter | when it comes back, until it is settled |
 //! | 28 dropped records | group | number of records deleted before the group settled them | by `Discard` |
 //! | 29 time resets | | end offset and time of each reset of the log time | by `ResetTime` |
+//! | 30 queue pause | group | when the pause ends | by `Pause` and `CreatePaused`, until the group is resumed |
 //! | 32 controller | | cluster, counters, version | by every command |
 //! | 33 node | node id | endpoints, rack, store | by that node's changes |
 //! | 34 topic | topic id | name, configuration, labels | by that topic's changes |
@@ -73,6 +74,7 @@ pub enum RowKind {
     QueueRecord = 27,
     QueueDropped = 28,
     TimeResets = 29,
+    QueuePause = 30,
     Controller = 32,
     Node = 33,
     Topic = 34,
@@ -103,7 +105,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 43] = [
+    const ALL: [Self; 44] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -120,6 +122,7 @@ impl RowKind {
         Self::QueueRecord,
         Self::QueueDropped,
         Self::TimeResets,
+        Self::QueuePause,
         Self::Controller,
         Self::Node,
         Self::Topic,

@@ -23,8 +23,10 @@ impl FeatureLevel {
     pub const GENERATIONS: Self = Self(3);
     /// Nodes can join, drain and be removed, and the controller records why each shard moves.
     pub const NODES: Self = Self(4);
+    /// Queue groups can be paused and moved to another offset.
+    pub const QUEUE_CONTROL: Self = Self(5);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::NODES;
+    pub const LATEST: Self = Self::QUEUE_CONTROL;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

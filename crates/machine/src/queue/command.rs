@@ -36,6 +36,47 @@ pub enum Command {
         /// The leader's clock.
         now: TimestampMs,
     },
+    /// Pauses or resumes a group. The leader enforces the pause; settlements are still accepted.
+    Pause {
+        /// The group.
+        group: GroupId,
+        /// The end of the pause, in cluster time. `None` resumes the group.
+        until: Option<TimestampMs>,
+        /// The leader's clock.
+        now: TimestampMs,
+    },
+    /// Creates a group that is paused in its other partitions. Has no effect if the group exists.
+    CreatePaused {
+        /// The group.
+        group: GroupId,
+        /// Its policy.
+        policy: Policy,
+        /// The end of the pause, in cluster time.
+        until: TimestampMs,
+        /// The leader's clock.
+        now: TimestampMs,
+    },
+    /// Settles all records below an offset. Pending dead letters are not affected.
+    Seek {
+        /// The group.
+        group: GroupId,
+        /// The offset, which is clamped to the log.
+        to: Offset,
+        /// Also reopens all records from the offset on, and invalidates all delivery ids. The leader must not retry
+        /// this command.
+        rewind: bool,
+        /// The leader's clock.
+        now: TimestampMs,
+    },
+    /// Dead-letters expired records that were never delivered. Unlike a settlement, it does not advance the reach.
+    Expire {
+        /// The group.
+        group: GroupId,
+        /// The records. Each has its own result.
+        offsets: Vec<Offset>,
+        /// The leader's clock.
+        now: TimestampMs,
+    },
 }
 
 /// One decision about a record, or a range of them.
@@ -101,6 +142,10 @@ mod kind {
     pub const SETTLE: u8 = 112;
     pub const CONFIGURE: u8 = 113;
     pub const DELETE: u8 = 114;
+    pub const PAUSE: u8 = 115;
+    pub const CREATE_PAUSED: u8 = 116;
+    pub const SEEK: u8 = 117;
+    pub const EXPIRE: u8 = 118;
 }
 
 /// Writes the number and the fields in the order given.
@@ -115,7 +160,13 @@ impl Command {
     /// The leader's clock when it proposed.
     pub fn now(&self) -> TimestampMs {
         match self {
-            Self::Settle { now, .. } | Self::Configure { now, .. } | Self::Delete { now, .. } => *now,
+            Self::Settle { now, .. }
+            | Self::Configure { now, .. }
+            | Self::Delete { now, .. }
+            | Self::Pause { now, .. }
+            | Self::CreatePaused { now, .. }
+            | Self::Seek { now, .. }
+            | Self::Expire { now, .. } => *now,
         }
     }
 
@@ -127,6 +178,12 @@ impl Command {
             }
             Self::Configure { group, policy, now } => put!(out, kind::CONFIGURE, group, policy, now),
             Self::Delete { group, now } => put!(out, kind::DELETE, group, now),
+            Self::Pause { group, until, now } => put!(out, kind::PAUSE, group, until, now),
+            Self::CreatePaused { group, policy, until, now } => {
+                put!(out, kind::CREATE_PAUSED, group, policy, until, now);
+            }
+            Self::Seek { group, to, rewind, now } => put!(out, kind::SEEK, group, to, rewind, now),
+            Self::Expire { group, offsets, now } => put!(out, kind::EXPIRE, group, offsets, now),
         }
     }
 
@@ -143,6 +200,24 @@ impl Command {
                 Self::Configure { group: Field::take(r)?, policy: Field::take(r)?, now: Field::take(r)? }
             }
             kind::DELETE => Self::Delete { group: Field::take(r)?, now: Field::take(r)? },
+            kind::PAUSE => {
+                Self::Pause { group: Field::take(r)?, until: Field::take(r)?, now: Field::take(r)? }
+            }
+            kind::CREATE_PAUSED => Self::CreatePaused {
+                group: Field::take(r)?,
+                policy: Field::take(r)?,
+                until: Field::take(r)?,
+                now: Field::take(r)?,
+            },
+            kind::SEEK => Self::Seek {
+                group: Field::take(r)?,
+                to: Field::take(r)?,
+                rewind: Field::take(r)?,
+                now: Field::take(r)?,
+            },
+            kind::EXPIRE => {
+                Self::Expire { group: Field::take(r)?, offsets: Field::take(r)?, now: Field::take(r)? }
+            }
             _ => return Ok(None),
         }))
     }

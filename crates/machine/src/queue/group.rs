@@ -1,5 +1,7 @@
 //! One queue group in one partition: what is settled, and what is known of records that came back.
 
+mod seek;
+
 use super::command::{End, Settlement};
 use super::outcome::{Refusal, Settled};
 use super::policy::Policy;
@@ -33,12 +35,14 @@ pub struct Queue {
     dead: BTreeSet<Offset>,
     /// Records that were deleted before they were settled.
     pub(super) dropped: u64,
+    /// The end of the latest pause, which may have passed.
+    pub(super) paused_until: Option<TimestampMs>,
 }
 
 /// What most commands change.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Head {
-    /// The entry that made the group: one that is deleted and made again is another.
+    /// The entry that created the group or last rewound it. Delivery ids contain it.
     pub created: LogIndex,
     /// Everything below is settled, and this one is not.
     pub start: Offset,
@@ -60,10 +64,10 @@ pub(super) struct Touched {
 impl Queue {
     pub(super) fn new(head: Head) -> Self {
         let (settled, returned, dead) = (Ranges::default(), BTreeMap::new(), BTreeSet::new());
-        Self { head, policy: Policy::default(), settled, returned, dead, dropped: 0 }
+        Self { head, policy: Policy::default(), settled, returned, dead, dropped: 0, paused_until: None }
     }
 
-    /// The entry that made the group here.
+    /// The entry that created the group in this partition, or that last rewound it.
     pub fn created(&self) -> LogIndex {
         self.head.created
     }
@@ -91,6 +95,11 @@ impl Queue {
     /// Records that were deleted from the partition before this group settled them.
     pub fn dropped(&self) -> u64 {
         self.dropped
+    }
+
+    /// The end of the group's pause, if it is paused at `now`.
+    pub fn paused_until(&self, now: TimestampMs) -> Option<TimestampMs> {
+        self.paused_until.filter(|until| *until > now)
     }
 
     /// Replayed records below `end` that are waiting for a worker or leased to one.
@@ -134,16 +143,25 @@ impl Queue {
 
     /// How many records below `end` are not settled.
     pub fn open(&self, end: Offset) -> u64 {
-        let below = |offset: Offset| end.get().saturating_sub(offset.get());
-        let above = self.settled.iter().filter(|(from, _)| *from > self.head.start);
-        let settled: u64 = above.map(|(from, to)| below(from).saturating_sub(below(to))).sum();
-        below(self.head.start).saturating_sub(settled)
+        self.open_between(self.head.start, end)
     }
 
-    /// How many records wait for the end of a delay.
-    pub fn delayed(&self, now: TimestampMs) -> usize {
+    /// The number of unsettled records from `from` up to `to`, exclusive.
+    pub fn open_between(&self, from: Offset, to: Offset) -> u64 {
+        let from = from.max(self.head.start);
+        to.get().saturating_sub(from.get()).saturating_sub(self.settled.count_between(from, to))
+    }
+
+    /// The unsettled records from `from` up to `to` that were returned, replayed or dead-lettered.
+    pub fn records_between(&self, from: Offset, to: Offset) -> impl Iterator<Item = &Record> {
+        let records = self.returned.range(from.max(self.head.start)..);
+        records.take_while(move |(offset, _)| **offset < to).map(|(_, record)| record)
+    }
+
+    /// The number of records from `from` on that wait for the end of a backoff.
+    pub fn delayed(&self, from: Offset, now: TimestampMs) -> usize {
         let waits = |record: &&Record| record.dead.is_none() && record.ready_at > now;
-        self.returned.range(self.head.start..).map(|(_, record)| record).filter(waits).count()
+        self.records_between(from, Offset(u64::MAX)).filter(waits).count()
     }
 
     pub(super) fn settle(
@@ -164,6 +182,28 @@ impl Queue {
             Settlement::Finish { from, to } => self.finish(step, (*from, *to), touched),
             Settlement::Reopen { offset } => self.reopen(step, *offset, touched),
         }
+    }
+
+    /// Dead-letters an expired record that no worker can hold.
+    pub(super) fn expire(
+        &mut self,
+        step: &Step<'_>,
+        offset: Offset,
+        touched: &mut Touched,
+    ) -> Result<Settled, Refusal> {
+        if offset >= step.next_offset {
+            return Err(Refusal::NotThere { offset });
+        }
+        if self.is_settled(offset) {
+            return Err(Refusal::Settled { offset });
+        }
+        if self.dead.contains(&offset) {
+            return Err(Refusal::Dead { offset });
+        }
+        if offset < self.head.reach || self.returned.contains_key(&offset) {
+            return Err(Refusal::Stale { offset });
+        }
+        self.bury(step, (offset, Record::default()), (Cause::Expired, ""), touched)
     }
 
     /// The record, if this names its latest hand-out.

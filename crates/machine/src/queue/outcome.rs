@@ -21,6 +21,13 @@ pub enum Outcome {
         /// It was, until now.
         existed: bool,
     },
+    /// The group was moved.
+    Moved {
+        /// Its first unsettled offset before the seek.
+        from: Offset,
+        /// The target, clamped to the log.
+        to: Offset,
+    },
     /// Nothing was done.
     Refused(Refusal),
 }

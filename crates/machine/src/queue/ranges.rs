@@ -37,6 +37,28 @@ impl Ranges {
         self.touching(offset).map(|(_, to)| to).filter(|to| *to > offset)
     }
 
+    /// The number of offsets from `from` up to `to`, exclusive.
+    pub fn count_between(&self, from: Offset, to: Offset) -> u64 {
+        let first = self.touching(from).map_or(from, |(first, _)| first);
+        let overlap =
+            |(first, end): (&Offset, &Offset)| to.min(*end).get().saturating_sub(from.max(*first).get());
+        self.0.range(first..).take_while(|(first, _)| **first < to).map(overlap).fold(0, u64::saturating_add)
+    }
+
+    /// The end of the last range.
+    pub fn end(&self) -> Option<Offset> {
+        self.0.last_key_value().map(|(_, to)| *to)
+    }
+
+    /// Removes all offsets from `end` on.
+    pub fn truncate(&mut self, end: Offset, touched: &mut BTreeSet<Offset>) {
+        touched.extend(self.0.split_off(&end).into_keys());
+        if let Some((from, _)) = self.touching(end).filter(|(_, to)| *to > end) {
+            touched.insert(from);
+            self.0.insert(from, end);
+        }
+    }
+
     /// Whether one more range would be there if `from` up to `to` were added.
     pub fn grows_by(&self, from: Offset, to: Offset) -> bool {
         self.touching_below(from, to).is_none()
@@ -131,6 +153,8 @@ mod tests {
                 for offset in 0..50 {
                     prop_assert_eq!(ranges.end_of(Offset(offset)).is_some(), model.contains(&offset));
                 }
+                let counted = ranges.count_between(Offset(from / 2), Offset(from + 1));
+                prop_assert_eq!(counted, model.range(from / 2..=from).count() as u64);
                 let changed = |from: &Offset| before.get(*from) != ranges.get(*from);
                 let starts = before.iter().chain(ranges.iter()).map(|(from, _)| from);
                 let missed: Vec<_> = starts.filter(changed).filter(|from| !touched.contains(from)).collect();

@@ -5,6 +5,7 @@
 mod harness;
 
 mod bounds;
+mod control;
 mod formats;
 mod model;
 mod retention;
