@@ -42,9 +42,11 @@ pub use request::{
     OffsetCommit, PartitionFailure, Position, Seek, SeekTo, Seeked, Subscription, UpdateGroup,
 };
 
+pub(crate) use error::instead;
 pub(crate) use list::Filter;
 pub(crate) use names::NAME_CHECK_MAX;
 pub(crate) use pattern::prefix as prefix_of;
+pub(crate) use seek::Positions;
 pub(crate) use timers::Timers;
 
 use crate::core::Core;

@@ -7,14 +7,19 @@
 //! Start with `partition`, the state of one group in one partition, then read `delivery` and `settle`. Workers reach
 //! leaders through a stream (`receive`) or through any node (`pull`). `docs/internals/architecture.md` lists all layers.
 
+mod aborted;
 pub(crate) mod append_once;
+mod backlog;
 mod batch;
 pub(crate) mod dead_letters;
 mod delivery;
 mod delivery_id;
+mod depth;
 mod error;
+mod explain;
 pub(crate) mod groups;
 mod history;
+mod inherit;
 mod lifecycle;
 pub(crate) mod list;
 mod maintenance;
@@ -22,6 +27,7 @@ mod manager;
 mod names;
 mod outbox;
 mod partition;
+pub(crate) mod pause;
 pub(crate) mod policy;
 pub(crate) mod pull;
 pub(crate) mod read;
@@ -32,22 +38,27 @@ mod request;
 mod retention;
 mod routing;
 mod scan;
+pub(crate) mod seek;
 pub(crate) mod settle;
 pub(crate) mod stats;
+mod survey;
+mod sweep;
 mod table;
+mod timeline;
 mod warnings;
 mod watch;
 
 pub use dead_letters::format::DeadLetter;
 pub use dead_letters::list::{LetterPage, ListLetters};
 pub use dead_letters::replay::{LetterRun, LetterSelection, Progress, ReplayTo};
+pub use depth::Depth;
 pub use error::Error;
 pub use flotilla_machine::queue::{Backoff, Cause, Policy};
 pub use groups::{QueueGroup, UpdateQueue};
 pub use list::{ListedQueue, QueuePage};
 pub use receive::{Event, Receiver, Room};
 pub use request::{Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, StreamOptions};
-pub use stats::{Depth, PartitionStats, QueueSummary};
+pub use stats::{OpenTransaction, PartitionStats, QueueSummary};
 pub use warnings::Warning;
 
 pub(crate) use manager::{Local, QueueManager};
@@ -65,6 +76,8 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<groups::Configure>(),
     Handler::of::<policy::GetPolicy>(),
     Handler::of::<groups::DeleteQueue>(),
+    Handler::of::<pause::Pause>(),
+    Handler::of::<seek::SeekPartition>(),
     Handler::of::<append_once::AppendOnce>(),
     Handler::of::<read::ReadRecords>(),
     Handler::of::<dead_letters::list::GetLetters>(),

@@ -70,7 +70,7 @@ impl GroupCoordinator {
         check_count(commit.offsets.len())?;
         if commit.member.is_none() {
             // A commit without a member may make the group.
-            self.check_name(&shard, &commit.group).await?;
+            self.check_name(&shard, &commit.group, super::instead::OF_COMMIT).await?;
         }
         let (accepted, mut failures) = self.checked(&commit.offsets).await;
         let named: BTreeMap<(TopicId, PartitionId), &OffsetCommit> =

@@ -18,9 +18,9 @@ pub enum Error {
     /// No such group.
     #[error("group {0} does not exist")]
     NotFound(GroupId),
-    /// It is the name of a queue group.
-    #[error("group {0} is a queue group, not a consumer group")]
-    OtherType(GroupId),
+    /// It is the name of a queue group. The text names the equivalent operation.
+    #[error("group {0} is a queue group, not a consumer group: {1}")]
+    OtherType(GroupId, &'static str),
     /// The coordinator's leader is another node. Nothing was done.
     #[error("group {group} is coordinated by another node")]
     NotCoordinator {
@@ -45,6 +45,16 @@ pub enum Error {
     Overloaded(String),
 }
 
+/// What to use for a queue group instead of each request that only consumer groups support.
+pub(crate) mod instead {
+    pub const OF_JOIN: &str = "receive its records with `flotilla queue receive`, or use another group id";
+    pub const OF_COMMIT: &str = "workers settle its records, and `flotilla group seek` moves it";
+    pub const OF_FETCH: &str = "`flotilla group lag` shows its first unsettled offsets";
+    pub const OF_DELETE: &str =
+        "move it with `flotilla group seek`, or delete it with `flotilla group delete`";
+    pub const OF_SEEK: &str = "repeat `flotilla group seek` when its partitions have leaders";
+}
+
 /// How long a caller pauses before it looks for a coordinator again.
 const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
 
@@ -67,7 +77,7 @@ impl Describe for Error {
             Self::Denied(denied) => denied.describe(),
             Self::Request(error) => error.describe(),
             Self::NotFound(_) => Failure::new(Reason::NotFound, message).with("resource", "group"),
-            Self::OtherType(group) => {
+            Self::OtherType(group, _) => {
                 Failure::new(Reason::GroupTypeMismatch, message).with("group_id", group)
             }
             Self::NotCoordinator { leader, .. } => {

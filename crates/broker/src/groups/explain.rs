@@ -34,6 +34,16 @@ pub mod cause {
     pub const OPEN_TRANSACTION: &str = "OPEN_TRANSACTION";
     /// The group is paused.
     pub const PAUSED: &str = "PAUSED";
+    /// A queue group has reached its limit of leased records in the partition.
+    pub const MAX_IN_FLIGHT: &str = "MAX_IN_FLIGHT";
+    /// Workers are connected, but request no records.
+    pub const NO_CREDIT: &str = "NO_CREDIT";
+    /// No record is available, and some wait for an earlier record with the same key.
+    pub const KEY_BLOCKED: &str = "KEY_BLOCKED";
+    /// No record is available, and some wait for a backoff or their delivery time.
+    pub const DELAYED: &str = "DELAYED";
+    /// Records wait to be stored as dead letters.
+    pub const ARCHIVING: &str = "ARCHIVING";
 }
 
 /// An owner that has records to read and has committed nothing for this long does not seem to read.

@@ -86,7 +86,7 @@ impl GroupCoordinator {
             .ok_or_else(|| Error::invalid("subscription", "", "required when joining"))?;
         let subscription = self.subscription(wanted)?;
         let metadata = self.topic_metadata(&subscription)?;
-        self.check_name(shard, &key.group).await?;
+        self.check_name(shard, &key.group, super::instead::OF_JOIN).await?;
         if heartbeat.start_at_end {
             Box::pin(self.store_end_offsets(shard, &key.group, &metadata)).await?;
         }

@@ -23,12 +23,17 @@ declare_request! {
 
 impl GroupCoordinator {
     /// Refuses to make a consumer group under the name of a queue group.
-    pub(super) async fn check_name(&self, shard: &Shard, group: &GroupId) -> Result<(), Error> {
+    pub(super) async fn check_name(
+        &self,
+        shard: &Shard,
+        group: &GroupId,
+        instead: &'static str,
+    ) -> Result<(), Error> {
         let is_there = look(shard, |groups| groups.get(group).is_some())?;
         if is_there || self.find_queue(group).await.is_none() {
             return Ok(());
         }
-        Err(Error::OtherType(group.clone()))
+        Err(Error::OtherType(group.clone(), instead))
     }
 
     /// A partition that has a queue group of this name, and its leader. `None` also if that one does not answer soon.

@@ -12,8 +12,8 @@ use super::{
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::groups::{self as rules, Answer as Decided, Command};
-use flotilla_types::{Failure, Offset, PartitionId, Reason, TopicId, TopicName, limits};
-use std::collections::BTreeMap;
+use flotilla_types::{Failure, Offset, PartitionId, Reason, ShardId, TopicId, TopicName, limits};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long to wait before a partition's leader is looked for again.
@@ -21,6 +21,9 @@ const LEADER_PAUSE: Duration = Duration::from_millis(100);
 
 /// Where every partition is to go, by topic and partition.
 type Goals = BTreeMap<(TopicName, PartitionId), OffsetCommit>;
+
+/// The position of a queue group in each of its partitions, or why it is unknown.
+pub(crate) type Positions = BTreeMap<(TopicName, PartitionId), Result<u64, Failure>>;
 
 declare_request! {
     type Seek;
@@ -46,15 +49,60 @@ impl GroupCoordinator {
         let shard = self.coordinator(&seek.group)?;
         self.settled(&seek.group, &shard).await?;
         if may_be_new(&seek.to) {
-            self.check_name(&shard, &seek.group).await?;
+            self.check_name(&shard, &seek.group, super::instead::OF_SEEK).await?;
         }
         let mut seeked = Seeked::default();
-        let goals = match &seek.to {
+        let goals = self.goals(&seek.to).await?;
+        let wanted = self.wanted_partitions(&shard, &seek, &goals, &mut seeked.errors)?;
+        let planned = self.plan_moves(&seek, &goals, wanted, &mut seeked).await;
+        let offsets: Vec<rules::OffsetCommit> = planned.into_iter().map(|(_, offset)| offset).collect();
+        if seek.validate_only || offsets.is_empty() {
+            return Ok(seeked);
+        }
+        let command = Command::Seek { group: seek.group.clone(), offsets, now: self.clock.wall() };
+        match self.decide(&seek.group, &shard, command).await?.answer {
+            Ok(Decided::Sought { moves }) => {
+                // Where each one was when it moved: a commit may have come in between.
+                for (shown, done) in seeked.moves.iter_mut().zip(moves) {
+                    shown.from = done.from.map(Offset::get);
+                }
+                Ok(seeked)
+            }
+            Ok(_) => Err(Error::unexpected("a seek")),
+            Err(refusal) => Err(Error::Rules(Box::new(refusal))),
+        }
+    }
+
+    /// Plans the seek of a queue group. Also returns the shard of each move.
+    pub(crate) async fn plan_queue_seek(
+        &self,
+        seek: &Seek,
+        positions: &Positions,
+    ) -> Result<(Seeked, Vec<ShardId>), Error> {
+        check(seek)?;
+        let (goals, mut seeked) = (self.goals(&seek.to).await?, Seeked::default());
+        let wanted = self.queue_partitions(seek, &goals, positions, &mut seeked.errors);
+        let planned = self.plan_moves(seek, &goals, wanted, &mut seeked).await;
+        Ok((seeked, planned.into_iter().map(|(shard, _)| shard).collect()))
+    }
+
+    /// The target of each partition, if the request has one per partition.
+    async fn goals(&self, to: &SeekTo) -> Result<Goals, Error> {
+        Ok(match to {
             SeekTo::Offsets(offsets) => named(offsets),
             SeekTo::LikeGroup(other) => named(&self.offsets_of(other).await?),
             _ => Goals::new(),
-        };
-        let wanted = self.wanted_partitions(&shard, &seek, &goals, &mut seeked.errors)?;
+        })
+    }
+
+    /// Adds a move or an error to `seeked` for each partition. Returns the shard and the new offset of each move.
+    async fn plan_moves(
+        &self,
+        seek: &Seek,
+        goals: &Goals,
+        wanted: Vec<Stand>,
+        seeked: &mut Seeked,
+    ) -> Vec<(ShardId, rules::OffsetCommit)> {
         let asked = wanted.iter().map(|stand| {
             let want = match &seek.to {
                 SeekTo::Time(time) => Want::OffsetAt(*time),
@@ -77,13 +125,16 @@ impl GroupCoordinator {
             match target(&seek.to, &stand, end, goal) {
                 Ok(asked) => {
                     let to = asked.clamp(end.log_start as i64, end.high_watermark as i64);
-                    offsets.push(rules::OffsetCommit {
-                        topic: stand.topic_id,
-                        partition: stand.partition,
-                        offset: Offset(to as u64),
-                        leader_epoch: None,
-                        metadata: goal.map(|goal| goal.metadata.clone()).unwrap_or_default(),
-                    });
+                    offsets.push((
+                        stand.shard,
+                        rules::OffsetCommit {
+                            topic: stand.topic_id,
+                            partition: stand.partition,
+                            offset: Offset(to as u64),
+                            leader_epoch: None,
+                            metadata: goal.map(|goal| goal.metadata.clone()).unwrap_or_default(),
+                        },
+                    ));
                     seeked.moves.push(Move {
                         topic: stand.topic,
                         partition: stand.partition,
@@ -95,21 +146,55 @@ impl GroupCoordinator {
                 Err(failure) => seeked.errors.push(failed(&stand, failure)),
             }
         }
-        if seek.validate_only || offsets.is_empty() {
-            return Ok(seeked);
-        }
-        let command = Command::Seek { group: seek.group.clone(), offsets, now: self.clock.wall() };
-        match self.decide(&seek.group, &shard, command).await?.answer {
-            Ok(Decided::Sought { moves }) => {
-                // Where each one was when it moved: a commit may have come in between.
-                for (shown, done) in seeked.moves.iter_mut().zip(moves) {
-                    shown.from = done.from.map(Offset::get);
-                }
-                Ok(seeked)
+        offsets
+    }
+
+    /// The requested partitions of a queue group. A seek does not add a topic to the group.
+    fn queue_partitions(
+        &self,
+        seek: &Seek,
+        goals: &Goals,
+        positions: &Positions,
+        errors: &mut Vec<PartitionFailure>,
+    ) -> Vec<Stand> {
+        let routes = self.routes();
+        let name =
+            |(topic, partition): &(TopicName, PartitionId)| (topic.to_string(), partition.get() as i32);
+        let requested: BTreeSet<(String, i32)> = if !seek.partitions.is_empty() {
+            seek.partitions.iter().cloned().collect()
+        } else if may_be_new(&seek.to) {
+            goals.keys().map(name).collect()
+        } else {
+            positions.keys().map(name).collect()
+        };
+        let stand = |topic: &str, partition: i32| -> Result<Stand, Failure> {
+            let target = find(&routes, topic, partition, None)?;
+            let key = TopicName::new(topic).ok().map(|name| (name, target.partition));
+            let Some(((name, _), position)) = key.and_then(|key| positions.get_key_value(&key)) else {
+                let message = format!(
+                    "queue group {0} does not receive from topic {topic}; add it with `flotilla queue update {topic} -g {0}`",
+                    seek.group
+                );
+                return Err(Failure::new(Reason::InvalidArgument, message).with("field", "partitions"));
+            };
+            Ok(Stand {
+                topic: name.clone(),
+                topic_id: target.topic,
+                partition: target.partition,
+                shard: target.shard,
+                leader: target.leader,
+                committed: Some(position.clone()?),
+                owner: None,
+            })
+        };
+        let mut wanted = Vec::new();
+        for (topic, partition) in requested {
+            match stand(&topic, partition) {
+                Ok(found) => wanted.push(found),
+                Err(failure) => errors.push(PartitionFailure { topic, partition, failure }),
             }
-            Ok(_) => Err(Error::unexpected("a seek")),
-            Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
+        wanted
     }
 
     /// The partitions that are asked for, or all that the group (or the one it follows) has to do with.

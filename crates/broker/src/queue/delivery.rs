@@ -75,6 +75,10 @@ impl QueueManager {
         if request.stream.is_some_and(is_replaced) {
             return Err(Error::Replaced);
         }
+        queue.record_poll();
+        if queue.paused_until().is_some() {
+            return Ok(Vec::new());
+        }
         let wanted = if request.options.probe.is_some() { PROBE_WINDOW } else { request.records };
         let version = self.prepare(queue, &mut cache, wanted).await?;
         let now = queue.now();
@@ -109,6 +113,10 @@ impl QueueManager {
     pub(super) async fn has_records(&self, queue: &Arc<QueuePartition>) -> Result<bool, Error> {
         let mut cache = queue.delivery_lock.lock().await;
         self.check_led(queue)?;
+        queue.record_poll();
+        if queue.paused_until().is_some() {
+            return Ok(false);
+        }
         let version = self.prepare(queue, &mut cache, 1).await?;
         queue.note_empty(version);
         Ok(queue.table.lock().has_ready())
@@ -231,17 +239,19 @@ impl QueuePartition {
         Ok(())
     }
 
-    /// Removes records that retention has deleted from the table, so that they do not block others.
+    /// Removes records that a trim has deleted or a seek has skipped from the table, so that they do not block others.
     pub(super) fn forget_removed(&self) {
-        let (log_start, now) = (self.shard.progress().log_start, self.now());
-        let has_forgotten = self.table.lock().trim(log_start, now);
+        let now = self.now();
+        let mut table = self.table.lock();
+        let has_forgotten = self.read_state(Queue::start).is_ok_and(|start| table.trim(start, now));
+        drop(table);
         if has_forgotten {
             self.notify();
         }
     }
 
     /// Marks records whose delay has ended as ready, and wakes a waiting worker.
-    fn advance_time(&self) {
+    pub(super) fn advance_time(&self) {
         let now = self.now();
         let has_ready = self.table.lock().advance_time(now);
         if has_ready {

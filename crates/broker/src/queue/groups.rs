@@ -11,7 +11,7 @@ use super::warnings::{Warning, warnings};
 use crate::context::Context;
 use crate::forward::{Component, LeaderRequest, Retry, Wire, declare_request};
 use flotilla_machine::queue::{Command, Policy, Refusal};
-use flotilla_types::{GroupId, Operation, Resource, ShardId, TopicName};
+use flotilla_types::{GroupId, Operation, Resource, ShardId, TimestampMs, TopicName};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,6 +30,17 @@ pub struct QueueGroup {
     pub partitions: Vec<PartitionStats>,
     /// Its settings and those of its topics that contradict each other.
     pub warnings: Vec<Warning>,
+}
+
+impl QueueGroup {
+    /// The end of the group's pause, if it is paused in any partition.
+    pub fn paused_until(&self) -> Option<TimestampMs> {
+        paused_until(&self.partitions)
+    }
+}
+
+fn paused_until(partitions: &[PartitionStats]) -> Option<TimestampMs> {
+    partitions.iter().filter_map(|partition| partition.summary.as_ref().ok()?.paused_until).max()
 }
 
 /// A change of a queue group.
@@ -93,6 +104,8 @@ impl QueueManager {
         if known.is_empty() {
             self.check_name(&update.group).await?;
         }
+        let mut policy = PolicyDto::from(&update.policy);
+        policy.paused_until = paused_until(&known);
         let topics = known.into_iter().map(|partition| partition.topic).chain(update.topics);
         let topics: BTreeSet<TopicName> = topics.collect();
         if update.policy.dead_letter_topic.is_some() {
@@ -105,7 +118,6 @@ impl QueueManager {
             let expected = "the topics in which to create the group";
             return Err(Error::invalid("group.topics", "", expected));
         }
-        let policy = PolicyDto::from(&update.policy);
         let call = |shard| Configure { group: update.group.clone(), shard, policy: policy.clone() };
         self.call_all(&shards, call).await?;
         tracing::info!(group = %update.group, client = %context.client, "queue group policy set");
@@ -138,7 +150,7 @@ impl QueueManager {
     }
 
     /// The partitions of these topics.
-    fn shards_of(&self, topics: impl Iterator<Item = TopicName>) -> Result<Vec<ShardId>, Error> {
+    pub(super) fn shards_of(&self, topics: impl Iterator<Item = TopicName>) -> Result<Vec<ShardId>, Error> {
         let mut shards = Vec::new();
         for topic in topics.collect::<BTreeSet<_>>() {
             let route = self.topic_route(&topic)?;
@@ -148,15 +160,32 @@ impl QueueManager {
     }
 
     /// Each of these calls can be repeated: what a failure leaves undone, the next try does.
-    async fn call_all<R>(&self, shards: &[ShardId], request: impl Fn(ShardId) -> R) -> Result<(), Error>
+    pub(super) async fn call_all<R>(
+        &self,
+        shards: &[ShardId],
+        request: impl Fn(ShardId) -> R,
+    ) -> Result<(), Error>
     where
         R: LeaderRequest<Component = Self, Response = ()>,
     {
-        for together in shards.chunks(TOLD_AT_ONCE) {
-            let calls: Vec<_> = together.iter().map(|shard| self.call(request(*shard))).collect();
-            join_all(calls).await.into_iter().collect::<Result<(), Error>>()?;
+        let requests: Vec<R> = shards.iter().copied().map(request).collect();
+        self.call_each(requests).await.into_iter().collect()
+    }
+
+    /// Sends all requests, even if some fail. Returns one result per request, in order.
+    pub(super) async fn call_each<R>(&self, requests: Vec<R>) -> Vec<Result<R::Response, Error>>
+    where
+        R: LeaderRequest<Component = Self>,
+    {
+        let mut results = Vec::with_capacity(requests.len());
+        for chunk in requests.chunks(TOLD_AT_ONCE) {
+            let mut calls = Vec::with_capacity(chunk.len());
+            for request in chunk {
+                calls.push(self.call(request.clone()));
+            }
+            results.extend(join_all(calls).await);
         }
-        Ok(())
+        results
     }
 
     pub(super) async fn configure_here(
@@ -166,8 +195,12 @@ impl QueueManager {
         policy: PolicyDto,
     ) -> Result<(), Error> {
         let (_, shard) = self.led_place(id)?;
-        let policy = Policy::from(policy);
+        let (until, policy) = (policy.paused_until, Policy::from(policy));
         self.forget_deleted(&(id, group.clone())).await;
+        if let Some(until) = until {
+            let (group, policy, now) = (group.clone(), policy.clone(), self.clock.wall());
+            self.configure_queue(&shard, Command::CreatePaused { group, policy, until, now }).await?;
+        }
         let command =
             Command::Configure { group: group.clone(), policy: Some(policy.clone()), now: self.clock.wall() };
         self.configure_queue(&shard, command).await?;

@@ -5,7 +5,7 @@ use super::manager::{Key, QueueManager};
 use super::names::LETTERS_GROUP;
 use super::partition::{Environment, QueuePartition, await_applied, read_queue};
 use crate::forward::RequestError;
-use flotilla_machine::queue::{Command, Outcome, Refusal};
+use flotilla_machine::queue::{Command, Outcome, Policy, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, ShardId};
@@ -15,6 +15,18 @@ impl QueueManager {
     /// Returns the state of a group in a partition that this node leads, and starts serving it if necessary. With
     /// `create`, a missing group is created.
     pub(super) async fn queue_partition(
+        &self,
+        shard: ShardId,
+        group: &GroupId,
+        create: bool,
+    ) -> Result<Arc<QueuePartition>, Error> {
+        let queue = self.serve(shard, group, create).await?;
+        queue.start_grace();
+        Ok(queue)
+    }
+
+    /// Like `queue_partition`, for background work: it does not use up the workers' grace period.
+    pub(super) async fn serve(
         &self,
         shard: ShardId,
         group: &GroupId,
@@ -41,8 +53,8 @@ impl QueueManager {
         Ok(queue)
     }
 
-    /// Adds the group to a partition that lacks it, with the policy that it has elsewhere. Returns whether the group
-    /// existed nowhere and was created with the default policy, which `must_exist` refuses.
+    /// Adds the group to a partition that lacks it, with the policy and pause that it has elsewhere. Returns whether the
+    /// group existed nowhere and was created with the default policy, which `must_exist` refuses.
     pub(super) async fn ensure_group(
         &self,
         shard: ShardId,
@@ -66,13 +78,18 @@ impl QueueManager {
             return Err(Refusal::UnknownGroup(group.clone()).into());
         }
         self.forget_deleted(&(shard, group.clone())).await;
-        let command = Command::Configure { group: group.clone(), policy, now: self.clock.wall() };
+        let (until, policy) = (policy.as_ref().and_then(|dto| dto.paused_until), policy.map(Policy::from));
+        let now = self.clock.wall();
+        let command = match (policy, until) {
+            (Some(policy), Some(until)) => Command::CreatePaused { group: group.clone(), policy, until, now },
+            (policy, _) => Command::Configure { group: group.clone(), policy, now },
+        };
         self.configure_queue(&led, command).await?;
         tracing::info!(%group, topic = %place.topic, partition = %place.partition, "queue group created");
         Ok(is_new)
     }
 
-    /// Proposes a command that creates, updates or deletes a group, and waits for its outcome.
+    /// Proposes a command other than a settlement, and waits for its outcome.
     pub(super) async fn configure_queue(&self, shard: &Shard, command: Command) -> Result<Outcome, Error> {
         let proposal = self.propose_as("configure queue", shard, Entry::Queue(command));
         match await_applied(proposal, self.config.forward_timeout).await? {

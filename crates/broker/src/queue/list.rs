@@ -9,7 +9,7 @@ use crate::forward::{Component, Wire, declare_request};
 use crate::groups::{Filter, GroupState, ListGroups};
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, ShardId, TopicName};
+use flotilla_types::{GroupId, ShardId, TimestampMs, TopicName};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +26,9 @@ pub struct ListedQueue {
     /// Records that are not settled. `None` = the filter does not ask for them, or a partition's leader cannot be
     /// asked.
     pub lag: Option<u64>,
+    /// The end of its pause, if it is paused in any partition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_until: Option<TimestampMs>,
 }
 
 impl ListedQueue {
@@ -78,6 +81,7 @@ impl QueueManager {
                 match found.get_mut(&group.group) {
                     Some(known) => {
                         known.is_used |= group.is_used;
+                        known.paused_until = known.paused_until.max(group.paused_until);
                         known.topics.extend(group.topics);
                     }
                     None => _ = found.insert(group.group.clone(), group),
@@ -118,7 +122,7 @@ impl QueueManager {
         let (place, shard) = self.confirmed_place(id).await?;
         let listed = |group| {
             let topics = BTreeSet::from([place.topic.clone()]);
-            ListedQueue { group, topics, is_used: false, lag: None }
+            ListedQueue { group, topics, is_used: false, lag: None, paused_until: None }
         };
         Ok(visible_groups(&shard).into_iter().map(listed).collect())
     }
@@ -148,17 +152,19 @@ impl QueueManager {
                 }
             }
         }
-        let used = self.local.used();
+        let (used, now) = (self.local.used(), self.clock.wall());
+        let pauses = led.values().flat_map(|shard| of_queues(shard, |queue| queue.paused_until(now)));
+        let pauses: BTreeMap<GroupId, TimestampMs> = pauses.collect();
         let listed = |(group, topics): (GroupId, BTreeSet<TopicName>)| {
-            let is_used = used.contains(&group);
-            ListedQueue { group, topics, is_used, lag: None }
+            let (is_used, paused_until) = (used.contains(&group), pauses.get(&group).copied());
+            ListedQueue { group, topics, is_used, lag: None, paused_until }
         };
         found.into_iter().map(listed).collect()
     }
 }
 
 /// A partition's groups, ordered by name, without the internal one.
-fn visible_groups(shard: &Shard) -> Vec<GroupId> {
+pub(super) fn visible_groups(shard: &Shard) -> Vec<GroupId> {
     let names = of_queues(shard, |_| Some(())).into_iter().map(|(name, ())| name);
     names.filter(|name| name.as_str() != LETTERS_GROUP).collect()
 }

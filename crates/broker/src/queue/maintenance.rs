@@ -1,11 +1,11 @@
 //! Periodic maintenance of the queue groups that a node serves: lease expiry, dead-lettering and depth metrics.
 
+use super::QueueManager;
 use super::delivery::released;
 use super::history::LEASE_EXPIRED;
 use super::names::{LABEL, LETTERS_GROUP};
 use super::partition::{MAINTENANCE_INTERVAL, QueuePartition};
 use super::table::Lease;
-use super::{QueueManager, stats};
 use crate::core::{ForcedTrim, of_queues};
 use crate::metrics::{GroupPartitionLabels, QueueDepthLabels};
 use flotilla_machine::queue::{End, Settlement};
@@ -23,7 +23,12 @@ const EXPIRY_BATCH_MAX: usize = 1_000;
 const REPORTED_MAX: usize = 1_000;
 
 impl QueueManager {
+    /// Runs the three loops concurrently, so that a slow read or request does not delay lease expiry.
     pub(crate) async fn run_maintenance(self: Arc<Self>) {
+        tokio::join!(Arc::clone(&self).maintain_served(), self.run_sweeps(), self.run_inheritance());
+    }
+
+    async fn maintain_served(self: Arc<Self>) {
         let mut measured = None;
         loop {
             for queue in self.local.all() {
@@ -105,7 +110,7 @@ impl QueueManager {
                 }
                 let Some(depth) = self.depth_here(&shard, &group).await else { continue };
                 let (topic, partition) = (topic.name.to_string(), partition.get());
-                for (state, records) in stats::by_state(&depth) {
+                for (state, records) in depth.by_state() {
                     let (group, topic) = (group.to_string(), topic.clone());
                     depths.push((QueueDepthLabels { group, topic, partition, state }, records as i64));
                 }

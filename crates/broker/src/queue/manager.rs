@@ -2,6 +2,7 @@
 
 use super::error::Error;
 use super::partition::{QueuePartition, TopicPartition, refused};
+use super::survey::Survey;
 use crate::admin::Admin;
 use crate::core::Core;
 use crate::fetch::Reader;
@@ -52,6 +53,8 @@ pub(crate) struct Local {
     pub(super) takeover_lock: tokio::sync::Mutex<()>,
     /// Groups whose dead letters are being stored.
     pub(super) dead_lettering: Mutex<BTreeSet<Key>>,
+    /// The surveys of the groups that have a backlog. A survey is locked before a lease table.
+    pub(super) surveys: Mutex<BTreeMap<Key, Arc<Mutex<Survey>>>>,
     /// The number of streams and pull requests so far.
     numbers: AtomicU64,
     /// Wakes the maintenance task.
@@ -66,6 +69,16 @@ impl Local {
 
     pub(super) fn find(&self, key: &Key) -> Option<Arc<QueuePartition>> {
         self.served.lock().get(key).cloned()
+    }
+
+    /// The group in a partition, if this node serves it in its current term.
+    pub(super) fn current(&self, shard: ShardId, group: &GroupId) -> Option<Arc<QueuePartition>> {
+        self.find(&(shard, group.clone())).filter(|queue| queue.is_current())
+    }
+
+    /// The number of records in all lease tables.
+    pub(super) fn table_records(&self) -> usize {
+        self.all().iter().map(|queue| queue.table.lock().records()).sum()
     }
 
     /// The group in any partition that this node leads.

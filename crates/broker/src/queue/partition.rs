@@ -18,7 +18,8 @@ use flotilla_raft::{ProposeError, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::trace::Span;
 use flotilla_types::{
-    Clock, GroupId, LogIndex, Offset, PartitionId, Random, ShardId, Term, TimestampMs, TopicId, TopicName,
+    Clock, GroupId, LogIndex, Monotonic, Offset, PartitionId, Random, ShardId, Term, TimestampMs, TopicId,
+    TopicName,
 };
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -31,6 +32,8 @@ use tokio::sync::{Notify, watch};
 const REACH_AHEAD: u64 = 1_024;
 /// The longest interval between maintenance rounds, and the interval between updates of the depth metrics.
 pub(super) const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+/// A partition counts as polled for this long after a worker's request. It exceeds the interval of a waiting `Pull`.
+const POLLED_FOR: Duration = Duration::from_secs(10);
 /// A smaller backward step of the clock is ignored. It only lengthens the current backoffs.
 const SET_BACK_MIN_MS: i64 = 10_000;
 
@@ -102,6 +105,10 @@ pub(crate) struct QueuePartition {
     reached: AtomicU64,
     /// The highest difference between wall and monotonic time that the table has seen.
     clock_anchor: AtomicI64,
+    /// Whether the grace period has started, which background work does not trigger.
+    is_grace_started: AtomicBool,
+    /// When a worker last requested records.
+    polled_at: Mutex<Option<Monotonic>>,
     pub(super) waiters: Waiters,
     pub(super) is_over: AtomicBool,
 }
@@ -138,6 +145,8 @@ impl QueuePartition {
             delivered_to: AtomicU64::new(0),
             reached: AtomicU64::new(reached.get()),
             clock_anchor: AtomicI64::new(i64::MIN),
+            is_grace_started: AtomicBool::new(false),
+            polled_at: Mutex::default(),
             waiters: Waiters::default(),
             is_over: AtomicBool::new(false),
         }))
@@ -182,10 +191,38 @@ impl QueuePartition {
     /// Waits for any delivery in progress, then stops all further deliveries and settlements.
     pub(super) async fn end(&self) {
         let _delivering = self.delivery_lock.lock().await;
+        self.stop();
+    }
+
+    /// Like `end`, for a caller that holds the delivery lock.
+    pub(super) fn stop(&self) {
         let outbox = self.outbox.lock();
         self.is_over.store(true, Ordering::Release);
         drop(outbox);
         self.notify_all();
+    }
+
+    /// Starts the period in which workers can reclaim their records. Only the first call has an effect.
+    pub(super) fn start_grace(&self) {
+        if !self.is_grace_started.swap(true, Ordering::AcqRel) {
+            self.table.lock().extend_grace(self.env.clock.monotonic().plus(self.env.grace));
+        }
+    }
+
+    pub(super) fn record_poll(&self) {
+        *self.polled_at.lock() = Some(self.env.clock.monotonic());
+    }
+
+    /// Whether a worker has requested records recently.
+    pub(super) fn is_polled(&self) -> bool {
+        let polled_at = *self.polled_at.lock();
+        polled_at.is_some_and(|at| self.env.clock.monotonic().since(at) < POLLED_FOR)
+    }
+
+    /// The end of the group's pause, if it is paused.
+    pub(super) fn paused_until(&self) -> Option<TimestampMs> {
+        let now = self.now();
+        self.read_state(|state| state.paused_until(now)).ok().flatten()
     }
 
     /// Wakes a worker that waits for records.
@@ -288,7 +325,7 @@ impl QueuePartition {
         }
     }
 
-    fn apply_results(&self, settlements: &[Settlement], settled: &[Result<Settled, Refusal>]) {
+    pub(super) fn apply_results(&self, settlements: &[Settlement], settled: &[Result<Settled, Refusal>]) {
         if settlements.is_empty() {
             return;
         }

@@ -7,9 +7,9 @@ use super::routing::PartitionLeader;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::groups::NAME_CHECK_MAX;
 use crate::groups::describe::GetGroup;
-use flotilla_machine::queue::{Backoff, Policy};
+use flotilla_machine::queue::{Backoff, Policy, Queue};
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, Reason, ShardId, TopicName};
+use flotilla_types::{GroupId, Reason, ShardId, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 
 /// The wire format of a policy.
@@ -25,6 +25,15 @@ pub(crate) struct PolicyDto {
     jitter: f64,
     dead_letter_topic: Option<TopicName>,
     copy_value: bool,
+    /// The end of the group's pause, which a partition inherits if it does not have the group yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_until: Option<TimestampMs>,
+}
+
+impl PolicyDto {
+    fn of(queue: &Queue, now: TimestampMs) -> Self {
+        Self { paused_until: queue.paused_until(now), ..Self::from(queue.policy()) }
+    }
 }
 
 impl From<&Policy> for PolicyDto {
@@ -41,6 +50,7 @@ impl From<&Policy> for PolicyDto {
             jitter,
             dead_letter_topic: policy.dead_letter_topic.clone(),
             copy_value: policy.copy_value,
+            paused_until: None,
         }
     }
 }
@@ -83,18 +93,20 @@ impl QueueManager {
 
     pub(super) async fn policy_here(&self, id: ShardId, group: &GroupId) -> Result<Option<PolicyDto>, Error> {
         let (_, shard) = self.confirmed_place(id).await?;
-        Ok(read_queue(&shard, group, |queue| PolicyDto::from(queue.policy())))
+        let now = self.clock.wall();
+        Ok(read_queue(&shard, group, |queue| PolicyDto::of(queue, now)))
     }
 
     /// Finds the group's policy in other partitions, for a partition that does not have the group yet. Returns `None`
     /// if no partition has it. Fails if the name belongs to a consumer group.
-    pub(super) async fn policy_elsewhere(&self, group: &GroupId) -> Result<Option<Policy>, Error> {
+    pub(super) async fn policy_elsewhere(&self, group: &GroupId) -> Result<Option<PolicyDto>, Error> {
         if let Some(queue) = self.local.find_any(group) {
             // Drop the leader hint: it would refer to a different partition than the caller's.
             let unconfirmed =
                 |error: Error| Error::Unavailable(format!("the group's policy cannot be read: {error}"));
             self.confirm_led(&queue).await.map_err(unconfirmed)?;
-            if let Ok(policy) = queue.read_state(|state| state.policy().clone()) {
+            let now = self.clock.wall();
+            if let Ok(policy) = queue.read_state(|state| PolicyDto::of(state, now)) {
                 return Ok(Some(policy));
             }
         }
@@ -102,7 +114,7 @@ impl QueueManager {
             return self.check_name(group).await.map(|()| None);
         };
         match self.send_within(node, GetPolicy { group: group.clone(), shard }, NAME_CHECK_MAX).await {
-            Ok(policy) => Ok(policy.map(Policy::from)),
+            Ok(policy) => Ok(policy),
             Err(error) if node == self.info.id => Err(error),
             Err(_) => Err(Error::Unavailable(format!("node {node} did not return the group's policy"))),
         }

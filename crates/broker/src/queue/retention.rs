@@ -4,15 +4,12 @@
 use super::QueueManager;
 use super::dead_letters::format;
 use super::error::Error;
-use super::list::ListQueues;
 use super::names::letters_group;
 use super::partition::read_queue;
 use crate::core::{DropCause, ForcedTrim, SaveDeadLetters, of_queues};
-use crate::forward::Component;
-use crate::routes::TopicRoute;
-use flotilla_machine::queue::{Cause, End, GROUPS_MAX, Queue, Settlement};
+use flotilla_machine::queue::{Cause, End, Queue, Settlement};
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, Offset, ShardId, TimestampMs};
+use flotilla_types::{Offset, TimestampMs};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +24,9 @@ const SEARCH_STEPS: usize = 64;
 impl SaveDeadLetters for QueueManager {
     fn save<'a>(&'a self, shard: &'a Shard, end: Offset, cause: DropCause) -> BoxFuture<'a, ()> {
         Box::pin(async move {
+            if let Err(error) = self.settle_aborted_below(shard, end).await {
+                tracing::debug!(shard = %shard.id(), %error, "cannot settle aborted records before a trim");
+            }
             if let Err(error) = self.store_letters_below(shard, end, cause).await {
                 tracing::warn!(shard = %shard.id(), %error, "cannot save dead letters before a trim");
             }
@@ -66,37 +66,6 @@ impl QueueManager {
             }
         });
         true
-    }
-
-    /// The groups of the topic's first partition that this partition lacks. A partition that was added later gets a
-    /// group only with the group's next worker, but its records must wait for that group too.
-    pub(crate) async fn missing_groups(
-        &self,
-        topic: &TopicRoute,
-        shard: &Shard,
-    ) -> Result<Vec<GroupId>, Error> {
-        let first = topic.partitions.first().map(|placed| placed.shard).filter(|first| *first != shard.id());
-        let Some(first) = first else { return Ok(Vec::new()) };
-        // One attempt, so that a partition without a leader does not delay the round.
-        let leader = self.leader_of(first)?.filter(|node| self.is_online(*node));
-        let leader = leader.ok_or_else(|| Error::Unavailable("partition 0 has no leader".to_owned()))?;
-        let list = ListQueues { after: None, limit: GROUPS_MAX as u32, shard: Some(first) };
-        let listed = self.send(leader, list).await?;
-        let groups = listed.into_iter().filter(|listed| listed.topics.contains(&topic.name));
-        let is_missing = |group: &GroupId| {
-            shard.read(|state| {
-                state.partition().is_some_and(|partition| partition.queues().get(group).is_none())
-            })
-        };
-        Ok(groups.map(|listed| listed.group).filter(is_missing).collect())
-    }
-
-    /// Creates these groups in a partition, with the policy that they have elsewhere. Fails if one was deleted.
-    pub(crate) async fn add_groups(&self, shard: ShardId, groups: &[GroupId]) -> Result<(), Error> {
-        for group in groups {
-            self.ensure_group(shard, group, true).await?;
-        }
-        Ok(())
     }
 
     /// Lets retention remove ordinary records at the start of a dead-letter topic, below `end`. They are never replayed or

@@ -1,6 +1,7 @@
 //! How deep queues are, by state of their records.
 
 use super::QueueManager;
+use super::depth::{Depth, is_default};
 use super::error::Error;
 use super::partition::read_queue;
 use crate::admin::partitions::Placed;
@@ -9,39 +10,15 @@ use crate::fetch::Isolation;
 use crate::forward::{Component, Wire, declare_request};
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, GroupId, NodeId, Offset, PartitionId, ShardId, TopicName};
+use flotilla_types::{
+    Failure, GroupId, NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicName, TransactionalId,
+};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Duration;
 
 /// Partitions in one call to a node.
 const ASKED_AT_ONCE: usize = 1_024;
-
-/// Records that are not settled, by state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Depth {
-    /// Ready for a worker.
-    pub available: u64,
-    /// A worker has them.
-    pub acquired: u64,
-    /// They wait for the end of a delay.
-    pub delayed: u64,
-    /// They wait for an earlier record of their key.
-    pub blocked: u64,
-    /// They wait to be stored as dead letters.
-    pub archiving: u64,
-    /// How long ago the oldest one was appended; absent = there is none.
-    pub oldest_age: Option<Duration>,
-}
-
-impl Depth {
-    /// All of them.
-    pub const fn total(&self) -> u64 {
-        self.available + self.acquired + self.delayed + self.blocked + self.archiving
-    }
-}
 
 /// How a queue group stands in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +32,7 @@ pub struct PartitionStats {
 }
 
 /// The same as the partition's leader says it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueSummary {
     /// Which partition.
     pub shard: ShardId,
@@ -78,6 +55,24 @@ pub struct QueueSummary {
     /// Records that were deleted before it settled them.
     #[serde(default)]
     pub dropped: u64,
+    /// The oldest open transaction, if records of the group wait for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transaction: Option<OpenTransaction>,
+    /// The end of the group's pause, if it is paused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_until: Option<TimestampMs>,
+    /// Whether a worker has requested records recently, on a stream or with a pull.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_polled: bool,
+}
+
+/// A transaction that keeps records from being delivered.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OpenTransaction {
+    /// Its transactional id.
+    pub id: TransactionalId,
+    /// The log time of its first batch in the partition.
+    pub since: TimestampMs,
 }
 
 declare_request! {
@@ -162,6 +157,7 @@ impl QueueManager {
     pub(super) async fn stats_here(&self, group: &GroupId, shards: &[ShardId]) -> Vec<QueueSummary> {
         let mut summaries = Vec::with_capacity(shards.len());
         let led = self.confirmed_shards(shards.iter().take(ASKED_AT_ONCE).copied().collect()).await;
+        self.refresh_backlog(&led, group).await;
         for (id, shard) in &led {
             let progress = shard.progress();
             let end = Isolation::ReadCommitted.bound(&progress);
@@ -173,15 +169,11 @@ impl QueueManager {
             let is_there = found.is_some();
             let depth = match self.depth_here(shard, group).await {
                 Some(depth) => depth,
-                // All that is kept is there for it.
-                None => Depth {
-                    available: end.get().saturating_sub(progress.log_start.get()),
-                    oldest_age: self.age_of(shard, start, end).await,
-                    ..Depth::default()
-                },
+                None => self.depth_of_log(shard).await,
             };
             let served = self.local.find(&(*id, group.clone()));
-            let workers = served.map_or(0, |queue| queue.table.lock().workers() as u64);
+            let workers = served.as_ref().map_or(0, |queue| queue.table.lock().workers() as u64);
+            let now = self.clock.wall();
             summaries.push(QueueSummary {
                 shard: *id,
                 is_there,
@@ -192,56 +184,23 @@ impl QueueManager {
                 workers,
                 past_retention,
                 dropped,
+                transaction: oldest_transaction(shard).filter(|_| is_there && depth.in_transaction > 0),
+                paused_until: read_queue(shard, group, |queue| queue.paused_until(now)).flatten(),
+                is_polled: served.is_some_and(|queue| queue.is_polled()),
             });
         }
         summaries
     }
+}
 
-    /// How many records are not settled; `None` if the partition does not know the group.
-    pub(super) async fn depth_here(&self, shard: &Arc<Shard>, group: &GroupId) -> Option<Depth> {
-        let progress = shard.progress();
-        let end = Isolation::ReadCommitted.bound(&progress);
-        let now = self.clock.wall();
-        let (start, open, archiving, delayed) = shard.read(|state| {
-            let queue = state.partition()?.queues().get(group)?;
-            let delayed = queue.delayed(now.max(state.log_time()?)) as u64;
-            Some((queue.next_open(queue.start()), queue.open(end), queue.dead().count() as u64, delayed))
-        })?;
-        let served = self.local.find(&(shard.id(), group.clone())).filter(|queue| queue.is_current());
-        let counts = served.map(|queue| queue.table.lock().counts());
-        // Without a leader's memory, what producers delayed counts as available.
-        let (acquired, delayed, blocked) = counts.map_or((0, delayed, 0), |counts| {
-            (counts.acquired as u64, counts.delayed as u64, counts.blocked as u64)
-        });
-        let available = open.saturating_sub(acquired + delayed + blocked + archiving);
-        let oldest_age = self.age_of(shard, start, end).await;
-        Some(Depth { available, acquired, delayed, blocked, archiving, oldest_age })
-    }
-
-    /// How long ago a record was appended, if it is there.
-    async fn age_of(&self, shard: &Shard, offset: Offset, end: Offset) -> Option<Duration> {
-        let offset = offset.max(shard.progress().log_start);
-        if offset >= end {
-            return None;
-        }
-        let appended = self.reader.append_time_of(shard.id(), offset, end).await?;
-        let age = self.clock.wall().saturating_sub(appended);
-        Some(Duration::from_millis(age.max(0).unsigned_abs()))
-    }
+fn oldest_transaction(shard: &Shard) -> Option<OpenTransaction> {
+    shard.read(|state| {
+        let (_, open) = state.partition()?.transactions().oldest()?;
+        Some(OpenTransaction { id: open.id.clone(), since: open.since })
+    })
 }
 
 /// Records of these partitions that are not settled; `None` = that is not known of one of them.
 pub(super) fn total(partitions: &[PartitionStats]) -> Option<u64> {
     partitions.iter().map(|partition| Some(partition.summary.as_ref().ok()?.depth.total())).sum()
-}
-
-/// As metrics name the states.
-pub(super) const fn by_state(depth: &Depth) -> [(&'static str, u64); 5] {
-    [
-        ("available", depth.available),
-        ("acquired", depth.acquired),
-        ("delayed", depth.delayed),
-        ("blocked", depth.blocked),
-        ("archiving", depth.archiving),
-    ]
 }

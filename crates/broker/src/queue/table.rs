@@ -123,8 +123,6 @@ pub(super) struct Table {
     reopened: Option<Offset>,
     /// No leader has scanned this offset or any later one.
     furthest: Offset,
-    /// The log start offset at the last call of `trim`.
-    trimmed: Offset,
     entries: BTreeMap<Offset, Entry>,
     ready: BTreeSet<Offset>,
     /// Ready records that must be delivered alone.
@@ -156,7 +154,6 @@ impl Table {
             cursor: start,
             reopened: None,
             furthest: takeover.reach,
-            trimmed: Offset(0),
             entries: BTreeMap::new(),
             ready: BTreeSet::new(),
             alone: BTreeSet::new(),
@@ -201,6 +198,16 @@ impl Table {
             table.set(*offset, *state);
         }
         table
+    }
+
+    /// All records below this offset have been scanned.
+    pub fn cursor(&self) -> Offset {
+        self.cursor
+    }
+
+    /// The number of records in the table.
+    pub fn records(&self) -> usize {
+        self.entries.len()
     }
 
     /// The offset at which to continue the scan, or `None` if enough records are ready or a limit is reached.
@@ -357,15 +364,11 @@ impl Table {
         is_over
     }
 
-    /// Removes the records below `log_start`, which retention has deleted, except for leased ones. Returns whether
-    /// there were any.
-    pub fn trim(&mut self, log_start: Offset, now: TimestampMs) -> bool {
-        if log_start <= self.trimmed {
-            return false;
-        }
-        self.trimmed = log_start;
-        self.releases = self.releases.split_off(&log_start);
-        let removed = self.entries.range(..log_start);
+    /// Removes the records below the group's first unsettled offset, except for leased ones. Returns whether there
+    /// were any.
+    pub fn trim(&mut self, start: Offset, now: TimestampMs) -> bool {
+        self.releases = self.releases.split_off(&start);
+        let removed = self.entries.range(..start);
         let free = removed.filter(|(_, entry)| !matches!(entry.state, State::Leased(_)));
         let gone: Vec<Offset> = free.map(|(offset, _)| *offset).collect();
         gone.iter().for_each(|offset| self.settled(*offset, now));

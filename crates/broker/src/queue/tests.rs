@@ -1,9 +1,12 @@
 //! Queue groups on a whole node, and on several.
 
 mod attempts;
+mod backlogs;
+mod control;
 mod creation;
 mod dead_letters;
 mod deposed;
+mod depth;
 mod gaps;
 mod input;
 mod leaders;
@@ -14,6 +17,7 @@ mod releases;
 mod repeats;
 mod retention;
 mod spans;
+mod sweeps;
 mod waiting;
 
 use super::*;

@@ -103,11 +103,15 @@ impl QueuePartition {
         }
     }
 
-    /// The next time at which a delay ends or a lease expires.
+    /// The next time at which a delay ends or a lease expires or, if the group is paused, the end of the pause.
     fn next_due(&self, now: Monotonic) -> Option<Monotonic> {
-        let table = self.table.lock();
-        let (due, ready) = (table.next_due(), table.next_ready());
-        drop(table);
+        let (due, ready) = match self.paused_until() {
+            Some(until) => (None, Some(until)),
+            None => {
+                let table = self.table.lock();
+                (table.next_due(), table.next_ready())
+            }
+        };
         let ready = ready.map(|at| {
             let left = at.saturating_sub(self.now()).max(0).unsigned_abs();
             now.plus(Duration::from_millis(left).max(WAIT_MIN))

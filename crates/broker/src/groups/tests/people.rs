@@ -72,7 +72,12 @@ async fn a_group_is_paused_shown_so_and_goes_on() {
         fields: fields.iter().map(|field| (*field).to_owned()).collect(),
         paused_until,
     };
-    let update = async |asked| node.broker.update_group(&context(), asked).await;
+    let update = async |asked| {
+        node.broker.update_group(&context(), asked).await.map(|updated| match updated {
+            crate::AnyGroup::Consumer(group) => group,
+            crate::AnyGroup::Queue(group) => panic!("expected a consumer group: {group:?}"),
+        })
+    };
     let later = node.clock.wall() + 60_000;
     let pause = until(&["paused_until"], Some(later));
     assert_eq!(reason(update(pause.clone()).await), Reason::NotFound);

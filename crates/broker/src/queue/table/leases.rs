@@ -91,6 +91,32 @@ impl Table {
         self.doubtful.iter().filter_map(since).take(max).collect()
     }
 
+    /// Postpones the end of the grace period.
+    pub fn extend_grace(&mut self, until: Monotonic) {
+        self.takeover.grace_until = self.takeover.grace_until.max(until);
+    }
+
+    /// Whether a worker holds a record, or may still claim it from an earlier leader.
+    pub fn may_be_held(&self, offset: Offset, now: Monotonic) -> bool {
+        self.lease(offset).is_some() || (offset < self.takeover.reach && now < self.takeover.grace_until)
+    }
+
+    /// The leased records.
+    pub fn leased(&self) -> impl Iterator<Item = Offset> {
+        self.leases.iter().map(|(_, offset)| *offset)
+    }
+
+    /// Removes the records below `to`, which a seek has settled, and queues a notification for each lost lease.
+    pub fn skip_to(&mut self, to: Offset, now: TimestampMs) {
+        let skipped: Vec<Offset> = self.entries.range(..to).map(|(offset, _)| *offset).collect();
+        for offset in skipped {
+            if let Some((lease, since)) = self.lease(offset) {
+                self.lose(lease.holder, offset, since);
+            }
+            self.settled(offset, now);
+        }
+    }
+
     /// Registers a worker's stream, which replaces its previous one.
     pub fn join(&mut self, holder: Holder, number: u64) {
         self.streams.insert(holder, Stream { number, lost: Vec::new() });

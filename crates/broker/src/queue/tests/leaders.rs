@@ -9,7 +9,7 @@ use flotilla_types::{NodeId, Random};
 use futures::future::join_all;
 
 /// Three nodes; the topic has these records.
-async fn start(values: &[&str]) -> Cluster {
+pub(super) async fn start(values: &[&str]) -> Cluster {
     let cluster = Cluster::start(3, |_| ()).await;
     let create = CreateTopic { replication_factor: 3, ..create("orders") };
     cluster.broker(NodeId(1)).create_topic(&context(), create).await.unwrap();
@@ -23,7 +23,7 @@ async fn start(values: &[&str]) -> Cluster {
     cluster
 }
 
-fn leader_now(cluster: &Cluster) -> Option<NodeId> {
+pub(super) fn leader_now(cluster: &Cluster) -> Option<NodeId> {
     cluster.ids().into_iter().find(|id| {
         let broker = cluster.broker(*id);
         broker.core.locate(&broker.routes(), &topic(), PartitionId(0), None).is_ok()
@@ -31,7 +31,7 @@ fn leader_now(cluster: &Cluster) -> Option<NodeId> {
 }
 
 /// The partition's leader, and the brokers of the others.
-fn leader_and_others(cluster: &Cluster) -> (NodeId, Vec<Arc<Broker>>) {
+pub(super) fn leader_and_others(cluster: &Cluster) -> (NodeId, Vec<Arc<Broker>>) {
     let leader = leader_now(cluster).expect("it has just appended");
     let others = cluster.ids().into_iter().filter(|id| *id != leader);
     (leader, others.map(|id| cluster.broker(id).clone()).collect())

@@ -1,0 +1,78 @@
+//! The requests with which an operator explains, pauses and moves a group of either type.
+
+use super::{AnyGroup, is_not_found};
+use crate::broker::Broker;
+use crate::broker::audit::Entry;
+use crate::broker::needs::{group, of_seek};
+use crate::context::Context;
+use crate::forward::RequestError;
+use crate::groups::{Error, Finding, Seek, SeekTo, Seeked, UpdateGroup};
+use crate::queue;
+use flotilla_types::error::Describe;
+use flotilla_types::{GroupId, Operation, Reason};
+
+impl Broker {
+    /// Lists the known reasons why a group does not advance.
+    pub async fn explain_group(&self, context: &Context, id: GroupId) -> Result<Vec<Finding>, Error> {
+        self.core.permit(context, [group(Operation::Describe, &id)])?;
+        let not_found = match self.groups.explain_group(context, id.clone()).await {
+            Err(error) if is_not_found(&error) => error,
+            result => return result,
+        };
+        let found = self.queues.get_queue_group(context, &id).await.map_err(from_queue)?;
+        found.map(|found| found.findings()).ok_or(not_found)
+    }
+
+    /// Pauses or resumes a group, and returns the updated group.
+    pub async fn update_group(&self, context: &Context, update: UpdateGroup) -> Result<AnyGroup, Error> {
+        let entry = Entry::new(context, "update_group", [group(Operation::Alter, &update.group)]);
+        let result = self.try_update_group(context, update).await;
+        if let Some(entry) = entry {
+            entry.log(context, result.as_ref().err());
+        }
+        result
+    }
+
+    /// Moves a consumer group's committed offsets, or a queue group's first unsettled offsets.
+    pub async fn seek_group(&self, context: &Context, seek: Seek) -> Result<Seeked, Error> {
+        let entry = Entry::new(context, "seek_group", of_seek(&seek));
+        let result = self.try_seek_group(context, seek).await;
+        if let Some(entry) = entry {
+            entry.log(context, result.as_ref().err());
+        }
+        result
+    }
+
+    async fn try_update_group(&self, context: &Context, update: UpdateGroup) -> Result<AnyGroup, Error> {
+        let (id, until) = (update.group.clone(), update.paused_until);
+        self.core.permit(context, [group(Operation::Alter, &id)])?;
+        // The coordinator validates the request before it looks up the group.
+        let not_found = match self.groups.update_group(context, update).await {
+            Err(error) if is_not_found(&error) => error,
+            result => return result.map(AnyGroup::Consumer),
+        };
+        let found = self.queues.pause_queue_group(context, &id, until).await.map_err(from_queue)?;
+        found.map(AnyGroup::Queue).ok_or(not_found)
+    }
+
+    async fn try_seek_group(&self, context: &Context, mut seek: Seek) -> Result<Seeked, Error> {
+        self.core.permit(context, of_seek(&seek))?;
+        if let SeekTo::LikeGroup(other) = seek.to.clone()
+            && other != seek.group
+            && self.is_queue_group(&other).await
+        {
+            seek.to = SeekTo::Offsets(self.queues.queue_offsets(context, &other).await.map_err(from_queue)?);
+        }
+        let refusal = match self.groups.seek_group(context, seek.clone()).await {
+            Err(error) if matches!(error.describe().reason, Reason::NotFound | Reason::GroupTypeMismatch) => {
+                error
+            }
+            result => return result,
+        };
+        self.queues.seek_queue_group(context, &seek).await.map_err(from_queue)?.ok_or(refusal)
+    }
+}
+
+fn from_queue(error: queue::Error) -> Error {
+    Error::remote(error.describe())
+}

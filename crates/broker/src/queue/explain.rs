@@ -1,0 +1,105 @@
+//! Explains why a queue group is not making progress, from the statistics of its partitions.
+
+use super::groups::QueueGroup;
+use super::stats::{PartitionStats, QueueSummary};
+use crate::groups::{Finding, cause};
+use flotilla_types::TimestampMs;
+
+/// A cause, its description, and when it started.
+type Reason = (&'static str, String, Option<TimestampMs>);
+
+impl QueueGroup {
+    /// The findings about the whole group, followed by those of each partition.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let summaries = || self.partitions.iter().filter_map(|stats| stats.summary.as_ref().ok());
+        let has_workers = summaries().any(has_worker);
+        let is_all_paused = summaries().all(|summary| !summary.is_there || summary.paused_until.is_some());
+        let mut whole: Vec<Reason> = Vec::new();
+        if let Some(until) = self.paused_until().filter(|_| is_all_paused) {
+            whole.push(paused(until));
+        }
+        if !has_workers {
+            whole.push((cause::NO_MEMBERS, "the group has no workers".to_owned(), None));
+        }
+        let mut findings: Vec<Finding> = whole.into_iter().map(|reason| finding(None, reason)).collect();
+        for stats in &self.partitions {
+            let reasons = match &stats.summary {
+                Ok(summary) => {
+                    let pause = summary.paused_until.filter(|_| !is_all_paused).map(paused);
+                    pause
+                        .into_iter()
+                        .chain(self.of_workers(summary, has_workers))
+                        .chain(of_records(summary))
+                        .collect()
+                }
+                Err(failure) => vec![(cause::NO_LEADER, failure.message.clone(), None)],
+            };
+            findings.extend(reasons.into_iter().map(|reason| finding(Some(stats), reason)));
+        }
+        findings
+    }
+
+    /// Why the available records of a partition are not delivered, although the group has workers.
+    fn of_workers(&self, summary: &QueueSummary, has_workers: bool) -> Option<Reason> {
+        let (available, acquired) = (summary.depth.available, summary.depth.acquired);
+        if available == 0 || !has_workers || summary.paused_until.is_some() {
+            return None;
+        }
+        let (cause, why) = if acquired >= u64::from(self.policy.max_in_flight) {
+            (cause::MAX_IN_FLIGHT, format!("{acquired} are leased, which is the group's max_in_flight"))
+        } else if !has_worker(summary) {
+            (cause::NOT_SUBSCRIBED, "no worker receives from this partition".to_owned())
+        } else if acquired == 0 && !summary.is_polled {
+            (
+                cause::NO_CREDIT,
+                "the connected workers request none; their circuit breakers may be open".to_owned(),
+            )
+        } else {
+            return None;
+        };
+        Some((cause, format!("{available} records are available, but {why}"), None))
+    }
+}
+
+/// Why the other records of a partition are not available.
+fn of_records(summary: &QueueSummary) -> Vec<Reason> {
+    let (depth, start) = (summary.depth, summary.start);
+    let mut reasons = Vec::new();
+    if let Some(open) = &summary.transaction {
+        let detail = format!(
+            "transaction {} is open: {} records are blocked until it ends",
+            open.id, depth.in_transaction
+        );
+        reasons.push((cause::OPEN_TRANSACTION, detail, Some(open.since)));
+    }
+    if depth.available == 0 && depth.blocked > 0 {
+        let detail = format!(
+            "{} records wait for an earlier record with the same key; the oldest unsettled offset is {start}",
+            depth.blocked
+        );
+        reasons.push((cause::KEY_BLOCKED, detail, None));
+    }
+    if depth.available == 0 && depth.delayed > 0 {
+        let detail =
+            format!("{} records wait for a retry or for their scheduled delivery time", depth.delayed);
+        reasons.push((cause::DELAYED, detail, None));
+    }
+    if depth.archiving > 0 {
+        let detail = format!("{} records wait to be stored in the dead-letter topic", depth.archiving);
+        reasons.push((cause::ARCHIVING, detail, None));
+    }
+    reasons
+}
+
+fn has_worker(summary: &QueueSummary) -> bool {
+    summary.workers > 0 || summary.is_polled || summary.depth.acquired > 0
+}
+
+fn paused(until: TimestampMs) -> Reason {
+    (cause::PAUSED, format!("paused until Unix time {until} ms"), None)
+}
+
+fn finding(stats: Option<&PartitionStats>, (cause, detail, since): Reason) -> Finding {
+    let partition = stats.map(|stats| (stats.topic.clone(), stats.partition));
+    Finding { partition, cause: cause.to_owned(), detail, since }
+}

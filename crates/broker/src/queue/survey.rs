@@ -1,0 +1,168 @@
+//! A survey summarizes a group's backlog in one partition: which offsets have no deliverable record, which records their
+//! producers have delayed, and which ones expire. Unlike the lease table, it covers a backlog of any size, because it
+//! stores nothing about ordinary records.
+//!
+//! It holds only facts about the log. Whether a record is still unsettled is always read from the replicated state.
+
+use super::batch::DecodedBatch;
+use super::timeline::{PAST, Run, Timeline};
+use flotilla_machine::queue::{DEAD_MAX, Queue, Record, Settlement};
+use flotilla_types::{LogIndex, Monotonic, Offset, Term, TimestampMs, record};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Records are settled ahead of the workers only while the settled offsets form fewer ranges than this. The remaining
+/// ranges are reserved for the workers, whose scan would otherwise stop.
+pub(super) const AHEAD_PIECES_MAX: usize = 100_000;
+/// The maximum number of gaps, and of expired records, in one proposal.
+const DUE_MAX: usize = 1_000;
+/// The minimum time between the starts of two passes, per read of the first one.
+const RESCAN_INTERVAL_PER_READ: Duration = Duration::from_millis(100);
+
+/// The leader's term and the group's incarnation. A survey is valid while neither changes.
+pub(super) type Epoch = (Term, LogIndex);
+
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    pub epoch: Epoch,
+    /// All unsettled records below this offset have been read.
+    pub cursor: Offset,
+    /// After a failed read, the log is not read before this time.
+    pub retry_at: Monotonic,
+    /// The earliest start of the next pass.
+    rescan_at: Monotonic,
+    /// Offsets without a deliverable record, such as those of aborted transactions.
+    gaps: Timeline,
+    delays: Timeline,
+    expiries: Timeline,
+}
+
+/// The work that is due for a group.
+#[derive(Debug, Default)]
+pub(super) struct Due {
+    /// Settlements of gaps.
+    pub gaps: Vec<Settlement>,
+    /// Expired records, with the log index of their delivery id.
+    pub expired: Vec<(Offset, LogIndex)>,
+}
+
+impl Survey {
+    pub fn new(epoch: Epoch, now: Monotonic) -> Self {
+        Self { epoch, rescan_at: now, ..Self::default() }
+    }
+
+    /// Adds the committed batches of the range that was read at the cursor.
+    pub fn add(&mut self, (from, end): Run, batches: &[Arc<DecodedBatch>], now: TimestampMs) {
+        let mut next = from;
+        for batch in batches {
+            for offset in batch.offsets(from) {
+                if next < offset {
+                    self.gaps.push(PAST, (next, offset));
+                }
+                next = offset.next();
+                if let Some(bytes) = batch.record(offset) {
+                    self.add_record(offset, &bytes, now);
+                }
+            }
+        }
+        if next < end {
+            self.gaps.push(PAST, (next, end));
+        }
+        self.cursor = end;
+        self.rescan_at = self.rescan_at.plus(RESCAN_INTERVAL_PER_READ);
+    }
+
+    fn add_record(&mut self, offset: Offset, bytes: &[u8], now: TimestampMs) {
+        let Ok(parts) = record::Parts::read(bytes) else { return };
+        let run = (offset, offset.next());
+        if let Some(at) = parts.expire_at_ms {
+            self.expiries.push(if at > now { at } else { PAST }, run);
+        }
+        // Expiry ends a delay.
+        let until = parts.deliver_at_ms.map(|at| at.min(parts.expire_at_ms.unwrap_or(at)));
+        if let Some(until) = until.filter(|until| *until > now) {
+            self.delays.push(until, run);
+        }
+    }
+
+    /// Whether there are records below `end` to read, or runs to process.
+    pub fn has_work(&self, end: Offset, now: TimestampMs) -> bool {
+        let is_due = |timeline: &Timeline| timeline.due(now).next().is_some() || timeline.is_outdated(now);
+        self.cursor < end || self.timelines().into_iter().any(is_due)
+    }
+
+    /// Starts another pass if evicted runs are due. Call it only after a pass has reached the end of the log.
+    pub fn rescan_if_due(&mut self, now: TimestampMs, monotonic: Monotonic) -> bool {
+        let is_due =
+            monotonic >= self.rescan_at && self.timelines().into_iter().any(|of| of.needs_rescan(now));
+        if is_due {
+            *self = Self::new(self.epoch, monotonic);
+        }
+        is_due
+    }
+
+    /// Removes the runs that need no more work. Returns whether any gap or expired record is left.
+    pub fn prune(&mut self, state: &Queue, now: TimestampMs) -> bool {
+        self.delays.prune(now, |_| true);
+        self.gaps.prune(PAST, |(from, to)| state.next_open(from) >= to);
+        self.expiries.prune(now, |run| expirable(state, run).next().is_none());
+        self.gaps().next().is_some() || self.expiries.due(now).next().is_some()
+    }
+
+    /// The next gaps to settle and records to dead-letter. A record that a worker may hold is left to that worker.
+    pub fn due(&self, state: &Queue, now: TimestampMs, may_be_held: impl Fn(Offset) -> bool) -> Due {
+        let has_pieces = state.pieces() < AHEAD_PIECES_MAX;
+        let is_allowed =
+            |run: &Run| has_pieces || run.0 < state.reach() || state.next_open(run.0) == state.start();
+        let gaps = self.gaps().filter(is_allowed).take(DUE_MAX);
+        let expired = self.expiries.due(now).filter(is_allowed).flat_map(|run| expirable(state, run));
+        let room = DEAD_MAX.saturating_sub(state.dead().count()).min(DUE_MAX);
+        Due {
+            gaps: gaps.map(|(from, to)| Settlement::Finish { from, to }).collect(),
+            expired: expired.filter(|(offset, _)| !may_be_held(*offset)).take(room).collect(),
+        }
+    }
+
+    /// The gaps, in log order.
+    pub fn gaps(&self) -> impl Iterator<Item = Run> {
+        self.gaps.due(PAST)
+    }
+
+    /// The number of unsettled records from `first` on that their producers have delayed.
+    pub fn delayed(&self, state: &Queue, first: Offset, now: TimestampMs) -> u64 {
+        let known = self.delays.pending(now).map(|(from, to)| state.open_between(from.max(first), to));
+        known.sum::<u64>() + self.delays.evicted()
+    }
+
+    /// The number of expired records that are neither dead letters yet nor counted in another state.
+    pub fn expired(&self, state: &Queue, leased: &BTreeSet<Offset>, now: TimestampMs) -> u64 {
+        let is_other =
+            |record: &&Record| record.dead.is_some() || record.is_replayed || record.ready_at > now;
+        let count = |(from, to): Run| {
+            let others =
+                state.records_between(from, to).filter(is_other).count() + leased.range(from..to).count();
+            state.open_between(from, to).saturating_sub(others as u64)
+        };
+        self.expiries.due(now).map(count).sum()
+    }
+
+    /// The number of records below the cursor whose state is unknown until the next pass.
+    pub fn outdated(&self, now: TimestampMs) -> u64 {
+        self.timelines().into_iter().filter(|of| of.is_outdated(now)).map(Timeline::evicted).sum()
+    }
+
+    fn timelines(&self) -> [&Timeline; 3] {
+        [&self.gaps, &self.delays, &self.expiries]
+    }
+}
+
+/// The records of a run that expiry applies to: unsettled, not dead-lettered and not replayed.
+fn expirable(state: &Queue, (from, to): Run) -> impl Iterator<Item = (Offset, LogIndex)> {
+    let open = std::iter::successors(Some(state.next_open(from)), move |at| Some(state.next_open(at.next())));
+    open.take_while(move |at| *at < to).filter_map(move |at| match state.record(at) {
+        Some(record) if record.dead.is_some() || record.is_replayed => None,
+        Some(record) => Some((at, record.since)),
+        None => Some((at, LogIndex(0))),
+    })
+}

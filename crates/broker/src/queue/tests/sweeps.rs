@@ -1,0 +1,102 @@
+//! Records expire without a worker in large backlogs, in new partitions and under a new leader. Idle groups cost nothing.
+
+use super::backlogs::{
+    HOUR_MS, Step, add_partition_with, append_all, by_key, first_shard, node_after, summary, timed,
+};
+use super::leaders::leader_now;
+use super::*;
+use crate::admin::CreateTopic;
+use crate::metrics::SourceLabel;
+use crate::queue::partition::read_queue;
+use crate::queue::timeline::RUNS_MAX;
+use crate::testing::{Cluster, create};
+use flotilla_machine::queue::Queue;
+use flotilla_types::record::field::{DELIVER_AT_MS, EXPIRE_AT_MS};
+use flotilla_types::{Clock, FeatureLevel, LevelRange, NodeId};
+
+/// Creates the topic and the group, appends the records and returns the partition's leader.
+async fn fill(cluster: &Cluster, records: &[Vec<u8>]) -> NodeId {
+    let create = CreateTopic { replication_factor: 3, ..create("orders") };
+    cluster.broker(NodeId(1)).create_topic(&context(), create).await.unwrap();
+    let appended = async || {
+        let leader = leader_now(cluster)?;
+        let request = batch_of(&topic(), &body(records), records.len() as u32, Compression::None, None);
+        let permit = cluster.broker(leader).admit(request.body.len()).await.ok()?;
+        cluster.broker(leader).produce(&context(), request, permit).await.await.ok().map(|_| leader)
+    };
+    let leader = until("a leader of the topic", appended).await;
+    configure(cluster.broker(leader), Policy::default()).await;
+    leader
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_expire_behind_a_backlog_that_exceeds_the_lease_table() {
+    const BACKLOG: usize = 200_000;
+    for policy in [Policy::default(), by_key()] {
+        let is_exact = !policy.order_by_key;
+        let steps = [Step::Plain(BACKLOG), Step::Expiring(3, 2_000), Step::Delayed(2, HOUR_MS)];
+        let node = node_after(policy, &steps).await;
+        for letter in until_letters(&node.broker, 3).await {
+            assert_eq!(letter.known_cause(), Some(Cause::Expired));
+        }
+        let stored = async || Some(summary(&node.broker).await.depth).filter(|depth| depth.archiving == 0);
+        let depth = until("settled dead letters", stored).await;
+        assert_eq!((depth.available, depth.delayed, depth.unscanned == 0), (BACKLOG as u64, 2, is_exact));
+        let reach = read_queue(&first_shard(&node.broker), &group(), Queue::reach).unwrap();
+        assert!(reach < Offset(BACKLOG as u64), "a new leader need not release the backlog");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn more_records_expire_than_a_survey_tracks() {
+    let node = node_after(Policy::default(), &[]).await;
+    let (count, expiring) = (RUNS_MAX + 500, timed(EXPIRE_AT_MS, node.clock.wall() + 5_000));
+    let records: Vec<Vec<u8>> = (0..count).flat_map(|_| [Vec::new(), expiring.clone()]).collect();
+    append_all(&node, &records).await;
+    let finished =
+        async || Some(summary(&node.broker).await).filter(|found| found.depth.total() == count as u64);
+    let found = until("all expired records", finished).await;
+    assert_eq!((found.depth.available, found.dead_letters), (count as u64, count as u64));
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_expire_in_a_partition_that_no_worker_has_used() {
+    let node = node_after(Policy::default(), &[]).await;
+    add_partition_with(&node, timed(EXPIRE_AT_MS, node.clock.wall() + 2_000)).await;
+    assert_eq!(until_letters(&node.broker, 1).await[0].partition, PartitionId(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_expire_after_a_restart_of_their_leader_at_either_feature_level() {
+    for build in [LevelRange::SUPPORTED, LevelRange::up_to(FeatureLevel::NODES)] {
+        let mut cluster = Cluster::start_builds(&[Some(build); 3], |_| ()).await;
+        let expires_at = cluster.clock(NodeId(1)).wall() + 30_000;
+        let expiring = timed(EXPIRE_AT_MS, expires_at);
+        let leader = fill(&cluster, &[expiring.clone(), Vec::new(), expiring]).await;
+        // Its worker disappears with the leader.
+        assert_eq!(offsets(&take(cluster.broker(leader), 1).await), [0]);
+        cluster.restart(leader, build).await;
+        let other = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
+        let stored = until_letters(cluster.broker(other), 2).await;
+        assert!(cluster.clock(other).wall() >= expires_at, "no record expires early");
+        assert!(stored.iter().all(|letter| letter.offset != Offset(1)), "{stored:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_in_which_nothing_is_due_causes_no_reads_and_lets_its_shard_quiesce() {
+    let cluster =
+        Cluster::start_quiescing(3, |config| config.balance_delay = Duration::from_secs(3_600)).await;
+    let later = cluster.clock(NodeId(1)).wall() + HOUR_MS;
+    let leader = fill(&cluster, &[Vec::new(), timed(DELIVER_AT_MS, later), timed(EXPIRE_AT_MS, later)]).await;
+    let broker = cluster.broker(leader);
+    let shard = first_shard(broker);
+    let reads = |source| broker.metrics().fetch_reads.get_or_create(&SourceLabel { source }).get();
+    let activity = || (reads("tail") + reads("store"), shard.progress().applied);
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    let before = activity();
+    assert!(before.0 > 0, "the backlog was surveyed");
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(activity(), before);
+    assert!(shard.is_quiesced() && broker.queues.local.all().is_empty());
+}
