@@ -55,7 +55,7 @@ pub(crate) const PARTITION: Shape = Shape {
         Column::new("partition", "partition number"),
         Column::new(
             "committed_offset",
-            "offset of the next record to consume; empty if no offset is committed",
+            "offset of the next record to consume or the first unsettled one; empty if no offset is committed",
         ),
         Column::new("end_offset", "end offset of the records that the group can read"),
         Column::new(

@@ -50,14 +50,17 @@ pub enum Command {
     },
     /// Show the lag of groups in records and in time
     Lag(lag::Arguments),
-    /// Reset a group's committed offsets, even while its members are consuming
+    /// Reset a group's committed offsets or queue position, even while it is consuming
+    ///
+    /// A queue group skips all unsettled records before the new position. Unless the position is end or +N, it also
+    /// receives all records from there on again, including those that it has settled.
     Seek(seek::Arguments),
     /// Pause or resume a group
     Update {
         /// Group id
-        #[arg(add = crate::completion::consumer_groups())]
+        #[arg(add = crate::completion::groups())]
         group: String,
-        /// Pause delivery to the group's members for this duration, such as 10m
+        /// Pause delivery to the group's members or workers for this duration, such as 10m
         #[arg(long, value_parser = duration, value_name = "TIME", required_unless_present = "resume")]
         pause: Option<Duration>,
         /// Resume a paused group
@@ -100,7 +103,7 @@ pub enum Command {
     /// Explain why a group is not making progress
     Explain {
         /// Group id
-        #[arg(add = crate::completion::consumer_groups())]
+        #[arg(add = crate::completion::groups())]
         group: String,
         #[command(flatten)]
         output: OutputArgument,
@@ -187,6 +190,11 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let printer = output.printer(if members { &MEMBER } else { &GROUP })?;
             let group = session.client().await?.admin().group(&group).await?;
             if members {
+                if group.group_type == GroupType::Queue && session.shows_progress() {
+                    eprintln!(
+                        "a queue group has no members; `flotilla group explain` reports if it has no workers"
+                    );
+                }
                 return printer.list(group.members.iter().map(member_row).collect());
             }
             let mut row = group_row(&group);

@@ -26,7 +26,7 @@ use std::io::Read;
 #[derive(Debug, Args)]
 pub struct Arguments {
     /// Group id
-    #[arg(add = crate::completion::consumer_groups())]
+    #[arg(add = crate::completion::groups())]
     group: String,
     /// Target position: start, end, N (an offset), +N (forward), -N (back), @TIME (such as @-1h), group:GROUP (copy
     /// another group's offsets) or file:FILE (lines of topic, partition and offset; file:- reads stdin)

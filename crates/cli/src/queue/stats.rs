@@ -3,13 +3,13 @@
 
 use crate::args::OutputArgument;
 use crate::exit::Failed;
-use crate::output::{Column, Shape};
+use crate::output::{Column, Shape, timestamp};
 use crate::session::Session;
 use clap::{Args, ValueEnum};
-use flotilla_client::queue::admin::{Depth, QueueRetention, QueueStats};
-use flotilla_types::duration as durations;
+use flotilla_client::queue::admin::{Depth, QueueDetails, QueueStats};
+use flotilla_types::{TimestampMs, duration as durations};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// `flotilla queue stats`.
 #[derive(Debug, Args)]
@@ -43,7 +43,7 @@ pub(crate) const STATS: Shape = Shape {
         Column::new("acquired", "records that are leased to a worker"),
         Column::new("delayed", "records waiting for a retry or for their scheduled delivery time"),
         Column::wide("blocked", "records waiting for an earlier record with the same key"),
-        Column::wide("archiving", "records being moved to the dead-letter topic"),
+        Column::wide("archiving", "expired or failed records not yet stored in the dead-letter topic"),
         Column::new("total", "all unsettled records; empty if a partition leader is unavailable"),
         Column::new("oldest_age", "age of the oldest unsettled record; empty if there is none"),
         Column::wide("error", "error message if the statistics are unavailable"),
@@ -52,6 +52,10 @@ pub(crate) const STATS: Shape = Shape {
             "dropped",
             "total records that retention_bytes or a trim deleted before they were settled",
         ),
+        Column::new("in_transaction", "records waiting for the end of an open transaction"),
+        Column::wide("transactional_ids", "open transactions that records are waiting for"),
+        Column::wide("unscanned", "counted records that may be in another state; 0 if the counts are exact"),
+        Column::wide("paused_until", "time when the paused group resumes"),
     ],
 };
 
@@ -59,86 +63,144 @@ pub(crate) const STATS: Shape = Shape {
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&STATS)?;
     let admin = session.client().await?.admin();
-    let stats = admin.queue_stats_with_retention(&arguments.group, arguments.topic.as_deref()).await?;
+    let stats = admin.queue_stats_with_details(&arguments.group, arguments.topic.as_deref()).await?;
     if stats.is_empty() {
         // Fails if there is no such group, as other commands do.
         admin.queue_group(&arguments.group).await?;
     }
-    printer.list(rows(&arguments.group, &stats, arguments.by))
+    printer.list(rows(&arguments.group, &stats, arguments.by))?;
+    if session.shows_progress() {
+        for note in Total::of(&stats).notes() {
+            eprintln!("{note}");
+        }
+    }
+    Ok(())
 }
 
 /// The statistics of a partition.
-type Stats = (QueueStats, QueueRetention);
+type Stats = (QueueStats, QueueDetails);
+
+/// The sum of the statistics of some partitions.
+#[derive(Debug, Default)]
+struct Total {
+    /// `blocked` excludes the records that wait for a transaction.
+    depth: Depth,
+    in_transaction: u64,
+    transactional_ids: BTreeSet<String>,
+    unscanned: u64,
+    past_retention: u64,
+    dropped: u64,
+    paused_until: Option<TimestampMs>,
+    /// The error of the first partition without statistics.
+    error: Option<String>,
+}
+
+impl Total {
+    fn of<'a>(partitions: impl IntoIterator<Item = &'a Stats>) -> Self {
+        let mut total = Self::default();
+        for (stats, details) in partitions {
+            match &stats.depth {
+                Ok(depth) => total.add(depth, details),
+                Err(error) => _ = total.error.get_or_insert_with(|| error.to_string()),
+            }
+        }
+        total
+    }
+
+    fn add(&mut self, depth: &Depth, details: &QueueDetails) {
+        self.depth.available += depth.available;
+        self.depth.acquired += depth.acquired;
+        self.depth.delayed += depth.delayed;
+        self.depth.blocked += depth.blocked.saturating_sub(details.in_transaction);
+        self.depth.archiving += depth.archiving;
+        self.depth.oldest_age = self.depth.oldest_age.max(depth.oldest_age);
+        self.in_transaction += details.in_transaction;
+        self.transactional_ids.extend(details.transactional_id.clone());
+        self.unscanned += details.unscanned;
+        self.past_retention += details.retention.past_retention;
+        self.dropped += details.retention.dropped;
+        self.paused_until = self.paused_until.max(details.paused_until);
+    }
+
+    fn row(&self, group: &str, topic: &str, partition: Option<u32>) -> Value {
+        let known = |count: u64| self.error.is_none().then_some(count);
+        json!({
+            "group_id": group,
+            "topic": topic,
+            "partition": partition,
+            "available": known(self.depth.available),
+            "acquired": known(self.depth.acquired),
+            "delayed": known(self.depth.delayed),
+            "blocked": known(self.depth.blocked),
+            "archiving": known(self.depth.archiving),
+            "total": known(self.depth.total() + self.in_transaction),
+            "oldest_age": self.depth.oldest_age.filter(|_| self.error.is_none()).map(durations::format),
+            "error": self.error,
+            "past_retention": known(self.past_retention),
+            "dropped": known(self.dropped),
+            "in_transaction": known(self.in_transaction),
+            "transactional_ids": self.transactional_ids,
+            "unscanned": known(self.unscanned),
+            "paused_until": timestamp(self.paused_until),
+        })
+    }
+
+    /// What the default columns do not show.
+    fn notes(&self) -> Vec<String> {
+        let waiting = (self.in_transaction > 0)
+            .then(|| format!("{} records are {}", self.in_transaction, self.waiting()));
+        let unscanned = (self.unscanned > 0).then(|| {
+            format!(
+                "the counts are approximate: {} records have not been scanned and may be delayed, blocked, expired or aborted",
+                self.unscanned
+            )
+        });
+        self.pause().into_iter().chain(waiting).chain(unscanned).collect()
+    }
+
+    fn pause(&self) -> Option<String> {
+        timestamp(self.paused_until).as_str().map(|until| format!("the group is paused until {until}"))
+    }
+
+    /// The state of the records behind open transactions.
+    fn waiting(&self) -> String {
+        let mut ids = self.transactional_ids.iter();
+        match (ids.next(), ids.len()) {
+            (None, _) => "waiting for an open transaction".to_owned(),
+            (Some(id), 0) => format!("waiting for transaction {id}"),
+            (Some(id), others) => format!("waiting for transaction {id} and {others} more"),
+        }
+    }
+}
 
 fn rows(group: &str, stats: &[Stats], by: By) -> Vec<Value> {
     if by == By::Partition {
-        let partition = |(one, retention): &Stats| {
-            row(group, &one.topic, Some(one.partition.get()), &one.depth, *retention)
-        };
-        return stats.iter().map(partition).collect();
+        let row = |one: &Stats| Total::of([one]).row(group, &one.0.topic, Some(one.0.partition.get()));
+        return stats.iter().map(row).collect();
     }
-    let mut topics: BTreeMap<&str, (flotilla_client::Result<Depth>, QueueRetention)> = BTreeMap::new();
-    for (one, retention) in stats {
-        let (sum, total) =
-            topics.entry(&one.topic).or_insert_with(|| (Ok(Depth::default()), QueueRetention::default()));
-        *sum = match (&*sum, &one.depth) {
-            (Ok(sum), Ok(more)) => Ok(add(*sum, *more)),
-            (Err(error), _) | (_, Err(error)) => Err(error.clone()),
-        };
-        total.past_retention += retention.past_retention;
-        total.dropped += retention.dropped;
+    let mut topics: BTreeMap<&str, Vec<&Stats>> = BTreeMap::new();
+    for one in stats {
+        topics.entry(&one.0.topic).or_default().push(one);
     }
-    topics.into_iter().map(|(topic, (depth, retention))| row(group, topic, None, &depth, retention)).collect()
+    topics.into_iter().map(|(topic, partitions)| Total::of(partitions).row(group, topic, None)).collect()
 }
 
-fn add(sum: Depth, more: Depth) -> Depth {
-    Depth {
-        available: sum.available + more.available,
-        acquired: sum.acquired + more.acquired,
-        delayed: sum.delayed + more.delayed,
-        blocked: sum.blocked + more.blocked,
-        archiving: sum.archiving + more.archiving,
-        oldest_age: sum.oldest_age.max(more.oldest_age),
-    }
-}
-
-fn row(
-    group: &str,
-    topic: &str,
-    partition: Option<u32>,
-    depth: &flotilla_client::Result<Depth>,
-    retention: QueueRetention,
-) -> Value {
-    let known = depth.as_ref().ok();
-    json!({
-        "group_id": group,
-        "topic": topic,
-        "partition": partition,
-        "available": known.map(|depth| depth.available),
-        "acquired": known.map(|depth| depth.acquired),
-        "delayed": known.map(|depth| depth.delayed),
-        "blocked": known.map(|depth| depth.blocked),
-        "archiving": known.map(|depth| depth.archiving),
-        "total": known.map(Depth::total),
-        "oldest_age": known.and_then(|depth| depth.oldest_age).map(durations::format),
-        "error": depth.as_ref().err().map(ToString::to_string),
-        "past_retention": known.map(|_| retention.past_retention),
-        "dropped": known.map(|_| retention.dropped),
-    })
-}
-
-/// What keeps records from a worker, for people; nothing if there are some for it.
+/// Why a worker receives no records. Returns `None` if some are available to it.
 pub(super) fn why_idle(stats: &[Stats]) -> Option<String> {
-    let known = stats.iter().filter_map(|(one, _)| one.depth.as_ref().ok());
-    let all = known.fold(Depth::default(), |sum, depth| add(sum, *depth));
-    if all.available > 0 {
-        return None;
+    let total = Total::of(stats);
+    if total.paused_until.is_some() || total.depth.available > 0 {
+        return total.pause();
     }
+    let waiting = total.waiting();
+    let unknown = stats.iter().filter(|(one, _)| one.depth.is_err()).count() as u64;
     let states = [
-        (all.acquired, "leased to workers"),
-        (all.delayed, "delayed"),
-        (all.blocked, "blocked by an earlier record with the same key"),
-        (stats.iter().map(|(_, retention)| retention.dropped).sum(), "were dropped before they were settled"),
+        (total.depth.acquired, "leased to workers"),
+        (total.depth.delayed, "delayed"),
+        (total.depth.blocked, "blocked by an earlier record with the same key"),
+        (total.in_transaction, waiting.as_str()),
+        (total.depth.archiving, "being dead-lettered"),
+        (total.dropped, "were dropped before they were settled"),
+        (unknown, "partitions did not report their depth"),
     ];
     let states: Vec<String> = states
         .into_iter()
@@ -157,7 +219,7 @@ mod tests {
     fn stats(topic: &str, partition: u32, depth: flotilla_client::Result<Depth>) -> Stats {
         (
             QueueStats { topic: topic.to_owned(), partition: PartitionId(partition), depth },
-            QueueRetention::default(),
+            QueueDetails::default(),
         )
     }
 
@@ -193,7 +255,28 @@ mod tests {
         assert_eq!(idle(Depth { delayed: 2, ..depth(0, 4, 9) }).unwrap(), "4 leased to workers, 2 delayed");
         assert_eq!(idle(Depth::default()).unwrap(), "all records are settled");
         let mut after_drop = stats("orders", 0, Ok(Depth::default()));
-        after_drop.1.dropped = 9;
+        after_drop.1.retention.dropped = 9;
         assert_eq!(why_idle(&[after_drop]).unwrap(), "9 were dropped before they were settled");
+        assert_eq!(idle(Depth { archiving: 3, ..Depth::default() }).unwrap(), "3 being dead-lettered");
+        let mut paused = stats("orders", 0, Ok(depth(1, 0, 9)));
+        paused.1.paused_until = Some(1_000);
+        assert_eq!(why_idle(&[paused]).unwrap(), "the group is paused until 1970-01-01T00:00:01Z");
+    }
+
+    #[test]
+    fn records_behind_a_transaction_are_counted_once_and_name_it() {
+        let mut open = stats("orders", 0, Ok(Depth { blocked: 7, ..Depth::default() }));
+        open.1.in_transaction = 5;
+        open.1.transactional_id = Some("x".to_owned());
+        open.1.unscanned = 1;
+        let all = [open];
+        let row = rows("billing", &all, By::Topic).remove(0);
+        let shown = json!([row["blocked"], row["in_transaction"], row["total"], row["transactional_ids"]]);
+        assert_eq!(shown, json!([2, 5, 7, ["x"]]));
+        let idle = "2 blocked by an earlier record with the same key, 5 waiting for transaction x";
+        assert_eq!(why_idle(&all).unwrap(), idle);
+        let notes = Total::of(&all).notes();
+        assert_eq!(notes[0], "5 records are waiting for transaction x");
+        assert!(notes[1].starts_with("the counts are approximate: 1 records"), "{notes:?}");
     }
 }

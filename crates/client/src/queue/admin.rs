@@ -8,4 +8,4 @@ mod stats;
 
 pub use dead_letters::{Cause, Chosen, DeadLetter, DeadLetterRun, DeadLetters, Progress, ReplayTo};
 pub use policy::{QueueGroup, QueuePolicy, QueueWarning};
-pub use stats::{Depth, QueueRetention, QueueStats};
+pub use stats::{Depth, QueueDetails, QueueRetention, QueueStats};

@@ -7033,7 +7033,7 @@ pub mod stats_response {
         /// With ORDER_KEY, records that are waiting for an earlier record with the same key.
         #[prost(int64, tag = "7")]
         pub blocked: i64,
-        /// Records that are being moved to the dead-letter topic.
+        /// Records that have expired or failed and are not yet stored in the dead-letter topic.
         #[prost(int64, tag = "8")]
         pub archiving: i64,
         /// The time since the first unsettled record was appended. Unset if all records are settled.
@@ -7046,6 +7046,20 @@ pub mod stats_response {
         /// created.
         #[prost(int64, tag = "11")]
         pub dropped: i64,
+        /// Records that are part of an open transaction or follow its first record. Records of aborted
+        /// transactions are not counted in any field.
+        #[prost(int64, tag = "12")]
+        pub in_transaction: i64,
+        /// The oldest open transaction, if records of the group wait for it.
+        #[prost(string, tag = "13")]
+        pub transactional_id: ::prost::alloc::string::String,
+        /// Not a state: how many of the counted records the leader has not examined, so that they may be
+        /// in another state or aborted. The counts are exact if this is 0.
+        #[prost(int64, tag = "14")]
+        pub unscanned: i64,
+        /// Set while the group is paused. Available records are not delivered until then.
+        #[prost(message, optional, tag = "15")]
+        pub paused_until: ::core::option::Option<::prost_types::Timestamp>,
     }
 }
 /// Generated client implementations.
@@ -8150,7 +8164,7 @@ pub mod group {
         pub topic: ::prost::alloc::string::String,
         #[prost(int32, tag = "2")]
         pub partition: i32,
-        /// The committed offset, or -1 if there is none.
+        /// The committed offset, or -1 if there is none. For a queue group, the first unsettled offset.
         #[prost(int64, tag = "3")]
         pub committed_offset: i64,
         /// The high watermark, or the last stable offset for read committed. -1 if the partition leader
@@ -8370,7 +8384,8 @@ pub mod explain_group_response {
         #[prost(int32, tag = "2")]
         pub partition: i32,
         /// One of NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT,
-        /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER or NOT_POLLING.
+        /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER, NOT_POLLING, DELAYED or
+        /// ARCHIVING.
         #[prost(string, tag = "3")]
         pub cause: ::prost::alloc::string::String,
         /// A human-readable description that identifies the member, key hash, transactional ID or
@@ -8627,7 +8642,8 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "GetGroup"));
             self.inner.unary(req, path, codec).await
         }
-        /// Pauses or resumes a group, or sets the policy of a queue group.
+        /// Pauses or resumes a group, or sets the policy of a queue group. Pausing a queue group requires
+        /// feature level 5.
         pub async fn update_group(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateGroupRequest>,
@@ -8701,6 +8717,10 @@ pub mod groups_client {
         }
         /// Resets a group's committed offsets. The group may be active: the group epoch is incremented and
         /// the members reload their positions.
+        ///
+        /// For a queue group, settles all records below the target. Unless the target is `latest` or a
+        /// non-negative `shift_by`, settled records from the target on are delivered again. Requires
+        /// feature level 5.
         pub async fn seek_group(
             &mut self,
             request: impl tonic::IntoRequest<super::SeekGroupRequest>,
@@ -8804,7 +8824,8 @@ pub mod groups_server {
             &self,
             request: tonic::Request<super::GetGroupRequest>,
         ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status>;
-        /// Pauses or resumes a group, or sets the policy of a queue group.
+        /// Pauses or resumes a group, or sets the policy of a queue group. Pausing a queue group requires
+        /// feature level 5.
         async fn update_group(
             &self,
             request: tonic::Request<super::UpdateGroupRequest>,
@@ -8827,6 +8848,10 @@ pub mod groups_server {
         >;
         /// Resets a group's committed offsets. The group may be active: the group epoch is incremented and
         /// the members reload their positions.
+        ///
+        /// For a queue group, settles all records below the target. Unless the target is `latest` or a
+        /// non-negative `shift_by`, settled records from the target on are delivered again. Requires
+        /// feature level 5.
         async fn seek_group(
             &self,
             request: tonic::Request<super::SeekGroupRequest>,

@@ -91,12 +91,7 @@ impl Groups for Api {
     async fn get_group(&self, request: Request<v1::GetGroupRequest>) -> Result<Response<v1::Group>, Status> {
         let (context, group) =
             self.calls.accept("GetGroup", request, |wire| wire::group_id(&wire.group_id))?;
-        let work = async {
-            self.broker.describe_group(&context, group).await.map(|group| match group {
-                AnyGroup::Consumer(group) => wire::group_to_wire(group),
-                AnyGroup::Queue(group) => queue::groups::group_to_wire(group),
-            })
-        };
+        let work = async { self.broker.describe_group(&context, group).await.map(any_group_to_wire) };
         self.calls.unary("GetGroup", &context, Changes::Nothing, work).await
     }
 
@@ -104,7 +99,7 @@ impl Groups for Api {
         &self,
         request: Request<v1::UpdateGroupRequest>,
     ) -> Result<Response<v1::Group>, Status> {
-        if queue::groups::is_for_queue(request.get_ref()) {
+        if queue::groups::sets_policy(request.get_ref()) {
             let (context, update) = self.calls.accept("UpdateGroup", request, queue::groups::update)?;
             let work = async {
                 self.broker.update_queue_group(&context, update).await.map(queue::groups::group_to_wire)
@@ -112,7 +107,7 @@ impl Groups for Api {
             return self.calls.unary("UpdateGroup", &context, Changes::State, work).await;
         }
         let (context, update) = self.calls.accept("UpdateGroup", request, wire::update)?;
-        let work = async { self.broker.update_group(&context, update).await.map(wire::group_to_wire) };
+        let work = async { self.broker.update_group(&context, update).await.map(any_group_to_wire) };
         self.calls.unary("UpdateGroup", &context, Changes::State, work).await
     }
 
@@ -165,5 +160,12 @@ impl Groups for Api {
             Ok::<_, groups::Error>(v1::ExplainGroupResponse { findings })
         };
         self.calls.unary("ExplainGroup", &context, Changes::Nothing, work).await
+    }
+}
+
+fn any_group_to_wire(group: AnyGroup) -> v1::Group {
+    match group {
+        AnyGroup::Consumer(group) => wire::group_to_wire(group),
+        AnyGroup::Queue(group) => queue::groups::group_to_wire(group),
     }
 }

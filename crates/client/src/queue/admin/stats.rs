@@ -6,7 +6,7 @@ use crate::error::{Error, Result};
 use crate::queue::wire::queue;
 use flotilla_proto::convert::partition_id;
 use flotilla_proto::v1;
-use flotilla_types::PartitionId;
+use flotilla_types::{PartitionId, TimestampMs};
 use std::time::Duration;
 
 /// The queue statistics of one partition.
@@ -20,7 +20,7 @@ pub struct QueueStats {
     pub depth: Result<Depth>,
 }
 
-/// The number of unsettled records, by state.
+/// The number of unsettled records, by state. Records of aborted transactions are not counted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Depth {
     /// Records that are ready for delivery.
@@ -29,9 +29,10 @@ pub struct Depth {
     pub acquired: u64,
     /// Records that are waiting for their backoff or their scheduled delivery time.
     pub delayed: u64,
-    /// Records that are waiting for an earlier record with the same key.
+    /// Records that are waiting for an earlier record with the same key, or for the end of an open transaction.
+    /// [`QueueDetails::in_transaction`] counts the latter.
     pub blocked: u64,
-    /// Records that are being moved to the dead-letter topic.
+    /// Records that have expired or failed and are not yet stored in the dead-letter topic.
     pub archiving: u64,
     /// The time since the oldest unsettled record was appended, or `None` if all records are settled.
     pub oldest_age: Option<Duration>,
@@ -54,6 +55,39 @@ pub struct QueueRetention {
     pub dropped: u64,
 }
 
+/// Further statistics of a queue group in one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueDetails {
+    /// How retention affects the group.
+    pub retention: QueueRetention,
+    /// Records that are part of an open transaction or follow its first record. [`Depth::blocked`] includes them.
+    pub in_transaction: u64,
+    /// The oldest open transaction, if records wait for it.
+    pub transactional_id: Option<String>,
+    /// How many of the counted records the leader has not examined, so that they may be in another state or
+    /// aborted. The depth is exact if this is 0.
+    pub unscanned: u64,
+    /// The end of the group's pause, in milliseconds since the Unix epoch, if it is paused.
+    pub paused_until: Option<TimestampMs>,
+}
+
+impl QueueDetails {
+    fn from_wire(wire: &v1::stats_response::PartitionStats) -> Self {
+        let (past_retention, dropped) = (wire.past_retention.unsigned_abs(), wire.dropped.unsigned_abs());
+        let paused_until = wire.paused_until.as_ref();
+        Self {
+            retention: QueueRetention { past_retention, dropped },
+            in_transaction: u64::try_from(wire.in_transaction).unwrap_or(0),
+            transactional_id: (!wire.transactional_id.is_empty()).then(|| wire.transactional_id.clone()),
+            unscanned: u64::try_from(wire.unscanned).unwrap_or(0),
+            paused_until: paused_until.map(|time| {
+                time.seconds.saturating_mul(1_000).saturating_add(i64::from(time.nanos) / 1_000_000)
+            }),
+        }
+    }
+}
+
 impl QueueStats {
     fn from_wire(wire: v1::stats_response::PartitionStats) -> Result<Self> {
         let partition = partition_id(wire.partition);
@@ -65,7 +99,7 @@ impl QueueStats {
                 available: count(wire.available),
                 acquired: count(wire.acquired),
                 delayed: count(wire.delayed),
-                blocked: count(wire.blocked),
+                blocked: count(wire.blocked) + count(wire.in_transaction),
                 archiving: count(wire.archiving),
                 oldest_age: wire.oldest_age.and_then(|age| Duration::try_from(age).ok()),
             }),
@@ -78,7 +112,7 @@ impl Admin {
     /// Returns a queue group's depth in each partition of `topic`. If `topic` is `None`, includes every topic
     /// that the group has consumed.
     pub async fn queue_stats(&self, group: &str, topic: Option<&str>) -> Result<Vec<QueueStats>> {
-        Ok(self.queue_stats_with_retention(group, topic).await?.into_iter().map(|(stats, _)| stats).collect())
+        Ok(self.queue_stats_with_details(group, topic).await?.into_iter().map(|(stats, _)| stats).collect())
     }
 
     /// Like [`Self::queue_stats`], with retention statistics. These are zero if [`QueueStats::depth`] is an
@@ -88,6 +122,17 @@ impl Admin {
         group: &str,
         topic: Option<&str>,
     ) -> Result<Vec<(QueueStats, QueueRetention)>> {
+        let partitions = self.queue_stats_with_details(group, topic).await?;
+        Ok(partitions.into_iter().map(|(stats, details)| (stats, details.retention)).collect())
+    }
+
+    /// Like [`Self::queue_stats`], with retention statistics, the open transaction and the pause. These are
+    /// empty if [`QueueStats::depth`] is an error.
+    pub async fn queue_stats_with_details(
+        &self,
+        group: &str,
+        topic: Option<&str>,
+    ) -> Result<Vec<(QueueStats, QueueDetails)>> {
         let request =
             v1::StatsRequest { group_id: group.to_owned(), topic: topic.unwrap_or_default().to_owned() };
         let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
@@ -95,8 +140,8 @@ impl Admin {
             async move { queue(channel).stats(request).await }
         });
         let partition = |wire: v1::stats_response::PartitionStats| {
-            let (past_retention, dropped) = (wire.past_retention.unsigned_abs(), wire.dropped.unsigned_abs());
-            Ok((QueueStats::from_wire(wire)?, QueueRetention { past_retention, dropped }))
+            let details = QueueDetails::from_wire(&wire);
+            Ok((QueueStats::from_wire(wire)?, details))
         };
         answer.await?.partitions.into_iter().map(partition).collect()
     }

@@ -3,18 +3,20 @@
 use super::wire::{group_id, policy_from_wire, policy_to_wire};
 use crate::grpc::groups::wire::state_to_wire;
 use flotilla_broker::queue::{ListedQueue, PartitionStats, QueueGroup, UpdateQueue};
-use flotilla_proto::convert::{self, Invalid, duration_to_wire};
+use flotilla_proto::convert::{self, Invalid, duration_to_wire, timestamp_to_wire};
 use flotilla_proto::v1;
 
-/// The only part of a queue group that people set.
 const POLICY: &str = "queue_policy";
+const PAUSE: &str = "paused_until";
 
-/// Whether an update is for a queue group: it says so, or it sets what only those have.
-pub(in crate::grpc) fn is_for_queue(wire: &v1::UpdateGroupRequest) -> bool {
-    let sets_policy =
-        wire.update_mask.as_ref().is_some_and(|mask| mask.paths.iter().any(|path| path == POLICY));
+/// Whether an update sets a queue group's policy: its mask names the policy, or it is for a queue group and its mask does
+/// not name the pause.
+pub(in crate::grpc) fn sets_policy(wire: &v1::UpdateGroupRequest) -> bool {
+    let names = |field: &str| {
+        wire.update_mask.as_ref().is_some_and(|mask| mask.paths.iter().any(|path| path == field))
+    };
     let is_queue = |group: &v1::Group| group.group_type == v1::GroupType::Queue as i32;
-    sets_policy || wire.group.as_ref().is_some_and(is_queue)
+    names(POLICY) || (!names(PAUSE) && wire.group.as_ref().is_some_and(is_queue))
 }
 
 pub(in crate::grpc) fn update(wire: v1::UpdateGroupRequest) -> Result<UpdateQueue, Invalid> {
@@ -39,6 +41,7 @@ pub(in crate::grpc) fn listed_to_wire(group: ListedQueue) -> v1::Group {
         group_type: v1::GroupType::Queue as i32,
         state: state_to_wire(group.state()).into(),
         lag: group.lag.map(|lag| lag as i64),
+        paused_until: group.paused_until.map(timestamp_to_wire),
         topics: group.topics.iter().map(ToString::to_string).collect(),
         ..v1::Group::default()
     }
@@ -69,6 +72,7 @@ fn position_to_wire(partition: &PartitionStats) -> v1::group::Position {
     };
     let Ok(summary) = &partition.summary else { return position };
     v1::group::Position {
+        committed_offset: summary.start.get() as i64,
         end_offset: summary.end.get() as i64,
         lag: summary.depth.total() as i64,
         time_lag: summary.depth.oldest_age.map(duration_to_wire),

@@ -194,7 +194,9 @@ pub fn stats_to_wire(stats: PartitionStats) -> v1::stats_response::PartitionStat
     let error = stats.summary.as_ref().err().map(errors::to_wire);
     let (past_retention, dropped) =
         stats.summary.as_ref().map_or((0, 0), |of| (of.past_retention, of.dropped));
-    let depth = stats.summary.map(|summary| summary.depth).unwrap_or_default();
+    let summary = stats.summary.as_ref().ok();
+    let depth = summary.map(|summary| summary.depth).unwrap_or_default();
+    let transaction = summary.and_then(|summary| summary.transaction.as_ref());
     v1::stats_response::PartitionStats {
         topic: stats.topic.as_str().to_owned(),
         partition: stats.partition.get() as i32,
@@ -207,5 +209,9 @@ pub fn stats_to_wire(stats: PartitionStats) -> v1::stats_response::PartitionStat
         oldest_age: depth.oldest_age.map(duration_to_wire),
         past_retention: past_retention as i64,
         dropped: dropped as i64,
+        in_transaction: depth.in_transaction as i64,
+        transactional_id: transaction.map(|open| open.id.to_string()).unwrap_or_default(),
+        unscanned: depth.unscanned as i64,
+        paused_until: summary.and_then(|summary| summary.paused_until).map(timestamp_to_wire),
     }
 }

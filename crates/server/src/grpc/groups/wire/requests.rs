@@ -181,7 +181,9 @@ pub fn seek(wire: v1::SeekGroupRequest) -> Result<Seek, Invalid> {
 
 pub fn update(wire: v1::UpdateGroupRequest) -> Result<UpdateGroup, Invalid> {
     let group = wire.group.ok_or_else(|| Invalid::missing("group"))?;
-    group_type(group.group_type)?;
+    if group.group_type != v1::GroupType::Queue as i32 {
+        group_type(group.group_type)?;
+    }
     Ok(UpdateGroup {
         group: named("group.group_id", GroupId::new(&group.group_id))?,
         fields: convert::admin::mask_from_wire(wire.update_mask)?,

@@ -1,0 +1,108 @@
+//! Every `flotilla group` command and every `Groups` call works for a queue group, or names the command to use instead.
+
+use flotilla_proto::v1;
+use flotilla_tests::cluster::Cluster;
+use flotilla_tests::command::flotilla;
+use flotilla_tests::wait::until;
+use flotilla_tests::wire::{Wire, told};
+use std::collections::BTreeSet;
+
+/// A part of the output, or of the `GROUP_TYPE_MISMATCH` error.
+type Expected = Result<&'static str, &'static str>;
+
+/// A call, the command that makes it, and the result. The rows run in order on a group with three records. A call without
+/// a command is sent directly.
+const TABLE: &[(&str, &str, Expected)] = &[
+    ("ListGroups", "list --lag =3 -o jsonl", Ok(r#""group_type":"QUEUE""#)),
+    ("GetGroup", "describe g -o jsonl", Ok(r#""lag":3"#)),
+    ("UpdateGroup", "update g --pause 1h -o jsonl", Ok(r#""paused_until":"2"#)),
+    ("ExplainGroup", "explain g", Ok("PAUSED")),
+    ("UpdateGroup", "update g --resume -o jsonl", Ok(r#""paused_until":null"#)),
+    ("SeekGroup", "seek g --to end --dry-run -o jsonl", Ok(r#""to_offset":3"#)),
+    ("SeekGroup", "seek g --to +2 --yes -o jsonl", Ok(r#""from_offset":0"#)),
+    ("GetGroup", "lag g -o jsonl", Ok(r#""committed_offset":2"#)),
+    ("SeekGroup", "seek g --to 1 --yes -o jsonl", Ok(r#""moved_by":-1"#)),
+    ("GetGroup", "lag g -o jsonl", Ok(r#""lag":2"#)),
+    ("DeleteOffsets", "delete-offsets g --topic t --yes", Err("`flotilla group seek`")),
+    ("Heartbeat", "", Err("`flotilla queue receive`")),
+    ("CommitOffsets", "", Err("`flotilla group seek`")),
+    ("FetchOffsets", "", Err("`flotilla group lag`")),
+    ("DeleteGroup", "delete g --yes", Ok("")),
+];
+
+/// Makes a call that must fail, and returns its reason and message.
+async fn refusal(wire: &mut Wire, call: &str) -> String {
+    let (group_id, topic) = ("g".to_owned(), "t".to_owned());
+    let status = match call {
+        "Heartbeat" => {
+            let subscription =
+                Some(v1::heartbeat_request::Subscription { topics: vec![topic], ..Default::default() });
+            let join = v1::HeartbeatRequest {
+                group_id,
+                member_id: "m".to_owned(),
+                subscription,
+                ..Default::default()
+            };
+            wire.groups.heartbeat(join).await.err()
+        }
+        "CommitOffsets" => {
+            let offsets = vec![v1::OffsetCommit { topic, ..Default::default() }];
+            wire.groups
+                .commit_offsets(v1::CommitOffsetsRequest { group_id, offsets, ..Default::default() })
+                .await
+                .err()
+        }
+        "FetchOffsets" => {
+            wire.groups.fetch_offsets(v1::FetchOffsetsRequest { group_id, ..Default::default() }).await.err()
+        }
+        other => panic!("{other} has no request"),
+    };
+    let status = status.unwrap_or_else(|| panic!("{call} succeeded"));
+    format!("{}: {}", told(&status).1, status.message())
+}
+
+fn assert_complete(cluster: &Cluster) {
+    let proto = flotilla_tests::root().join("proto/flotilla/v1/groups.proto");
+    let proto = std::fs::read_to_string(proto).expect("the file exists");
+    let calls: BTreeSet<&str> =
+        proto.lines().filter_map(|line| line.trim().strip_prefix("rpc ")?.split('(').next()).collect();
+    assert_eq!(TABLE.iter().map(|(call, ..)| *call).collect::<BTreeSet<_>>(), calls);
+
+    let help = flotilla(cluster, "group --help", "").succeeded().out;
+    let listed =
+        help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    let names = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+    let commands: BTreeSet<&str> = names.filter(|name| !["", "help"].contains(name)).collect();
+    let covered = TABLE.iter().filter_map(|(_, command, _)| command.split_whitespace().next());
+    assert_eq!(covered.collect::<BTreeSet<_>>(), commands);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_group_command_and_call_handles_a_queue_group() {
+    let cluster = Cluster::start(1, "").await;
+    assert_complete(&cluster);
+    flotilla(&cluster, "topic create t", "").succeeded();
+    flotilla(&cluster, "queue create t -g g", "").succeeded();
+    flotilla(&cluster, "produce t", "a\nb\nc\n").succeeded();
+    until("the feature level", async || {
+        let ended = flotilla(&cluster, "group update g --resume", "");
+        if ended.code == Some(0) { Ok(()) } else { Err(ended.errors) }
+    })
+    .await;
+
+    let mut wire = Wire::to(&cluster.nodes[0].client());
+    for (call, command, expected) in TABLE {
+        let result = if command.is_empty() {
+            Err(refusal(&mut wire, call).await)
+        } else {
+            let ended = flotilla(&cluster, &format!("group {command}"), "");
+            if ended.code == Some(0) { Ok(ended.out) } else { Err(ended.errors) }
+        };
+        let is_expected = match (&result, *expected) {
+            (Ok(out), Ok(text)) => out.contains(text),
+            (Err(error), Err(text)) => error.contains("GROUP_TYPE_MISMATCH") && error.contains(text),
+            _ => false,
+        };
+        assert!(is_expected, "{call} {command}: {result:?}, expected {expected:?}");
+    }
+}
