@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// When every simulation begins, by a wall clock that is right: 2026-01-01.
-const BEGUN_AT: TimestampMs = 1_767_225_600_000;
+pub const BEGUN_AT: TimestampMs = 1_767_225_600_000;
 
 /// Now, by tokio's clock.
 #[expect(clippy::disallowed_methods, reason = "the seam itself")]

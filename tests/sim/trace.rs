@@ -122,6 +122,7 @@ pub const SOMETIMES: &[&str] = &[
     "a partition moved between members",
     "a process was replaced before others noticed",
     "a producer had to begin anew",
+    "a queue group was paused",
     "a read of the disk failed",
     "a record came while there may have been two leaders",
     "a recovery committed a transaction",

@@ -3,10 +3,11 @@
 use crate::batches::value;
 use crate::calls::{Caller, Unanswered, context};
 use crate::streams::Stream;
+use flotilla_broker::groups::UpdateGroup;
 use flotilla_broker::queue::{self, Backoff, Event, Open, PartitionStats, Policy, Pull, UpdateQueue};
 use flotilla_tests::leases::{Answer, Delivery, Outcome, Settlement};
 use flotilla_types::error::{Action, Describe};
-use flotilla_types::{GroupId, MemberId, PartitionId, Reason, TopicName};
+use flotilla_types::{GroupId, MemberId, PartitionId, Reason, TimestampMs, TopicName};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +17,8 @@ use tokio::sync::watch;
 pub const MAX_DELIVERIES: u32 = 4;
 /// How long a worker has a record, unless it asks for more time.
 const LEASE: Duration = Duration::from_secs(4);
+/// The duration of a pause of the group.
+const PAUSE: Duration = Duration::from_secs(1);
 /// A settlement is repeated for so long.
 const SETTLE: Duration = Duration::from_secs(10);
 
@@ -46,6 +49,8 @@ pub struct State {
     stream: Stream,
     /// Records that the worker has not settled, by their places in [`Worker::deliveries`].
     held: Vec<usize>,
+    /// Whether this worker has requested a pause of the group, in any of its lives.
+    has_paused: bool,
 }
 
 /// Makes the group, in a cluster without faults.
@@ -79,6 +84,9 @@ impl Worker {
                 self.falter().await;
             } else if self.state.held.is_empty() && self.is_all_settled().await {
                 return;
+            } else if self.state.has_paused {
+                // An earlier resume may have failed, and the nodes' clocks may be wrong.
+                self.set_pause(None).await;
             }
             self.settle().await;
             self.caller.pause(Duration::from_millis(200)).await;
@@ -91,11 +99,39 @@ impl Worker {
             0 => {
                 let has_records = !self.state.held.is_empty();
                 self.caller.cluster.trace.sometimes("a worker died with records", u64::from(has_records));
-                self.state = State { life: self.state.life + 1, ..State::default() };
+                self.state = State {
+                    life: self.state.life + 1,
+                    has_paused: self.state.has_paused,
+                    ..State::default()
+                };
             }
             1 => tokio::time::sleep(LEASE + Duration::from_secs(1)).await,
+            2 => self.pause_group().await,
             _ => {}
         }
+    }
+
+    /// Acts as an operator that pauses the group, and resumes it or lets the pause end.
+    async fn pause_group(&mut self) {
+        self.state.has_paused = true;
+        let cluster = &self.caller.cluster;
+        let elapsed = Duration::from_nanos(cluster.trace.at()) + PAUSE;
+        let is_paused =
+            self.set_pause(Some(crate::clock::BEGUN_AT + elapsed.as_millis() as TimestampMs)).await;
+        cluster.trace.sometimes("a queue group was paused", u64::from(is_paused));
+        if self.caller.below(2) == 0 {
+            self.set_pause(None).await;
+        }
+    }
+
+    /// Returns whether the request succeeded.
+    async fn set_pause(&self, paused_until: Option<TimestampMs>) -> bool {
+        let update =
+            UpdateGroup { group: self.group.clone(), fields: vec!["paused_until".to_owned()], paused_until };
+        let updated = self.caller.ask_any(|broker| async move {
+            broker.update_group(&context(), update).await.map_err(|error| error.describe())
+        });
+        updated.await.is_ok()
     }
 
     async fn take(&mut self) {
