@@ -127,8 +127,15 @@ impl Writer {
             joins: None,
         };
         let led = LedPartition { shard: shard.id(), term, topic: topic.id, partition: request.partition };
-        let prepared =
-            Prepared { shard, append, body: request.body, held: (permit, of_partition), begun, journey };
+        let prepared = Prepared {
+            shard,
+            append,
+            body: request.body,
+            held: (permit, of_partition),
+            begun,
+            journey,
+            join: None,
+        };
         match request.transactional_id.zip(header.producer) {
             None => Ok(Pending::waiting(prepared.propose(self, left))),
             Some((id, stamp)) => {

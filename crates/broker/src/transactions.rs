@@ -4,9 +4,11 @@
 //! `request` defines the request and response types, and `routing` finds an id's coordinator. On the leader, `lead`
 //! handles requests, `drive` sends markers and aborts transactions that time out, and `housekeeping` updates metrics and
 //! expires idle ids. On a partition's leader, `join` registers the partition with the coordinator once per transaction,
-//! and `mark` writes the markers. `offsets` commits a group's offsets as part of a transaction.
+//! and `mark` writes the markers. `offsets` commits a group's offsets as part of a transaction. `cause` finds out why
+//! the transaction of a rejected request ended.
 
 mod ask;
+mod cause;
 mod drive;
 mod error;
 mod housekeeping;

@@ -126,6 +126,8 @@ pub(crate) struct Pipeline {
     identity: Identity,
     /// The transaction that all of its batches belong to.
     scope: Option<Arc<Scope>>,
+    /// The id of the topic that has stored a batch of the transaction.
+    stored_in: Option<String>,
     window: VecDeque<Sent>,
     next_number: u64,
     /// Where the batches on the way went, and under which leadership.
@@ -165,6 +167,7 @@ impl Pipeline {
             routes,
             identity,
             scope,
+            stored_in: None,
             window: VecDeque::new(),
             next_number: 0,
             stream: None,
@@ -200,6 +203,9 @@ impl Pipeline {
             }
             if !self.recovering {
                 self.pull();
+                if self.fail_if_recreated() {
+                    continue;
+                }
                 self.send_pending().await;
             }
             if self.window.is_empty() {
@@ -395,8 +401,13 @@ impl Pipeline {
         }
     }
 
+    /// The topic's id in the current metadata.
+    fn topic_id(&self) -> Option<String> {
+        let id = self.routes.borrow().topic(self.topic.as_str()).map(|route| route.topic_id.clone());
+        id.filter(|id| !id.is_empty())
+    }
+
     fn request(&self, sent: &Sent) -> v1::ProduceRequest {
-        let topic_id = self.routes.borrow().topic(self.topic.as_str()).map(|route| route.topic_id.clone());
         v1::ProduceRequest {
             correlation_id: self.shared.streams.next_correlation(),
             topic: self.topic.as_str().to_owned(),
@@ -404,7 +415,7 @@ impl Pipeline {
             batch: Some(batch_to_wire(&sent.batch)),
             timeout_ms: wire_ms(self.shared.options.request_timeout),
             expected_offset: sent.expected_offset.map(|offset| offset.get() as i64),
-            topic_id: topic_id.filter(|id| !id.is_empty()),
+            topic_id: self.stored_in.clone().or_else(|| self.topic_id()),
             transactional_id: self.scope.as_ref().map(|scope| scope.transactional_id.clone()),
             traceparent: sent.trace.as_ref().map_or_else(String::new, |trace| trace.traceparent()),
             tracestate: sent.trace.as_ref().map_or_else(String::new, |trace| trace.tracestate()),
@@ -527,6 +538,9 @@ impl Pipeline {
     fn take_answer(&mut self, place: usize, attempt: Attempt) {
         self.turn.pass();
         self.recovering |= attempt.is_err();
+        if attempt.is_ok() && self.scope.is_some() && self.stored_in.is_none() {
+            self.stored_in = self.topic_id();
+        }
         if let Some(sent) = self.window.get_mut(place) {
             self.recovering |= attempt.as_ref().is_ok_and(|stored| sent.is_partial_duplicate(stored));
             sent.state = State::Answered(attempt);

@@ -6,6 +6,7 @@ use super::{Error, Pending, Writer};
 use crate::admission::{PartitionPermit, Permit};
 use crate::context::Context;
 use crate::metrics;
+use crate::transactions::lead::JoinTransaction;
 use crate::transactions::{self, Holder, LedPartition, open_here};
 use bytes::Bytes;
 use flotilla_machine::{Append, Command};
@@ -25,14 +26,16 @@ pub(super) struct Prepared {
     pub held: (Permit, PartitionPermit),
     pub begun: Monotonic,
     pub journey: Arc<Journey>,
+    /// Identifies the batch's transaction, if it has one.
+    pub join: Option<JoinTransaction>,
 }
 
 impl Prepared {
     pub fn propose(self, writer: &Arc<Writer>, patience: Duration) -> InFlight {
-        let Self { shard, append, body, held, begun: _, journey } = self;
+        let Self { shard, append, body, held, begun: _, journey, join } = self;
         let size = (append.batch.record_count, body.len());
         let proposal = shard.propose_on(Arc::clone(&journey), Command::Append(append), body);
-        InFlight::new(writer.clone(), proposal, held, size, journey, patience)
+        InFlight::new(writer.clone(), proposal, held, size, journey, patience, join)
     }
 }
 
@@ -54,6 +57,7 @@ impl Writer {
             );
             return Err(Error::Transaction(Box::new(Failure::new(Reason::InvalidTxnState, message))));
         }
+        prepared.join = Some(led.join(&holder));
         let joins = &self.transactions.local.joins;
         let Some(mut turn) = joins.enter(led.shard, &holder, led.term, open.is_some(), now) else {
             prepared.append.joins = open.is_none().then(|| holder.id.clone());

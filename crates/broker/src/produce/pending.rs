@@ -2,14 +2,16 @@
 
 use super::{Answer, Error, ProduceTrace, Writer};
 use crate::admission::{PartitionPermit, Permit};
+use crate::transactions::lead::JoinTransaction;
 use flotilla_machine::Outcome;
+use flotilla_machine::partitions::Refusal;
 use flotilla_raft::{Proposal, ProposeError};
 use flotilla_types::Monotonic;
 use flotilla_types::trace::{Journey, Stage};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Sleep;
@@ -40,6 +42,8 @@ pub(super) struct InFlight {
     proposed: Monotonic,
     patience: Duration,
     deadline: Pin<Box<Sleep>>,
+    /// Identifies the batch's transaction, if it has one.
+    join: Option<JoinTransaction>,
 }
 
 impl std::fmt::Debug for InFlight {
@@ -92,6 +96,7 @@ impl InFlight {
         size: (u32, usize),
         journey: Arc<Journey>,
         patience: Duration,
+        join: Option<JoinTransaction>,
     ) -> Self {
         let proposed = writer.clock.monotonic();
         let deadline = Box::pin(tokio::time::sleep(patience));
@@ -104,7 +109,25 @@ impl InFlight {
             proposed,
             patience,
             deadline,
+            join,
         }
+    }
+
+    /// If the partition rejected the batch because its transaction has ended, queries the coordinator for the cause.
+    /// Returns the state that waits for the resulting error.
+    fn query_cause(&mut self, result: &Result<Answer, Error>) -> Option<State> {
+        let Err(stale @ Error::Refused(Refusal::InvalidProducerEpoch { .. })) = result else { return None };
+        let join = self.join.take()?;
+        let time_left = self.patience.saturating_sub(self.writer.clock.monotonic().since(self.proposed));
+        let (writer, stale, size) = (Arc::clone(&self.writer), stale.clone(), self.size);
+        let (sender, receiver) = oneshot::channel();
+        self.writer.background.spawn(async move {
+            let cause = writer.transactions.end_cause(join, time_left).await;
+            let error = cause.map_or(stale, |cause| Error::Transaction(Box::new(cause)));
+            writer.note_answer(&Err(error.clone()), size);
+            let _ = sender.send(Err(error));
+        });
+        Some(State::Queued(receiver))
     }
 
     /// The caller has stopped waiting, but the batch may still be in memory: its permit stays with it.
@@ -182,7 +205,6 @@ impl Future for InFlight {
         } else {
             return Poll::Pending;
         };
-        this.writer.note_answer(&answer, this.size);
         Poll::Ready(answer)
     }
 }
@@ -196,7 +218,14 @@ impl Future for Pending {
                 State::Refused(error) => {
                     return Poll::Ready(Err(error.take().expect("not polled after it was ready")));
                 }
-                State::Waiting(in_flight) => return Pin::new(&mut **in_flight).poll(context),
+                State::Waiting(in_flight) => {
+                    let result = ready!(Pin::new(&mut **in_flight).poll(context));
+                    let Some(querying) = in_flight.query_cause(&result) else {
+                        in_flight.writer.note_answer(&result, in_flight.size);
+                        return Poll::Ready(result);
+                    };
+                    self.state = querying;
+                }
                 State::Queued(proposed) => {
                     let Poll::Ready(proposed) = Pin::new(proposed).poll(context) else {
                         return Poll::Pending;

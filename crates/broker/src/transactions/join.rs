@@ -30,6 +30,14 @@ pub(crate) struct LedPartition {
     pub partition: PartitionId,
 }
 
+impl LedPartition {
+    /// The request that adds the partition to a transaction.
+    pub fn join(&self, holder: &Holder) -> JoinTransaction {
+        let partitions = vec![(self.shard, self.topic, self.partition)];
+        JoinTransaction { holder: holder.clone(), partitions, groups: Vec::new() }
+    }
+}
+
 /// Of producers' batches that wait for their coordinator's word.
 #[derive(Debug, Default)]
 pub(crate) struct Joins(Mutex<HashMap<(ShardId, ProducerId), Joining>>);
@@ -165,9 +173,7 @@ impl TransactionCoordinator {
         holder: &Holder,
         led: &LedPartition,
     ) -> Result<(), Error> {
-        let partitions = vec![(led.shard, led.topic, led.partition)];
-        let join = JoinTransaction { holder: holder.clone(), partitions, groups: Vec::new() };
-        self.counted_transaction(self.call_for(context, join).await)?;
+        self.counted_transaction(self.call_for(context, led.join(holder)).await)?;
         self.local.joins.confirm(led.shard, holder, led.term, self.clock.monotonic());
         Ok(())
     }

@@ -7,7 +7,7 @@ use crate::context::current;
 use crate::forward::{self, RequestError, Retry, Wire, declare_request};
 use crate::routes::Routes;
 use flotilla_machine::transactions::{
-    self as rules, Answer as Decided, Command, Init, Participant, Refusal, Transactions as Rules,
+    self as rules, Answer as Decided, Cause, Command, Init, Participant, Refusal, Transactions as Rules,
 };
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
@@ -150,7 +150,20 @@ impl TransactionCoordinator {
         }
         match self.rule(&id, &shard, command).await? {
             // Markers are written next; the id's next transaction waits for them.
-            Decided::Ended { producer, epoch, .. } => Ok(Producer { producer, epoch }),
+            Decided::Ended { producer, epoch: next, .. } => {
+                // The rules treat an abort after the timeout as a repeat, but the producer has not learned of the timeout.
+                let timeout_ms = look(&shard, |transactions| {
+                    let found = transactions.get(&id)?;
+                    let has_timed_out = found.epoch() == next && found.ended_by() == Some(Cause::TimedOut);
+                    has_timed_out.then_some(found.timeout_ms())
+                })?;
+                match timeout_ms.filter(|_| !commit) {
+                    Some(timeout_ms) => {
+                        Err(Error::Rules(Box::new(Refusal::TimedOut { id, epoch, timeout_ms })))
+                    }
+                    None => Ok(Producer { producer, epoch: next }),
+                }
+            }
             _ => Err(Error::unexpected("ending a transaction")),
         }
     }

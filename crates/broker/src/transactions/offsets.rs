@@ -18,7 +18,7 @@ impl TransactionCoordinator {
         let TransactionOffsets { holder, offsets } = add;
         let groups = vec![offsets.group.clone()];
         let join = JoinTransaction { holder: holder.clone(), partitions: Vec::new(), groups };
-        self.counted_transaction(self.call_for(context, join).await)?;
+        self.counted_transaction(self.call_for(context, join.clone()).await)?;
         let begun = self.clock.monotonic();
         let patience = context.remaining(begun, self.config.forward_timeout);
         let commit = CommitOffsets { transaction: Some(holder), ..offsets };
@@ -32,8 +32,16 @@ impl TransactionCoordinator {
                     may_be_stored |= error.is_outcome_unknown();
                     tokio::time::sleep(AGAIN_AFTER).await;
                 }
-                Err(error) if may_be_stored => return Err(Error::from(error).with_outcome_unknown()),
-                Err(error) => return Err(error.into()),
+                Err(error) => {
+                    // The transaction may have ended since the join.
+                    let cause = if error.describe().reason == Reason::InvalidProducerEpoch {
+                        self.end_cause(join, patience / 2).await
+                    } else {
+                        None
+                    };
+                    let error = cause.map_or_else(|| Error::from(error), Error::remote);
+                    return Err(if may_be_stored { error.with_outcome_unknown() } else { error });
+                }
                 Ok(mut failures) => {
                     for failed in &mut failures {
                         failed.failure.outcome_unknown |= may_be_stored;

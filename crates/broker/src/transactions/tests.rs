@@ -1,5 +1,6 @@
 //! Transactions on a cluster: seen whole or not at all, whichever node dies.
 
+mod causes;
 mod members;
 mod readers;
 mod scale;
@@ -168,7 +169,7 @@ async fn of_two_holders_one_goes_on_and_the_other_is_told() {
     assert!(new.epoch > old.epoch);
     assert_eq!(reason(end(&cluster, NodeId(1), &old, true).await), Reason::ProducerFenced);
     let late = reason(send(&cluster, request(&old, 0, 1, &["old"])).await);
-    assert!([Reason::ProducerFenced, Reason::InvalidProducerEpoch].contains(&late), "{late:?}");
+    assert_eq!(late, Reason::ProducerFenced);
     let claim = InitProducer { claim: Some((old.producer, old.epoch)), ..init("copier") };
     let claimed = cluster.broker(NodeId(1)).init_transactional(&context(), claim).await;
     assert_eq!(reason(claimed), Reason::ProducerFenced);
@@ -198,7 +199,7 @@ async fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_is_told()
     until_seen(&cluster, 0, 0, 1).await;
     assert_eq!(reason(end(&cluster, by, &holder, true).await), Reason::TransactionTimedOut);
     let late = reason(send(&cluster, request(&holder, 0, 1, &["late"])).await);
-    assert!([Reason::TransactionTimedOut, Reason::InvalidProducerEpoch].contains(&late), "{late:?}");
+    assert_eq!(late, Reason::TransactionTimedOut);
     // It gives its old identity, and goes on.
     let claim = InitProducer { claim: Some((producer, epoch)), ..init("slow") };
     let (_, epoch) = cluster.broker(by).init_transactional(&context(), claim).await.unwrap();

@@ -293,7 +293,22 @@ impl Pipeline {
         }
     }
 
-    /// A timeout, with the last error.
+    /// Fails the transaction if it has more batches for a topic that was recreated after it stored the first one.
+    /// The new partition would reject their sequence numbers with an error that does not name the cause.
+    pub(super) fn fail_if_recreated(&mut self) -> bool {
+        let Some(before) = self.stored_in.as_ref().filter(|_| !self.window.is_empty()) else { return false };
+        if self.topic_id().is_none_or(|now| now == *before) {
+            return false;
+        }
+        let message = format!("topic {} was deleted and recreated during the transaction", self.topic);
+        let error = Error::fatal(Reason::UnknownTopicOrPartition, message);
+        for sent in std::mem::take(&mut self.window) {
+            self.settle(sent, Err(error.clone()));
+        }
+        true
+    }
+
+    /// A timeout, with the last error. If the partition has been deleted, the reason is the same as for a new record.
     fn timeout_error(&self, why: &str) -> Error {
         let last = self.last_error.as_ref().map(|error| format!("; last: {error}")).unwrap_or_default();
         let quota = if self.is_delayed() {
@@ -301,6 +316,8 @@ impl Pipeline {
         } else {
             ""
         };
-        Error::retriable(Reason::RequestTimedOut, format!("partition {}: {why}{quota}{last}", self.name()))
+        let exists = self.routes.borrow().leadership(self.topic.as_str(), self.partition).is_some();
+        let reason = if exists { Reason::RequestTimedOut } else { Reason::UnknownTopicOrPartition };
+        Error::retriable(reason, format!("partition {}: {why}{quota}{last}", self.name()))
     }
 }

@@ -9,7 +9,7 @@ use crate::client::Inner;
 use crate::config::ProducerOptions;
 use crate::error::{Error, Result};
 use crate::producer::Producer;
-use flotilla_types::{ProducerEpoch, ProducerId, name};
+use flotilla_types::{ProducerEpoch, ProducerId, Reason, name};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -241,6 +241,9 @@ impl Core {
             && !is_end(error)
         {
             tracing::debug!(id = %self.transactional_id, %error, "reinitializing the producer");
+            if error.reason() == Some(Reason::TransactionTimedOut) {
+                unfinished.scope.blame(error);
+            }
             let known = Some((session.id, session.epoch));
             answer = self.calls.init(&self.transactional_id, self.transaction_timeout, known).await;
         }

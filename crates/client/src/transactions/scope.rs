@@ -132,12 +132,18 @@ impl Scope {
 
     /// Why nothing more is sent, for records that were still waiting.
     pub(crate) fn why_over(&self) -> Option<Error> {
-        let why = match &self.state.borrow().phase {
-            Phase::Open => return None,
-            Phase::Failed(cause) => {
+        let state = self.state.borrow();
+        // These causes apply to the whole transaction, so each of its records reports them.
+        let shared_cause = state.cause.as_ref().filter(|cause| {
+            matches!(cause.reason(), Some(Reason::TransactionTimedOut | Reason::ProducerFenced))
+        });
+        let why = match (&state.phase, shared_cause) {
+            (Phase::Open, _) => return None,
+            (_, Some(cause)) => return Some(cause.clone()),
+            (Phase::Failed(cause), None) => {
                 format!("not written: another part of its transaction failed: {cause}")
             }
-            Phase::Over => "not written: its transaction was aborted".to_owned(),
+            (Phase::Over, None) => "not written: its transaction was aborted".to_owned(),
         };
         Some(Error::own(crate::Class::Fatal, Reason::TransactionAbortable, Action::AbortTransaction, why))
     }
