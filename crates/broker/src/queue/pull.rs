@@ -18,7 +18,7 @@ use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::metrics;
 use crate::quotas::Used;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, GroupId, NodeId, ShardId, TopicName};
+use flotilla_types::{Failure, GroupId, NodeId, ShardId, TopicName, limits};
 use futures::future::{join_all, select_all};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,18 +26,25 @@ use std::time::Duration;
 
 /// Most records of one answer.
 pub(super) const RECORDS_MAX: usize = 1_000;
-/// The size limit of a response. By default, gRPC clients accept messages of up to 4 MiB.
-pub(super) const RESPONSE_BYTES: usize = 3 << 20;
+/// The most bytes that a delivery adds to its record in a response: the topic name, the delivery id and numbers.
+const DELIVERY_OVERHEAD: usize = limits::NAME_MAX_LEN + 160;
+/// The size of the largest serialized record, with the tags and lengths of its fields and headers.
+const RECORD_ENCODED_MAX: usize = limits::RECORD_MAX_BYTES + 12 * limits::RECORD_MAX_HEADERS + 64;
 /// Workers that may wait on a node at once.
 const WAITING_MAX: i64 = 16_384;
-/// Most settlements of one call.
-const SETTLEMENTS_MAX: usize = 10_000;
+/// The maximum number of settlements in one request.
+pub const SETTLEMENTS_MAX: usize = 10_000;
 /// The backoff between attempts while no leader responds.
 const BACKOFF: Duration = Duration::from_millis(50);
 /// A wait ends at once while a ready record cannot be read. After this many such waits, the pull backs off.
 const SHORT_WAITS_MAX: u32 = 8;
 /// Leaders are asked again this often: a partition may have moved.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// The bytes of serialized records that fit in a response with up to `records` deliveries.
+pub(super) fn record_budget(records: usize) -> usize {
+    limits::RESPONSE_MAX_BYTES - records.min(RECORDS_MAX) * DELIVERY_OVERHEAD
+}
 
 type Leaders = BTreeMap<NodeId, Vec<ShardId>>;
 
@@ -46,8 +53,8 @@ declare_request! {
     struct Take { group: GroupId, shards: Vec<ShardId>, records: u32, bytes: usize, lease: Option<Duration> }
     wire: Wire::queue("Take", "Taken"),
     handle: |request, queues: &QueueManager| -> Vec<Delivery> {
-        let limits = (request.records as usize, request.bytes);
-        queues.take_here(&request.group, &request.shards, limits, request.lease).await
+        let bounds = (request.records as usize, request.bytes);
+        queues.take_here(&request.group, &request.shards, bounds, request.lease).await
     }
 }
 
@@ -133,7 +140,7 @@ impl QueueManager {
                 group: pull.group.clone(),
                 shards,
                 records: records as u32,
-                bytes: RESPONSE_BYTES,
+                bytes: record_budget(records),
                 lease: pull.lease,
             };
             match self.send(*node, take).await {
@@ -179,7 +186,9 @@ impl QueueManager {
         let mut served = Vec::new();
         for shard in shards {
             let size: usize = taken.iter().map(|delivery| delivery.record.len()).sum();
-            if taken.len() >= records || size >= bytes {
+            // A partition delivers its first record whatever its size, so it is queried only if any record fits. No record
+            // is leased and then withheld, and the next request starts at another partition.
+            if taken.len() >= records || (!taken.is_empty() && size + RECORD_ENCODED_MAX > bytes) {
                 break;
             }
             let queue = match self.queue_partition(*shard, group, true).await {

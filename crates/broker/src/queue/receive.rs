@@ -6,7 +6,7 @@ use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::names::check_group;
 use super::partition::QueuePartition;
-use super::pull::{RECORDS_MAX, RESPONSE_BYTES};
+use super::pull::{RECORDS_MAX, record_budget};
 use super::request::{Delivery, Open, StreamOptions};
 use super::table::{Holder, Lease};
 use super::watch::Watch;
@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::routes::RouteError;
 use bytes::Bytes;
 use flotilla_machine::queue::{Policy, Settlement};
-use flotilla_types::{GroupId, Offset, Operation, Resource};
+use flotilla_types::{GroupId, Offset, Operation, Resource, limits};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,6 +25,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// A stream looks around this often, whatever happens.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The most bytes that the tag and the length add to a delivery id in a response.
+const ID_OVERHEAD: usize = 5;
 
 /// What a worker takes at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,8 +68,8 @@ pub struct Receiver {
     queues: Vec<Arc<QueuePartition>>,
     /// The partition that is asked first.
     next: AtomicUsize,
-    /// Records that the worker wanted to keep and that are not its own.
-    refused: Mutex<Vec<Bytes>>,
+    /// Delivery ids of leases that the worker has lost and that have not been reported yet.
+    lost: Mutex<Vec<Bytes>>,
     /// Opening this stream created the group.
     created_group: bool,
     /// The policy that was last reported to the worker.
@@ -99,7 +102,7 @@ impl QueueManager {
             options: open.options,
             queues,
             next: AtomicUsize::new(0),
-            refused: Mutex::default(),
+            lost: Mutex::default(),
             created_group,
             reported: Mutex::default(),
         };
@@ -112,7 +115,7 @@ impl QueueManager {
                 self.confirm_led(queue).await?;
             }
         }
-        receiver.refused.lock().extend(open.held.into_iter().filter(|id| !kept.contains(id)));
+        receiver.lost.lock().extend(open.held.into_iter().filter(|id| !kept.contains(id)));
         Ok(receiver)
     }
 }
@@ -209,7 +212,7 @@ impl Receiver {
         let request = AcquireRequest {
             holder: self.holder,
             records: room.records.min(RECORDS_MAX),
-            bytes: room.bytes.min(RESPONSE_BYTES),
+            bytes: room.bytes.min(record_budget(room.records)),
             is_idle: held == 0,
             stream: Some(self.number),
             lease: None,
@@ -259,11 +262,20 @@ impl Receiver {
         Some(Event::Group { created: is_first && self.created_group, policy })
     }
 
+    /// As many lost leases as fit in one response.
     fn take_lost(&self) -> Vec<Bytes> {
-        let mut lost = std::mem::take(&mut *self.refused.lock());
+        let mut lost = std::mem::take(&mut *self.lost.lock());
         for queue in &self.queues {
             let of_queue = queue.table.lock().take_lost(self.holder);
             lost.extend(of_queue.into_iter().map(|record| queue.delivery_id(record).encode()));
+        }
+        let mut bytes = 0;
+        let overflow = lost.iter().position(|id| {
+            bytes += id.len() + ID_OVERHEAD;
+            bytes > limits::RESPONSE_MAX_BYTES
+        });
+        if let Some(overflow) = overflow {
+            self.lost.lock().extend(lost.split_off(overflow.max(1)));
         }
         lost
     }
