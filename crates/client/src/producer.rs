@@ -9,8 +9,14 @@
 //!   stored, or with an error whose class indicates an unknown outcome.
 //! - In a topic with a deduplication window, a record with a repeated message ID is reported as a duplicate,
 //!   even if the original is in the same batch or still in flight.
+//! - A field that has no effect, such as a message ID in a topic without a deduplication window, causes a
+//!   [`Warning`].
 //! - Records that the producer batches automatically are not guaranteed to be stored atomically. Use
 //!   [`Producer::send_batch`] for an atomic batch.
+
+mod warning;
+
+pub use warning::{Warning, WarningKind};
 
 use crate::batcher::{Bounds, JoinTrace, SettledLater};
 use crate::client::Inner;
@@ -19,11 +25,12 @@ use crate::error::{Error, Result};
 use crate::identity::Identities;
 use crate::pipeline::{PartitionQueue, Pipeline};
 use crate::produce_stream::ProduceStreams;
-use crate::record::{Encodable, Record, TimedRecord};
+use crate::record::{Encodable, InvalidRecord, Record, TimedRecord};
 use crate::retry::Budget;
 use crate::task::Group;
 use crate::traces::{BatchParent, SendTrace};
 use crate::transactions::Scope;
+use flotilla_types::topic::TopicConfig;
 use flotilla_types::trace::{TraceContext, TraceId};
 use flotilla_types::{Monotonic, Offset, PartitionId, Reason, TimestampMs, TopicName, limits};
 use parking_lot::{Mutex, RwLock};
@@ -31,9 +38,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use tokio::sync::{Notify, Semaphore};
+use warning::{Destination, Warnings};
 
 /// Sends records to topics. Created by [`crate::Client::producer`]. Share it by reference or in an `Arc`.
 #[derive(Debug)]
@@ -44,6 +52,7 @@ pub struct Producer {
     closed: AtomicBool,
     /// The open transaction, if this producer sends in transactions.
     scope: RwLock<Option<Arc<Scope>>>,
+    warnings: Warnings,
 }
 
 /// What a producer's pipelines share.
@@ -96,6 +105,10 @@ struct Topic {
     queues: Mutex<HashMap<PartitionId, Arc<PartitionQueue>>>,
     /// Where records without key go, as long as their batch is gathering.
     sticky: Mutex<Option<PartitionId>>,
+    /// Whether it had a deduplication window when its first record was sent. `None` if its settings are unknown.
+    deduplicates: Option<bool>,
+    /// The kinds of warnings that were raised for it, one bit each.
+    warned: AtomicU8,
 }
 
 /// The acknowledgement of a stored record.
@@ -178,6 +191,7 @@ impl Producer {
             pipelines: Group::default(),
             closed: AtomicBool::new(false),
             scope: RwLock::new(None),
+            warnings: Warnings::default(),
         }
     }
 
@@ -223,6 +237,7 @@ impl Producer {
         let record = self.measure(record)?;
         let topic = self.topic(topic).await?;
         let count = self.partition_count(&topic, partition)?;
+        self.check(&topic, &record, count, partition.is_some());
         let held = record.max_len();
         self.reserve(held).await?;
         let partition = partition.or_else(|| {
@@ -261,8 +276,9 @@ impl Producer {
     ) -> Result<Vec<Delivery>> {
         let mut records = records.into_iter().map(|r| self.measure(r)).collect::<Result<Vec<_>>>()?;
         let topic = self.topic(topic).await?;
-        self.partition_count(&topic, Some(partition))?;
-        let limit = self.shared.client.batch_limit(topic.name.as_str()).await;
+        let partitions = self.partition_count(&topic, Some(partition))?;
+        records.iter().for_each(|record| self.check(&topic, record, partitions, true));
+        let limit = batch_limit(self.shared.client.topic_config(topic.name.as_str()).await.as_ref());
         let limit = limit.max(topic.batch_bytes.load(Ordering::Relaxed));
         if records.iter().map(Encodable::max_len).sum::<usize>() > limit {
             records.iter_mut().for_each(Encodable::without_room); // a batch is not refused for its traces
@@ -323,6 +339,20 @@ impl Producer {
         self.pipelines.join().await;
     }
 
+    /// Returns the warnings since the last call. Each kind is raised once per topic, when a record is queued,
+    /// and is also logged with `tracing` at the level `WARN`.
+    pub fn take_warnings(&self) -> Vec<Warning> {
+        self.warnings.take()
+    }
+
+    /// Raises the warnings that apply to a record.
+    fn check(&self, topic: &Topic, record: &Encodable, partitions: u32, is_explicit: bool) {
+        let destination = Destination { deduplicates: topic.deduplicates, partitions, is_explicit };
+        for kind in warning::kinds(record, destination, &*self.shared.client.options.clock) {
+            self.warnings.raise(&topic.name, &topic.warned, kind);
+        }
+    }
+
     fn each_queue(&self, act: impl Fn(&PartitionQueue)) {
         for topic in self.topics.read().values() {
             for queue in topic.queues.lock().values() {
@@ -334,8 +364,14 @@ impl Producer {
 
     fn measure(&self, record: impl Into<TimedRecord>) -> Result<Encodable> {
         let client = &self.shared.client;
-        Encodable::new(record, client.options.clock.wall(), client.tracing.is_on())
-            .map_err(|error| Error::fatal(Reason::BatchTooLarge, error.to_string()))
+        Encodable::new(record, client.options.clock.wall(), client.tracing.is_on()).map_err(|error| {
+            // The reasons with which a node rejects the same records.
+            let reason = match error {
+                InvalidRecord::TooLarge { .. } => Reason::BatchTooLarge,
+                InvalidRecord::TooManyHeaders { .. } => Reason::InvalidArgument,
+            };
+            Error::fatal(reason, error.to_string())
+        })
     }
 
     async fn reserve(&self, bytes: usize) -> Result<()> {
@@ -362,12 +398,15 @@ impl Producer {
         }
         let checked = TopicName::new(name).map_err(|error| Error::invalid(error.to_string()))?;
         self.shared.client.metadata.topic(name).await?;
-        let limit = self.shared.client.batch_limit(name).await;
+        let config = self.shared.client.topic_config(name).await;
+        let limit = batch_limit(config.as_ref());
         let made = Topic {
             name: checked.clone(),
             batch_bytes: Arc::new(AtomicUsize::new(self.shared.options.batch_bytes.min(limit))),
             queues: Mutex::new(HashMap::new()),
             sticky: Mutex::new(None),
+            deduplicates: config.map(|config| config.resolved().dedup_window.is_some()),
+            warned: AtomicU8::new(0),
         };
         Ok(Arc::clone(self.topics.write().entry(checked).or_insert_with(|| Arc::new(made))))
     }
@@ -427,6 +466,12 @@ impl Producer {
         *sticky = Some(drawn);
         (drawn, self.queue(topic, drawn))
     }
+}
+
+/// The maximum size of a batch in a topic. If its settings are unknown, the default applies.
+fn batch_limit(config: Option<&TopicConfig>) -> usize {
+    let limit = config.and_then(|config| config.max_batch_bytes);
+    limit.map_or(limits::BATCH_DEFAULT_MAX_BYTES, |bytes| bytes as usize)
 }
 
 fn closed() -> Error {

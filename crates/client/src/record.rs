@@ -131,6 +131,15 @@ impl From<Record> for TimedRecord {
     }
 }
 
+/// The delivery time and the expiry time that a record's producer set, in milliseconds since the Unix epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RecordTimes {
+    /// The earliest time for delivery to queue workers.
+    pub deliver_at: Option<TimestampMs>,
+    /// The time after which queue groups dead-letter the record instead of delivering it.
+    pub expire_at: Option<TimestampMs>,
+}
+
 /// A consumed record. Its key, value and headers share the memory of the fetched batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumedRecord {
@@ -154,8 +163,30 @@ pub struct ConsumedRecord {
     pub message_id: Option<String>,
     /// The producer ID and epoch, if the batch has them.
     pub producer: Option<(ProducerId, ProducerEpoch)>,
-    /// Tracing state for [`ConsumedRecord::process`].
+    /// The state behind [`ConsumedRecord::times`] and [`ConsumedRecord::process`].
     pub received: Received,
+}
+
+impl ConsumedRecord {
+    /// Returns the record's delivery time and expiry time.
+    pub fn times(&self) -> RecordTimes {
+        self.received.times
+    }
+
+    /// Returns a copy for a producer, with every field that the original producer set. The trace context is in
+    /// the headers.
+    pub fn to_record(&self) -> TimedRecord {
+        let RecordTimes { deliver_at, expire_at } = self.times();
+        let record = Record {
+            key: self.key.clone(),
+            value: self.value.clone(),
+            headers: self.headers.clone(),
+            message_id: self.message_id.clone(),
+            timestamp: Some(self.timestamp),
+            parent: None,
+        };
+        TimedRecord { record, deliver_at, expire_at }
+    }
 }
 
 /// The size of a record's key, value, headers and message ID, excluding encoding overhead.
@@ -261,9 +292,10 @@ impl Encodable {
         most + 1 + prost::length_delimiter_len(most)
     }
 
-    /// Its own time, which becomes the batch's base if it is the first.
+    /// The base timestamp of a batch that starts with this record. It is never 0, which a node replaces with the
+    /// append time.
     pub(crate) fn timestamp(&self) -> TimestampMs {
-        self.timestamp
+        if self.timestamp == 0 { 1 } else { self.timestamp }
     }
 
     /// What its partition follows from: the key, else the message id.
@@ -273,6 +305,14 @@ impl Encodable {
 
     pub(crate) fn has_message_id(&self) -> bool {
         self.wire.message_id.is_some()
+    }
+
+    pub(crate) fn message_id(&self) -> Option<&str> {
+        self.wire.message_id.as_deref()
+    }
+
+    pub(crate) fn times(&self) -> RecordTimes {
+        RecordTimes { deliver_at: self.wire.deliver_at_ms, expire_at: self.wire.expire_at_ms }
     }
 
     /// Appends it to a body whose batch has this base timestamp.

@@ -8,7 +8,7 @@ use crate::error::{Class, Error};
 use crate::groups::shared::Shared;
 use crate::groups::subscription_state::{Pending, SubscriptionState};
 use crate::groups::{CommitOffset, GroupHandle, commits};
-use crate::producer::Delivery;
+use crate::producer::{Delivery, Warning};
 use crate::record::{Record, TimedRecord};
 use crate::retry::Backoff;
 use crate::task;
@@ -146,11 +146,27 @@ impl Transaction<'_> {
         ended
     }
 
-    /// Aborts the transaction and waits for the abort to complete. After an error, the next
+    /// Aborts the transaction and waits for the abort to complete. After a retriable error, the next
     /// [`begin`](super::TransactionalProducer::begin) retries the abort.
+    ///
+    /// If the abort is the first call to find that the transaction has timed out, it returns an abortable
+    /// `TRANSACTION_TIMED_OUT`. The transaction is aborted in that case too, and the producer remains usable.
     pub async fn abort(mut self) -> Result<()> {
+        let has_failed = self.scope.failure().is_some();
         let Some(mut session) = self.give_up() else { return Ok(()) };
-        self.core.abort(&mut session).await
+        self.core.abort(&mut session).await?;
+        match self.scope.cause() {
+            Some(cause) if !has_failed && cause.reason() == Some(Reason::TransactionTimedOut) => {
+                Err(TransactionError::Abortable(cause.context("abort")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`Producer::take_warnings`](crate::Producer::take_warnings). Each warning is returned once per
+    /// producer, not once per transaction.
+    pub fn take_warnings(&self) -> Vec<Warning> {
+        self.core.producer.take_warnings()
     }
 
     /// Returns the error that failed this transaction, if any. A failed transaction cannot be committed.
@@ -233,14 +249,10 @@ impl Transaction<'_> {
                 offsets: picked.iter().map(|pending| commits::to_wire(group, pending)).collect(),
                 commit_number: 0, // the producer's epoch fences late calls
             };
-            if !self.scope.touch() {
-                let message = "not sent: another part of its transaction failed";
-                return Err(Error::own(
-                    Class::Fatal,
-                    Reason::TransactionAbortable,
-                    Action::AbortTransaction,
-                    message,
-                ));
+            if !self.scope.touch()
+                && let Some(error) = self.scope.why_over()
+            {
+                return Err(error);
             }
             let places = || picked.iter().map(|pending| (&pending.key, pending.offset));
             let parent = self.scope.trace.as_ref().map(|trace| trace.context());
