@@ -193,6 +193,9 @@ impl Failed {
             Reason::GroupTypeMismatch => Some(
                 "consumer groups and queue groups share one namespace; `flotilla group list` shows each group's type",
             ),
+            Reason::TransactionTimedOut => {
+                Some("raise --transaction-timeout, or commit more often with --commit-every")
+            }
             Reason::ProducerFenced => Some("another producer has started with the same transactional id"),
             Reason::NonEmptyGroup if is_about("queue group") => Some(
                 "stop the group's workers first, because a running worker recreates the group, or use --force",

@@ -9,10 +9,11 @@
 //! | `%v` | value | | `%y` | producer epoch |
 //! | `%h` | headers, `k=v,k=v` | | `%e` | leader epoch |
 //! | `%d` | timestamp, Unix milliseconds | | `%i`, `%{id}` | message id |
+//! | `%D` | delivery time, Unix milliseconds | | `%E` | expiry time, Unix milliseconds |
 //!
 //! `%%` is a percent sign; `\n \t \r \0 \\ \xNN` are bytes. Key, value and headers take `{hex}`, `{base64}`
 //! or `{json}`: `%v{hex}`. A time takes `{rfc3339}`, `{s}`, `{ms}` or a strftime layout: `%d{%H:%M:%S}`. An
-//! absent key, value, producer or id prints as nothing (`null` with `{json}`, which also writes bytes that are no UTF-8 as
+//! absent key, value, producer, id or time prints as nothing (`null` with `{json}`, which also writes bytes that are no UTF-8 as
 //! `{"base64":…}`).
 //!
 //! `%d` is the time that the producer gave; places such as `@-1h` go by the time when the log took the record.
@@ -105,7 +106,7 @@ fn field(text: &str) -> Result<(Piece, &str), String> {
         return Ok((Piece::Field('i', Style::Plain), rest));
     }
     let letter = text.chars().next().ok_or("ends with a single %")?;
-    if !"tpokvhdexyiTKV".contains(letter) {
+    if !"tpokvhdexyiTKVDE".contains(letter) {
         return Err(format!("%{letter} is not a valid placeholder"));
     }
     let rest = &text[1..];
@@ -115,7 +116,7 @@ fn field(text: &str) -> Result<(Piece, &str), String> {
         ('k' | 'v' | 'h' | 'i', "hex") => Style::Hex,
         ('k' | 'v' | 'h' | 'i', "base64") => Style::Base64,
         ('k' | 'v' | 'h' | 'i' | 't', "json") => Style::Json,
-        ('d', layout) => Style::Layout(layout.to_owned()),
+        ('d' | 'D' | 'E', layout) => Style::Layout(layout.to_owned()),
         _ => return Err(format!("%{letter} does not support the modifier {{{name}}}")),
     };
     Ok((Piece::Field(letter, style), rest))
@@ -134,7 +135,9 @@ fn print_field(letter: char, style: &Style, record: &ConsumedRecord, out: &mut V
         'v' => print_bytes(record.value.as_deref(), style, out),
         'i' => print_bytes(record.message_id.as_deref().map(str::as_bytes), style, out),
         'h' => print_headers(&record.headers, style, out),
-        'd' => print_time(record.timestamp, style, out),
+        'd' => print_time(Some(record.timestamp), style, out),
+        'D' => print_time(record.times().deliver_at, style, out),
+        'E' => print_time(record.times().expire_at, style, out),
         'p' => number(out, Some(u64::from(record.partition.get()))),
         'o' => number(out, Some(record.offset.get())),
         'e' => number(out, Some(record.leader_epoch.get())),
@@ -173,7 +176,8 @@ fn print_headers(headers: &[Header], style: &Style, out: &mut Vec<u8>) {
     }
 }
 
-fn print_time(ms: i64, style: &Style, out: &mut Vec<u8>) {
+fn print_time(ms: Option<i64>, style: &Style, out: &mut Vec<u8>) {
+    let Some(ms) = ms else { return };
     let time = jiff::Timestamp::from_millisecond(ms).unwrap_or_default();
     let _ = match style {
         Style::Layout(layout) if layout == "s" => write!(out, "{}", ms.div_euclid(1_000)),
@@ -213,7 +217,7 @@ mod tests {
     fn what_is_absent_prints_as_nothing() {
         let bare = ConsumedRecord { key: None, value: None, producer: None, message_id: None, ..record() };
         let mut out = Vec::new();
-        Format::parse("[%k%v%x%y%i|%v{json}|%V]").unwrap().print(&bare, &mut out);
+        Format::parse("[%k%v%x%y%i%D%E|%v{json}|%V]").unwrap().print(&bare, &mut out);
         assert_eq!(out, b"[|null|0]");
     }
 

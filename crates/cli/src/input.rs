@@ -1,16 +1,19 @@
-//! Records out of a stream of bytes: lines, lines of JSON, or what a format such as `%k\t%v\n` describes.
+//! Records out of a stream of bytes: lines, lines of JSON, CSV, or what a format such as `%k\t%v\n` describes.
 //!
-//! Letters: `%k` key, `%v` value, `%i` message id, `%d` timestamp in Unix milliseconds, `%h{json}` headers. Key and value
-//! take `{hex}`, `{base64}` or `{json}`, as in `consume --format`; `{json}` keeps an absent key or value apart from an empty
-//! one. Each field goes on to the text that follows it, so two fields need text between them and the format must end in
+//! Placeholders: `%k` key, `%v` value, `%i` message id, `%h{json}` headers, `%d` timestamp, `%D` delivery time and `%E`
+//! expiry time. As in `consume --format`, the first three accept `{hex}`, `{base64}` or `{json}`, and times accept `{ms}` or
+//! `{rfc3339}`. Only `{json}` distinguishes an absent key or value from an empty one. An empty `%i`, `%D` or `%E` is absent.
+//!
+//! Each field goes on to the text that follows it, so two fields need text between them and the format must end in
 //! text. The last record may lack that end.
 //!
 //! Text that Windows has written is read like any other: see [`Records`].
 
+use crate::csv::CsvReader;
 use crate::encoding::{escape, from_base64, from_hex};
 use crate::json;
 use bytes::{Buf, Bytes, BytesMut};
-use flotilla_client::Record;
+use flotilla_client::{Record, TimedRecord};
 
 /// How a field is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +22,9 @@ enum Style {
     Hex,
     Base64,
     Json,
+    /// A time whose unit is explicit, so it is not checked for plausibility.
+    Ms,
+    Rfc3339,
 }
 
 /// A field of the input and the text that ends it.
@@ -39,6 +45,8 @@ enum Shape {
     Lines,
     /// A line is a record as `consume -o jsonl` prints it.
     Json,
+    /// Rows as `consume --output csv` prints them.
+    Csv,
     /// Never empty.
     Fields(Vec<Field>),
 }
@@ -55,6 +63,9 @@ impl InputFormat {
         let wrong = |why: &str| format!("input format {text:?}: {why}");
         if ["json", "jsonl"].iter().any(|name| text.eq_ignore_ascii_case(name)) {
             return Ok(Self(Shape::Json));
+        }
+        if text.eq_ignore_ascii_case("csv") {
+            return Ok(Self(Shape::Csv));
         }
         let mut fields: Vec<Field> = Vec::new();
         let mut rest = text;
@@ -74,7 +85,7 @@ impl InputFormat {
             let end = fields
                 .last_mut()
                 .map(|last| &mut last.end)
-                .ok_or_else(|| wrong("must start with a field such as %v, or be json"))?;
+                .ok_or_else(|| wrong("must start with a field such as %v, or be json or csv"))?;
             if letter == '\\' {
                 let (byte, after) = escape(rest).ok_or_else(|| wrong("invalid escape sequence"))?;
                 end.push(byte);
@@ -99,8 +110,10 @@ impl InputFormat {
 /// Reads a letter and how it is written.
 fn field(text: &str) -> Result<(char, Style, &str), String> {
     let letter = text.chars().next().ok_or("ends with a single %")?;
-    if !"kvidh".contains(letter) {
-        return Err(format!("%{letter} is not supported in input, expected one of %k %v %i %d %h{{json}}"));
+    if !"kvidhDE".contains(letter) {
+        return Err(format!(
+            "%{letter} is not supported in input, expected one of %k %v %i %d %D %E %h{{json}}"
+        ));
     }
     let rest = &text[1..];
     let (style, rest) = match rest.strip_prefix('{').map(|inside| inside.split_once('}')) {
@@ -108,14 +121,19 @@ fn field(text: &str) -> Result<(char, Style, &str), String> {
         Some(Some(("hex", rest))) => (Style::Hex, rest),
         Some(Some(("base64", rest))) => (Style::Base64, rest),
         Some(Some(("json", rest))) => (Style::Json, rest),
-        Some(Some(("ms", rest))) if letter == 'd' => (Style::Plain, rest),
+        Some(Some(("ms", rest))) if "dDE".contains(letter) => (Style::Ms, rest),
+        Some(Some(("rfc3339", rest))) if "dDE".contains(letter) => (Style::Rfc3339, rest),
         Some(Some((other, _))) => return Err(format!("%{letter}{{{other}}} is not supported in input")),
         Some(None) => return Err(format!("%{letter}{{ is not closed")),
     };
     match (letter, style) {
-        ('k' | 'v', _) | ('i' | 'd', Style::Plain) | ('h', Style::Json) => Ok((letter, style, rest)),
+        ('k' | 'v' | 'i', _)
+        | ('d' | 'D' | 'E', Style::Plain | Style::Ms | Style::Rfc3339)
+        | ('h', Style::Json) => Ok((letter, style, rest)),
         ('h', _) => Err("headers must be specified as %h{json}".to_owned()),
-        _ => Err(format!("%{letter} does not support a modifier in input")),
+        _ => {
+            Err(format!("%{letter} does not support this modifier in input, expected {{ms}} or {{rfc3339}}"))
+        }
     }
 }
 
@@ -126,7 +144,7 @@ fn next_of_fields(
     buffer: &mut BytesMut,
     last: bool,
     windows: &mut Option<bool>,
-) -> Result<Option<(Record, usize)>, String> {
+) -> Result<Option<(TimedRecord, usize)>, String> {
     let Some(last_field) = fields.last().filter(|_| !buffer.is_empty()) else { return Ok(None) };
     let mut at = 0;
     // Where the record ends, if its final text is there. Other fields may end in the same text.
@@ -158,13 +176,14 @@ fn next_of_fields(
     }
     let whole: Bytes = buffer.split_to(at).freeze();
     let mut record = Record::default();
+    let (mut deliver_at, mut expire_at) = (None, None);
     for (field, from, to) in found {
         let mut bytes = whole.slice(from..to);
         if field.end == b"\n" {
             bytes.truncate(without_return(&bytes, to < whole.len(), windows));
         }
         let content = match field.style {
-            Style::Plain => Some(bytes.clone()),
+            Style::Plain | Style::Ms | Style::Rfc3339 => Some(bytes.clone()),
             Style::Json if field.letter == 'h' => None,
             Style::Json => json::from_inline(&bytes)?,
             Style::Hex | Style::Base64 => {
@@ -179,14 +198,23 @@ fn next_of_fields(
         match field.letter {
             'k' => record.key = content,
             'v' => record.value = content,
-            'i' => record.message_id = Some(utf8(&bytes)?),
+            // Otherwise all records without an id would be duplicates of each other.
+            'i' | 'D' | 'E' if bytes.is_empty() => {}
+            'i' => record.message_id = content.as_deref().map(utf8).transpose()?,
+            'D' => {
+                deliver_at = Some(time(&bytes, field.style).map_err(|why| format!("delivery time {why}"))?)
+            }
+            'E' => expire_at = Some(time(&bytes, field.style).map_err(|why| format!("expiry time {why}"))?),
             'h' => {
                 let headers = serde_json::from_slice(&bytes).map_err(|error| format!("headers: {error}"))?;
                 record.headers = json::read_headers(headers)?;
             }
-            _ => record.timestamp = Some(number(&bytes)?),
+            _ => {
+                record.timestamp = Some(time(&bytes, field.style).map_err(|why| format!("timestamp {why}"))?)
+            }
         }
     }
+    let record = TimedRecord { record, deliver_at, expire_at };
     Ok(Some((record, whole.split(|byte| *byte == b'\n').count() - 1)))
 }
 
@@ -214,6 +242,7 @@ const UTF16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 #[derive(Debug)]
 pub struct Records {
     format: InputFormat,
+    csv: CsvReader,
     /// Lines that the records so far have ended.
     lines: usize,
     /// The first bytes have been looked at.
@@ -228,11 +257,11 @@ impl Records {
     /// Before the first.
     pub fn new(format: InputFormat, raw: bool) -> Self {
         let windows = raw.then_some(false);
-        Self { format, lines: 0, begun: raw, windows, left_out: None }
+        Self { format, csv: CsvReader::default(), lines: 0, begun: raw, windows, left_out: None }
     }
 
     /// Takes the next record from the front of `buffer`; `None` if it is not all there. An error names its line.
-    pub fn next(&mut self, buffer: &mut BytesMut, last: bool) -> Result<Option<Record>, String> {
+    pub fn next(&mut self, buffer: &mut BytesMut, last: bool) -> Result<Option<TimedRecord>, String> {
         if !self.begun && !self.begin(buffer, last)? {
             return Ok(None);
         }
@@ -242,7 +271,7 @@ impl Records {
                 let line = next_line(buffer, last);
                 Ok(line.map(|(mut line, has_end)| {
                     line.truncate(without_return(&line, has_end, &mut self.windows));
-                    (Record { value: Some(line), ..Record::default() }, 1)
+                    (TimedRecord::from(Record::new(line)), 1)
                 }))
             }
             Shape::Json => loop {
@@ -253,6 +282,7 @@ impl Records {
                 }
                 break json::from_json(&line).map(|record| Some((record, 1)));
             },
+            Shape::Csv => self.csv.read(buffer, last, &mut self.lines),
             Shape::Fields(fields) => next_of_fields(fields, buffer, last, &mut self.windows),
         };
         if knew.is_none() && self.windows == Some(true) {
@@ -316,9 +346,17 @@ fn utf8(bytes: &[u8]) -> Result<String, String> {
     String::from_utf8(bytes.to_vec()).map_err(|_| format!("message id {bytes:?} is not UTF-8"))
 }
 
-fn number(bytes: &[u8]) -> Result<i64, String> {
+fn time(bytes: &[u8], style: Style) -> Result<i64, String> {
     let text = String::from_utf8_lossy(bytes);
-    crate::offset::unix_ms(text.trim()).map_err(|why| format!("timestamp {why}"))
+    let text = text.trim();
+    match style {
+        Style::Ms => text.parse().map_err(|_| format!("{text:?} is not Unix milliseconds")),
+        Style::Rfc3339 => match text.parse::<jiff::Timestamp>() {
+            Ok(time) => Ok(time.as_millisecond()),
+            Err(_) => Err(format!("{text:?} is not an RFC 3339 time, such as 2026-11-01T10:00:00Z")),
+        },
+        _ => crate::offset::unix_ms(text),
+    }
 }
 
 #[cfg(test)]
@@ -332,8 +370,8 @@ mod tests {
     fn read_bytes(mut format: Records, input: &[u8]) -> Result<Vec<Record>, String> {
         let mut buffer = BytesMut::from(input);
         let mut records = Vec::new();
-        while let Some(record) = format.next(&mut buffer, true)? {
-            records.push(record);
+        while let Some(timed) = format.next(&mut buffer, true)? {
+            records.push(timed.record);
         }
         Ok(records)
     }
@@ -382,6 +420,7 @@ mod tests {
         assert!(read("%k\\t%v\\n", "a\t1\n\nno tab").unwrap_err().starts_with("line 2 "), "an empty line");
         assert!(read("%k\\t%v\\n", "a\t1\nno tab").unwrap_err().starts_with("line 2 "));
         assert!(read("%d %v\\n", "17 a\n18 b\nx c\n").unwrap_err().starts_with("line 3 "));
+        assert!(read("csv", "key,value\n\"a\nb\",1\n\nc\n").unwrap_err().starts_with("line 5 "));
         // Fields may end in the text that ends the record, and hold a part of it.
         let records = read("%k\\n%v\\n", "a\n1\nb\n\n").unwrap();
         assert_eq!((records.len(), records[1].value.as_deref()), (2, Some(&b""[..])));
@@ -398,7 +437,10 @@ mod tests {
             assert!(records.next(&mut buffer, false).unwrap().is_none());
         }
         buffer.extend_from_slice(b"\n");
-        assert_eq!(records.next(&mut buffer, false).unwrap().unwrap().key.as_deref(), Some(&b"ab"[..]));
+        assert_eq!(
+            records.next(&mut buffer, false).unwrap().unwrap().record.key.as_deref(),
+            Some(&b"ab"[..])
+        );
         assert!(records.next(&mut buffer, true).unwrap().is_none());
     }
 

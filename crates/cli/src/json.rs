@@ -2,15 +2,17 @@
 //!
 //! `null` is an absent key or value, `""` an empty one. Bytes that are no UTF-8 are base64, and `key_encoding`,
 //! `value_encoding` or a header's `encoding` say so. What a record gets by being stored (topic, partition, offset and so
-//! on) is printed, and passed over when read.
+//! on) is printed, and passed over when read. The delivery and expiry times are printed only if they are set, because
+//! earlier versions reject fields that they do not know.
 
 use crate::encoding::{base64, from_base64};
 use bytes::Bytes;
-use flotilla_client::{ConsumedRecord, Header, Record};
+use flotilla_client::{ConsumedRecord, Header, Record, RecordTimes, TimedRecord};
+use flotilla_types::TimestampMs;
 use serde_json::{Map, Value, json};
 
 /// What is read of a line.
-const READ: &str = "key, value, headers, timestamp_ms, message_id, key_encoding, value_encoding";
+const READ: &str = "key, value, headers, timestamp_ms, message_id, deliver_at_ms, expire_at_ms, key_encoding, value_encoding";
 /// What is printed besides; the last two of records from a queue.
 const STORED: [&str; 8] = [
     "topic",
@@ -55,12 +57,14 @@ pub fn from_inline(text: &[u8]) -> Result<Option<Bytes>, String> {
     match serde_json::from_slice(text).map_err(|_| wrong())? {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.into())),
-        Value::Object(fields) => {
-            let bytes = fields.get("base64").and_then(Value::as_str).and_then(from_base64);
-            Ok(Some(bytes.filter(|_| fields.len() == 1).ok_or_else(wrong)?.into()))
-        }
-        _ => Err(wrong()),
+        other => base64_object(&other).map(Some).ok_or_else(wrong),
     }
+}
+
+/// Decodes `{"base64": "…"}`. Returns `None` for any other value.
+fn base64_object(value: &Value) -> Option<Bytes> {
+    let fields = value.as_object().filter(|fields| fields.len() == 1)?;
+    from_base64(fields.get("base64")?.as_str()?).map(Bytes::from)
 }
 
 /// A record as one JSON value. An id of 64 bits is text: many readers of JSON have numbers of 53.
@@ -85,11 +89,17 @@ pub fn to_json(record: &ConsumedRecord) -> Value {
             json[name] = json!("base64");
         }
     }
+    let RecordTimes { deliver_at, expire_at } = record.times();
+    for (name, time) in [("deliver_at_ms", deliver_at), ("expire_at_ms", expire_at)] {
+        if let Some(ms) = time {
+            json[name] = json!(ms);
+        }
+    }
     json
 }
 
-/// Reads a record from a line of JSON.
-pub fn from_json(line: &[u8]) -> Result<Record, String> {
+/// Reads a record from a line of JSON, which may also be a dead letter as `dead-letter list` prints it.
+pub fn from_json(line: &[u8]) -> Result<TimedRecord, String> {
     let parsed: Value = serde_json::from_slice(line).map_err(|error| {
         let hint =
             if error.is_eof() { "; each record must be on one line, which `jq -c .` ensures" } else { "" };
@@ -98,6 +108,23 @@ pub fn from_json(line: &[u8]) -> Result<Record, String> {
     let Value::Object(mut fields) = parsed else {
         return Err(format!("expected a record object with the fields {READ}, found {}", kind(&parsed)));
     };
+    if !fields.contains_key("stored_offset") {
+        return from_fields(fields);
+    }
+    match fields.remove("record") {
+        Some(Value::Object(record)) => read_record(record, true),
+        _ => Err("the dead letter has no copy of its record".to_owned()),
+    }
+}
+
+/// Reads a record from the fields of a JSON object or the columns of a CSV row.
+pub(crate) fn from_fields(fields: Map<String, Value>) -> Result<TimedRecord, String> {
+    let is_copy = fields.contains_key("offset");
+    read_record(fields, is_copy)
+}
+
+/// The times of a copy of a stored record are kept even if they appear to be in another unit.
+fn read_record(mut fields: Map<String, Value>, is_copy: bool) -> Result<TimedRecord, String> {
     // A value that was forgotten must not delete anything as a tombstone.
     if !fields.contains_key("value") {
         return Err("missing value; use null for a tombstone".to_owned());
@@ -107,18 +134,28 @@ pub fn from_json(line: &[u8]) -> Result<Record, String> {
         value: content(&mut fields, "value", "value_encoding")?,
         headers: fields.remove("headers").map_or(Ok(Vec::new()), read_headers)?,
         message_id: optional_text(fields.remove("message_id"), "message_id")?,
-        timestamp: match fields.remove("timestamp_ms").filter(|time| !time.is_null()) {
-            Some(time) => {
-                Some(crate::offset::unix_ms(&time.to_string()).map_err(|why| format!("timestamp_ms {why}"))?)
-            }
-            None => None,
-        },
+        timestamp: read_time(&mut fields, "timestamp_ms", is_copy)?,
         parent: None,
     };
+    let deliver_at = read_time(&mut fields, "deliver_at_ms", is_copy)?;
+    let expire_at = read_time(&mut fields, "expire_at_ms", is_copy)?;
     match fields.keys().find(|name| !STORED.contains(&name.as_str())) {
         Some(unknown) => Err(format!("{unknown:?} is not a record field, expected {READ}")),
-        None => Ok(record),
+        None => Ok(TimedRecord { record, deliver_at, expire_at }),
     }
+}
+
+fn read_time(
+    fields: &mut Map<String, Value>,
+    name: &str,
+    is_copy: bool,
+) -> Result<Option<TimestampMs>, String> {
+    let text = match fields.remove(name) {
+        None | Some(Value::Null) => return Ok(None),
+        Some(Value::Number(ms)) if is_copy && ms.is_i64() => return Ok(ms.as_i64()),
+        Some(other) => other.to_string(),
+    };
+    crate::offset::unix_ms(&text).map(Some).map_err(|why| format!("{name} {why}"))
 }
 
 /// Reads headers: a list as it is printed, or an object with a text for each name.
@@ -153,8 +190,12 @@ pub fn read_headers(given: Value) -> Result<Vec<Header>, String> {
 
 /// A key or a value: `null` is none.
 fn content(fields: &mut Map<String, Value>, name: &str, encoding: &str) -> Result<Option<Bytes>, String> {
-    let text = optional_text(fields.remove(name), name)?;
+    let given = fields.remove(name);
     let encoding = optional_text(fields.remove(encoding), encoding)?;
+    if let Some(bytes) = given.as_ref().and_then(base64_object) {
+        return Ok(Some(bytes));
+    }
+    let text = optional_text(given, name)?;
     match (text, encoding.as_deref()) {
         (None, _) => Ok(None),
         (Some(text), None | Some("utf-8")) => Ok(Some(text.into())),
@@ -234,12 +275,12 @@ pub(crate) mod tests {
             },
             ConsumedRecord { value: Some("line\r\n\t\u{feff}é".into()), headers: Vec::new(), ..record() },
         ] {
-            let read = from_json(to_json(&printed).to_string().as_bytes()).unwrap();
+            let read = from_json(to_json(&printed).to_string().as_bytes()).unwrap().record;
             assert_eq!((&read.key, &read.value), (&printed.key, &printed.value));
             assert_eq!((&read.headers, &read.message_id), (&printed.headers, &printed.message_id));
             assert_eq!(read.timestamp, Some(printed.timestamp));
         }
-        let typed = from_json(br#" {"value": "v", "headers": {"a": "1"}} "#).unwrap();
+        let typed = from_json(br#" {"value": "v", "headers": {"a": "1"}} "#).unwrap().record;
         assert_eq!((typed.key, typed.timestamp, typed.headers.len()), (None, None, 1));
     }
 
@@ -268,6 +309,9 @@ pub(crate) mod tests {
             (r#"{"value": "v", "value_encoding": "latin-1"}"#, "expected utf-8 or base64"),
             (r#"{"value": "v", "timestamp_ms": 1793527200}"#, "in seconds"),
             (r#"{"value": "v", "timestamp_ms": "now"}"#, "timestamp_ms"),
+            (r#"{"value": "v", "deliver_at_ms": 1793527200}"#, "deliver_at_ms 1793527200 is in seconds"),
+            (r#"{"value": "v", "expire_at_ms": "soon"}"#, "expire_at_ms"),
+            (r#"{"stored_offset": 7, "record": null}"#, "has no copy"),
             (r#"{"value": "v", "headers": [{"key": "a"}]}"#, "a key and a value"),
             (r#"{"value": "v", "headers": {"a": 1}}"#, "header \"a\" is a number"),
         ] {

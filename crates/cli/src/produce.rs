@@ -8,12 +8,13 @@ use crate::progress::Progress;
 use crate::send_target::SendTarget;
 use crate::session::Session;
 use crate::signals::Signals;
+use crate::warnings::{self, warn};
 use bytes::{Bytes, BytesMut};
 use clap::{Args, ValueEnum};
 use flotilla_client::partitioner::Partitioner;
 use flotilla_client::transactions::{Ended, Transaction};
 use flotilla_client::{
-    Client, Delivered, Delivery, Error, Header, Producer, ProducerOptions, Record, TimedRecord,
+    Admin, Client, Delivered, Delivery, Error, Header, Producer, ProducerOptions, TimedRecord,
     TransactionOptions,
 };
 use flotilla_types::bytesize::ByteSize;
@@ -31,13 +32,14 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// What `-h` says at its end.
 const FORMATS: &str = "Input format placeholders:
   %k  key           %i  message id    %h{json}  headers
-  %v  value         %d  timestamp in Unix milliseconds
+  %v  value         %d  timestamp     %D  delivery time    %E  expiry time
 
-Each field extends to the delimiter that follows it in the format. Keys and values accept the modifiers {hex}, \
-{base64} and {json}. %k{json} distinguishes a null key from an empty key.
+Each field extends to the delimiter that follows it in the format. Keys, values and message ids accept the modifiers \
+{hex}, {base64} and {json}. %k{json} distinguishes a null key from an empty key. Times are Unix milliseconds, or \
+RFC 3339 with {rfc3339}. An empty %i, %D or %E is unset.
 
-The format json reads the output of `flotilla consume --output jsonl`: one record per line, including its key, \
-headers, timestamp and message id.
+The formats json and csv read the output of `flotilla consume --output jsonl` and `--output csv`, and keep every field \
+of each record.
 
 Examples:
   echo hello | flotilla produce orders
@@ -56,7 +58,7 @@ pub struct Arguments {
     /// Read records from this file instead of stdin
     #[arg(short = 'i', long, value_name = "FILE")]
     input: Option<PathBuf>,
-    /// Input format: a format string such as '%k\t%v\n', or json; see below [default: one value per line]
+    /// Input format: a format string such as '%k\t%v\n', json or csv; see below [default: one value per line]
     #[arg(short = 'f', long, value_name = "FORMAT", allow_hyphen_values = true)]
     format: Option<String>,
     /// Keep the input bytes unchanged. By default, a leading byte order mark and the \r of CRLF line endings are
@@ -111,6 +113,26 @@ pub struct Arguments {
     print_deliveries: bool,
     #[command(flatten)]
     pub output: OutputArgument,
+}
+
+impl Arguments {
+    /// Warnings about options that cannot have their usual effect.
+    fn ineffective_options(&self) -> Vec<String> {
+        let mut found = Vec::new();
+        if self.partition.is_some() && self.partitioner != PartitionerName::default() {
+            found.push("--partitioner has no effect with --partition".to_owned());
+        }
+        let timeout =
+            self.transaction_timeout.unwrap_or_else(|| TransactionOptions::default().transaction_timeout);
+        if let Some(interval) = self.commit_every.filter(|interval| *interval >= timeout) {
+            let [interval, timeout] = [interval, timeout].map(flotilla_types::duration::format);
+            found.push(format!(
+                "--commit-every {interval} is not shorter than the transaction timeout of {timeout}, so a transaction \
+                 can time out before its commit; raise --transaction-timeout"
+            ));
+        }
+        found
+    }
 }
 
 /// A partitioner on the command line.
@@ -174,10 +196,9 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
         ..ProducerOptions::default()
     };
     let client = session.connect(false).await?;
-    if let Some(delay) = arguments.deliver_after {
-        crate::warnings::of_delay(&client.admin(), &arguments.topic, delay, arguments.expire_after).await;
-    }
+    arguments.ineffective_options().iter().for_each(|warning| warn(warning));
     let mut sending = Sending {
+        times_check: Some(client.admin()),
         clock: Arc::clone(&session.clock),
         partition: arguments.partition.map(PartitionId),
         headers: headers(&arguments.headers),
@@ -190,6 +211,9 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
         progress: session.progress("produced"),
         arguments,
     };
+    if sending.arguments.deliver_after.is_some() || sending.arguments.expire_after.is_some() {
+        sending.check_times().await;
+    }
     let ended = match sending.arguments.transactional_id.clone() {
         Some(id) => sending.in_transactions(&client, id, options).await,
         None => sending.all(&client.producer(options)).await,
@@ -270,6 +294,8 @@ impl Traces {
 
 struct Sending {
     arguments: Arguments,
+    /// For the check that delivery and expiry times have an effect. `None` once it has run.
+    times_check: Option<Admin>,
     clock: Arc<dyn Clock>,
     input: Box<dyn AsyncRead + Unpin + Send>,
     records: Records,
@@ -413,7 +439,18 @@ impl Sending {
             }
             self.send(target, record).await?;
         }
+        let raised = match target {
+            SendTarget::Producer(producer) => producer.take_warnings(),
+            SendTarget::Transaction(transaction) => transaction.take_warnings(),
+        };
+        raised.iter().for_each(|warning| warn(&warning.to_string()));
         Ok(())
+    }
+
+    async fn check_times(&mut self) {
+        if let Some(admin) = self.times_check.take() {
+            warnings::of_record_times(&admin, &self.arguments.topic, self.arguments.deliver_after).await;
+        }
     }
 
     async fn settle_all(&mut self) -> Result<(), Failed> {
@@ -424,7 +461,11 @@ impl Sending {
         Ok(())
     }
 
-    async fn send(&mut self, target: SendTarget<'_>, mut record: Record) -> Result<(), Failed> {
+    async fn send(&mut self, target: SendTarget<'_>, input: TimedRecord) -> Result<(), Failed> {
+        let TimedRecord { mut record, deliver_at, expire_at } = input;
+        if deliver_at.is_some() || expire_at.is_some() {
+            self.check_times().await;
+        }
         if let Some(key) = &self.arguments.key {
             record.key = Some(Bytes::copy_from_slice(key.as_bytes()));
         }
@@ -433,10 +474,10 @@ impl Sending {
         }
         record.headers.extend(self.headers.iter().cloned());
         let bytes = record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len);
-        let at = |after: Option<Duration>| {
-            after.map(|after| self.clock.wall().saturating_add_unsigned(after.as_millis() as u64))
-        };
-        let (deliver_at, expire_at) = (at(self.arguments.deliver_after), at(self.arguments.expire_after));
+        let now = self.clock.wall();
+        let at = |after: Duration| now.saturating_add_unsigned(after.as_millis() as u64);
+        let deliver_at = self.arguments.deliver_after.map(at).or(deliver_at);
+        let expire_at = self.arguments.expire_after.map(at).or(expire_at);
         let record = TimedRecord { record, deliver_at, expire_at };
         let sent = target.send(&self.arguments.topic, self.partition, record).await;
         self.progress.count(bytes);
@@ -511,4 +552,33 @@ async fn first(waiting: &mut VecDeque<(usize, Delivery)>) -> (usize, Result<Deli
     let settled = (*bytes, delivery.await);
     waiting.pop_front();
     settled
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        produce: Arguments,
+    }
+
+    #[test]
+    fn an_option_without_its_usual_effect_has_a_warning() {
+        for (options, expected) in [
+            ("-p 1", None),
+            ("--partitioner crc32", None),
+            ("-p 1 --partitioner crc32", Some("--partitioner")),
+            ("--transactional-id x --commit-every 59s", None),
+            ("--transactional-id x --commit-every 60s", Some("--commit-every")),
+            ("--transactional-id x --commit-every 2m --transaction-timeout 3m", None),
+            ("--transactional-id x --commit-every 5s --transaction-timeout 2s", Some("--commit-every")),
+        ] {
+            let line = format!("produce orders {options}");
+            let found = Line::parse_from(line.split(' ')).produce.ineffective_options();
+            assert_eq!(found.first().and_then(|warning| warning.split(' ').next()), expected, "{options}");
+        }
+    }
 }

@@ -1,9 +1,11 @@
-//! Prints records for `consume`, `tail` and `queue receive`, and defines their formatting options.
+//! Prints records for `consume`, `tail`, `queue receive` and `dead-letter list`, and defines their formatting options.
 
+use crate::csv::CsvWriter;
 use crate::exit::Failed;
 use crate::format::Format;
 use crate::json::to_json;
 use crate::output::Output;
+use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::ConsumedRecord;
 use std::io::Write;
@@ -32,18 +34,19 @@ pub struct Printing {
     /// Print the metadata, key and headers of each record, but not its value
     #[arg(long)]
     meta_only: bool,
-    /// Output format. json and jsonl print one JSON object per record, and table prints text as set by --format. The
-    /// other formats are not supported for records
+    /// Output format. json and jsonl print one JSON object per record, csv prints one row per record, and table
+    /// prints text as set by --format. The other formats are not supported for records
     #[arg(long, value_enum, ignore_case = true, default_value_t, value_name = "FORMAT")]
     output: Output,
 }
 
 const META: &str = "%t %p %o %d{rfc3339} %k %h %V\\n";
 
-/// Formats records as JSON lines or with a format string.
+/// Formats records as JSON lines, as CSV or with a format string.
 #[derive(Debug)]
 pub(crate) enum Writer {
     Json,
+    Csv(CsvWriter),
     Format(Format),
 }
 
@@ -53,14 +56,18 @@ impl Printing {
         self.writer_with("\\n")
     }
 
-    /// Like [`Printing::writer`], with `end` as the record terminator.
+    /// Like [`Printing::writer`], with `end` as the record terminator. Without one, each record is a separate document.
     pub(crate) fn writer_with(&self, end: &str) -> Result<Writer, Failed> {
+        if let Some(warning) = self.ignored_options() {
+            warn(warning);
+        }
         match self.output {
             Output::Json | Output::Jsonl => return Ok(Writer::Json),
+            Output::Csv => return Ok(Writer::Csv(CsvWriter::new(end.is_empty()))),
             Output::Table => {}
             _ => {
                 return Err(Failed::Usage(
-                    "--output supports only json and jsonl for records; use --format for other layouts"
+                    "--output supports only json, jsonl and csv for records; use --format for other layouts"
                         .to_owned(),
                 ));
             }
@@ -80,15 +87,43 @@ impl Printing {
             None if self.meta_only => META.to_owned(),
             None => placeholders + "%v" + end,
         };
-        Format::parse(&format).map(Writer::Format).map_err(Failed::Usage)
+        Writer::parse(&format, end.is_empty())
+    }
+
+    /// A warning if one option overrides others.
+    fn ignored_options(&self) -> Option<&'static str> {
+        let prints_fields = self.print_partition
+            || self.print_offset
+            || self.print_timestamp
+            || self.print_headers
+            || self.print_key;
+        if matches!(self.output, Output::Json | Output::Jsonl | Output::Csv) {
+            (self.format.is_some() || self.meta_only || prints_fields).then_some(
+                "--output prints every field, so --format, --meta-only and --print-* have no effect",
+            )
+        } else if self.meta_only && self.format.is_some() {
+            Some("--meta-only has no effect with --format")
+        } else {
+            (self.meta_only && prints_fields).then_some("--print-* options have no effect with --meta-only")
+        }
     }
 }
 
 impl Writer {
+    /// Parses a format string, or one of the format names that `flotilla produce --format` accepts.
+    pub(crate) fn parse(format: &str, separate_documents: bool) -> Result<Self, Failed> {
+        match format.to_ascii_lowercase().as_str() {
+            "json" | "jsonl" => Ok(Self::Json),
+            "csv" => Ok(Self::Csv(CsvWriter::new(separate_documents))),
+            _ => Format::parse(format).map(Self::Format).map_err(Failed::Usage),
+        }
+    }
+
     /// Appends a record to `out`.
     pub(crate) fn write(&self, record: &ConsumedRecord, out: &mut Vec<u8>) {
         match self {
             Self::Format(format) => format.print(record, out),
+            Self::Csv(csv) => csv.write(record, out),
             Self::Json => {
                 let _ = writeln!(out, "{}", to_json(record));
             }
@@ -102,3 +137,6 @@ pub(crate) fn print(out: &[u8]) -> std::io::Result<()> {
     stdout.write_all(out)?;
     stdout.flush()
 }
+
+#[cfg(test)]
+mod tests;

@@ -77,26 +77,32 @@ pub(crate) async fn of_topic(admin: &Admin, topic: &Topic, dry_run: bool) {
     .await;
 }
 
-/// Before records are produced with a delay.
-pub(crate) async fn of_delay(admin: &Admin, topic: &str, delay: Duration, expiry: Option<Duration>) {
-    let option = format!("--deliver-after {}", duration::format(delay));
-    if let Some(expiry) = expiry.filter(|expiry| *expiry <= delay) {
-        let expiry = duration::format(expiry);
-        warn(&format!("{option} is not before --expire-after {expiry}: every record becomes a dead letter"));
-    }
-    briefly("a retention shorter than the delay", async {
+/// Before records are produced with a delivery time or an expiry time. `delay` is the value of `--deliver-after`.
+pub(crate) async fn of_record_times(admin: &Admin, topic: &str, delay: Option<Duration>) {
+    briefly("a queue group that applies delivery and expiry times", async {
         let retention = admin.topic(topic).await?.config.resolved().retention;
-        let Some(retention) = retention.filter(|retention| *retention <= delay) else { return Ok(()) };
         if !admin.queue_groups().await?.iter().any(|group| group.topics.iter().any(|name| name == topic)) {
-            warn(&format!(
-                "{option} is not within the retention of {}, and only a queue group keeps records longer: run \
-                 `flotilla queue create {topic} -g GROUP` before the records expire",
-                duration::format(retention)
-            ));
+            warn(&without_queue_group(topic, delay, retention));
         }
         Ok(())
     })
     .await;
+}
+
+fn without_queue_group(topic: &str, delay: Option<Duration>, retention: Option<Duration>) -> String {
+    let create = format!("`flotilla queue create {topic} -g GROUP`");
+    match delay.zip(retention).filter(|(delay, retention)| retention <= delay) {
+        Some((delay, retention)) => format!(
+            "--deliver-after {} is not within the retention of {}, and only a queue group keeps records longer: run \
+             {create} before the records expire",
+            duration::format(delay),
+            duration::format(retention)
+        ),
+        None => format!(
+            "delivery and expiry times apply only to queue groups, and none was found for topic {topic}: consumers \
+             read the records immediately; {create} creates a queue group"
+        ),
+    }
 }
 
 /// Before an operator trims a topic.
@@ -148,6 +154,20 @@ pub(crate) fn of_unreachable(nodes: &[NodeId]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn times_without_a_queue_group_have_one_warning() {
+        let (hour, day) = (Some(Duration::from_secs(3_600)), Some(Duration::from_secs(86_400)));
+        for (delay, retention, expected) in [
+            (None, day, "apply only to queue groups"),
+            (hour, day, "apply only to queue groups"),
+            (day, None, "apply only to queue groups"),
+            (day, day, "only a queue group keeps records longer"),
+        ] {
+            let warning = without_queue_group("t", delay, retention);
+            assert!(warning.contains(expected), "{warning}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_check_that_times_out_is_reported() {

@@ -2,6 +2,7 @@
 
 mod idle;
 mod member;
+mod range;
 
 use crate::exit::Failed;
 use crate::hints::{Hints, partition_hints};
@@ -25,8 +26,9 @@ const LETTERS: &str = "Format placeholders:
   %o  offset          %h  headers         %y  producer epoch
   %e  leader epoch    %i  message id      %%  percent sign
   %T  topic length    %K  key length      %V  value length
+  %D  delivery time   %E  expiry time
 
-Keys, values and headers accept the modifiers {hex}, {base64} and {json}, as in %v{hex}. Timestamps accept \
+Keys, values, headers and message ids accept the modifiers {hex}, {base64} and {json}, as in %v{hex}. Times accept \
 {rfc3339}, {s}, {ms} or a strftime layout, as in %d{%H:%M:%S}. The escapes \\n, \\t and \\xNN insert bytes.
 
 Offsets:
@@ -131,6 +133,9 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
             if meant { format!("; did you mean --output {}?", arguments.offset) } else { String::new() };
         Failed::Usage(format!("-o {why}{hint}"))
     })?;
+    if range::is_reversed(span) {
+        return Err(Failed::Usage(format!("-o {}: the range ends before it starts", arguments.offset)));
+    }
     if arguments.until_end && span.to.is_none() {
         span.to = Some(Point::End);
     }
@@ -157,7 +162,10 @@ async fn read(
     let mut consumer = client.consumer(reading.options());
     stop.ends = span.to.map(|_| BTreeMap::new());
     for topic in topics {
-        assign(&client, &mut consumer, topic, span, &mut stop, reading).await?;
+        tokio::select! {
+            assigned = assign(&client, &mut consumer, topic, span, &mut stop, reading) => assigned?,
+            () = signals.any() => return Err(Failed::Interrupted),
+        }
     }
     let mut progress = session.progress("consumed");
     let bounded = stop.ends.is_some() || stop.records.is_some();
@@ -186,6 +194,11 @@ async fn assign(
     let admin = client.admin();
     let isolation = reading.options().isolation;
     let from = resolve(&admin, topic, span.from, isolation).await?;
+    let log_starts = match span.from {
+        Point::Start => from.clone(),
+        Point::BeforeEnd(_) | Point::Time(_) => resolve(&admin, topic, Point::Start, isolation).await?,
+        Point::End | Point::At(_) | Point::AfterStart(_) => Vec::new(),
+    };
     let to = match span.to {
         Some(to) => Some(resolve(&admin, topic, to, isolation).await?),
         None => None,
@@ -205,11 +218,20 @@ async fn assign(
         if let (Some(ends), Some(to)) = (&mut stop.ends, &to) {
             let end = to.get(place).map_or(offset, |(_, end)| *end);
             if offset >= end {
+                if matches!(span.from, Point::At(_) | Point::AfterStart(_)) {
+                    range::check_start(client, topic, partition, offset, reading.skip_removed).await?;
+                }
                 continue; // nothing to read there
             }
             ends.insert((name.clone(), partition), end);
         }
-        consumer.assign(topic, partition, Position::Offset(offset))?;
+        // Unlike an offset, the start stays valid if retention deletes records before the first fetch.
+        let is_at_start = log_starts.get(place).is_some_and(|(_, start)| offset <= *start);
+        consumer.assign(
+            topic,
+            partition,
+            if is_at_start { Position::Start } else { Position::Offset(offset) },
+        )?;
     }
     Ok(())
 }

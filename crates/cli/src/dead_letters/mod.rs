@@ -7,10 +7,13 @@ use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::filter::DurationCondition;
 use crate::output::{Column, Output, Shape, timestamp};
+use crate::record_writer::{self, Writer};
 use crate::session::Session;
+use crate::warnings::warn;
 use clap::{Args, Subcommand, ValueEnum};
 use flotilla_client::queue::admin::DeadLetter;
-use flotilla_types::Offset;
+use flotilla_client::{ConsumedRecord, RecordTimes};
+use flotilla_types::{Offset, Term, TopicName};
 use serde_json::{Value, json};
 
 /// `flotilla dead-letter`.
@@ -26,6 +29,15 @@ pub enum Command {
         /// Maximum number of dead letters to list
         #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
         num: usize,
+        /// Print only the records, as `flotilla consume` does: json, csv or a format string such as '%k %v\n'
+        #[arg(
+            short = 'f',
+            long,
+            value_name = "FORMAT",
+            allow_hyphen_values = true,
+            conflicts_with = "output"
+        )]
+        format: Option<String>,
         #[command(flatten)]
         output: OutputArgument,
     },
@@ -48,7 +60,9 @@ pub enum Command {
 
 const LIST_EXAMPLES: &str = "Examples:
   flotilla dead-letter list orders -g billing --cause rejected --age '<1h'
-  flotilla dead-letter list orders -g billing -o json";
+  flotilla dead-letter list orders -g billing -o json
+  # Copy the records to another topic
+  flotilla dead-letter list orders -g billing -f json | flotilla produce failed-orders -f json";
 
 const REPLAY_EXAMPLES: &str = "Examples:
   # Count the dead letters that would be replayed
@@ -140,39 +154,45 @@ pub(crate) const DEAD_LETTER: Shape = Shape {
         Column::wide("record.value", "record value"),
         Column::wide("record.headers", "record headers"),
         Column::wide("record.message_id", "message id of the record"),
+        Column::wide("record.timestamp_ms", "producer timestamp of the record, in Unix milliseconds"),
+        Column::wide("record.deliver_at_ms", "delivery time that the producer set, in Unix milliseconds"),
+        Column::wide("record.expire_at_ms", "expiry time that the producer set, in Unix milliseconds"),
     ],
 };
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
-        Command::List { of, filter, num, output } => {
+        Command::List { of, filter, num, format, output } => {
             let printer = output.printer(&DEAD_LETTER)?;
+            let writer = format.as_deref().map(record_format).transpose()?;
             let admin = session.client().await?.admin();
-            let found = admin.dead_letters(&of.group, &of.topic, &filter.to_wire(), num).await?;
-            let shown = found.dead_letters.len();
-            if found.total_count == 0 {
+            let (letters, total) =
+                admin.dead_letters_with_times(&of.group, &of.topic, &filter.to_wire(), num).await?;
+            let shown = letters.len();
+            if total == 0 {
                 // The group may be misspelt.
                 admin.queue_group(&of.group).await?;
             }
-            printer.list(found.dead_letters.iter().map(row).collect())?;
-            if shown >= num && found.total_count > shown as u64 && tells_more(session, printer.format) {
-                eprintln!(
-                    "showing {shown} of {} dead letters; increase --num to see more",
-                    found.total_count
-                );
+            match writer {
+                Some(writer) => print_records(&writer, &letters)?,
+                None => printer.list(letters.iter().map(|(letter, times)| row(letter, *times)).collect())?,
+            }
+            if shown >= num && total > shown as u64 && tells_more(session, printer.format) {
+                eprintln!("showing {shown} of {total} dead letters; increase --num to see more");
             }
             Ok(())
         }
         Command::Show { of, stored_offset, output } => {
             let mut printer = output.printer(&DEAD_LETTER)?;
             let admin = session.client().await?.admin();
-            let letter = admin.dead_letter(&of.group, &of.topic, Offset(stored_offset)).await?;
+            let (letter, times) =
+                admin.dead_letter_with_times(&of.group, &of.topic, Offset(stored_offset)).await?;
             // A single dead letter is shown with all of its columns.
             if printer.format == Output::Table {
                 printer.format = Output::Wide;
             }
-            printer.one(row(&letter))
+            printer.one(row(&letter, times))
         }
         Command::Replay(arguments) => changes::replay(session, &arguments).await,
         Command::Purge(arguments) => changes::purge(session, &arguments).await,
@@ -184,13 +204,63 @@ fn tells_more(session: &Session, output: Output) -> bool {
     session.shows_progress() && !output.is_json()
 }
 
-fn row(letter: &DeadLetter) -> Value {
+fn record_format(text: &str) -> Result<Writer, Failed> {
+    let writer = Writer::parse(text, false)?;
+    if let Writer::Format(format) = &writer
+        && let Some(letter) = format.uses(&['e', 'x', 'y'])
+    {
+        let message = format!("--format %{letter}: dead letters do not include the producer or leader epoch");
+        return Err(Failed::Usage(message));
+    }
+    Ok(writer)
+}
+
+fn print_records(writer: &Writer, letters: &[(DeadLetter, RecordTimes)]) -> Result<(), Failed> {
+    let mut out = Vec::new();
+    let mut omitted = 0_usize;
+    for (letter, times) in letters {
+        match copy(letter, *times) {
+            Some(record) => writer.write(&record, &mut out),
+            None => omitted += 1,
+        }
+    }
+    if omitted > 0 {
+        warn(&format!(
+            "{omitted} dead letters have no copy of their record and are omitted; list them without --format"
+        ));
+    }
+    Ok(record_writer::print(&out)?)
+}
+
+/// The original record, if the dead letter has a copy of it.
+pub(crate) fn copy(letter: &DeadLetter, times: RecordTimes) -> Option<ConsumedRecord> {
+    let record = letter.record.clone()?;
+    Some(ConsumedRecord {
+        topic: TopicName::new(&letter.topic).ok()?,
+        partition: letter.partition,
+        offset: letter.offset,
+        leader_epoch: Term(0),
+        // Older nodes do not return the record's timestamp.
+        timestamp: record.timestamp.or(letter.dead_lettered).unwrap_or_default(),
+        key: record.key,
+        value: record.value,
+        headers: record.headers,
+        message_id: record.message_id,
+        producer: None,
+        received: times.into(),
+    })
+}
+
+pub(crate) fn row(letter: &DeadLetter, times: RecordTimes) -> Value {
     let record = letter.record.as_ref().map(|record| {
         json!({
             "key": crate::json::inline(record.key.as_deref()),
             "value": crate::json::inline(record.value.as_deref()),
             "headers": crate::json::headers(&record.headers),
             "message_id": record.message_id,
+            "timestamp_ms": record.timestamp,
+            "deliver_at_ms": times.deliver_at,
+            "expire_at_ms": times.expire_at,
         })
     });
     json!({
@@ -245,7 +315,7 @@ mod tests {
             stored_in: Some(("orders.billing.dlq".to_owned(), PartitionId(0))),
             stored_offset: Offset(7),
         };
-        let row = row(&letter);
+        let row = row(&letter, RecordTimes::default());
         assert_eq!(
             (&row["record"]["key"], &row["record"]["value"]),
             (&Value::Null, &json!({ "base64": "/w==" }))
