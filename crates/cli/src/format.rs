@@ -13,8 +13,8 @@
 //!
 //! `%%` is a percent sign; `\n \t \r \0 \\ \xNN` are bytes. Key, value and headers take `{hex}`, `{base64}`
 //! or `{json}`: `%v{hex}`. A time takes `{rfc3339}`, `{s}`, `{ms}` or a strftime layout: `%d{%H:%M:%S}`. An
-//! absent key, value, producer, id or time prints as nothing (`null` with `{json}`, which also writes bytes that are no UTF-8 as
-//! `{"base64":…}`).
+//! absent key, value, producer, id or time prints as nothing (`null` with `{json}`, which also writes bytes that are
+//! not UTF-8 as `{"base64":…}`).
 //!
 //! `%d` is the time that the producer gave; places such as `@-1h` go by the time when the log took the record.
 

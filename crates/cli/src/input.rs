@@ -202,7 +202,7 @@ fn next_of_fields(
             'i' | 'D' | 'E' if bytes.is_empty() => {}
             'i' => record.message_id = content.as_deref().map(utf8).transpose()?,
             'D' => {
-                deliver_at = Some(time(&bytes, field.style).map_err(|why| format!("delivery time {why}"))?)
+                deliver_at = Some(time(&bytes, field.style).map_err(|why| format!("delivery time {why}"))?);
             }
             'E' => expire_at = Some(time(&bytes, field.style).map_err(|why| format!("expiry time {why}"))?),
             'h' => {
@@ -210,7 +210,7 @@ fn next_of_fields(
                 record.headers = json::read_headers(headers)?;
             }
             _ => {
-                record.timestamp = Some(time(&bytes, field.style).map_err(|why| format!("timestamp {why}"))?)
+                record.timestamp = Some(time(&bytes, field.style).map_err(|why| format!("timestamp {why}"))?);
             }
         }
     }

@@ -151,7 +151,7 @@ impl TransactionCoordinator {
         match self.rule(&id, &shard, command).await? {
             // Markers are written next; the id's next transaction waits for them.
             Decided::Ended { producer, epoch: next, .. } => {
-                // The rules treat an abort after the timeout as a repeat, but the producer has not learned of the timeout.
+                // The state machine accepts an abort after the timeout as a retry, which would hide the timeout.
                 let timeout_ms = look(&shard, |transactions| {
                     let found = transactions.get(&id)?;
                     let has_timed_out = found.epoch() == next && found.ended_by() == Some(Cause::TimedOut);

@@ -13,7 +13,7 @@ const MESSAGES_KEPT: usize = 100;
 /// The most bytes that the tag and the length add to an item of a list.
 const ITEM_OVERHEAD: usize = 6;
 
-/// A response that can be made smaller.
+/// A response that can be shortened.
 pub(super) trait Shrink: Message {
     fn shrink(&mut self);
 }
