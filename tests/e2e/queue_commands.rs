@@ -169,7 +169,14 @@ async fn a_summary_counts_only_settlements_that_the_cluster_confirmed() {
             false,
             "0 acknowledged, 0 to be retried, 0 dead-lettered, 1 with unknown",
         ),
-        (exec, expired, true, "0 acknowledged, 0 to be retried, 0 dead-lettered, 1 not accepted"),
+        (exec, expired.clone(), true, "0 acknowledged, 0 to be retried, 0 dead-lettered, 1 not accepted"),
+        (ack, expired, true, "received 1 records, 1 not accepted"),
+        (
+            ack,
+            QueueFault::Refuse(ErrorReason::LeaseExpired, ErrorAction::Fail),
+            true,
+            "received 1 records, 1 not accepted",
+        ),
         (ack, QueueFault::SettleAndBreak, true, "received 1 records\n"),
         (ack, QueueFault::SettleAndBreak, false, "received 1 records, 1 with unknown"),
     ] {
@@ -178,7 +185,8 @@ async fn a_summary_counts_only_settlements_that_the_cluster_confirmed() {
             q.remembers_settlements = remembers;
             q.faults.push_back(fault);
         });
-        let ended = receive(&mock, &[flags, &["-n", "1"]].concat()).succeeded();
+        let ended = receive(&mock, &[flags, &["-n", "1"]].concat());
+        assert_eq!(ended.code, Some(if expected.contains("not accepted") { 5 } else { 0 }), "{ended:?}");
         assert!(ended.errors.contains(expected), "{expected}: {ended:?}");
     }
 }

@@ -32,7 +32,7 @@ use crate::quotas::Used;
 use crate::tail::Tail;
 use flotilla_raft::{Progress, Shard};
 use flotilla_types::error::Describe;
-use flotilla_types::{Monotonic, Offset, Term};
+use flotilla_types::{Monotonic, Offset, Term, limits};
 use futures::future::{join_all, select_all};
 use read::Page;
 use source::{BatchSource, ReadRequest};
@@ -51,9 +51,15 @@ impl Isolation {
     }
 }
 
-/// Most bytes of an answer where the request names no limit: gRPC clients take messages of 4 MiB unless they are told
-/// otherwise.
-const UNASKED_MAX_BYTES: usize = 3 << 20;
+/// The bytes of a partition's entry in a response, apart from its topic name and its batches.
+const PARTITION_OVERHEAD: usize = 80;
+
+/// The bytes of batches that fit in the response to a request without a limit.
+fn default_max_bytes(request: &Request) -> usize {
+    let entries =
+        request.partitions.iter().map(|partition| partition.topic.as_str().len() + PARTITION_OVERHEAD);
+    limits::RESPONSE_MAX_BYTES.saturating_sub(entries.sum())
+}
 
 /// A partition that is being read.
 struct Reading {
@@ -119,7 +125,7 @@ impl Reader {
         let pause = self.await_quota_for(&context.principal, Used::Fetched, wait).await;
         let begun = self.clock.monotonic();
         let wait = wait.saturating_sub(begun.since(came));
-        let asked = if request.max_bytes == 0 { UNASKED_MAX_BYTES } else { request.max_bytes };
+        let asked = if request.max_bytes == 0 { default_max_bytes(&request) } else { request.max_bytes };
         let max_bytes = asked.min(self.config.fetch_max_bytes.get());
         let mut answers: Vec<FetchedPartition> = request.partitions.iter().map(empty).collect();
         let mut beginning = Vec::with_capacity(answers.len());
@@ -134,11 +140,16 @@ impl Reader {
             return Ok(answers);
         }
         let mut bytes = 0;
+        // Reading starts at a random partition, so that those with a backlog cannot fill every response.
+        let count = answers.len();
+        let first = if count > 1 { self.random.below(count as u64) as usize } else { 0 };
         let mut waited = false;
         let mut waited_for = Duration::ZERO;
         loop {
             let draining = self.is_draining();
-            for ((asked, answer), slot) in request.partitions.iter().zip(&mut answers).zip(&mut readings) {
+            for index in (first..count).chain(0..first) {
+                let (asked, answer, slot) =
+                    (&request.partitions[index], &mut answers[index], &mut readings[index]);
                 let Some(reading) = slot else { continue };
                 if let Err(error) = self.still_leads(asked, answer, reading) {
                     answer.error = Some(error.describe());

@@ -101,7 +101,7 @@ pub struct QueueDepthLabels {
     pub topic: String,
     /// The partition's number.
     pub partition: u32,
-    /// `available`, `acquired`, `delayed`, `blocked` or `archiving`.
+    /// `available`, `acquired`, `delayed`, `blocked`, `archiving` or `in_transaction`.
     pub state: &'static str,
 }
 

@@ -56,6 +56,7 @@ pub use error::Error;
 pub use flotilla_machine::queue::{Backoff, Cause, Policy};
 pub use groups::{QueueGroup, UpdateQueue};
 pub use list::{ListedQueue, QueuePage};
+pub use pull::SETTLEMENTS_MAX;
 pub use receive::{Event, Receiver, Room};
 pub use request::{Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, StreamOptions};
 pub use stats::{OpenTransaction, PartitionStats, QueueSummary};

@@ -21,6 +21,9 @@
 
 #![allow(missing_docs, reason = "an internal crate: clap turns doc comments into help text")]
 
+#[macro_use]
+mod stderr;
+
 pub mod access;
 pub mod args;
 pub mod cert;
@@ -31,6 +34,7 @@ pub mod completion_script;
 pub mod config_file;
 pub mod confirm;
 pub mod consume;
+mod csv;
 pub mod dead_letters;
 pub mod encoding;
 pub mod environment;

@@ -229,6 +229,7 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
         other => other,
     });
     sending.progress.records = sending.summary.records;
+    sending.progress.bytes = sending.summary.bytes;
     sending.progress.finish(&detail);
     if printer.format != Output::Table {
         let elapsed = sending.progress.elapsed();
@@ -490,7 +491,7 @@ impl Sending {
         })?;
         self.waiting.push_back((bytes, delivery));
         if number.is_multiple_of(1_024) {
-            self.progress.tick();
+            self.progress.tick_with(self.summary.records);
             if matches!(target, SendTarget::Producer(_)) {
                 self.settle_some().await?;
             }

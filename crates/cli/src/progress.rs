@@ -37,15 +37,20 @@ impl Progress {
 
     /// Prints a line if it is time.
     pub fn tick(&mut self) {
+        self.tick_with(self.records);
+    }
+
+    /// Like [`Self::tick`], but reports `records`, such as only the acknowledged ones.
+    pub fn tick_with(&mut self, records: u64) {
         let now = self.clock.monotonic();
         let since = now.since(self.last);
         if !self.shown || since < EVERY {
             return;
         }
-        let rate = (self.records - self.last_records) as f64 / since.as_secs_f64();
-        eprintln!("{} {} records, {rate:.0}/s", self.verb, self.records);
+        let rate = (records - self.last_records) as f64 / since.as_secs_f64();
+        eprintln!("{} {records} records, {rate:.0}/s", self.verb);
         self.last = now;
-        self.last_records = self.records;
+        self.last_records = records;
     }
 
     /// Whether lines are wanted.

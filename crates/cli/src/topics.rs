@@ -92,8 +92,8 @@ pub enum Command {
 pub struct CreateArguments {
     /// Topic name: 1 to 249 characters from A-Z, a-z, 0-9, '.', '_' and '-'
     topic: String,
-    /// Number of partitions
-    #[arg(short = 'p', long, default_value_t = 1)]
+    /// Number of partitions; 0 uses the cluster's default
+    #[arg(short = 'p', long, default_value_t = 0)]
     partitions: u32,
     /// Number of replicas per partition; 0 uses the cluster's default
     #[arg(short = 'r', long, default_value_t = 0)]

@@ -56,7 +56,7 @@ pub struct Admin {
 pub struct NewTopic {
     /// The topic name.
     pub topic: String,
-    /// The number of partitions, at least 1.
+    /// The number of partitions. 0 selects the cluster's default.
     pub partition_count: u32,
     /// The number of replicas per partition. 0 selects the cluster's default.
     pub replication_factor: u32,

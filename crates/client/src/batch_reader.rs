@@ -1,7 +1,7 @@
 //! Fetched batches become records: the checksum is verified, the body unpacked, and every offset accounted for.
 
 use crate::error::{Error, Result};
-use crate::record::{ConsumedRecord, Header};
+use crate::record::{ConsumedRecord, Header, RecordTimes};
 use bytes::Bytes;
 use flotilla_proto::convert::records::{Fetched, fetched_from_wire};
 use flotilla_proto::v1;
@@ -102,18 +102,29 @@ fn consumed(
     record: v1::Record,
 ) -> ConsumedRecord {
     let header = &fetched.batch.header;
+    // The pattern is exhaustive, so that a new field of the API cannot be dropped unnoticed.
+    let v1::Record {
+        offset_delta: _,
+        timestamp_delta,
+        key,
+        value,
+        headers,
+        message_id,
+        deliver_at_ms,
+        expire_at_ms,
+    } = record;
     ConsumedRecord {
         topic: topic.clone(),
         partition,
         offset,
         leader_epoch: fetched.term,
-        timestamp: header.base_timestamp.wrapping_add(record.timestamp_delta),
-        key: record.key,
-        value: record.value,
-        headers: record.headers.into_iter().map(|h| Header { key: h.key, value: h.value }).collect(),
-        message_id: record.message_id,
+        timestamp: header.base_timestamp.wrapping_add(timestamp_delta),
+        key,
+        value,
+        headers: headers.into_iter().map(|h| Header { key: h.key, value: h.value }).collect(),
+        message_id,
         producer: header.producer.map(|stamp| (stamp.id, stamp.epoch)),
-        received: Default::default(),
+        received: RecordTimes { deliver_at: deliver_at_ms, expire_at: expire_at_ms }.into(),
     }
 }
 

@@ -12,7 +12,8 @@ use crate::task::Owned;
 use crate::token::Authorization;
 use crate::traces::Tracing;
 use flotilla_tls::ClientTls;
-use flotilla_types::{Reason, endpoint, limits};
+use flotilla_types::topic::TopicConfig;
+use flotilla_types::{Reason, endpoint};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,12 +38,11 @@ pub(crate) struct Inner {
 }
 
 impl Inner {
-    /// The most bytes a topic takes in one batch. Records flow without the control plane, so a cluster that
-    /// does not say it soon gets batches of the default size.
-    pub(crate) async fn batch_limit(&self, topic: &str) -> usize {
+    /// A topic's settings. Producing must not depend on the control plane, so this returns `None` unless a node
+    /// responds soon.
+    pub(crate) async fn topic_config(&self, topic: &str) -> Option<TopicConfig> {
         let asked = tokio::time::timeout(LIMIT_WAIT, crate::admin::topic_of(self, topic)).await;
-        let limit = asked.ok().and_then(Result::ok).and_then(|topic| topic.config.max_batch_bytes);
-        limit.map_or(limits::BATCH_DEFAULT_MAX_BYTES, |bytes| bytes as usize)
+        Some(asked.ok()?.ok()?.config)
     }
 }
 

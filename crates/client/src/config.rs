@@ -155,7 +155,8 @@ pub struct ConsumerOptions {
     pub prefetch_bytes: usize,
     /// Maximum records to prefetch across all partitions, applied like `prefetch_bytes`. Default 100,000.
     pub prefetch_records: usize,
-    /// Maximum bytes per partition in one fetch. A single batch may exceed it. Default 1 MiB.
+    /// Maximum bytes per partition in one fetch. A single batch may exceed it. Default: zero, which means the
+    /// node's `broker.fetch_partition_bytes` (1 MiB), up to 3 MiB.
     pub partition_bytes: usize,
     /// How long the leader holds a fetch when there are no new records. Default 500 ms.
     pub max_wait: Duration,
@@ -170,7 +171,7 @@ impl Default for ConsumerOptions {
         Self {
             prefetch_bytes: 16 << 20,
             prefetch_records: 100_000,
-            partition_bytes: 1 << 20,
+            partition_bytes: 0,
             max_wait: Duration::from_millis(500),
             isolation: Isolation::default(),
             out_of_range: OutOfRange::default(),

@@ -281,13 +281,17 @@ impl Fetcher {
                         && !error.metadata().contains_key(MADE_AGAIN) =>
                 {
                     match self.resolve(order, Position::Start).await {
-                        Ok(first) => (start, position) = (first, first),
+                        Ok(first) => {
+                            self.skip(order, position, first).await;
+                            (start, position) = (first, first);
+                        }
                         Err(error) => return error,
                     }
                     continue;
                 }
                 Some(Reason::OffsetOutOfRange) => match self.reset(order, position, error).await {
                     Ok(elsewhere) => {
+                        self.skip(order, position, elsewhere).await;
                         position = elsewhere;
                         epoch = None;
                         continue;
@@ -372,6 +376,15 @@ impl Fetcher {
             "offset out of range; resetting the position as configured"
         );
         Ok(elsewhere)
+    }
+
+    /// Moves the application's position forward over deleted records, because no further record may follow. A group
+    /// member's position moves only with records and gaps, because it is committed.
+    async fn skip(&self, order: Order, position: Offset, offset: Offset) {
+        let read = batch_reader::Read { records: Vec::new(), next: offset, epoch: None, bytes: 0 };
+        if !self.in_group && offset > position && self.keep(order, read, None).await.is_err() {
+            std::future::pending::<()>().await; // the consumer is gone and stops this task
+        }
     }
 
     /// Moves the application's position back to `offset`, after the records that were prefetched.

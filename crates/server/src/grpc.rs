@@ -21,6 +21,7 @@ mod produce;
 pub mod queue;
 mod recovery;
 mod scrub;
+mod size;
 mod spans;
 pub mod status;
 pub mod transactions;

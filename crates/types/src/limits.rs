@@ -25,6 +25,9 @@ pub const BATCH_MAX_DECOMPRESSED_BYTES: usize = 32 << 20;
 pub const BATCH_MAX_EXPANSION: usize = 256;
 /// Bodies up to this decompressed size are never rejected for their compression ratio.
 pub const BATCH_FREE_EXPANSION: usize = 4 << 20;
+/// Size limit of a response with records or with a page of a list. By default, gRPC clients accept messages of
+/// up to 4 MiB.
+pub const RESPONSE_MAX_BYTES: usize = 3 << 20;
 /// Maximum number of partitions in a topic.
 pub const TOPIC_MAX_PARTITIONS: u32 = 10_000;
 /// Maximum number of replicas of a partition.

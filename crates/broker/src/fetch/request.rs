@@ -17,7 +17,7 @@ pub enum Isolation {
 /// A long poll over some partitions.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// What to read, in order of preference.
+    /// What to read. The order gives no priority.
     pub partitions: Vec<FetchPartition>,
     /// Answer as soon as there are this many bytes, or as many as fit; 0 and 1 = anything.
     pub min_bytes: usize,

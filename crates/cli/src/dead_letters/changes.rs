@@ -162,10 +162,14 @@ async fn follow(
     let mut next_line = session.clock.monotonic().plus(crate::progress::EVERY);
     loop {
         let progress = tokio::select! {
-            progress = run.next() => progress?,
+            progress = run.next() => progress.inspect_err(|_| {
+                if shown && last.done > 0 {
+                    eprintln!("failed: at least {} of {} dead letters {done}", last.done, last.matched);
+                }
+            })?,
             () = signals.any() => {
                 if shown {
-                    eprintln!("interrupted: {} of {} dead letters {done}", last.done, last.matched);
+                    eprintln!("interrupted: at least {} of {} dead letters {done}", last.done, last.matched);
                 }
                 return Err(Failed::Interrupted);
             }

@@ -22,6 +22,7 @@ use crate::signals::Signals;
 use clap::Args;
 use flotilla_client::queue::{LeasedRecord, QueueConsumer};
 use flotilla_client::{Admin, QueueOptions};
+use flotilla_types::Reason;
 use std::time::Duration;
 
 const EXAMPLES: &str = "Without --ack, --reject or --exec, the command previews records: it prints them and \
@@ -258,9 +259,13 @@ impl Received {
                 Ending::Reject(reason) => settling.push(record.reject(reason.as_str())),
             }
         }
-        // An unconfirmed settlement is normal after a change of leader. The summary counts it.
+        // A leader change can leave a settlement unconfirmed, and a seek revokes leases. The summary counts both.
+        let is_counted = |error: &flotilla_client::Error| {
+            error.is_settlement_unconfirmed()
+                || matches!(error.reason(), Some(Reason::LeaseExpired | Reason::InvalidRecordState))
+        };
         let mut errors = futures::future::join_all(settling).await.into_iter().filter_map(Result::err);
-        if let Some(error) = errors.find(|error| !error.is_settlement_unconfirmed()) {
+        if let Some(error) = errors.find(|error| !is_counted(error)) {
             return Err(error.into());
         }
         Ok(())

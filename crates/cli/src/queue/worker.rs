@@ -67,7 +67,7 @@ pub(super) fn write_record(
     out: &mut Vec<u8>,
 ) {
     match writer {
-        Writer::Format(_) => writer.write(record, out),
+        Writer::Format(_) | Writer::Csv(_) => writer.write(record, out),
         Writer::Json => {
             let mut line = to_json(record);
             line["leader_epoch"] = Value::Null;
@@ -92,7 +92,7 @@ pub(super) async fn print_hints(
     let mut lines = partition_hints(worker.trouble());
     if lines.is_empty() {
         for topic in topics.iter().take(3) {
-            let request = admin.queue_stats_with_retention(worker.group_id(), Some(topic));
+            let request = admin.queue_stats_with_details(worker.group_id(), Some(topic));
             let response = tokio::time::timeout(POLL_INTERVAL, request).await;
             let idle = response.ok().and_then(Result::ok).and_then(|stats| stats::why_idle(&stats));
             lines.extend(idle.map(|why| format!("no records available in {topic}: {why}")));

@@ -26,8 +26,9 @@ pub struct GroupOptions {
     /// The fetch options. `out_of_range` also applies to a committed offset that has since been deleted from
     /// the log.
     pub consumer: ConsumerOptions,
-    /// The assignment strategy: `uniform` (sticky and balanced, the default) or `range`. The coordinator
-    /// rejects other values.
+    /// The assignment strategy: `uniform` (sticky and balanced) or `range`. The coordinator rejects other
+    /// values. The group uses `range` if more members request it than `uniform`. Default: empty, which means no
+    /// preference.
     pub assignor: String,
     /// Enables static membership: a process that restarts with the same instance ID before its session
     /// expires gets its partitions back without a rebalance. The ID must be unique in the group. If another
@@ -75,7 +76,7 @@ impl Default for GroupOptions {
     fn default() -> Self {
         Self {
             consumer: ConsumerOptions::default(),
-            assignor: "uniform".to_owned(),
+            assignor: String::new(),
             instance_id: None,
             rack_id: String::new(),
             client_id: String::new(),

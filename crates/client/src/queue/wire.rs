@@ -3,7 +3,7 @@
 use super::Key;
 use super::leases::{Arrival, Start};
 use crate::connection::DECODE_MAX_BYTES;
-use crate::record::{ConsumedRecord, Header};
+use crate::record::{ConsumedRecord, Header, RecordTimes};
 use crate::traces::TracedChannel;
 use flotilla_proto::convert::{partition_id, timestamp_from_wire, topic_name};
 use flotilla_proto::v1;
@@ -38,7 +38,7 @@ pub(super) fn arrival(key: &Key, delivery: v1::Delivery, now: TimestampMs) -> Op
         headers: headers(content.headers),
         message_id: content.message_id,
         producer: None,
-        received: Default::default(),
+        received: RecordTimes { deliver_at: content.deliver_at_ms, expire_at: content.expire_at_ms }.into(),
     };
     Some(Arrival {
         record,

@@ -4,7 +4,7 @@ mod settling;
 
 use super::{Around, Tracing};
 use crate::error::{Error, Result};
-use crate::record::ConsumedRecord;
+use crate::record::{ConsumedRecord, RecordTimes};
 use flotilla_proto::v1;
 use flotilla_types::trace::{Carried, LINKS_MAX, SpanIds, SpanKind, TRACEPARENT, TraceContext};
 use flotilla_types::{Monotonic, Offset, PartitionId, TopicName};
@@ -21,9 +21,20 @@ pub(crate) struct Trail {
     processed: Mutex<BTreeMap<(TopicName, PartitionId), (Offset, TraceContext)>>,
 }
 
-/// The tracing state that [`ConsumedRecord::process`] needs. Empty if tracing is disabled.
+/// The state behind [`ConsumedRecord::times`] and [`ConsumedRecord::process`]. To construct a record with
+/// times, convert a [`RecordTimes`].
 #[derive(Clone, Debug, Default)]
-pub struct Received(Option<Arc<Way>>);
+pub struct Received {
+    pub(crate) times: RecordTimes,
+    /// `None` if tracing is disabled.
+    way: Option<Arc<Way>>,
+}
+
+impl From<RecordTimes> for Received {
+    fn from(times: RecordTimes) -> Self {
+        Self { times, way: None }
+    }
+}
 
 #[derive(Debug)]
 struct Way {
@@ -34,8 +45,8 @@ struct Way {
 
 /// Tracing state is ignored when records are compared.
 impl PartialEq for Received {
-    fn eq(&self, _: &Self) -> bool {
-        true
+    fn eq(&self, other: &Self) -> bool {
+        self.times == other.times
     }
 }
 
@@ -89,7 +100,7 @@ impl Trail {
         }
         if !records.is_empty() {
             let way = Arc::new(Way { trail: Arc::clone(self), receive });
-            records.iter_mut().for_each(|record| record.received = Received(Some(Arc::clone(&way))));
+            records.iter_mut().for_each(|record| record.received.way = Some(Arc::clone(&way)));
         }
     }
 
@@ -185,7 +196,7 @@ impl ConsumedRecord {
     /// # Ok(()) }
     /// ```
     pub fn process(&self) -> Processing {
-        let Some(way) = &self.received.0 else { return Processing(None) };
+        let Some(way) = &self.received.way else { return Processing(None) };
         let tracing = &way.trail.tracing;
         let context = match creation(self) {
             Carried::Context(context) if context.sampled => context,

@@ -457,7 +457,7 @@ impl Cluster {
             for (base, term, batch) in &partition.batches {
                 let last_delta = if partition.declares_gaps { last_offset_delta(batch) } else { None };
                 let end = batch_end(Offset(*base), batch.header.record_count, last_delta).get();
-                if end <= offset || bytes >= asked.max_bytes as usize {
+                if end <= offset || bytes >= partition_max_bytes(asked) {
                     continue;
                 }
                 if stops_at_gap && (*base > answer.next_offset as u64 || last_delta.is_some()) {
@@ -475,7 +475,7 @@ impl Cluster {
                 answer.batches.push(wire);
                 answer.next_offset = end as i64;
             }
-            if answer.sparse && bytes < asked.max_bytes as usize {
+            if answer.sparse && bytes < partition_max_bytes(asked) {
                 answer.next_offset = answer.high_watermark;
             }
             if stops_at_gap && answer.batches.is_empty() && offset < partition.next_offset {
@@ -639,4 +639,9 @@ fn answered(request: &v1::ProduceRequest, base: u64, duplicate: bool) -> v1::Pro
         duplicate,
         ..Default::default()
     }
+}
+
+/// Like a node, the mock applies a default if the request sets no limit.
+fn partition_max_bytes(request: &v1::FetchPartition) -> usize {
+    if request.max_bytes == 0 { 1 << 20 } else { request.max_bytes as usize }
 }

@@ -65,6 +65,8 @@ pub struct Queue {
     pub opened: Vec<Open>,
     /// What was carried out, in order: offset and outcome.
     pub settled: Vec<(i64, Outcome)>,
+    /// The duration that each accepted lease extension requested.
+    pub extensions: Vec<Option<Duration>>,
     /// False for a new leader, which does not know which delivery settled a record.
     pub remembers_settlements: bool,
     /// Leases that ended, and whose member has not heard of it.
@@ -83,6 +85,7 @@ impl Default for Queue {
             faults: VecDeque::new(),
             opened: Vec::new(),
             settled: Vec::new(),
+            extensions: Vec::new(),
             remembers_settlements: true,
             lost: Vec::new(),
         }
@@ -259,6 +262,8 @@ impl Queue {
         }
         if outcome != Outcome::Extend {
             self.settled.push((place.1, outcome));
+        } else {
+            self.extensions.push(delay);
         }
         None
     }

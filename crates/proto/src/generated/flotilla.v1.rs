@@ -6825,6 +6825,15 @@ pub struct DeadLetter {
     pub stored_in: ::core::option::Option<TopicPartition>,
     #[prost(int64, tag = "13")]
     pub stored_offset: i64,
+    /// The timestamp of the original record. Older nodes leave it unset.
+    #[prost(int64, optional, tag = "14")]
+    pub timestamp_ms: ::core::option::Option<i64>,
+    /// The delivery and expiry times of the original record. They are not set in `record`, and a
+    /// replay ignores them.
+    #[prost(int64, optional, tag = "15")]
+    pub deliver_at_ms: ::core::option::Option<i64>,
+    #[prost(int64, optional, tag = "16")]
+    pub expire_at_ms: ::core::option::Option<i64>,
 }
 /// Nested message and enum types in `DeadLetter`.
 pub mod dead_letter {

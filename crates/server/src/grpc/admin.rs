@@ -1,6 +1,7 @@
 //! `flotilla.v1.Admin`: topics, access rules, tokens and quotas.
 
 use crate::grpc::call::Changes;
+use crate::grpc::size;
 use crate::grpc::{Api, access, count};
 use flotilla_broker::admin::{self, CreateTopic, ListTopics, Trim, UpdateTopic};
 use flotilla_broker::partitions::{PartitionState, Role};
@@ -44,7 +45,7 @@ impl Admin for Api {
                 next_page_token: page.next_page_token,
             })
         };
-        self.calls.unary("ListTopics", &context, Changes::Nothing, work).await
+        self.calls.unary("ListTopics", &context, Changes::Nothing, work).await.map(size::fit_response)
     }
 
     async fn update_topic(
@@ -85,7 +86,7 @@ impl Admin for Api {
             });
             Ok::<_, admin::Error>(v1::TrimTopicResponse { errors: errors.collect() })
         };
-        self.calls.unary("TrimTopic", &context, Changes::State, work).await
+        self.calls.unary("TrimTopic", &context, Changes::State, work).await.map(size::fit_response)
     }
 
     async fn set_quota(&self, request: Request<v1::SetQuotaRequest>) -> Result<Response<v1::Quota>, Status> {

@@ -5,6 +5,7 @@ pub(super) mod wire;
 use crate::grpc::Api;
 use crate::grpc::call::Changes;
 use crate::grpc::queue;
+use crate::grpc::size;
 use flotilla_broker::groups::{self, HeartbeatAnswer};
 use flotilla_broker::{AnyGroup, GroupList, ListedGroup};
 use flotilla_proto::v1;
@@ -53,7 +54,7 @@ impl Groups for Api {
             let errors = errors.into_iter().map(wire::failure_to_wire).collect();
             Ok::<_, groups::Error>(v1::CommitOffsetsResponse { errors })
         };
-        self.calls.unary("CommitOffsets", &context, Changes::State, work).await
+        self.calls.unary("CommitOffsets", &context, Changes::State, work).await.map(size::fit_response)
     }
 
     async fn fetch_offsets(
@@ -85,7 +86,7 @@ impl Groups for Api {
             });
             Ok::<_, groups::Error>(v1::ListGroupsResponse { groups: groups.collect(), next_page_token })
         };
-        self.calls.unary("ListGroups", &context, Changes::Nothing, work).await
+        self.calls.unary("ListGroups", &context, Changes::Nothing, work).await.map(size::fit_response)
     }
 
     async fn get_group(&self, request: Request<v1::GetGroupRequest>) -> Result<Response<v1::Group>, Status> {

@@ -6,9 +6,10 @@ mod wire;
 
 use crate::grpc::Api;
 use crate::grpc::call::Changes;
+use crate::grpc::size;
 use crate::shutdown::Phase;
 use flotilla_broker::Context;
-use flotilla_broker::queue::{Error, LetterPage, LetterRun, Settlement};
+use flotilla_broker::queue::{Error, LetterPage, LetterRun, SETTLEMENTS_MAX, Settlement};
 use flotilla_proto::convert::{Invalid, errors};
 use flotilla_proto::v1;
 use flotilla_proto::v1::queue_server::Queue;
@@ -72,7 +73,7 @@ impl Queue for Api {
                 total_count: total as i64,
             })
         };
-        self.calls.unary("ListDeadLetters", &context, Changes::Nothing, work).await
+        self.calls.unary("ListDeadLetters", &context, Changes::Nothing, work).await.map(size::fit_response)
     }
 
     type ReplayDeadLettersStream = ProgressStream;
@@ -122,6 +123,14 @@ impl Api {
         group: &GroupId,
         settlements: Vec<WireSettlement>,
     ) -> Result<v1::SettleResponse, Error> {
+        // Invalid settlements count too, because each gets a result.
+        if settlements.len() > SETTLEMENTS_MAX {
+            return Err(Error::invalid(
+                "settlements",
+                settlements.len(),
+                format!("at most {SETTLEMENTS_MAX}"),
+            ));
+        }
         let ids: Vec<_> = settlements.iter().map(|settlement| settlement.delivery_id.clone()).collect();
         let read: Vec<_> = settlements.into_iter().map(wire::settlement).collect();
         let sound: Vec<Settlement> = read.iter().filter_map(|read| read.clone().ok()).collect();
@@ -136,7 +145,7 @@ impl Api {
             }
             v1::SettleResult { delivery_id, error: failure.as_ref().map(errors::to_wire) }
         };
-        Ok(v1::SettleResponse { results: ids.into_iter().zip(read).map(result).collect() })
+        Ok(size::fit(v1::SettleResponse { results: ids.into_iter().zip(read).map(result).collect() }))
     }
 
     /// Goes on with a run for as long as the caller listens.

@@ -2,6 +2,7 @@
 
 use crate::grpc::call::Changes;
 use crate::grpc::groups::wire;
+use crate::grpc::size;
 use crate::grpc::{Api, count, status};
 use flotilla_broker::transactions::{
     Error, Holder, InitProducer, ListTransactions, Transaction, TransactionOffsets, TransactionPage,
@@ -68,7 +69,7 @@ impl Transactions for Api {
             let errors = errors.into_iter().map(wire::failure_to_wire).collect();
             Ok::<_, Error>(v1::AddToTransactionResponse { errors, results: Vec::new() })
         };
-        self.calls.unary("AddToTransaction", &context, Changes::State, work).await
+        self.calls.unary("AddToTransaction", &context, Changes::State, work).await.map(size::fit_response)
     }
 
     async fn end_transaction(
@@ -102,7 +103,7 @@ impl Transactions for Api {
             let transactions = transactions.into_iter().map(to_wire).collect();
             Ok::<_, Error>(v1::ListTransactionsResponse { transactions, next_page_token })
         };
-        self.calls.unary("ListTransactions", &context, Changes::Nothing, work).await
+        self.calls.unary("ListTransactions", &context, Changes::Nothing, work).await.map(size::fit_response)
     }
 
     async fn get_transaction(

@@ -27,6 +27,7 @@ mod join;
 mod limits;
 mod moves;
 mod queue;
+mod sizes;
 mod tls;
 mod transactions;
 

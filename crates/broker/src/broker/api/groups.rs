@@ -3,16 +3,17 @@
 //! Both types share one namespace. A name is looked up as a consumer group first, and then as a queue group.
 
 mod list;
+mod operate;
 
 pub use list::{GroupList, GroupType, ListedGroup};
 
 use crate::broker::Broker;
-use crate::broker::needs::{group, of_commit, of_partitions, of_seek, topic};
+use crate::broker::needs::{group, of_commit, of_partitions, topic};
 use crate::context::Context;
 use crate::forward::RequestError;
 use crate::groups::{
-    CommitOffsets, DeleteOffsets, Error, FetchOffsets, FetchedOffsets, Finding, Group, GroupPage, Heartbeat,
-    HeartbeatAnswer, ListGroups, PartitionFailure, Seek, Seeked, UpdateGroup, prefix_of,
+    CommitOffsets, DeleteOffsets, Error, FetchOffsets, FetchedOffsets, Group, GroupPage, Heartbeat,
+    HeartbeatAnswer, ListGroups, PartitionFailure, instead, prefix_of,
 };
 use crate::queue::QueueGroup;
 use flotilla_types::error::Describe;
@@ -85,10 +86,15 @@ impl Broker {
     }
 
     /// For requests that only consumer groups support: replaces `NOT_FOUND` with a type mismatch if `id` is a queue group.
-    async fn check_group_type<T>(&self, id: GroupId, result: Result<T, Error>) -> Result<T, Error> {
+    async fn check_group_type<T>(
+        &self,
+        id: GroupId,
+        result: Result<T, Error>,
+        instead: &'static str,
+    ) -> Result<T, Error> {
         let is_unknown = result.as_ref().is_err_and(is_not_found);
         if is_unknown && self.is_queue_group(&id).await {
-            return Err(Error::OtherType(id));
+            return Err(Error::OtherType(id, instead));
         }
         result
     }
@@ -118,9 +124,6 @@ impl Broker {
     handled_by! { groups:
         /// Commits offsets. Returns the partitions that failed.
         commit_offsets(commit: CommitOffsets) -> Result<Vec<PartitionFailure>, Error>, needs of_commit(&commit);
-        /// Reads committed offsets.
-        fetch_offsets(fetch: FetchOffsets) -> Result<FetchedOffsets, Error>,
-            needs of_partitions(&fetch.partitions).chain([group(Operation::Describe, &fetch.group)]);
         /// Describes a consumer group.
         get_group(id: GroupId) -> Result<Group, Error>, needs [group(Operation::Describe, &id)];
     }
@@ -130,19 +133,17 @@ impl Broker {
         list_groups(ListGroups) -> Result<GroupPage, Error>, groups by id as group;
     }
 
-    /// Lists the known reasons why a consumer group does not advance.
-    pub async fn explain_group(&self, context: &Context, id: GroupId) -> Result<Vec<Finding>, Error> {
-        self.core.permit(context, [group(Operation::Describe, &id)])?;
-        let findings = self.groups.explain_group(context, id.clone()).await;
-        self.check_group_type(id, findings).await
-    }
-
-    /// Updates a consumer group, and returns the updated group.
-    pub async fn update_group(&self, context: &Context, update: UpdateGroup) -> Result<Group, Error> {
-        let id = update.group.clone();
-        let updated =
-            audited!(self, groups, update_group(context, update), needs[group(Operation::Alter, &id)]);
-        self.check_group_type(id, updated).await
+    /// Reads committed offsets.
+    pub async fn fetch_offsets(
+        &self,
+        context: &Context,
+        fetch: FetchOffsets,
+    ) -> Result<FetchedOffsets, Error> {
+        let id = fetch.group.clone();
+        self.core
+            .permit(context, of_partitions(&fetch.partitions).chain([group(Operation::Describe, &id)]))?;
+        let fetched = self.groups.fetch_offsets(context, fetch).await;
+        self.check_group_type(id, fetched, instead::OF_FETCH).await
     }
 
     /// Deletes a consumer group's offsets of a topic that no member subscribes to. Returns their number.
@@ -150,14 +151,7 @@ impl Broker {
         let id = delete.group.clone();
         let deleted = audited!(self, groups, delete_offsets(context, delete),
             needs [group(Operation::Delete, &id), topic(Operation::Describe, &delete.topic)]);
-        self.check_group_type(id, deleted).await
-    }
-
-    /// Moves a consumer group's committed offsets.
-    pub async fn seek_group(&self, context: &Context, seek: Seek) -> Result<Seeked, Error> {
-        let id = seek.group.clone();
-        let moved = audited!(self, groups, seek_group(context, seek), needs of_seek(&seek));
-        self.check_group_type(id, moved).await
+        self.check_group_type(id, deleted, instead::OF_DELETE).await
     }
 }
 

@@ -242,6 +242,8 @@ async fn every_request_follows_its_retry_rule() {
     table.row(queues, sample::<queue::dead_letters::list::GetLetters>(), &QUEUE).await;
     table.row(queues, sample::<queue::dead_letters::settle::Finish>(), &QUEUE).await;
     table.row(queues, sample::<queue::dead_letters::settle::Reopen>(), &QUEUE).await;
+    table.row(queues, sample::<queue::pause::Pause>(), &QUEUE).await;
+    table.row(queues, sample::<queue::seek::SeekPartition>(), &QUEUE).await;
     table.one_node::<queue::pull::Take>(queues).await;
     table.one_node::<queue::pull::Wait>(queues).await;
     table.one_node::<queue::stats::GetStats>(queues).await;

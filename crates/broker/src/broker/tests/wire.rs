@@ -344,6 +344,19 @@ impl Samples {
         let page = json!({"letters": [dead_letter()], "next": 5, "total": 2, "end": 9});
         self.add("Queue.Letters", GetLetters { shard, list: of(list) }, page);
         self.add("Queue.Finish", Finish { group: group(), shard, offsets: of([3, 4]) }, ());
+        self.add("Queue.Pause", queue::pause::Pause { group: group(), shard, until: Some(1002) }, ());
+        let seek = queue::seek::SeekPartition { group: group(), shard, to: of(4), redeliver: true };
+        self.add("Queue.Seek", seek, [9, 4]);
+        let mut paused = policy();
+        paused["paused_until"] = json!(1002);
+        self.add("Queue.Policy.Paused", GetPolicy { group: group(), shard }, paused);
+        let mut waiting = summary();
+        waiting["depth"]["in_transaction"] = json!(6);
+        waiting["depth"]["unscanned"] = json!(1);
+        waiting["transaction"] = json!({"id": "t", "since": 1001});
+        waiting["paused_until"] = json!(1002);
+        waiting["is_polled"] = json!(true);
+        self.add("Queue.Stats.Waiting", stats::GetStats { group: group(), shards: vec![shard] }, [waiting]);
         self.add("Queue.Reopen", Reopen { group: group(), shard, offsets: of([3, 4]) }, [4]);
     }
 

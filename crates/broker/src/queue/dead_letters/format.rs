@@ -25,6 +25,8 @@ mod header {
     pub const FIRST_DELIVERY: &str = "dlq.first_delivery_ms";
     pub const AT: &str = "dlq.at_ms";
     pub const TRACE_ID: &str = "dlq.trace_id";
+    pub const DELIVER_AT: &str = "dlq.deliver_at_ms";
+    pub const EXPIRE_AT: &str = "dlq.expire_at_ms";
     /// Whether the dead letter contains a copy of the failed record, or only refers to it.
     pub const COPY: &str = "dlq.copy";
 }
@@ -61,6 +63,12 @@ pub struct DeadLetter {
     pub record: Bytes,
     /// The record's timestamp.
     pub timestamp: TimestampMs,
+    /// The delivery time that the record's producer set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deliver_at: Option<TimestampMs>,
+    /// The expiry time that the record's producer set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expire_at: Option<TimestampMs>,
     /// The topic and partition that store the dead letter.
     pub stored_in: (TopicName, PartitionId),
     /// The dead letter's offset in that partition.
@@ -130,6 +138,12 @@ pub(super) fn write(
         add(header::REASON, death.reason.clone());
         add(header::AT, death.at.to_string());
     }
+    if let Some(at) = parts.and_then(|parts| parts.deliver_at_ms) {
+        add(header::DELIVER_AT, at.to_string());
+    }
+    if let Some(at) = parts.and_then(|parts| parts.expire_at_ms) {
+        add(header::EXPIRE_AT, at.to_string());
+    }
     if let Some(first) = state.first_delivery {
         add(header::FIRST_DELIVERY, first.to_string());
     }
@@ -167,6 +181,8 @@ pub(crate) fn read(
         is_copy: find(header::COPY) == Some("true"),
         record: bare(&original.record)?.into(),
         timestamp: original.timestamp,
+        deliver_at: number(header::DELIVER_AT),
+        expire_at: number(header::EXPIRE_AT),
         stored_in,
         stored_offset: offset,
     })
@@ -210,6 +226,7 @@ mod tests {
             assert_eq!((letter.partition, letter.offset), (partition, offset));
             assert_eq!((letter.known_cause(), letter.reason.as_str()), (Some(Cause::Rejected), "päng"));
             assert_eq!((letter.attempts, letter.first_delivery, letter.at), (3, Some(900), 1_000));
+            assert_eq!((letter.deliver_at, letter.expire_at), (None, Some(5)));
             assert_eq!(letter.trace_id, &TRACE[3..35]);
             assert_eq!(
                 (letter.is_copy, letter.record.windows(4).any(|four| four == b"paid")),

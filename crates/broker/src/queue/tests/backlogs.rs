@@ -83,7 +83,12 @@ pub async fn apply(node: &Node, step: Step) {
         }
         Step::Pause => _ = pause(&node.broker, Some(now + HOUR_MS)).await,
         Step::FillDisk => {
-            _ = node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 9 << 30, used: 0 })
+            _ = node.broker.core.disk.observe(DiskUsage {
+                total: 100 << 30,
+                free: 9 << 30,
+                used: 0,
+                reserved: 0,
+            })
         }
     }
 }

@@ -193,7 +193,7 @@ async fn a_seek_keeps_a_pending_dead_letter_and_moves_the_hold_on_retention() {
     move_to(&node, SeekTo::Earliest).await;
     assert!(!trims(), "the reopened records are retained");
     assert_eq!(take_now(&node.broker).await, [0, 2, 3]);
-    let usage = flotilla_store::DiskUsage { total: 100 << 30, free: 90 << 30, used: 0 };
+    let usage = flotilla_store::DiskUsage { total: 100 << 30, free: 90 << 30, used: 0, reserved: 0 };
     node.broker.core.disk.observe(usage);
     assert_eq!(until_letters(&node.broker, 1).await[0].offset, Offset(1));
     move_to(&node, SeekTo::Latest).await;

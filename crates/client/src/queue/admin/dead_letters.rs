@@ -4,7 +4,7 @@ use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
 use crate::error::{Error, Result};
 use crate::queue::wire::{headers, queue};
-use crate::record::Record;
+use crate::record::{Record, RecordTimes};
 use flotilla_proto::convert::timestamp_from_wire;
 use flotilla_proto::v1;
 use flotilla_types::{Offset, PartitionId, Reason, TimestampMs};
@@ -75,7 +75,7 @@ pub struct DeadLetter {
     pub dead_lettered: Option<TimestampMs>,
     /// The ID of the record's trace. Empty if unknown.
     pub trace_id: String,
-    /// The record's contents, if available. The API does not return its timestamp.
+    /// The record's contents, if available. Older nodes do not return its timestamp.
     pub record: Option<Record>,
     /// The dead-letter topic and partition.
     pub stored_in: Option<(String, PartitionId)>,
@@ -84,7 +84,13 @@ pub struct DeadLetter {
 }
 
 impl DeadLetter {
+    fn with_times(wire: v1::DeadLetter) -> (Self, RecordTimes) {
+        let times = RecordTimes { deliver_at: wire.deliver_at_ms, expire_at: wire.expire_at_ms };
+        (Self::from_wire(wire), times)
+    }
+
     fn from_wire(wire: v1::DeadLetter) -> Self {
+        let timestamp = wire.timestamp_ms;
         let number = |number: i32| PartitionId(number.unsigned_abs());
         let time = |at: Option<prost_types::Timestamp>| {
             at.and_then(|at| timestamp_from_wire("time", at).ok()).filter(|at| *at != 0)
@@ -94,7 +100,8 @@ impl DeadLetter {
             value: record.value,
             headers: headers(record.headers),
             message_id: record.message_id,
-            ..Record::default()
+            timestamp,
+            parent: None,
         };
         Self {
             topic: wire.topic,
@@ -235,30 +242,53 @@ impl Admin {
         filter: &str,
         most: usize,
     ) -> Result<DeadLetters> {
-        let mut found = DeadLetters::default();
+        let (found, total_count) = self.dead_letters_with_times(group, topic, filter, most).await?;
+        Ok(DeadLetters { dead_letters: found.into_iter().map(|(letter, _)| letter).collect(), total_count })
+    }
+
+    /// Like [`Self::dead_letters`], with the delivery and expiry times of each original record. The number is
+    /// [`DeadLetters::total_count`].
+    pub async fn dead_letters_with_times(
+        &self,
+        group: &str,
+        topic: &str,
+        filter: &str,
+        most: usize,
+    ) -> Result<(Vec<(DeadLetter, RecordTimes)>, u64)> {
+        let mut found: Vec<(DeadLetter, RecordTimes)> = Vec::new();
         let mut request = request(group, topic, filter);
         loop {
-            let left = most - found.dead_letters.len();
+            let left = most - found.len();
             // At least one, so that the number of all is known.
             request.page_size = i32::try_from(left.max(1)).unwrap_or(PAGE_SIZE).min(PAGE_SIZE);
             let page = self.page(&request).await?;
-            found.total_count = u64::try_from(page.total_count).unwrap_or(0);
-            found.dead_letters.extend(page.dead_letters.into_iter().take(left).map(DeadLetter::from_wire));
+            let total_count = u64::try_from(page.total_count).unwrap_or(0);
+            found.extend(page.dead_letters.into_iter().take(left).map(DeadLetter::with_times));
             request.page_token = page.next_page_token;
-            if request.page_token.is_empty() || found.dead_letters.len() >= most {
-                return Ok(found);
+            if request.page_token.is_empty() || found.len() >= most {
+                return Ok((found, total_count));
             }
         }
     }
 
     /// Returns the dead letter with this [stored offset](DeadLetter::stored_offset).
     pub async fn dead_letter(&self, group: &str, topic: &str, stored_offset: Offset) -> Result<DeadLetter> {
+        Ok(self.dead_letter_with_times(group, topic, stored_offset).await?.0)
+    }
+
+    /// Like [`Self::dead_letter`], with the delivery and expiry times of the original record.
+    pub async fn dead_letter_with_times(
+        &self,
+        group: &str,
+        topic: &str,
+        stored_offset: Offset,
+    ) -> Result<(DeadLetter, RecordTimes)> {
         // A page that begins there has it first.
         let page_token = stored_offset.to_string();
         let request = v1::ListDeadLettersRequest { page_token, page_size: 1, ..request(group, topic, "") };
         let page = self.page(&request).await?;
         let is_it = |letter: &v1::DeadLetter| letter.stored_offset == stored_offset.get() as i64;
-        page.dead_letters.into_iter().find(is_it).map(DeadLetter::from_wire).ok_or_else(|| {
+        page.dead_letters.into_iter().find(is_it).map(DeadLetter::with_times).ok_or_else(|| {
             let message = format!("group {group} has no dead letter {stored_offset} of topic {topic}");
             Error::fatal(Reason::NotFound, message).with("resource", "dead letter")
         })

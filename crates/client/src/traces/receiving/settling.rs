@@ -1,6 +1,6 @@
 //! The span of what settles a record of a queue: `ack`.
 
-use super::{Received, Trail, Way};
+use super::{Trail, Way};
 use crate::error::Result;
 use crate::record::ConsumedRecord;
 use crate::traces::Around;
@@ -12,7 +12,7 @@ impl Trail {
     /// Records came by themselves, without a fetch.
     pub(crate) fn came<'a>(self: &Arc<Self>, records: impl Iterator<Item = &'a mut ConsumedRecord>) {
         let way = Arc::new(Way { trail: Arc::clone(self), receive: None });
-        records.for_each(|record| record.received = Received(Some(Arc::clone(&way))));
+        records.for_each(|record| record.received.way = Some(Arc::clone(&way)));
     }
 
     /// A settlement begins: a child of the record's processing, if that is sampled.

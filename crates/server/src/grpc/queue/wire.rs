@@ -123,6 +123,9 @@ pub fn letter_to_wire(letter: DeadLetter) -> v1::DeadLetter {
         first_delivery: letter.first_delivery.map(timestamp_to_wire),
         dead_lettered: Some(timestamp_to_wire(letter.at)),
         trace_id: letter.trace_id,
+        timestamp_ms: Some(letter.timestamp),
+        deliver_at_ms: letter.deliver_at,
+        expire_at_ms: letter.expire_at,
         record: v1::Record::decode(letter.record).ok().filter(|_| letter.is_copy),
         stored_in: Some(v1::TopicPartition {
             topic: stored_in.as_str().to_owned(),

@@ -158,7 +158,8 @@ async fn queue_groups_are_shown_changed_and_deleted_as_groups() {
     assert_told("group type", groups.list_groups(list).await, LATER);
     let other_type = (Code::FailedPrecondition, "GROUP_TYPE_MISMATCH", "FAIL");
     let explain = v1::ExplainGroupRequest { group_id: g() };
-    assert_told("explain", groups.explain_group(explain).await, other_type);
+    let findings = groups.explain_group(explain).await.unwrap().into_inner().findings;
+    assert_eq!((findings.len(), findings[0].cause.as_str()), (1, "NO_MEMBERS"));
     let subscription = Some(v1::heartbeat_request::Subscription { topics: vec![t()], ..Default::default() });
     let (group_id, member_id) = (g(), "m".to_owned());
     let join = v1::HeartbeatRequest { group_id, member_id, subscription, ..Default::default() };

@@ -70,6 +70,7 @@ impl From<&QueueGroup> for ListedQueue {
             topics: queue.partitions.iter().map(|partition| partition.topic.clone()).collect(),
             is_used: summaries().flatten().any(|summary| summary.depth.acquired > 0),
             lag: summaries().map(|summary| Some(summary?.depth.total())).sum(),
+            paused_until: queue.paused_until(),
         }
     }
 }
@@ -103,6 +104,7 @@ mod tests {
                     topics: BTreeSet::new(),
                     is_used: false,
                     lag: None,
+                    paused_until: None,
                 }),
             }
         };
