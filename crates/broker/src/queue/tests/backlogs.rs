@@ -68,7 +68,7 @@ pub async fn apply(node: &Node, step: Step) {
     match step {
         Step::Plain(count) => append_all(node, &vec![Vec::new(); count]).await,
         Step::Delayed(count, by) => {
-            append_all(node, &vec![timed(record::field::DELIVER_AT_MS, now + by); count]).await
+            append_all(node, &vec![timed(record::field::DELIVER_AT_MS, now + by); count]).await;
         }
         Step::Expiring(count, after) => append_all(node, &vec![expiring(after); count]).await,
         Step::Keyed(count) => append_all(node, &vec![keyed(Vec::new()); count]).await,
@@ -88,7 +88,7 @@ pub async fn apply(node: &Node, step: Step) {
                 free: 9 << 30,
                 used: 0,
                 reserved: 0,
-            })
+            });
         }
     }
 }
