@@ -4,7 +4,6 @@ use crate::applier::Applier;
 use crate::barrier::Barrier;
 use crate::campaign::Campaign;
 use crate::config::Config;
-use crate::encoding::empty_nodes;
 use crate::error::Error;
 use crate::fast_election::{CAMPAIGNS_AT_ONCE, LongerLog};
 use crate::health::Health;
@@ -13,7 +12,7 @@ use crate::lease::{Acknowledgements, VoteDelay};
 use crate::links::Links;
 use crate::liveness::Table;
 use crate::log_store::{Limits, LogStore, blocking};
-use crate::metrics::{Cause, Metrics};
+use crate::metrics::Metrics;
 use crate::network::{Matched, Network, PeersWithoutShard};
 use crate::observer::Observer;
 use crate::recent::Budget;
@@ -27,13 +26,12 @@ use crate::types::{Raft, raft_id};
 use crate::wire::FrameKind;
 use flotilla_machine::Kind;
 use flotilla_store::{ReplicaRecord, Store, Write};
-use flotilla_types::{Clock, FeatureLevel, Generation, Mutant, NodeId, Random, ReplicaId, ShardId, planted};
+use flotilla_types::{Clock, FeatureLevel, Generation, Mutant, NodeId, Random, ShardId, planted};
 use futures::future::{BoxFuture, join_all};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 
@@ -128,7 +126,7 @@ impl Host {
     /// Starts a replica from its stored state, or returns the running one. Fails if this node has another generation, or
     /// has removed this one.
     ///
-    /// `voters`, in placement order, initialize a replica of the first generation that has never run: the first voter
+    /// `voters`, in placement order, initialize a replica of the first generation whose log is empty: the first voter
     /// campaigns at once, the others only if the first stays silent. Any other new replica waits for a leader.
     pub async fn start_replica(
         self: &Arc<Self>,
@@ -208,7 +206,7 @@ impl Host {
         let (store, spans) = (self.store.clone(), self.links.spans.clone());
         let log =
             LogStore::open((id, generation), store, health.clone(), spans, &self.limits).map_err(broken)?;
-        let is_pristine = log.last().is_none() && log.vote().is_none();
+        let is_empty = log.last().is_none();
         let parts =
             Parts { store: self.store.clone(), observer: self.observer.clone(), clock: self.clock.clone() };
         let replica = Arc::new(Replica::load(id, kind, parts, health.clone(), log.clone()).map_err(broken)?);
@@ -263,37 +261,13 @@ impl Host {
         self.links.metrics.shards.inc();
         self.watch(shard.clone());
         let is_founder = generation == Generation::FIRST || planted(Mutant::MovedReplicaInitializes);
-        if is_pristine
+        if is_empty
             && is_founder
             && let Some(voters) = voters.filter(|voters| voters.contains(&self.links.node))
         {
-            self.initialise(&shard, &voters);
+            self.initialize(&shard, &voters);
         }
         Ok(shard)
-    }
-
-    /// Gives a new shard its voters. All replicas get the same list, so any of them may be first.
-    fn initialise(self: &Arc<Self>, shard: &Arc<Shard>, voters: &[NodeId]) {
-        let config = &self.links.config;
-        let delay = if voters.first() == Some(&self.links.node) {
-            Duration::ZERO
-        } else {
-            let spread = config.election_max_ms - config.election_min_ms;
-            Duration::from_millis(config.election_max_ms + self.random.below(spread.max(1)))
-        };
-        let generation = shard.replica_id().generation;
-        let voters = empty_nodes(voters.iter().map(|node| raft_id(ReplicaId { node: *node, generation })));
-        let shard = shard.clone();
-        self.runtime.spawn(async move {
-            tokio::time::sleep(delay).await;
-            // Fails if another replica initialised the shard in the meantime, which is as good.
-            if shard.log.last().is_none() && !shard.is_stopped() {
-                shard.note_cause(Cause::First);
-                if let Err(error) = shard.raft.initialize(voters).await {
-                    tracing::debug!(shard = %shard.id(), %error, "shard not initialized on this node");
-                }
-            }
-        });
     }
 
     /// Stops a shard on this node and keeps its rows.

@@ -44,6 +44,7 @@ mod divergence;
 mod encoding;
 pub mod error;
 mod fast_election;
+mod founding;
 mod health;
 pub mod host;
 pub mod hostile;

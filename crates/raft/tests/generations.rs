@@ -101,6 +101,39 @@ async fn only_the_first_generation_initializes_a_shard() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn founders_that_voted_for_a_lost_candidate_elect_another_leader() {
+    let (candidate, voters) = (NodeId(1), [NodeId(2), NodeId(3)]);
+    for restarts in [false, true] {
+        let mut cluster =
+            Cluster::start_with(config(), ALL.map(|node| (node, empty_store(node))).into()).await;
+        for node in voters {
+            cluster.net.hold(node, candidate);
+        }
+        cluster.start_shard(SHARD, &[1, 2, 3]).await;
+        let marks = |cluster: &Cluster| voters.map(|node| cluster.stores[&node].shard_marks(SHARD).unwrap());
+        eventually("two votes", || marks(&cluster).iter().all(|marks| marks.vote.is_some()).then_some(()))
+            .await;
+        cluster.crash(candidate);
+        assert_eq!(marks(&cluster).map(|marks| marks.last), [None, None]);
+        if restarts {
+            for node in voters {
+                cluster.kill(node);
+                cluster.revive(node).await;
+            }
+            cluster.start_shard(SHARD, &[1, 2, 3]).await;
+        }
+        assert_eq!(offset(&cluster.append(SHARD, b"x").await), 0);
+
+        cluster.net.release(voters[0], candidate);
+        cluster.net.release(voters[1], candidate);
+        cluster.revive(candidate).await;
+        start_replica(&cluster, ReplicaId { node: candidate, generation: Generation::FIRST }).await.unwrap();
+        assert_eq!(offset(&cluster.append(SHARD, b"y").await), 1);
+        cluster.converge(SHARD).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_store_starts_only_its_own_generation_or_one_after_its_tombstone() {
     use ReplicaRecord::{Live, Removed};
     let cases = [
