@@ -216,7 +216,11 @@ impl TransactionCoordinator {
     }
 
     /// Answers the partitions that know, and those that are no more.
-    async fn tell_partitions(&self, decision: Decision, partitions: Vec<ShardId>) -> BTreeSet<ShardId> {
+    pub(super) async fn tell_partitions(
+        &self,
+        decision: Decision,
+        partitions: Vec<ShardId>,
+    ) -> BTreeSet<ShardId> {
         let routes = self.routes();
         let mut told = BTreeSet::new();
         let mut by_node: BTreeMap<NodeId, Vec<Mark>> = BTreeMap::new();
@@ -271,7 +275,7 @@ impl TransactionCoordinator {
         answer
     }
 
-    async fn tell_groups(&self, decision: Decision, groups: Vec<GroupId>) -> BTreeSet<GroupId> {
+    pub(super) async fn tell_groups(&self, decision: Decision, groups: Vec<GroupId>) -> BTreeSet<GroupId> {
         let tell = |group: GroupId| async move {
             let end = groups::commit::EndTransaction {
                 group: group.clone(),

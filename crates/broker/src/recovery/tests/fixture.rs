@@ -195,15 +195,21 @@ impl Fixture {
         let id = TransactionalId::new("copier").unwrap();
         let init = InitProducer { id: id.clone(), timeout: None, claim: None, request: 0 };
         let (producer, epoch) = self.broker().init_transactional(&context(), init).await.unwrap();
+        let holder = Holder { id, producer, epoch };
         for topic in topics {
-            let stamp = ProducerStamp { id: producer, epoch, base_sequence: Sequence(0) };
-            let mut request = batch(&name(topic), &[value], Some(stamp));
-            request.transactional_id = Some(id.clone());
-            request.header.transactional = true;
-            request.has_checksum = false;
-            self.send(request).await;
+            self.append(&holder, topic, value).await;
         }
-        Holder { id, producer, epoch }
+        holder
+    }
+
+    /// Appends the first record of a transaction to a topic.
+    pub async fn append(&self, holder: &Holder, topic: &str, value: &str) {
+        let stamp = ProducerStamp { id: holder.producer, epoch: holder.epoch, base_sequence: Sequence(0) };
+        let mut request = batch(&name(topic), &[value], Some(stamp));
+        request.transactional_id = Some(holder.id.clone());
+        request.header.transactional = true;
+        request.has_checksum = false;
+        self.send(request).await;
     }
 
     pub async fn commit(&self, holder: &Holder) {

@@ -1,12 +1,13 @@
 //! How a recovery ends the transactions that it affects, and that their ids can be used again.
 
 use super::fixture::{Fixture, offsets, replicate, sources_of};
-use crate::groups::Holder;
+use crate::groups::{CommitOffsets, Holder};
 use crate::recovery::EndedTransaction;
 use crate::testing::context;
 use crate::transactions::TransactionOffsets;
 use flotilla_types::error::Describe;
 use flotilla_types::{NodeId, Reason};
+use std::time::Duration;
 
 /// `outcome` is whether it is committed, or `None` if that is uncertain.
 pub(super) fn ended(holder: &Holder, outcome: Option<bool>, participants: &[&str]) -> EndedTransaction {
@@ -75,4 +76,50 @@ async fn an_available_coordinator_keeps_its_decision_and_aborts_an_ongoing_trans
         fixture.commit(&next).await;
         fixture.assert_records("orders", &format!("{records}u")).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_that_arrive_after_the_recovery_are_aborted() {
+    for reuses_id in [false, true] {
+        let (mut fixture, orders) = Fixture::with_orders(3, &[1, 2, 3]).await;
+        fixture.commit_offset("billing", 0).await;
+        let holder = fixture.begin(&[], "t").await;
+        replicate().await;
+        fixture.lose(&[1, 2]).await;
+        assert_eq!(fixture.recover(&[1, 2]).await.transactions, []);
+        if reuses_id {
+            fixture.begin(&[], "u").await;
+        }
+
+        // Both writes had joined the transaction on the lost nodes.
+        let broker = fixture.leader(orders).await;
+        let (term, now) =
+            (broker.core.shard(orders).unwrap().leadership().term, broker.core.clock.monotonic());
+        let joins = &broker.transactions.local.joins;
+        drop(joins.enter(orders, &holder, term, false, now));
+        joins.confirm(orders, &holder, term, now);
+        joins.leave(orders, holder.producer, || ());
+        fixture.append(&holder, "orders", "t").await;
+        let late = CommitOffsets { transaction: Some(holder), ..offsets("billing", 1) };
+        assert_eq!(broker.groups.commit_offsets(&context(), late).await.unwrap(), []);
+
+        fixture.produce("orders", "b").await;
+        fixture.assert_records("orders", "ab").await;
+        replicate().await;
+        assert_eq!(fixture.committed_offset("billing").await, Some(0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_transaction_commits_in_a_recovered_cluster() {
+    let (mut fixture, _) = Fixture::with_orders(3, &[1, 2, 3]).await;
+    fixture.lose(&[1, 2]).await;
+    fixture.recover(&[1, 2]).await;
+    let holder = fixture.begin(&["orders"], "t").await;
+    let add = TransactionOffsets { holder: holder.clone(), offsets: offsets("billing", 1) };
+    assert_eq!(fixture.broker().add_offsets(&context(), add).await.unwrap(), []);
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    fixture.commit(&holder).await;
+    fixture.assert_records("orders", "at").await;
+    assert_eq!(fixture.committed_offset("billing").await, Some(1));
 }
