@@ -107,7 +107,10 @@ impl QueueManager {
             return Ok(true);
         }
         if end > from {
-            survey.add((from, end), &batches, self.clock.wall());
+            let now = self.clock.wall();
+            if read_queue(shard, group, |state| survey.add(state, (from, end), &batches, now)).is_none() {
+                return Ok(false);
+            }
             if end < bound {
                 return Ok(true);
             }

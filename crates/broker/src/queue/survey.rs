@@ -52,31 +52,36 @@ impl Survey {
         Self { epoch, rescan_at: now, ..Self::default() }
     }
 
-    /// Adds the committed batches of the range that was read at the cursor.
-    pub fn add(&mut self, (from, end): Run, batches: &[Arc<DecodedBatch>], now: TimestampMs) {
+    /// Adds the committed batches of the range that was read at the cursor. Offsets that need no more work are left out,
+    /// so that another pass reaches the runs that the previous one has evicted.
+    pub fn add(&mut self, state: &Queue, (from, end): Run, batches: &[Arc<DecodedBatch>], now: TimestampMs) {
         let mut next = from;
         for batch in batches {
             for offset in batch.offsets(from) {
-                if next < offset {
-                    self.gaps.push(PAST, (next, offset));
-                }
+                self.add_gap(state, (next, offset));
                 next = offset.next();
                 if let Some(bytes) = batch.record(offset) {
-                    self.add_record(offset, &bytes, now);
+                    self.add_record(state, offset, &bytes, now);
                 }
             }
         }
-        if next < end {
-            self.gaps.push(PAST, (next, end));
-        }
+        self.add_gap(state, (next, end));
         self.cursor = end;
         self.rescan_at = self.rescan_at.plus(RESCAN_INTERVAL_PER_READ);
     }
 
-    fn add_record(&mut self, offset: Offset, bytes: &[u8], now: TimestampMs) {
+    fn add_gap(&mut self, state: &Queue, (from, to): Run) {
+        if from < to && state.next_open(from) < to {
+            self.gaps.push(PAST, (from, to));
+        }
+    }
+
+    fn add_record(&mut self, state: &Queue, offset: Offset, bytes: &[u8], now: TimestampMs) {
         let Ok(parts) = record::Parts::read(bytes) else { return };
         let run = (offset, offset.next());
-        if let Some(at) = parts.expire_at_ms {
+        if let Some(at) = parts.expire_at_ms
+            && expirable(state, run).next().is_some()
+        {
             self.expiries.push(if at > now { at } else { PAST }, run);
         }
         // Expiry ends a delay.
