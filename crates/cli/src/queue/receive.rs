@@ -174,7 +174,8 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         started = started => started?,
         () = signals.any() => return Err(Failed::Interrupted),
     };
-    let mut received = Received { writer, ending, left, shown: Vec::new(), records: previewed };
+    let mut received =
+        Received { writer, ending, left, shown: Vec::new(), records: previewed, refusal: None };
     let ended = tokio::select! {
         ended = follow(session, &mut consumer, &admin, arguments, &mut received) => ended,
         () = signals.any() => Err(Failed::Interrupted),
@@ -191,11 +192,13 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         eprintln!("received {count} records{what}{}{how}", unconfirmed(&worker.settlements()));
     }
     crate::warnings::of_dropped(&admin, &arguments.group, &arguments.topics).await;
-    ended.and(closed.map_err(Failed::from))
+    ended.and(received.refusal.map_or(closed, Err).map_err(Failed::from))
 }
 
 /// What was received so far.
 struct Received {
+    /// The first settlement that failed because its lease had ended. The command continues, and fails when it ends.
+    refusal: Option<flotilla_client::Error>,
     writer: Writer,
     ending: Ending,
     /// Records that may still be printed.
@@ -260,13 +263,14 @@ impl Received {
             }
         }
         // A leader change can leave a settlement unconfirmed, and a seek revokes leases. The summary counts both.
-        let is_counted = |error: &flotilla_client::Error| {
-            error.is_settlement_unconfirmed()
-                || matches!(error.reason(), Some(Reason::LeaseExpired | Reason::InvalidRecordState))
-        };
-        let mut errors = futures::future::join_all(settling).await.into_iter().filter_map(Result::err);
-        if let Some(error) = errors.find(|error| !is_counted(error)) {
-            return Err(error.into());
+        for error in futures::future::join_all(settling).await.into_iter().filter_map(Result::err) {
+            if error.is_settlement_unconfirmed() {
+                continue;
+            }
+            if !matches!(error.reason(), Some(Reason::LeaseExpired | Reason::InvalidRecordState)) {
+                return Err(error.into());
+            }
+            self.refusal.get_or_insert(error);
         }
         Ok(())
     }
