@@ -109,7 +109,9 @@ async fn founders_that_voted_for_a_lost_candidate_elect_another_leader() {
         for node in voters {
             cluster.net.hold(node, candidate);
         }
-        cluster.start_shard(SHARD, &[1, 2, 3]).await;
+        for node in voters.into_iter().chain([candidate]) {
+            start_replica(&cluster, ReplicaId { node, generation: Generation::FIRST }).await.unwrap();
+        }
         let marks = |cluster: &Cluster| voters.map(|node| cluster.stores[&node].shard_marks(SHARD).unwrap());
         eventually("two votes", || marks(&cluster).iter().all(|marks| marks.vote.is_some()).then_some(()))
             .await;

@@ -121,5 +121,6 @@ async fn a_long_transaction_commits_in_a_recovered_cluster() {
     tokio::time::sleep(Duration::from_secs(30)).await;
     fixture.commit(&holder).await;
     fixture.assert_records("orders", "at").await;
+    replicate().await;
     assert_eq!(fixture.committed_offset("billing").await, Some(1));
 }
