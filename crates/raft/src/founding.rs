@@ -45,7 +45,7 @@ impl Host {
                 match shard.raft.initialize(empty_nodes(voters.iter().copied())).await {
                     Ok(()) => return,
                     Err(error) => {
-                        tracing::debug!(shard = %shard.id(), %error, "shard not initialized on this node")
+                        tracing::debug!(shard = %shard.id(), %error, "shard not initialized on this node");
                     }
                 }
             }
