@@ -8,7 +8,8 @@ use tokio::sync::watch;
 /// Most entries of one shard that are tracked. A read reports any further entry again.
 const ENTRIES_PER_SHARD_MAX: usize = 256;
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// A damaged entry can block writes, for up to this long after the replica with an intact copy has returned.
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// The last failed attempt to repair an entry.
 #[derive(Clone, Debug)]
