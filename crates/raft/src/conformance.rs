@@ -244,6 +244,21 @@ async fn nothing_is_replicated_or_applied_from_a_later_start_than_asked_for() {
     assert!(applied.is_err(), "{applied:?}");
 }
 
+#[tokio::test]
+async fn truncated_entries_leave_the_cache() {
+    let cached_bytes = Gauge::default();
+    let builder = Builder { budget: Budget::new(1 << 20, cached_bytes.clone()), ..Builder::new(memory()) };
+    let ((), mut log, _) = builder.build().await.expect("it opens");
+    let id = |index| to_raft(flotilla_types::LogId { term: Term(1), index: LogIndex(index) });
+    let entry = |index| Entry { log_id: id(index), payload: EntryPayload::Blank };
+    log.blocking_append((0..2).map(entry)).await.expect("it is written");
+    let before = cached_bytes.get();
+    log.blocking_append((2..5).map(entry)).await.expect("it is written");
+    assert!(cached_bytes.get() > before);
+    log.truncate_after(Some(id(1))).await.expect("it is truncated");
+    assert_eq!(cached_bytes.get(), before);
+}
+
 /// openraft reads before each attempt to reach a replica.
 #[tokio::test]
 async fn little_is_read_again_for_a_replica_that_is_away() {
