@@ -36,11 +36,22 @@ pub fn admit_move(cluster: &Cluster, shard: ShardId, to: &[NodeId]) -> bool {
     {
         return false;
     }
+    if to.len() < 3 && lacks_dead_letter_topic(cluster) {
+        return false;
+    }
     let from = placement::all(cluster).and_then(|mut all| all.remove(&shard)).map(|placed| placed.nodes);
     let expiry = crate::clock::now() + TARGET_LIFETIME;
     let targets = from.into_iter().chain([to.to_vec()]);
     cluster.recent_targets.0.lock().extend(targets.map(|nodes| (expiry, shard, nodes)));
     true
+}
+
+/// The dead-letter topic gets as many replicas as its source has, and could be created on a disk that was just wiped.
+fn lacks_dead_letter_topic(cluster: &Cluster) -> bool {
+    let mut running = cluster.ids().into_iter().filter_map(|node| cluster.running(node));
+    cluster.params.workers > 0
+        && !running
+            .any(|(broker, _)| broker.routes().topics.keys().any(|name| name.as_str().ends_with(".dlq")))
 }
 
 /// The shards that might not survive the loss of this node's disk. `None` if the disk cannot be replaced now.
