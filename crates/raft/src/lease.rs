@@ -99,7 +99,15 @@ impl Shard {
         can_serve
             && self.refusal().is_none()
             && self.acknowledgements.state.lock().revoked_term != Some(term)
+            && self.remains_voter()
             && self.is_acknowledged_within(term, self.links.config.read_lease())
+    }
+
+    /// A leader that is leaving the voters has no lease: a sole remaining voter elects itself without waiting.
+    fn remains_voter(&self) -> bool {
+        let (own, metrics) = (crate::types::raft_id(self.replica_id()), self.raft.server_metrics());
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.membership().get_joint_config().iter().all(|voters| voters.contains(&own))
     }
 
     /// Waits until a majority has accepted requests of `term` that were sent after `number` was drawn.

@@ -1,8 +1,8 @@
 //! A leader proves its leadership by a lease or a read barrier, and stops advertising itself without a majority.
 
-use crate::harness::{Cluster, SHARD, command, config, eventually, offset};
+use crate::harness::{Cluster, SHARD, change, command, config, eventually, first, offset};
 use bytes::Bytes;
-use flotilla_raft::Config;
+use flotilla_raft::{Config, MembershipChange};
 use flotilla_types::NodeId;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -51,6 +51,16 @@ async fn reads_of_a_quiesced_shard_share_one_round_trip_per_lease() {
     }
     assert_eq!(cluster.host(leader).metrics().read_barriers.get(), 9, "8 s at a lease of 900 ms");
     assert!(cluster.nodes.keys().all(|id| cluster.shard(*id, SHARD).is_quiesced()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_has_left_the_voters_has_no_lease() {
+    let (cluster, old, followers) = start(Config { rest_after_ms: 0, ..Config::default() }).await;
+    let shard = cluster.shard(old, SHARD);
+    assert!(shard.has_lease());
+    change(&shard, MembershipChange::SetVoters(first([followers[0]]))).await.unwrap();
+    assert!(!shard.has_lease());
+    wait_for_successor(&cluster, old).await;
 }
 
 #[tokio::test(start_paused = true)]
