@@ -51,7 +51,7 @@ fn lacks_dead_letter_topic(cluster: &Cluster) -> bool {
     let mut running = cluster.ids().into_iter().filter_map(|node| cluster.running(node));
     cluster.params.workers > 0
         && !running
-            .any(|(broker, _)| broker.routes().topics.keys().any(|name| name.as_str().ends_with(".dlq")))
+            .any(|(broker, _)| broker.routes().topics.keys().any(|name| name.as_str().contains(".dlq")))
 }
 
 /// The shards that might not survive the loss of this node's disk. `None` if the disk cannot be replaced now.
