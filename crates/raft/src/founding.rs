@@ -2,7 +2,7 @@
 //!
 //! That entry is identical on all founders, so any of them may write it.
 
-use crate::encoding::{empty_nodes, encode_vote};
+use crate::encoding::empty_nodes;
 use crate::error::Error;
 use crate::host::Host;
 use crate::log_store::row_of;
@@ -30,7 +30,7 @@ impl Host {
             let spread = config.election_max_ms - config.election_min_ms;
             Duration::from_millis(config.election_max_ms + self.random.below(spread.max(1)))
         };
-        let delay_after_vote = Duration::from_millis(config.election_max_ms) * TIMEOUTS_AFTER_VOTE;
+        let delay_after_vote = config.election_max() * TIMEOUTS_AFTER_VOTE;
         let generation = shard.replica_id().generation;
         let voters: BTreeSet<u64> =
             founders.iter().map(|node| raft_id(ReplicaId { node: *node, generation })).collect();
@@ -66,27 +66,18 @@ impl Host {
         voters: BTreeSet<u64>,
     ) -> Result<(), Error> {
         let id = shard.id();
-        let refused = |why: String| Error::Refused { shard: id, why };
         let membership = Membership::new(vec![voters.clone()], empty_nodes(voters))
-            .map_err(|error| refused(error.to_string()))?;
+            .map_err(|error| Error::Refused { shard: id, why: error.to_string() })?;
         let _turn = self.turn.lock().await;
         if !shard.needs_first_entry() || shard.refusal().is_some() || self.stopping.load(Ordering::Acquire) {
             return Ok(());
         }
-        self.halt(id).await;
-        // Writing the vote again waits for the replica's queued writes, which the restart must see.
-        let mut writes =
-            Vec::from_iter(shard.log.vote().map(|vote| Write::Vote { shard: id, vote: encode_vote(&vote) }));
-        if shard.log.last().is_none() {
-            let entry =
-                Entry { log_id: to_raft(LogId::default()), payload: EntryPayload::Membership(membership) };
-            writes.push(Write::Append { shard: id, rows: vec![row_of(&entry)], keep_cached: false });
-        }
-        for write in writes {
-            shard.log.write(write).await.map_err(|error| refused(error.to_string()))?;
-        }
         tracing::info!(shard = %id, "restarting a new replica that has voted but received no entries");
-        self.launch(id, shard.replica.kind, shard.replica_id().generation, None).await.map(drop)
+        let entry =
+            Entry { log_id: to_raft(LogId::default()), payload: EntryPayload::Membership(membership) };
+        let append = Write::Append { shard: id, rows: vec![row_of(&entry)], keep_cached: false };
+        self.restart_with(shard, || Ok(((), Vec::from_iter(shard.log.last().is_none().then_some(append)))))
+            .await
     }
 }
 

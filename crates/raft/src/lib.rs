@@ -65,6 +65,7 @@ mod quiesce;
 mod recent;
 mod recovery;
 mod replica;
+mod restart;
 pub mod shard;
 mod spans;
 pub mod status;

@@ -113,23 +113,6 @@ impl Shard {
         Ok((end, [vote, Write::Append { shard, rows: rows.collect(), keep_cached: false }]))
     }
 
-    /// Stores an override in the stopped replica. Without one, the vote is written again: the restart must not read the
-    /// store before the replica's queued writes are complete.
-    async fn write_stopped(&self, writes: Result<(LogId, [Write; 2]), Error>) -> Result<LogId, Error> {
-        let shard = self.id();
-        let (result, writes) = match writes {
-            Ok((end, writes)) => (Ok(end), Vec::from(writes)),
-            Err(error) => {
-                let vote = self.log.vote().map(|vote| Write::Vote { shard, vote: encode_vote(&vote) });
-                (Err(error), vote.into_iter().collect())
-            }
-        };
-        for write in writes {
-            self.log.write(write).await.map_err(|error| Error::Refused { shard, why: error.to_string() })?;
-        }
-        result
-    }
-
     fn recovered_snapshot(
         &self,
         term: Term,
@@ -181,16 +164,14 @@ impl Host {
             if replica.last_entry() != last || replica.leads_majority() {
                 return Err(changed());
             }
-            host.halt(shard).await;
-            // Entries may have arrived before the replica stopped.
-            let writes = if replica.last_entry() == last {
-                replica.override_writes(term, change)
-            } else {
-                Err(changed())
-            };
-            let written = replica.write_stopped(writes).await;
-            host.launch(shard, replica.replica.kind, replica.replica_id().generation, None).await?;
-            written
+            host.restart_with(&replica, || {
+                // Entries may have arrived before the replica stopped.
+                if replica.last_entry() != last {
+                    return Err(changed());
+                }
+                replica.override_writes(term, change).map(|(end, writes)| (end, writes.into()))
+            })
+            .await
         });
         forced.await.unwrap_or(Err(Error::Stopped { shard }))
     }
