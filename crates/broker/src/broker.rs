@@ -121,7 +121,7 @@ impl Broker {
             tasks.spawn_on(once_compared(clock(), broker.groups.clone().keep_coordinators_informed()), on);
             tasks.spawn_on(broker.groups.clone().run_housekeeping(), on);
             tasks.spawn_on(once_compared(clock(), broker.transactions.clone().keep_transactions()), on);
-            tasks.spawn_on(broker.transactions.clone().run_orphan_scans(), on);
+            tasks.spawn_on(broker.transactions.clone().run_hanging_scans(), on);
             tasks.spawn_on(broker.queues.clone().run_maintenance(), on);
             tasks.spawn_on(broker.repairer.clone().run(), on);
         } else {

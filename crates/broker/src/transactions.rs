@@ -5,19 +5,20 @@
 //! handles requests, `drive` sends markers and aborts transactions that time out, and `housekeeping` updates metrics and
 //! expires idle ids. On a partition's leader, `join` registers the partition with the coordinator once per transaction,
 //! and `mark` writes the markers. `offsets` commits a group's offsets as part of a transaction. `cause` finds out why
-//! the transaction of a rejected request ended. `orphans` aborts transactions that a forced recovery left open.
+//! the transaction of a rejected request ended. `hanging` aborts transactions that a forced recovery left open.
 
 mod ask;
 mod cause;
 mod drive;
 mod error;
+mod hanging;
 mod housekeeping;
 mod join;
 pub(crate) mod lead;
 pub(crate) mod list;
 pub(crate) mod mark;
 mod offsets;
-mod orphans;
+pub(crate) mod open;
 mod request;
 mod routing;
 

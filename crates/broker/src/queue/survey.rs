@@ -2,7 +2,8 @@
 //! producers have delayed, and which ones expire. Unlike the lease table, it covers a backlog of any size, because it
 //! stores nothing about ordinary records.
 //!
-//! It holds only facts about the log. Whether a record is still unsettled is always read from the replicated state.
+//! It omits records that were settled when it read them. Whether the others still are unsettled is read from the
+//! replicated state.
 
 use super::batch::DecodedBatch;
 use super::timeline::{PAST, Run, Timeline};

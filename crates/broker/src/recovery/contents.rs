@@ -2,15 +2,13 @@
 
 use crate::admin::{Admin, Error};
 use crate::forward::{RequestError, Wire, declare_request};
+use crate::transactions::open::{Open, TransactionKey};
 use flotilla_machine::coordinator::Coordinator;
 use flotilla_machine::partitions::{Fate, Partition};
 use flotilla_raft::{Replayed, Shard};
 use flotilla_store::{ReadError, Store};
 use flotilla_types::limits::TRANSACTION_TIMEOUT_MAX_MS;
-use flotilla_types::{
-    GroupId, IndexRow, Offset, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId,
-    TransactionalId,
-};
+use flotilla_types::{GroupId, IndexRow, Offset, PartitionId, ShardId, TimestampMs, TopicId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,14 +20,6 @@ const SCAN_ROWS: usize = 4096;
 pub(crate) type Selection = BTreeMap<ShardId, bool>;
 /// The end offset of each forced partition.
 pub(crate) type Ends = BTreeMap<TopicId, BTreeMap<PartitionId, Offset>>;
-
-/// Identifies a transaction.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct TransactionKey {
-    pub id: TransactionalId,
-    pub producer: ProducerId,
-    pub epoch: ProducerEpoch,
-}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Contents {
@@ -45,16 +35,6 @@ pub(crate) struct Extent {
     pub committed: Offset,
     pub end: Offset,
     pub last_record_at: Option<TimestampMs>,
-}
-
-/// A transaction without a marker in a partition, or in a group of a coordinator.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Open {
-    pub key: TransactionKey,
-    pub shard: ShardId,
-    pub group: Option<GroupId>,
-    /// A time at which it was ongoing.
-    pub since: TimestampMs,
 }
 
 /// A transaction that its coordinator has not decided.
@@ -105,22 +85,9 @@ impl Contents {
             let last_record_at = Some(last_append).filter(|at| *at != 0);
             self.extents
                 .extend(committed.map(|committed| (shard, Extent { committed, end, last_record_at })));
-            for (producer, open) in partition.transactions().open() {
-                let key = TransactionKey { id: open.id.clone(), producer, epoch: open.epoch };
-                self.open.push(Open { key, shard, group: None, since: open.since });
-            }
         }
+        self.open.extend(Open::list(shard, state));
         let Some(coordinator) = state.coordinator() else { return };
-        for (group, _) in coordinator.groups().iter() {
-            for pending in coordinator.groups().pendings(group) {
-                let key = TransactionKey {
-                    id: pending.id.clone(),
-                    producer: pending.producer,
-                    epoch: pending.epoch,
-                };
-                self.open.push(Open { key, shard, group: Some(group.clone()), since: pending.touched_at });
-            }
-        }
         self.ongoing.extend(coordinator.transactions().ongoing().map(|(id, transaction)| Ongoing {
             key: TransactionKey {
                 id: id.clone(),

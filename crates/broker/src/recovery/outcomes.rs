@@ -5,10 +5,11 @@
 //!   transactions. The recovery writes those markers: a commit if any survivor has recorded one, and otherwise an abort.
 
 use super::amend::{Amendment, EndMarker};
-use super::contents::{Contents, Open, TransactionKey};
+use super::contents::Contents;
 use super::report::EndedTransaction;
 use super::sources::Sources;
 use super::survey::Topology;
+use crate::transactions::open::{Open, TransactionKey};
 use flotilla_types::{Mutant, ShardId, TimestampMs, planted};
 use std::collections::BTreeMap;
 

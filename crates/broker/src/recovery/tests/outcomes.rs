@@ -4,10 +4,11 @@ use super::fixture::{COORDINATOR, name};
 use super::transactions::ended;
 use crate::groups::Holder;
 use crate::recovery::amend::{Amendment, EndMarker};
-use crate::recovery::contents::{Contents, Ongoing, Open, TransactionKey};
+use crate::recovery::contents::{Contents, Ongoing};
 use crate::recovery::outcomes::Affected;
 use crate::recovery::sources::{Source, Sources};
 use crate::recovery::survey::{Placed, Topology};
+use crate::transactions::open::{Open, TransactionKey};
 use flotilla_types::{NodeId, PartitionId, ProducerEpoch, ProducerId, ShardId, TopicId, TransactionalId};
 use std::collections::{BTreeMap, BTreeSet};
 

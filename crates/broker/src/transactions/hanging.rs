@@ -1,15 +1,16 @@
-//! Aborts transactions that are open in a partition or a group, but that their coordinator will never end.
+//! Aborts hanging transactions: they are open in a partition or a group, but their coordinator will never end them.
 //!
 //! Only a forced recovery leaves such transactions: a write that was in flight arrives after it, or a partition that it
 //! skipped becomes available again.
 
 use super::lead::GetTransaction;
+use super::open::{Open, TransactionKey};
 use super::request::State;
-use super::{Holder, Transaction, TransactionCoordinator};
+use super::{Transaction, TransactionCoordinator};
 use crate::forward::Component;
 use flotilla_machine::transactions::Decision;
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, ProducerEpoch, ProducerId, Reason, ShardId, Term, TransactionalId};
+use flotilla_types::{GroupId, Reason, ShardId, Term, TransactionalId};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,8 +20,6 @@ use std::time::Duration;
 const SCAN_INTERVAL: Duration = Duration::from_secs(5);
 const QUERIES_IN_FLIGHT: usize = 16;
 
-type Key = (TransactionalId, ProducerId, ProducerEpoch);
-
 /// Where a transaction is open, among the shards that this node leads.
 #[derive(Debug, Default)]
 struct Participants {
@@ -29,7 +28,7 @@ struct Participants {
 }
 
 impl TransactionCoordinator {
-    pub(crate) async fn run_orphan_scans(self: Arc<Self>) {
+    pub(crate) async fn run_hanging_scans(self: Arc<Self>) {
         let mut previous = BTreeSet::new();
         loop {
             tokio::time::sleep(SCAN_INTERVAL).await;
@@ -38,16 +37,16 @@ impl TransactionCoordinator {
             open.retain(|key, _| previous.contains(key));
             previous = current;
             let checks = futures::stream::iter(open);
-            let check = |((id, producer, epoch), participants): (Key, Participants)| {
-                self.abort_if_orphaned(Holder { id, producer, epoch }, participants)
+            let check = |(key, participants): (TransactionKey, Participants)| {
+                self.abort_if_hanging(key, participants)
             };
             checks.for_each_concurrent(QUERIES_IN_FLIGHT, check).await;
         }
     }
 
     /// The open transactions whose shard or coordinator has ever been forced.
-    fn open_after_recovery(&self) -> BTreeMap<Key, Participants> {
-        let (routes, mut open) = (self.routes(), BTreeMap::<Key, Participants>::new());
+    fn open_after_recovery(&self) -> BTreeMap<TransactionKey, Participants> {
+        let (routes, mut open) = (self.routes(), BTreeMap::<TransactionKey, Participants>::new());
         let is_recovered = |term: Term| term.era() > 0;
         let recovered: BTreeSet<ShardId> = routes
             .placed()
@@ -65,42 +64,29 @@ impl TransactionCoordinator {
                         .coordinator(coordinators)
                         .is_some_and(|coordinator| recovered.contains(&coordinator))
             };
-            shard.read(|state| {
-                if let Some(partition) = state.partition() {
-                    for (producer, found) in partition.transactions().open() {
-                        if is_affected(&found.id) {
-                            let key = (found.id.clone(), producer, found.epoch);
-                            open.entry(key).or_default().partitions.push(shard.id());
-                        }
-                    }
+            let found = shard.read(|state| Open::list(shard.id(), state));
+            for Open { key, group, .. } in found.into_iter().filter(|found| is_affected(&found.key.id)) {
+                let participants = open.entry(key).or_default();
+                match group {
+                    Some(group) => participants.groups.push(group),
+                    None => participants.partitions.push(shard.id()),
                 }
-                let Some(coordinator) = state.coordinator() else { return };
-                for (group, _) in coordinator.groups().iter() {
-                    for found in coordinator.groups().pendings(group).filter(|found| is_affected(found.id)) {
-                        let key = (found.id.clone(), found.producer, found.epoch);
-                        open.entry(key).or_default().groups.push(group.clone());
-                    }
-                }
-            });
+            }
         }
         open
     }
 
     /// A transaction that has ended normally since the scan already has its markers, and further ones have no effect.
-    async fn abort_if_orphaned(&self, holder: Holder, participants: Participants) {
-        let is_orphaned = match self.call(GetTransaction { id: holder.id.clone() }).await {
-            Ok(known) => is_abandoned(&known, &holder),
+    async fn abort_if_hanging(&self, key: TransactionKey, participants: Participants) {
+        let is_hanging = match self.call(GetTransaction { id: key.id.clone() }).await {
+            Ok(known) => is_abandoned(&known, &key),
             Err(error) => error.describe().reason == Reason::NotFound,
         };
-        if !is_orphaned {
+        if !is_hanging || !self.open_after_recovery().contains_key(&key) {
             return;
         }
-        let Holder { id, producer, epoch } = holder;
-        let key = (id, producer, epoch);
-        if !self.open_after_recovery().contains_key(&key) {
-            return;
-        }
-        tracing::warn!(id = %key.0, %producer, %epoch, "aborting a transaction that a forced recovery left open");
+        let TransactionKey { id, producer, epoch } = key;
+        tracing::warn!(%id, %producer, %epoch, "aborting a transaction that a forced recovery left open");
         let decision = Decision { producer, epoch, commit: false };
         // The next scan finds the participants in which this fails.
         tokio::join!(
@@ -111,7 +97,7 @@ impl TransactionCoordinator {
 }
 
 /// Whether the coordinator will send no marker for `open`. A decision increments the epoch before its markers are sent.
-fn is_abandoned(known: &Transaction, open: &Holder) -> bool {
+fn is_abandoned(known: &Transaction, open: &TransactionKey) -> bool {
     let is_ending = matches!(known.state, State::PrepareCommit | State::PrepareAbort);
     known.producer != open.producer || known.epoch > if is_ending { open.epoch.next() } else { open.epoch }
 }
