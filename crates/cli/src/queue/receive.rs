@@ -174,8 +174,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         started = started => started?,
         () = signals.any() => return Err(Failed::Interrupted),
     };
-    let mut received =
-        Received { writer, ending, left, shown: Vec::new(), records: previewed, refusal: None };
+    let mut received = Received { writer, ending, left, shown: Vec::new(), records: previewed };
     let ended = tokio::select! {
         ended = follow(session, &mut consumer, &admin, arguments, &mut received) => ended,
         () = signals.any() => Err(Failed::Interrupted),
@@ -192,13 +191,11 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         eprintln!("received {count} records{what}{}{how}", unconfirmed(&worker.settlements()));
     }
     crate::warnings::of_dropped(&admin, &arguments.group, &arguments.topics).await;
-    ended.and(received.refusal.map_or(closed, Err).map_err(Failed::from))
+    ended.and(worker.settlement_error().map_or(closed, Err).map_err(Failed::from))
 }
 
 /// What was received so far.
 struct Received {
-    /// The first settlement that failed because its lease had ended. The command continues, and fails when it ends.
-    refusal: Option<flotilla_client::Error>,
     writer: Writer,
     ending: Ending,
     /// Records that may still be printed.
@@ -262,7 +259,8 @@ impl Received {
                 Ending::Reject(reason) => settling.push(record.reject(reason.as_str())),
             }
         }
-        // A leader change can leave a settlement unconfirmed, and a seek revokes leases. The summary counts both.
+        // A leader change can leave a settlement unconfirmed, and a seek revokes leases. The summary counts both, and
+        // a revoked lease fails the command when it ends.
         for error in futures::future::join_all(settling).await.into_iter().filter_map(Result::err) {
             if error.is_settlement_unconfirmed() {
                 continue;
@@ -270,7 +268,6 @@ impl Received {
             if !matches!(error.reason(), Some(Reason::LeaseExpired | Reason::InvalidRecordState)) {
                 return Err(error.into());
             }
-            self.refusal.get_or_insert(error);
         }
         Ok(())
     }
