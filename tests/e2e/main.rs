@@ -15,6 +15,7 @@ mod connections;
 mod dashboards;
 mod dedup;
 mod demo;
+mod escaping;
 mod failover;
 mod fetch;
 mod formats;

@@ -1,5 +1,6 @@
 //! Options and value parsers that commands share.
 
+use crate::escape::shell;
 use crate::exit::Failed;
 use crate::output::{Output, Printer, Shape};
 use clap::{Args, ValueEnum, ValueHint};
@@ -62,17 +63,7 @@ impl Global {
         ];
         let named = named.into_iter().filter_map(|(flag, value)| Some((flag, value.as_ref()?)));
         let all = named.chain(self.set.iter().map(|setting| ("-X", setting)));
-        all.fold(String::new(), |text, (flag, value)| format!("{text} {flag} {}", shell_word(value)))
-    }
-}
-
-/// Quotes a value for a POSIX shell, if necessary.
-fn shell_word(value: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.,:/=@+".contains(c);
-    if !value.is_empty() && value.chars().all(is_plain) {
-        value.to_owned()
-    } else {
-        format!("'{}'", value.replace('\'', r"'\''"))
+        all.fold(String::new(), |text, (flag, value)| format!("{text} {}", shell::option(flag, value)))
     }
 }
 

@@ -52,5 +52,28 @@ fn names(ask: impl AsyncFnOnce(Admin) -> flotilla_client::Result<Vec<String>>) -
         ask(client.admin()).await.ok()
     };
     let names = runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await.ok().flatten() });
-    names.unwrap_or_default().into_iter().map(CompletionCandidate::new).collect()
+    names
+        .unwrap_or_default()
+        .into_iter()
+        .filter(|name| is_plain_word(name))
+        .map(CompletionCandidate::new)
+        .collect()
+}
+
+/// Bash inserts a candidate without quoting it, and a name such as `--force` would become an option.
+fn is_plain_word(name: &str) -> bool {
+    flotilla_types::name::check(name).is_ok() && !name.starts_with('-')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_plain_names_are_candidates() {
+        assert!(is_plain_word("orders.eu-1_a"));
+        for name in ["--force", "a b", "$(a)", "*", "a\nb", "\x1b[2J"] {
+            assert!(!is_plain_word(name), "{name:?}");
+        }
+    }
 }

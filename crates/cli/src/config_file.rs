@@ -98,7 +98,8 @@ impl Profiles {
         match std::fs::read(path) {
             Ok(bytes) => {
                 let text = flotilla_types::text::decode(&bytes);
-                let read = text.and_then(|text| toml::from_str(&text).map_err(|error| error.to_string()));
+                let read =
+                    text.and_then(|text| toml::from_str(&text).map_err(|error| describe(&error, &text)));
                 read.map_err(|why| Failed::Usage(format!("{}: {why}", path.display())))
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self::default()),
@@ -125,6 +126,14 @@ impl Profiles {
             Some(profile) => Ok(Some(profile.clone())),
             None => Err(Failed::NotFound(format!("profile {name:?} does not exist"))),
         }
+    }
+}
+
+/// A syntax error as one line. The library's own text is an excerpt of several lines.
+fn describe(error: &toml::de::Error, text: &str) -> String {
+    match error.span().and_then(|span| text.get(..span.start)) {
+        Some(before) => format!("line {}: {}", before.split('\n').count(), error.message()),
+        None => error.message().to_owned(),
     }
 }
 

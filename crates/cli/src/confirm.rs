@@ -1,5 +1,6 @@
 //! Asks before anything is deleted.
 
+use crate::escape::printable;
 use crate::exit::Failed;
 use std::io::{BufRead, IsTerminal, Write};
 
@@ -14,7 +15,7 @@ pub fn confirm(what: &str, yes: bool) -> Result<(), Failed> {
             "this would {what}; stdin is not a terminal, so pass --yes to confirm"
         )));
     }
-    eprint!("This will {what}. Continue? [y/N] ");
+    eprint!("This will {}. Continue? [y/N] ", printable(what));
     std::io::stderr().flush()?;
     let mut answer = String::new();
     stdin.lock().read_line(&mut answer)?;

@@ -1,9 +1,12 @@
 //! Records as CSV (RFC 4180), in both directions. The columns are the fields of [`crate::json`], named in a header row.
 //!
 //! As in PostgreSQL, an empty cell is null and `""` is an empty string. The `headers` cell contains JSON.
+//!
+//! The format is lossless, so a field that is unsafe in a spreadsheet or terminal is written in base64, not altered.
 
-use crate::json;
-use bytes::{Buf, BytesMut};
+use crate::encoding::base64;
+use crate::{escape, json};
+use bytes::{Buf, Bytes, BytesMut};
 use flotilla_client::{ConsumedRecord, TimedRecord};
 use serde_json::{Map, Value};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,6 +28,8 @@ const COLUMNS: [&str; 15] = [
     "producer_id",
     "producer_epoch",
 ];
+/// The columns that may be in base64, each with the column that indicates it.
+const ENCODED_COLUMNS: [(&str, &str); 2] = [("key", "key_encoding"), ("value", "value_encoding")];
 /// The maximum size of a row. The largest record fits even if all of its bytes are escaped in JSON.
 const ROW_MAX_BYTES: usize = 8 << 20;
 
@@ -35,18 +40,18 @@ type Cell = Option<String>;
 #[derive(Debug)]
 pub(crate) struct CsvWriter {
     needs_header: AtomicBool,
-    /// Each record is a separate document, with its own header row.
-    repeats_header: bool,
+    /// A job reads the output: each record has its own header row, and unsafe text is not encoded.
+    is_job_input: bool,
 }
 
 impl CsvWriter {
-    pub(crate) fn new(repeats_header: bool) -> Self {
-        Self { needs_header: AtomicBool::new(true), repeats_header }
+    pub(crate) fn new(is_job_input: bool) -> Self {
+        Self { needs_header: AtomicBool::new(true), is_job_input }
     }
 
     /// Appends a record to `out`, after the header row if that is due.
     pub(crate) fn write(&self, record: &ConsumedRecord, out: &mut Vec<u8>) {
-        if self.needs_header.swap(self.repeats_header, Ordering::Relaxed) {
+        if self.needs_header.swap(self.is_job_input, Ordering::Relaxed) {
             out.extend_from_slice(COLUMNS.join(",").as_bytes());
             out.push(b'\n');
         }
@@ -55,10 +60,26 @@ impl CsvWriter {
         if record.leader_epoch.get() == 0 {
             fields["leader_epoch"] = Value::Null;
         }
+        let is_unsafe = |text: &str| !self.is_job_input && !escape::csv::is_safe(text);
+        for (name, encoding) in ENCODED_COLUMNS {
+            if fields[encoding].is_null()
+                && let Some(encoded) =
+                    fields[name].as_str().filter(|text| is_unsafe(text)).map(|text| base64(text.as_bytes()))
+            {
+                fields[name] = encoded.into();
+                fields[encoding] = "base64".into();
+            }
+        }
+        // It has no encoding column, and earlier versions reject unknown columns.
+        if let Some(id) = record.message_id.as_deref().filter(|id| is_unsafe(id) || decode_id(id).is_some()) {
+            fields["message_id"] = serde_json::json!({ "base64": base64(id.as_bytes()) });
+        }
         let cells = COLUMNS.map(|column| match &fields[column] {
             Value::Null => String::new(),
+            // Only a topic that starts with `-`, or base64 that starts with `+`.
+            Value::String(text) if is_unsafe(text) => quote(&escape::csv::neutralize(text)),
             Value::String(text) => quote(text),
-            other => quote(&other.to_string()),
+            other => quote(&escape::json(&other.to_string())),
         });
         out.extend_from_slice(cells.join(",").as_bytes());
         out.push(b'\n');
@@ -66,11 +87,12 @@ impl CsvWriter {
 }
 
 fn quote(text: &str) -> String {
-    if text.is_empty() || text.contains([',', '"', '\r', '\n']) {
-        format!("\"{}\"", text.replace('"', "\"\""))
-    } else {
-        text.to_owned()
-    }
+    if text.is_empty() { "\"\"".to_owned() } else { escape::csv::quote(text) }
+}
+
+/// Decodes a message id of the form `{"base64":"…"}`.
+fn decode_id(cell: &str) -> Option<Bytes> {
+    json::base64_object(&serde_json::from_str::<Value>(cell).ok()?)
 }
 
 /// Parses rows into records.
@@ -130,9 +152,21 @@ impl CsvReader {
                         text.parse().map_err(|_| format!("{column} {text:?} is not Unix milliseconds"))?;
                     Value::from(ms)
                 }
+                Some(text) if column == "message_id" => {
+                    let decoded = decode_id(&text).and_then(|bytes| String::from_utf8(bytes.to_vec()).ok());
+                    Value::String(decoded.unwrap_or(text))
+                }
                 Some(text) => Value::String(text),
             };
             fields.insert(column.clone(), value);
+        }
+        for (name, encoding) in ENCODED_COLUMNS {
+            if fields.get(encoding).and_then(Value::as_str) == Some("base64")
+                && let Some(Value::String(text)) = fields.get_mut(name)
+                && text.starts_with(escape::csv::TEXT_PREFIX)
+            {
+                text.remove(0);
+            }
         }
         json::from_fields(fields)
     }

@@ -99,6 +99,28 @@ impl Format {
             }
         }
     }
+
+    /// Like [`Self::print`], but escapes the fields for a terminal. The text of the format itself is unchanged.
+    pub(crate) fn print_escaped(&self, record: &ConsumedRecord, out: &mut Vec<u8>) {
+        for piece in &self.pieces {
+            match piece {
+                Piece::Text(text) => out.extend_from_slice(text),
+                Piece::Field(letter, style) => {
+                    let mut field = Vec::new();
+                    print_field(*letter, style, record, &mut field);
+                    match style {
+                        Style::Layout(_) => out.append(&mut field),
+                        Style::Json => out.extend_from_slice(
+                            crate::escape::json(&String::from_utf8_lossy(&field)).as_bytes(),
+                        ),
+                        Style::Plain | Style::Hex | Style::Base64 => {
+                            crate::escape::record_field(&field, *letter == 'v', out)
+                        }
+                    }
+                }
+            }
+        }
+    }
 }
 
 fn field(text: &str) -> Result<(Piece, &str), String> {

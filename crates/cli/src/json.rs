@@ -62,7 +62,7 @@ pub fn from_inline(text: &[u8]) -> Result<Option<Bytes>, String> {
 }
 
 /// Decodes `{"base64": "…"}`. Returns `None` for any other value.
-fn base64_object(value: &Value) -> Option<Bytes> {
+pub(crate) fn base64_object(value: &Value) -> Option<Bytes> {
     let fields = value.as_object().filter(|fields| fields.len() == 1)?;
     from_base64(fields.get("base64")?.as_str()?).map(Bytes::from)
 }

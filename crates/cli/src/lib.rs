@@ -13,6 +13,7 @@
 //! # Invariants
 //!
 //! - A list without items prints as `[]` in JSON, never as `null` (`output::tests`).
+//! - Untrusted text cannot control a terminal or become a spreadsheet formula (`escape::tests`).
 //! - What deletes asks first on a terminal, and refuses elsewhere without `--yes` (`confirm`).
 //! - A record is committed for a group after its line is written and flushed (`consume::member`), and a queue's
 //!   record is acknowledged at the same point (`queue::receive`).
@@ -38,6 +39,7 @@ mod csv;
 pub mod dead_letters;
 pub mod encoding;
 pub mod environment;
+mod escape;
 pub mod exit;
 pub mod filter;
 pub mod format;
@@ -89,8 +91,8 @@ fn end_on_panic() {
 pub fn main() -> ExitCode {
     end_on_panic();
     commands::complete();
-    let (cli, output) =
-        help::parse(std::env::args_os()).unwrap_or_else(|error| commands::with_number_tip(error).exit());
+    let (cli, output) = help::parse(std::env::args_os())
+        .unwrap_or_else(|error| commands::with_printable_arguments(commands::with_number_tip(error)).exit());
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return Failed::from(error).report(output.is_json()),

@@ -1,7 +1,8 @@
 //! The options, progress display and result of the commands that move replicas.
 
+use crate::escape::printable;
 use crate::exit::Failed;
-use crate::output::{Column, Shape, printable};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::signals::Signals;
 use clap::Args;

@@ -4,7 +4,7 @@ use crate::args::{OutputArgument, node_id};
 use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::move_progress::{self, MOVES, MoveOptions};
-use crate::output::{Column, Shape, printable};
+use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::{Args, Subcommand};
@@ -200,7 +200,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
                 0 => String::new(),
                 count => format!("; and {count} more"),
             };
-            let reasons = printable(&shown.join("; "));
+            let reasons = shown.join("; ");
             Err(Failed::Unhealthy(format!("{} cannot stop: {reasons}{more}", nodes.names())))
         }
         Command::Heal { node, output } => {

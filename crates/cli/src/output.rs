@@ -1,11 +1,15 @@
 //! One printer for every answer. An answer is JSON with the contract's field names; a [`Shape`] says which
 //! fields a table shows and what they mean.
 
+use crate::escape::{self, printable};
 use crate::exit::Failed;
 use clap::ValueEnum;
 use flotilla_types::TimestampMs;
 use serde_json::{Value, json};
 use std::io::Write;
+
+/// A cell with more characters does not widen its column, because every other row would be padded to match.
+const COLUMN_WIDTH_MAX: usize = 1024;
 
 /// How an answer is printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -119,7 +123,6 @@ impl Printer {
 }
 
 fn render(output: Output, shape: &Shape, items: &[Value], list: bool) -> Result<String, Failed> {
-    let other = |error: &dyn std::fmt::Display| Failed::Other(error.to_string());
     let whole = || match items {
         [item] if !list => item.clone(),
         items => Value::Array(items.to_vec()),
@@ -127,9 +130,13 @@ fn render(output: Output, shape: &Shape, items: &[Value], list: bool) -> Result<
     Ok(match output {
         Output::Table => table(shape.columns.iter().filter(|column| !column.wide), items),
         Output::Wide => table(shape.columns.iter(), items),
-        Output::Json => serde_json::to_string_pretty(&whole()).map_err(|e| other(&e))? + "\n",
-        Output::Jsonl => items.iter().fold(String::new(), |text, item| text + &item.to_string() + "\n"),
-        Output::Yaml => serde_yaml_ng::to_string(&whole()).map_err(|e| other(&e))?,
+        Output::Json => escape::json(&format!("{:#}\n", whole())),
+        Output::Jsonl => {
+            items.iter().fold(String::new(), |text, item| text + &escape::json(&item.to_string()) + "\n")
+        }
+        Output::Yaml => {
+            escape::yaml::to_string(&whole()).map_err(|error| Failed::Other(error.to_string()))?
+        }
         Output::Csv => csv(shape, items),
         Output::Help => help(shape),
     })
@@ -178,7 +185,10 @@ fn table<'a>(columns: impl Iterator<Item = &'a Column>, items: &[Value]) -> Stri
         items.iter().map(|item| columns.iter().map(|c| printable(&cell(field(item, c.field)))).collect()),
     );
     let widths: Vec<usize> = (0..columns.len())
-        .map(|place| rows.iter().map(|row| row[place].chars().count()).max().unwrap_or(0))
+        .map(|place| {
+            let widths = rows.iter().map(|row| row[place].chars().count());
+            widths.filter(|width| *width <= COLUMN_WIDTH_MAX).max().unwrap_or(0)
+        })
         .collect();
     let mut text = String::new();
     for row in rows {
@@ -192,24 +202,13 @@ fn table<'a>(columns: impl Iterator<Item = &'a Column>, items: &[Value]) -> Stri
     text
 }
 
-/// Labels and names come from others: nothing of them may steer the terminal.
-pub(crate) fn printable(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
-}
-
 /// Formats a timestamp as RFC 3339. Null if it is absent or out of range.
 pub(crate) fn timestamp(ms: Option<TimestampMs>) -> Value {
     ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()).map_or(Value::Null, |t| json!(t.to_string()))
 }
 
 fn csv(shape: &Shape, items: &[Value]) -> String {
-    let quote = |text: String| {
-        if text.contains([',', '"', '\n', '\r']) {
-            format!("\"{}\"", text.replace('"', "\"\""))
-        } else {
-            text
-        }
-    };
+    let quote = |text: String| escape::csv::quote(&escape::csv::neutralize(&text));
     let header: Vec<String> = shape.columns.iter().map(|c| c.field.to_owned()).collect();
     let mut text = header.join(",") + "\n";
     for item in items {
@@ -276,12 +275,6 @@ mod tests {
         ];
         assert_eq!(render(Output::Csv, &SHAPE, &items, true).unwrap(), "name,config.size,labels\n-,,\n,,\n");
         assert!(render(Output::Table, &SHAPE, &items, true).unwrap().ends_with("\n-     -\n-     -\n"));
-    }
-
-    #[test]
-    fn names_cannot_steer_the_terminal() {
-        let item = [json!({ "name": "a\u{1b}[2Jb", "config": { "size": 1 } })];
-        assert!(!render(Output::Table, &SHAPE, &item, true).unwrap().contains('\u{1b}'));
     }
 
     #[test]

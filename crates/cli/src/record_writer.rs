@@ -1,6 +1,7 @@
 //! Prints records for `consume`, `tail`, `queue receive` and `dead-letter list`, and defines their formatting options.
 
 use crate::csv::CsvWriter;
+use crate::escape;
 use crate::exit::Failed;
 use crate::format::Format;
 use crate::json::to_json;
@@ -8,7 +9,8 @@ use crate::output::Output;
 use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::ConsumedRecord;
-use std::io::Write;
+use serde_json::Value;
+use std::io::{IsTerminal, Write};
 
 /// How records are printed.
 #[derive(Debug, Args)]
@@ -44,26 +46,48 @@ const META: &str = "%t %p %o %d{rfc3339} %k %h %V\\n";
 
 /// Formats records as JSON lines, as CSV or with a format string.
 #[derive(Debug)]
-pub(crate) enum Writer {
+pub(crate) struct Writer {
+    layout: Layout,
+    destination: Destination,
+}
+
+#[derive(Debug)]
+enum Layout {
     Json,
     Csv(CsvWriter),
     Format(Format),
 }
 
+/// Where records are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Destination {
+    /// Unsafe characters in fields are escaped.
+    Terminal,
+    /// A pipe or a file, which gets the exact bytes.
+    Pipe,
+    /// The stdin of a job. Each record is a separate document without a terminator.
+    Job,
+}
+
+impl Destination {
+    pub(crate) fn stdout() -> Self {
+        if std::io::stdout().is_terminal() { Self::Terminal } else { Self::Pipe }
+    }
+}
+
 impl Printing {
-    /// A writer that ends each record with a newline, unless `--format` is set.
+    /// A writer for stdout that ends each record with a newline, unless `--format` is set.
     pub(crate) fn writer(&self) -> Result<Writer, Failed> {
-        self.writer_with("\\n")
+        self.writer_to(Destination::stdout())
     }
 
-    /// Like [`Printing::writer`], with `end` as the record terminator. Without one, each record is a separate document.
-    pub(crate) fn writer_with(&self, end: &str) -> Result<Writer, Failed> {
+    pub(crate) fn writer_to(&self, destination: Destination) -> Result<Writer, Failed> {
         if let Some(warning) = self.ignored_options() {
             warn(warning);
         }
         match self.output {
-            Output::Json | Output::Jsonl => return Ok(Writer::Json),
-            Output::Csv => return Ok(Writer::Csv(CsvWriter::new(end.is_empty()))),
+            Output::Json | Output::Jsonl => return Writer::parse("json", destination),
+            Output::Csv => return Writer::parse("csv", destination),
             Output::Table => {}
             _ => {
                 return Err(Failed::Usage(
@@ -85,9 +109,10 @@ impl Printing {
         let format = match &self.format {
             Some(format) => format.clone(),
             None if self.meta_only => META.to_owned(),
-            None => placeholders + "%v" + end,
+            None if destination == Destination::Job => placeholders + "%v",
+            None => placeholders + "%v\\n",
         };
-        Writer::parse(&format, end.is_empty())
+        Writer::parse(&format, destination)
     }
 
     /// A warning if one option overrides others.
@@ -111,21 +136,45 @@ impl Printing {
 
 impl Writer {
     /// Parses a format string, or one of the format names that `flotilla produce --format` accepts.
-    pub(crate) fn parse(format: &str, separate_documents: bool) -> Result<Self, Failed> {
-        match format.to_ascii_lowercase().as_str() {
-            "json" | "jsonl" => Ok(Self::Json),
-            "csv" => Ok(Self::Csv(CsvWriter::new(separate_documents))),
-            _ => Format::parse(format).map(Self::Format).map_err(Failed::Usage),
+    pub(crate) fn parse(format: &str, destination: Destination) -> Result<Self, Failed> {
+        let layout = match format.to_ascii_lowercase().as_str() {
+            "json" | "jsonl" => Layout::Json,
+            "csv" => Layout::Csv(CsvWriter::new(destination == Destination::Job)),
+            _ => Layout::Format(Format::parse(format).map_err(Failed::Usage)?),
+        };
+        Ok(Self { layout, destination })
+    }
+
+    /// The first of these placeholders that the format string contains.
+    pub(crate) fn uses(&self, letters: &[char]) -> Option<char> {
+        match &self.layout {
+            Layout::Format(format) => format.uses(letters),
+            Layout::Json | Layout::Csv(_) => None,
         }
     }
 
     /// Appends a record to `out`.
     pub(crate) fn write(&self, record: &ConsumedRecord, out: &mut Vec<u8>) {
-        match self {
-            Self::Format(format) => format.print(record, out),
-            Self::Csv(csv) => csv.write(record, out),
-            Self::Json => {
-                let _ = writeln!(out, "{}", to_json(record));
+        self.write_with(record, &[], out);
+    }
+
+    /// Like [`Self::write`], with fields that are added or replaced in JSON output.
+    pub(crate) fn write_with(&self, record: &ConsumedRecord, fields: &[(&str, Value)], out: &mut Vec<u8>) {
+        let is_terminal = self.destination == Destination::Terminal;
+        match &self.layout {
+            Layout::Format(format) if is_terminal => format.print_escaped(record, out),
+            Layout::Format(format) => format.print(record, out),
+            Layout::Csv(csv) => csv.write(record, out),
+            Layout::Json => {
+                let mut line = to_json(record);
+                for (name, value) in fields {
+                    line[*name] = value.clone();
+                }
+                let _ = if is_terminal {
+                    writeln!(out, "{}", escape::json(&line.to_string()))
+                } else {
+                    writeln!(out, "{line}")
+                };
             }
         }
     }

@@ -68,7 +68,7 @@ impl<S: Subscriber> Layer<S> for Retries {
         let mut reasons = self.reasons.lock().unwrap_or_else(PoisonError::into_inner);
         let row = reasons.entry(reason).or_insert(FailureStreak { first: now, last: now, shown: None });
         if row.fail(now, Duration::from_millis(retry.pause_ms)) {
-            eprintln!("retrying: {}", crate::output::printable(&retry.error));
+            eprintln!("retrying: {}", retry.error);
         }
     }
 }

@@ -1,5 +1,6 @@
 //! How the process ends: exit codes, and the hook that makes a failed assertion end it at once.
 
+use crate::telemetry::escape;
 use std::time::Duration;
 
 /// Clean end.
@@ -20,9 +21,9 @@ pub fn on_panic() {
         let place = panic.location().map(ToString::to_string).unwrap_or_default();
         let what = panic.payload_as_str().unwrap_or("no message");
         let trace = std::backtrace::Backtrace::force_capture();
-        // Both: the log may have no subscriber yet, and its lines are escaped.
+        // Both: the log may have no subscriber yet, and the backtrace has several lines.
         tracing::error!(place, "panicked: {what}");
-        eprintln!("panicked at {place}: {what}\n{trace}");
+        eprintln!("panicked at {place}: {}\n{trace}", escape(what, usize::MAX));
         now(FATAL);
     }));
 }
@@ -35,7 +36,7 @@ const WORDS_MAX: Duration = Duration::from_secs(5);
 pub fn fatal(why: &str) -> ! {
     std::thread::spawn(end_soon);
     tracing::error!("fatal: {why}");
-    eprintln!("fatal: {why}");
+    eprintln!("fatal: {}", escape(why, usize::MAX));
     now(FATAL)
 }
 

@@ -5,6 +5,7 @@ mod protocol;
 use crate::listener::{self, OnClosed, Overflow, Settings};
 use crate::metrics::Metrics;
 use crate::shutdown::Phases;
+use crate::telemetry::escape;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -118,7 +119,7 @@ async fn readyz(State(pages): State<Pages>) -> impl IntoResponse {
         Readiness::Ready | Readiness::ReadyBut(_) => StatusCode::OK,
         Readiness::Not(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
-    (status, format!("{readiness}\n"))
+    (status, escape(&readiness.to_string(), usize::MAX) + "\n")
 }
 
 async fn metrics(State(pages): State<Pages>) -> impl IntoResponse {

@@ -5,8 +5,9 @@ mod tests;
 mod text;
 
 use crate::args::{OutputArgument, node_id};
+use crate::escape::shell;
 use crate::exit::Failed;
-use crate::output::{Column, Output, Printer, Shape, printable, timestamp};
+use crate::output::{Column, Output, Printer, Shape, timestamp};
 use crate::session::Session;
 use clap::Args;
 use flotilla_client::Error;
@@ -83,7 +84,7 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
         return show(printer, &plan, Stage::Planned(&session.connection_options()));
     };
     if session.shows_progress() && !printer.format.is_json() {
-        eprintln!("applying plan {}; this can take minutes, and Ctrl-C does not stop it", printable(id));
+        eprintln!("applying plan {id}; this can take minutes, and Ctrl-C does not stop it");
     }
     let plan = admin.apply_recovery(id).await.map_err(|error| with_hint(error, printer.format))?;
     show(printer, &plan, Stage::Applied)
@@ -129,7 +130,7 @@ fn report(printer: Printer, plan: &RecoveryPlan, stage: Stage<'_>) -> Result<Str
 }
 
 fn apply_command(plan: &RecoveryPlan, options: &str) -> String {
-    format!("flotilla cluster recover --apply {} --accept-data-loss{options}", plan.id)
+    format!("flotilla cluster recover {} --accept-data-loss{options}", shell::option("--apply", &plan.id))
 }
 
 fn status(plan: &RecoveryPlan, stage: Stage<'_>) -> Value {

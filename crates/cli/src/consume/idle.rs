@@ -1,5 +1,6 @@
 //! Explains why a group member receives no records.
 
+use crate::escape::shell;
 use crate::output::timestamp;
 use flotilla_client::groups::admin::{Group, Member};
 use flotilla_types::TimestampMs;
@@ -24,9 +25,8 @@ pub(super) fn reasons(group: &Group, member_id: &str, now: TimestampMs) -> Vec<S
     if let Some(until) = group.paused_until.filter(|until| *until > now) {
         let until = timestamp(Some(until));
         let until = until.as_str().unwrap_or_default();
-        reasons.push(format!(
-            "group {id} is paused until {until}; resume it with `flotilla group update {id} --resume`"
-        ));
+        let resume = shell::command("group update", &[id], &[("--resume", None)]);
+        reasons.push(format!("group {id} is paused until {until}; resume it with `{resume}`"));
         return reasons;
     }
     let mut held: BTreeMap<&str, (&Member, Vec<String>)> = BTreeMap::new();

@@ -3,6 +3,7 @@
 use super::{Filter, Of, tells_more};
 use crate::args::OutputArgument;
 use crate::confirm::confirm;
+use crate::escape::shell;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
 use crate::session::Session;
@@ -93,7 +94,8 @@ impl Which {
             return Ok(());
         }
         let failed = Failed::NotFound(format!("group {group} has no such dead letter for topic {topic}"));
-        Err(failed.hinted(format!("`flotilla dead-letter list {topic} -g {group}` lists the dead letters")))
+        let list = shell::command("dead-letter list", &[topic], &[("-g", Some(group.as_str()))]);
+        Err(failed.hinted(format!("`{list}` lists the dead letters")))
     }
 }
 

@@ -7,7 +7,7 @@ use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::filter::DurationCondition;
 use crate::output::{Column, Output, Shape, timestamp};
-use crate::record_writer::{self, Writer};
+use crate::record_writer::{self, Destination, Writer};
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::{Args, Subcommand, ValueEnum};
@@ -205,10 +205,8 @@ fn tells_more(session: &Session, output: Output) -> bool {
 }
 
 fn record_format(text: &str) -> Result<Writer, Failed> {
-    let writer = Writer::parse(text, false)?;
-    if let Writer::Format(format) = &writer
-        && let Some(letter) = format.uses(&['e', 'x', 'y'])
-    {
+    let writer = Writer::parse(text, Destination::stdout())?;
+    if let Some(letter) = writer.uses(&['e', 'x', 'y']) {
         let message = format!("--format %{letter}: dead letters do not include the producer or leader epoch");
         return Err(Failed::Usage(message));
     }

@@ -4,6 +4,7 @@
 //! which, so that what `flotilla group lag GROUP -o csv` prints can be saved, changed in a spreadsheet and read; without it
 //! the columns are topic, partition and offset.
 
+use crate::escape::csv::TEXT_PREFIX;
 use flotilla_client::groups::CommitOffset;
 use flotilla_types::{Offset, PartitionId};
 
@@ -84,6 +85,8 @@ fn one(words: &[String], columns: Columns) -> Result<CommitOffset, String> {
     }
     let (topic, partition, offset) =
         (&words[columns.topic], &words[columns.partition], &words[columns.offset]);
+    // CSV output marks a name that starts with a dash as text.
+    let topic = topic.strip_prefix(TEXT_PREFIX).unwrap_or(topic);
     if topic.is_empty() {
         return Err("missing topic".to_owned());
     }
@@ -119,6 +122,7 @@ fn words(line: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::output::{Output, Printer};
 
     fn seen(text: &str) -> Vec<(String, u32, u64)> {
         let read = read(text).unwrap();
@@ -139,6 +143,16 @@ mod tests {
         ] {
             assert_eq!(seen(text), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn names_that_csv_output_marks_as_text_are_read_back() {
+        let printer = Printer::new(Output::Csv, &crate::groups::lag::PARTITION).unwrap();
+        let row =
+            serde_json::json!({ "group_id": "-g", "topic": "-t", "partition": 0, "committed_offset": 17 });
+        let text = printer.list_text(&[row]).unwrap();
+        assert!(text.contains("\n'-g,'-t,0,17,"), "{text}");
+        assert_eq!(seen(&text), [("-t".to_owned(), 0, 17)]);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use super::worker::{
 use super::{exec, preview};
 use crate::exit::Failed;
 use crate::hints::Hints;
-use crate::record_writer::{Printing, Writer, print};
+use crate::record_writer::{Destination, Printing, Writer, print};
 use crate::session::Session;
 use crate::signals::Signals;
 use clap::Args;
@@ -115,11 +115,9 @@ enum Ending {
 
 /// Runs the command.
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
-    let end = if arguments.exec.is_some() { "" } else { "\\n" };
-    let writer = arguments.printing.writer_with(end)?;
-    if let Writer::Format(format) = &writer
-        && let Some(letter) = format.uses(&['e', 'x', 'y'])
-    {
+    let destination = if arguments.exec.is_some() { Destination::Job } else { Destination::stdout() };
+    let writer = arguments.printing.writer_to(destination)?;
+    if let Some(letter) = writer.uses(&['e', 'x', 'y']) {
         return Err(Failed::Usage(format!(
             "--format %{letter}: queue deliveries do not include the producer or leader epoch; use `flotilla consume`"
         )));

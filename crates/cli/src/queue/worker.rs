@@ -3,13 +3,11 @@
 use super::stats;
 use crate::exit::Failed;
 use crate::hints::{Hints, partition_hints};
-use crate::json::to_json;
 use crate::record_writer::Writer;
 use crate::session::Session;
 use flotilla_client::queue::{LeasedRecord, QueueConsumer, QueueHandle, SettlementCounts};
 use flotilla_client::{Admin, ConsumedRecord, QueueOptions};
 use serde_json::{Value, json};
-use std::io::Write;
 use std::time::Duration;
 
 /// Interval at which an idle worker checks for notices, hints and its idle timeout.
@@ -66,16 +64,12 @@ pub(super) fn write_record(
     (attempt, deliveries): (u32, u32),
     out: &mut Vec<u8>,
 ) {
-    match writer {
-        Writer::Format(_) | Writer::Csv(_) => writer.write(record, out),
-        Writer::Json => {
-            let mut line = to_json(record);
-            line["leader_epoch"] = Value::Null;
-            line["delivery_count"] = json!(attempt);
-            line["acquire_count"] = json!(deliveries);
-            let _ = writeln!(out, "{line}");
-        }
-    }
+    let fields = [
+        ("leader_epoch", Value::Null),
+        ("delivery_count", json!(attempt)),
+        ("acquire_count", json!(deliveries)),
+    ];
+    writer.write_with(record, &fields, out);
 }
 
 /// Explains why the worker receives no records, if a hint is due.

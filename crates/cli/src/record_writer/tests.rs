@@ -1,6 +1,6 @@
 //! Every field of a record can be printed and read again, in every lossless format.
 
-use super::{Printing, Writer};
+use super::{Destination, Printing, Writer};
 use crate::dead_letters;
 use crate::input::{InputFormat, Records};
 use bytes::BytesMut;
@@ -82,7 +82,7 @@ fn dead_letter(sample: &TimedRecord) -> (DeadLetter, RecordTimes) {
 }
 
 fn print(format: &str, records: &[ConsumedRecord]) -> Vec<u8> {
-    let (writer, mut out) = (Writer::parse(format, false).unwrap(), Vec::new());
+    let (writer, mut out) = (Writer::parse(format, Destination::Pipe).unwrap(), Vec::new());
     records.iter().for_each(|record| writer.write(record, &mut out));
     out
 }

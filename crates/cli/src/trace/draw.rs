@@ -1,7 +1,7 @@
 //! The waterfall: one line per span with a bar for its time, below its parent.
 
 use super::tree::{Placed, Row, Tree, What};
-use crate::output::printable;
+use crate::escape::printable;
 use anstyle::{AnsiColor, Style};
 use flotilla_client::admin::TraceSpan;
 use flotilla_types::trace::{SpanId, TraceId};

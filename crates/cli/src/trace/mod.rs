@@ -88,7 +88,7 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
             let mut out = BufWriter::new(std::io::stdout().lock());
             draw(found.trace, &found.spans, canvas(arguments.verbose), &mut out)?;
             for note in &notes {
-                writeln!(out, "note: {}", crate::output::printable(note))?;
+                writeln!(out, "note: {}", crate::escape::printable(note))?;
             }
             return Ok(out.flush()?);
         }
@@ -96,7 +96,7 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
         _ => {
             printer.list(rows(&found.spans))?;
             for note in &notes {
-                eprintln!("note: {}", crate::output::printable(note));
+                eprintln!("note: {note}");
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Log lines as JSON: one object a line, its fields beside time, level and message.
 
-use super::log::escaped;
+use super::escaping::write_json;
 use serde_json::{Map, Value};
 use std::fmt;
 use tracing::field::{Field, Visit};
@@ -37,14 +37,7 @@ where
             line.insert("trace_id".to_owned(), context.trace.to_string().into());
             line.insert("span_id".to_owned(), context.span.to_string().into());
         }
-        for c in Value::Object(line).to_string().chars() {
-            // Beyond ASCII only strings have anything, so an escape is always right. All of these have four digits.
-            if escaped(c) {
-                write!(writer, "\\u{:04x}", u32::from(c))?;
-            } else {
-                writer.write_char(c)?;
-            }
-        }
+        write_json(&mut writer, &Value::Object(line))?;
         writeln!(writer)
     }
 }

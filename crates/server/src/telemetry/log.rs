@@ -3,13 +3,12 @@
 
 use super::json::JsonLines;
 use super::rate_limit::RateLimited;
+use super::text::TextFields;
 use crate::config::{Log, LogFormat};
-use std::fmt::{self, Write as _};
+use std::fmt;
 use tracing::Subscriber;
 use tracing_subscriber::EnvFilter;
-use tracing_subscriber::field::RecordFields;
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::{FormatFields, MakeWriter};
+use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::util::SubscriberInitExt;
 
 /// The levels there are, the quietest first.
@@ -108,7 +107,7 @@ where
     match format {
         LogFormat::Text => {
             let lines = RateLimited::new(tracing_subscriber::fmt::format(), format);
-            let builder = builder.fmt_fields(EscapedFields).event_format(lines).with_filter_reloading();
+            let builder = builder.fmt_fields(TextFields).event_format(lines).with_filter_reloading();
             let handle = builder.reload_handle();
             let set = move |filter| handle.reload(filter).map_err(|error| error.to_string());
             (Box::new(builder.finish()), Levels(Box::new(set)))
@@ -122,83 +121,10 @@ where
     }
 }
 
-/// `message key=value …` on one line: what clients send may stand in a value, so control characters and
-/// the ones that turn text around are written as escapes.
-#[derive(Debug)]
-struct EscapedFields;
-
-impl<'w> FormatFields<'w> for EscapedFields {
-    fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
-        let mut visitor = Visitor { writer: Escaping(writer), first: true, result: Ok(()) };
-        fields.record(&mut visitor);
-        visitor.result?;
-        if let Some(call) = flotilla_broker::current_call() {
-            let context = call.context();
-            write!(visitor.writer, " trace_id={} span_id={}", context.trace, context.span)?;
-        }
-        Ok(())
-    }
-}
-
-struct Visitor<'w> {
-    writer: Escaping<'w>,
-    first: bool,
-    result: fmt::Result,
-}
-
-impl tracing::field::Visit for Visitor<'_> {
-    fn record_str(&mut self, field: &tracing::field::Field, value: &str) {
-        if field.name() == "message" {
-            self.record_debug(field, &format_args!("{value}"));
-        } else {
-            self.record_debug(field, &value);
-        }
-    }
-
-    fn record_debug(&mut self, field: &tracing::field::Field, value: &dyn fmt::Debug) {
-        if self.result.is_err() {
-            return;
-        }
-        let gap = if self.first { "" } else { " " };
-        self.first = false;
-        self.result = match field.name() {
-            "message" => write!(self.writer, "{gap}{value:?}"),
-            name => write!(self.writer, "{gap}{name}={value:?}"),
-        };
-    }
-}
-
-struct Escaping<'w>(Writer<'w>);
-
-impl fmt::Write for Escaping<'_> {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        text.chars().try_for_each(|c| {
-            if escaped(c) { write!(self.0, "{}", c.escape_unicode()) } else { self.0.write_char(c) }
-        })
-    }
-}
-
-pub(super) fn escaped(c: char) -> bool {
-    // Control characters, and the invisible ones that change the direction of text.
-    c.is_control() || matches!(c, '\u{200e}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-/// What came from outside, for messages and logs: at most `limit` characters, control characters escaped.
-pub fn escape(text: &str, limit: usize) -> String {
-    let mut out = String::new();
-    for c in text.chars().take(limit) {
-        if escaped(c) {
-            out.extend(c.escape_unicode());
-        } else {
-            out.push(c);
-        }
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::telemetry::escape;
     use parking_lot::Mutex;
     use std::sync::Arc;
 
@@ -348,6 +274,41 @@ mod tests {
         assert!(json["client"].as_str().unwrap().ends_with("\u{1b}[31m\u{202e}"), "{json}");
         assert!(json["message"].as_str().unwrap().starts_with("refused x\n1970"), "{json}");
         assert!(json["timestamp"].as_str().unwrap().ends_with('Z'), "{json}");
+    }
+
+    #[test]
+    fn no_value_or_message_can_forge_a_field() {
+        // The text, its quoted form, and whether a displayed value and a message need that form.
+        for (text, quoted, quotes_value, quotes_message) in [
+            ("topic:orders", r#""topic:orders""#, false, false),
+            ("", r#""""#, true, false),
+            ("a b", r#""a b""#, true, false),
+            ("a\u{a0}b", "\"a\u{a0}b\"", true, false),
+            ("a}:", r#""a}:""#, true, false),
+            ("a\\", r#""a\\""#, true, false),
+            ("CN=a", r#""CN=a""#, true, true),
+            ("x result=ok call=none", r#""x result=ok call=none""#, true, true),
+            ("\"", r#""\"""#, true, true),
+            (r#"\" result="ok"#, r#""\\\" result=\"ok""#, true, true),
+            ("a\r\nINFO b", r#""a\r\nINFO b""#, true, true),
+            ("\x1b\x7f\u{85}\u{9b}", r#""\u001b\u007f\u0085\u009b""#, true, true),
+            ("\u{61c}\u{2028}\u{2029}\u{202e}", r#""\u061c\u2028\u2029\u202e""#, true, true),
+        ] {
+            let log =
+                |_: &Levels| tracing::info!(target: "test", string = text, shown = %text, n = 1, "{text}");
+            let value = if quotes_value { quoted } else { text };
+            let message = if quotes_message { format!("message={quoted}") } else { text.to_owned() };
+            let line = said(LogFormat::Text, log);
+            let (_, fields) = line.split_once(" INFO test: ").unwrap();
+            assert_eq!(fields, format!("{message} string={quoted} shown={value} n=1\n"));
+
+            let line = said(LogFormat::Json, log);
+            let json: serde_json::Value = serde_json::from_str(&line).unwrap();
+            for field in ["message", "string", "shown"] {
+                assert_eq!(json[field], text);
+                assert!(line.contains(&format!("\"{field}\":{quoted}")), "{line}");
+            }
+        }
     }
 
     #[test]

@@ -1,13 +1,14 @@
 //! The text below the table of a recovery plan: its effects, what may be lost, and the next steps.
 
 use super::{Stage, apply_command};
-use crate::output::{printable, timestamp};
+use crate::escape::printable;
+use crate::output::timestamp;
 use flotilla_client::admin::{EndedTransaction, GroupRewind, RecoveryPlan, ShardRecovery};
 use flotilla_types::ShardId;
 
 /// Paragraphs that are separated by empty lines.
 pub(super) fn describe(plan: &RecoveryPlan, stage: Stage<'_>) -> String {
-    let skipped = plan.skipped.iter().map(|shard| format!("{}: {}", shard.log, shard.reason));
+    let skipped = plan.skipped.iter().map(|shard| printable(&format!("{}: {}", shard.log, shard.reason)));
     let mut paragraphs = vec![
         list("Group offsets that are set back:", plan.groups.iter().map(rewind)),
         list("Transactions that are ended:", plan.transactions.iter().map(transaction)),

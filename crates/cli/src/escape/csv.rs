@@ -1,0 +1,49 @@
+//! CSV cells that a spreadsheet does not evaluate and that cannot control a terminal.
+
+use super::{is_unsafe, starts_with_layout};
+
+/// Marks a cell as text in a spreadsheet.
+pub(crate) const TEXT_PREFIX: char = '\'';
+
+/// Spreadsheets in East Asian locales also accept the full-width forms.
+const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'];
+
+/// Replaces unsafe characters other than tabs and line breaks with U+FFFD, and marks a formula as text.
+pub(crate) fn neutralize(text: &str) -> String {
+    let replace = |(at, c): (usize, char)| if is_allowed(c, &text[at..]) { c } else { '\u{fffd}' };
+    is_formula(text).then_some(TEXT_PREFIX).into_iter().chain(text.char_indices().map(replace)).collect()
+}
+
+/// Whether text is harmless as it is.
+pub(crate) fn is_safe(text: &str) -> bool {
+    text.strip_prefix('+').is_some_and(is_number)
+        || (!is_formula(text) && text.char_indices().all(|(at, c)| is_allowed(c, &text[at..])))
+}
+
+/// Quotes a cell if necessary. Some spreadsheets also split unquoted cells at semicolons and tabs.
+pub(crate) fn quote(text: &str) -> String {
+    if text.contains([',', ';', '\t', '"', '\r', '\n']) {
+        format!("\"{}\"", text.replace('"', "\"\""))
+    } else {
+        text.to_owned()
+    }
+}
+
+/// `rest` is the text from `c` on.
+fn is_allowed(c: char, rest: &str) -> bool {
+    !is_unsafe(c) || starts_with_layout(rest)
+}
+
+fn is_formula(text: &str) -> bool {
+    if text == "-" || text.strip_prefix('-').is_some_and(is_number) {
+        return false;
+    }
+    // An import may trim these.
+    let is_invisible = |c: char| c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}');
+    text.starts_with(['\t', '\r']) || text.trim_start_matches(is_invisible).starts_with(FORMULA_STARTS)
+}
+
+/// Whether text is a decimal number without a sign.
+fn is_number(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_digit() || c == '.') && text.parse::<f64>().is_ok()
+}
