@@ -396,16 +396,16 @@ async fn a_collector_that_hangs_or_refuses_costs_spans_and_nothing_else() {
     println!("figure: 300 more produces, grown by {grown} bytes");
     assert!(grown < 64 << 20, "spans pile up: {grown} bytes");
 
-    // The collector is gone.
+    // The collector is gone. The batch is retried, and spans that do not fit in the queue are counted.
     drop(hanging);
-    let refused = dropped(&mut cluster, "export");
+    let before = dropped(&mut cluster, "queue");
     for _ in 0..100 {
         produce_traced(&mut wire, 20).await;
-        if dropped(&mut cluster, "export") > refused {
+        if dropped(&mut cluster, "queue") > before {
             break;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    assert!(dropped(&mut cluster, "export") > refused, "spans that nobody took are counted");
+    assert!(dropped(&mut cluster, "queue") > before);
     cluster.assert_healthy();
 }

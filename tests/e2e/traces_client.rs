@@ -209,6 +209,12 @@ async fn the_command_line_exports_what_it_does() {
     let failed =
         run(&cluster, &["topic", "describe", "nowhere", "--otlp", "http://127.0.0.1:1", "-o", "json"], "");
     assert_eq!(failed.code, Some(3), "{failed:?}");
+    // An export failure is a warning. The node's client port has no OTLP receiver.
+    let wrong = format!("http://{}/v1/traces", cluster.nodes[0].client());
+    let warned = run(&cluster, &["topic", "list", "--otlp", &wrong], "");
+    for warning in ["path of the URL is ignored", "cannot export traces to", "spans were not exported"] {
+        assert!(warned.code == Some(0) && warned.errors.contains(warning), "{warned:?}");
+    }
     let odd = run(&cluster, &["produce", TOPIC, "--otlp", "localhost:4317"], "one\n");
     assert!(odd.code == Some(2) && odd.errors.contains("http://host:4317"), "{odd:?}");
     let odd =

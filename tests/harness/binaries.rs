@@ -13,11 +13,13 @@ pub struct Binaries {
     pub cli: PathBuf,
 }
 
-/// A child process without this one's `FLOTILLA_` variables: those of the tests and scripts are no settings of
-/// what they start.
+/// A child process without this one's `FLOTILLA_` and `OTEL_` variables: those of the tests and scripts are no
+/// settings of what they start.
 pub fn command(program: &Path) -> Command {
     let mut command = Command::new(program);
-    let own = std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("FLOTILLA_"));
+    let own = std::env::vars_os().filter(|(name, _)| {
+        ["FLOTILLA_", "OTEL_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix))
+    });
     for (name, _) in own {
         command.env_remove(name);
     }

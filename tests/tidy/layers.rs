@@ -6,7 +6,7 @@ use crate::repository::{Repository, dependencies};
 const LAYERS: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("proto", &["types"]),
-    ("otlp", &["types"]),
+    ("otlp", &["tls", "types"]),
     ("tls", &["types"]),
     ("http-client", &["tls", "types"]),
     ("store", &["types"]),

@@ -16,6 +16,7 @@ pub(crate) const VARIABLES: &[(&str, &str)] = &[
     ("FLOTILLA_OTLP", "Default for --otlp"),
     ("FLOTILLA_TRACE_RATIO", "Default for --trace-ratio"),
     ("FLOTILLA_JAEGER", "Default for the --jaeger option of `flotilla trace`"),
+    ("OTEL_*", "Standard OpenTelemetry settings, such as TLS and headers"),
     ("XDG_CONFIG_HOME", "Profiles are stored in flotilla/config.toml under it (default: ~/.config)"),
     ("NO_COLOR", "Disables colored output"),
 ];
@@ -44,7 +45,12 @@ impl Environment {
         self.0.get(name).map(String::as_str)
     }
 
-    /// The same, read as what it stands for.
+    /// The standard OpenTelemetry variables.
+    pub(crate) fn otel(&self) -> impl Iterator<Item = (String, String)> {
+        self.0.clone().into_iter().filter(|(name, _)| name.starts_with("OTEL_"))
+    }
+
+    /// A variable's value, read as what it stands for.
     pub fn parse<T>(
         &self,
         name: &str,
@@ -58,7 +64,9 @@ impl Environment {
 impl FromIterator<(String, String)> for Environment {
     fn from_iter<I: IntoIterator<Item = (String, String)>>(variables: I) -> Self {
         let trimmed = |(name, value): (String, String)| (name, value.trim().to_owned());
-        let ours = |(name, value): &(String, String)| name.starts_with("FLOTILLA_") && !value.is_empty();
+        let ours = |(name, value): &(String, String)| {
+            (name.starts_with("FLOTILLA_") || name.starts_with("OTEL_")) && !value.is_empty()
+        };
         Self(variables.into_iter().map(trimmed).filter(ours).collect())
     }
 }

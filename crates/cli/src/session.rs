@@ -23,7 +23,7 @@ pub struct Session {
     /// Time, for everything in this run.
     pub clock: Arc<dyn Clock>,
     /// Of this command's spans, once there is a client.
-    exporter: OnceLock<Exporter>,
+    exporter: OnceLock<Option<Exporter>>,
     /// Whoever reads stderr expects nothing but an error.
     is_terse: bool,
     /// The profile that this command changes. It counts instead of the one in use.
@@ -39,6 +39,8 @@ pub struct TraceSettings {
     pub ratio: Option<f64>,
     /// Whether a collector or a positive ratio is set. `--otlp ''` overrides the ratio of a profile or the environment.
     is_enabled: bool,
+    /// Whether `--otlp ''` disables the export, including to a collector from the `OTEL_…` variables.
+    is_otlp_cleared: bool,
 }
 
 /// `service.name` of this command's spans.
@@ -192,7 +194,7 @@ impl Session {
         }
         let ratio_applies = typed.is_some() || !is_otlp_cleared;
         let is_enabled = otlp.is_some() || (ratio_applies && ratio.is_some_and(|ratio| ratio > 0.0));
-        Ok(TraceSettings { otlp, ratio, is_enabled })
+        Ok(TraceSettings { otlp, ratio, is_enabled, is_otlp_cleared })
     }
 
     /// Where Jaeger's query API is. `None`: not set, or set to nothing.
@@ -214,33 +216,53 @@ impl Session {
         if options.token.is_some() && options.tls.is_none() && !self.is_terse {
             warn_of_plain_text(&endpoints);
         }
-        let TraceSettings { otlp, ratio, is_enabled } = self.traces()?;
-        if is_enabled {
-            let exporter = otlp.map(|otlp| self.exporter(&otlp).map(Exporter::sink)).transpose()?;
-            let sink = Arc::new(Sink { exporter, prints_ids });
+        let traces = self.traces()?;
+        let exporter = self.exporter(&traces)?;
+        if traces.is_enabled || exporter.is_some() {
+            let ratio = exporter.map_or(traces.ratio, Exporter::ratio);
+            let sink = Arc::new(Sink { exporter: exporter.map(Exporter::sink), prints_ids });
             options.traces = Traces::to(sink).ratio(ratio.unwrap_or(1.0)).client_id("flotilla");
         }
         Ok(Client::connect(endpoints, options).await?)
     }
 
-    /// The exporter that all clients of this command share.
-    fn exporter(&self, collector: &str) -> Result<&Exporter, Failed> {
+    /// The exporter that all clients of this command share, if there is a collector.
+    fn exporter(&self, traces: &TraceSettings) -> Result<Option<&Exporter>, Failed> {
         if let Some(exporter) = self.exporter.get() {
-            return Ok(exporter);
+            return Ok(exporter.as_ref());
         }
-        let started = Exporter::start(collector, SERVICE);
-        let started = started.map_err(|error| Failed::Usage(format!("--otlp: {}", error.message())))?;
-        Ok(self.exporter.get_or_init(|| started))
+        // Without an endpoint, the variables are probably meant for another program.
+        let has_endpoint =
+            traces.otlp.is_some() || self.environment.otel().any(|(name, _)| name.ends_with("_ENDPOINT"));
+        if traces.is_otlp_cleared || !(has_endpoint || self.is_verbose()) {
+            return Ok(None);
+        }
+        let mut builder = Exporter::builder(SERVICE).environment(self.environment.otel());
+        if let Some(endpoint) = &traces.otlp {
+            builder = builder.endpoint(endpoint);
+        }
+        if let Some(ratio) = traces.ratio {
+            builder = builder.ratio(ratio);
+        }
+        if self.shows_export_warnings() {
+            builder = builder.on_warning(crate::warnings::warn);
+        }
+        let started =
+            builder.start().map_err(|error| Failed::Usage(format!("--otlp: {}", error.message())))?;
+        Ok(self.exporter.get_or_init(|| started).as_ref())
     }
 
-    /// Sends the last spans, within a second. Lost spans are reported only with `--verbose`: the command itself has not
-    /// failed, and a program may read stderr.
+    fn shows_export_warnings(&self) -> bool {
+        !self.is_terse || self.is_verbose()
+    }
+
+    /// Exports the remaining spans, for up to a second. Lost spans cause a warning, but the command does not fail.
     pub async fn flush(&self) {
-        let Some(exporter) = self.exporter.get() else { return };
+        let Some(Some(exporter)) = self.exporter.get() else { return };
         let counts = exporter.close().await;
         let lost = counts.no_room + counts.not_taken;
-        if lost > 0 && self.is_verbose() {
-            eprintln!("{lost} spans did not reach the collector");
+        if lost > 0 && self.shows_export_warnings() {
+            crate::warnings::warn(&format!("{lost} of {} spans were not exported", lost + counts.exported));
         }
     }
 
@@ -329,6 +351,33 @@ mod tests {
         for &(name, _) in VARIABLES.iter().filter(|(name, _)| name.starts_with("FLOTILLA_")) {
             let value = if name == "FLOTILLA_TRACE_RATIO" { "0.5" } else { "a:1" };
             assert_ne!(resolved(name, value), resolved(name, ""), "{name}");
+        }
+    }
+
+    /// No span is recorded, so the exporters never connect.
+    #[tokio::test]
+    async fn options_override_the_opentelemetry_variables() {
+        let url = "http://127.0.0.1:1";
+        let endpoint = ("OTEL_EXPORTER_OTLP_ENDPOINT", url);
+        let sampler = ("OTEL_TRACES_SAMPLER", "parentbased_always_off");
+        // The last column is the exporter's ratio, if there is an exporter.
+        for (otlp, ratio, (name, value), expected) in [
+            (None, None, endpoint, Some(None)),
+            (Some(""), None, endpoint, None),
+            (None, None, (endpoint.0, "not a URL"), None),
+            (None, None, sampler, None),
+            (Some(url), None, sampler, Some(Some(0.0))),
+            (Some(url), Some("0.5"), sampler, Some(Some(0.5))),
+            (Some(url), None, ("OTEL_SDK_DISABLED", "true"), Some(None)),
+        ] {
+            let global = Global {
+                otlp: otlp.map(str::to_owned),
+                trace_ratio: ratio.map(str::to_owned),
+                ..Global::default()
+            };
+            let session = session(global, name, value);
+            let exporter = session.exporter(&session.traces().unwrap()).unwrap();
+            assert_eq!(exporter.map(Exporter::ratio), expected, "{otlp:?} {ratio:?} {name}={value}");
         }
     }
 

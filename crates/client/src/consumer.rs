@@ -347,6 +347,7 @@ impl Consumer {
                 });
             }
             let ((topic, partition), mut chunk) = self.arrival().await?;
+            Trail::delivered(&chunk.records);
             let records = std::mem::take(&mut chunk.records).into_iter();
             self.current = Some((topic, partition, records, chunk));
         }
@@ -369,6 +370,7 @@ impl Consumer {
                 }
             }
             let ((topic, partition), mut chunk) = self.arrival().await?;
+            Trail::delivered(&chunk.records);
             let records = std::mem::take(&mut chunk.records).into_iter();
             self.current = Some((topic, partition, records, chunk));
         }

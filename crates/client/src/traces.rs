@@ -28,7 +28,7 @@ mod transaction;
 
 pub(crate) use around::{Around, Stamp, TracedChannel, ended};
 #[cfg(feature = "otlp")]
-pub use exporter::{Exporter, SpanCounts};
+pub use exporter::{Exporter, ExporterBuilder, SpanCounts};
 pub(crate) use receiving::Trail;
 pub use receiving::{Processing, Received};
 pub(crate) use sending::{BatchParent, Given, SendTrace, Sending};

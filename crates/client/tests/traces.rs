@@ -110,6 +110,10 @@ async fn a_send_is_one_span_and_its_context_is_in_the_request_and_in_the_record(
     assert_eq!(call.kind, SpanKind::Client);
     assert_eq!(mock.heard("get_topic"), [call.context.to_string()]);
     assert_eq!(text(&call, "rpc.method"), "GetTopic");
+    assert_eq!(
+        ["rpc.system", "rpc.system.name", "rpc.status_code"].map(|key| text(&call, key)),
+        ["grpc", "grpc", "OK"]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -319,6 +323,29 @@ async fn what_is_read_is_processed_in_the_trace_it_was_created_in() {
     assert_eq!((commit.kind, commit.parent), (SpanKind::Client, Some(context.span)), "what settles it");
     assert_eq!(text(commit, "messaging.operation.type"), "settle");
     assert!(mock.heard("commit_offsets").contains(&commit.context.to_string()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_that_are_only_prefetched_have_no_receive_span() {
+    let mock = Mock::start(1, 1);
+    let (client, kept) = connect(&mock, |traces| traces.ratio(1.0)).await;
+    let producer = client.producer(ProducerOptions::default());
+    producer.send(TOPIC, Record::new("one")).await.unwrap().await.unwrap();
+    let mut consumer = client.consumer(ConsumerOptions::default());
+    consumer.assign(TOPIC, P0, Position::Start).unwrap();
+    let discarded = async {
+        while consumer.end(TOPIC, P0).is_none() {
+            tokio::task::yield_now().await;
+        }
+        drop(consumer);
+        while kept.named("flotilla.v1.Log/Fetch").is_empty() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), discarded).await.unwrap();
+    assert!(
+        kept.named("receive orders").iter().all(|span| text(span, "messaging.batch.message_count") == "0")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

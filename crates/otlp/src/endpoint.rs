@@ -1,26 +1,99 @@
-//! Where a collector listens.
+//! The URL of a collector.
 
-/// An endpoint that is none.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("collector {endpoint:?} is not a valid OTLP/gRPC endpoint, expected http://host:4317: {why}")]
-pub struct InvalidEndpoint {
-    endpoint: String,
-    why: String,
+use http::Uri;
+use std::fmt;
+
+/// A parsed collector URL. It is displayed without credentials, path and query, any of which may be secret.
+#[derive(Clone, Debug)]
+pub(crate) struct Endpoint {
+    pub is_tls: bool,
+    /// The host, and the port if the URL has one.
+    authority: String,
+    has_credentials: bool,
+    has_path: bool,
 }
 
-impl InvalidEndpoint {
-    pub(crate) fn new(endpoint: &str, why: impl Into<String>) -> Self {
-        Self { endpoint: endpoint.to_owned(), why: why.into() }
+impl Endpoint {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let invalid = |why: &str| {
+            let shown = if text.contains(['@', '?']) { "the URL".to_owned() } else { format!("{text:?}") };
+            format!("{shown} {why}, expected http://host:4317 or https://host:4317")
+        };
+        let uri: Uri = text.parse().map_err(|_| invalid("is malformed"))?;
+        let is_tls = match uri.scheme_str() {
+            Some("http") => false,
+            Some("https") => true,
+            Some(_) => return Err(invalid("has an unsupported scheme")),
+            None => return Err(invalid("has no scheme")),
+        };
+        let authority = uri.authority().ok_or_else(|| invalid("has no host"))?.as_str();
+        Ok(Self {
+            is_tls,
+            authority: authority.rsplit_once('@').map_or(authority, |(_, host)| host).to_owned(),
+            has_credentials: authority.contains('@'),
+            has_path: !uri.path().trim_matches('/').is_empty() || uri.query().is_some(),
+        })
     }
 
-    /// Refuses what is not `http://` and a host. What the host is, the first call finds out.
-    pub(crate) fn check(endpoint: &str) -> Result<(), Self> {
-        let rest = endpoint
-            .strip_prefix("http://")
-            .ok_or_else(|| Self::new(endpoint, "it does not start with http://"))?;
-        if rest.trim_end_matches('/').is_empty() {
-            return Err(Self::new(endpoint, "it has no host"));
+    /// `host:port`, with the scheme's default port if the URL has none.
+    pub fn address(&self) -> String {
+        if self.authority.contains(':') && !self.authority.ends_with(']') {
+            return self.authority.clone();
         }
-        Ok(())
+        format!("{}:{}", self.authority, if self.is_tls { 443 } else { 80 })
+    }
+
+    /// Likely mistakes. They are not errors, because existing configurations with such URLs must keep working.
+    pub fn warnings(&self) -> Vec<&'static str> {
+        let address = self.address();
+        [
+            (flotilla_types::endpoint::check(&address).is_err(), "expected a host and a port from 1 to 65535"),
+            (
+                address.ends_with(":4318"),
+                "4318 is the port for OTLP/HTTP, which is not supported; use the gRPC port, usually 4317",
+            ),
+            (
+                self.has_path,
+                "the path of the URL is ignored; paths such as /v1/traces belong to OTLP/HTTP, and Flotilla uses gRPC",
+            ),
+            (self.has_credentials, "the credentials in the URL are ignored; set an authorization header"),
+        ]
+        .into_iter()
+        .filter_map(|(applies, warning)| applies.then_some(warning))
+        .collect()
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}://{}", if self.is_tls { "https" } else { "http" }, self.authority)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_gives_an_address_and_warnings() {
+        for (url, address, warning) in [
+            ("http://a:4317/", "a:4317", ""),
+            ("https://a", "a:443", ""),
+            ("http://[::1]", "[::1]:80", ""),
+            ("HTTPS://[::1]:4317", "[::1]:4317", ""),
+            ("http://a:4318", "a:4318", "port for OTLP/HTTP"),
+            ("http://a:4317/v1/metrics", "a:4317", "path of the URL is ignored"),
+            ("http://user:secret@a:4317", "a:4317", "credentials"),
+            ("http://a:0", "a:0", "1 to 65535"),
+        ] {
+            let endpoint = Endpoint::parse(url).unwrap();
+            let warnings = endpoint.warnings().concat();
+            assert_eq!((endpoint.address().as_str(), warnings.is_empty()), (address, warning.is_empty()));
+            assert!(warnings.contains(warning), "{url}: {warnings}");
+        }
+        for url in ["", "localhost:4317", "grpc://a:4317", "http://", "http://a b", "user:secret@a:4317"] {
+            let message = Endpoint::parse(url).unwrap_err();
+            assert!(message.contains("http://host:4317") && !message.contains("secret"), "{message}");
+        }
     }
 }

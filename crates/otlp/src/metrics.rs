@@ -1,29 +1,27 @@
 //! Metrics on their way out: now and then, what a registry shows.
 //!
 //! The Prometheus page is the only source: the registry is written down as that page, and the page is read again, so names,
-//! units, labels and values are the page's. Nothing is kept for a collector that does not take them: what counts up says
-//! the same in the next round.
+//! units, labels and values are the page's. A failed export is retried only until the next one is due, which has
+//! newer values of the same metrics.
 
 mod convert;
 mod page;
+mod snapshot;
 
-use crate::{CALL_MAX, InvalidEndpoint, LAST_MAX, Service};
+use crate::exporter::{Exporter, Outcome};
+use crate::{Config, InvalidSetting, LAST_MAX, Service, Signal, WarningHandler};
 use convert::{Times, resource};
 use flotilla_types::Clock;
-use opentelemetry_proto::tonic::collector::metrics::v1::metrics_service_client::MetricsServiceClient;
-use opentelemetry_proto::tonic::collector::metrics::v1::{
-    ExportMetricsPartialSuccess, ExportMetricsServiceRequest,
-};
-use opentelemetry_proto::tonic::metrics::v1::{Metric, ResourceMetrics, ScopeMetrics};
+use opentelemetry_proto::tonic::metrics::v1::Metric;
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
+use snapshot::Snapshot;
 use std::fmt::Debug;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval, timeout};
-use tonic::transport::{Channel, Endpoint};
 
 /// Hears what became of each round.
 pub trait Counts: Send + Sync + Debug {
@@ -37,8 +35,7 @@ pub trait Counts: Send + Sync + Debug {
 /// A collector and the way to it; the connection is made with the first round.
 #[derive(Debug)]
 pub struct Collector {
-    endpoint: String,
-    client: MetricsServiceClient<Channel>,
+    exporter: Exporter,
     resource: Resource,
     clock: Arc<dyn Clock>,
     /// When everything that counts up began at 0, in nanoseconds since 1970.
@@ -48,24 +45,16 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// The collector at `http://host:port`, which hears of metrics as `service`'s. What counts up began with this
-    /// call. Must be called inside a tokio runtime.
-    pub fn new(endpoint: &str, service: &Service, clock: Arc<dyn Clock>) -> Result<Self, InvalidEndpoint> {
-        InvalidEndpoint::check(endpoint)?;
-        let channel = Endpoint::from_shared(endpoint.to_owned())
-            .map_err(|error| InvalidEndpoint::new(endpoint, error.to_string()))?
-            .connect_timeout(CALL_MAX)
-            .connect_lazy();
-        let client = MetricsServiceClient::new(channel);
+    /// Exports the metrics of `service`. The time of this call is the start time of cumulative metrics.
+    pub fn new(config: &Config, service: &Service, clock: Arc<dyn Clock>) -> Result<Self, InvalidSetting> {
+        let exporter = Exporter::new(Signal::Metrics, config)?;
         let started = now(&*clock);
-        Ok(Self {
-            endpoint: endpoint.to_owned(),
-            client,
-            resource: resource(service),
-            clock,
-            started,
-            told: 0,
-        })
+        Ok(Self { exporter, resource: resource(service), clock, started, told: 0 })
+    }
+
+    /// Passes warnings to `handler` instead of logging them.
+    pub fn on_warning(&mut self, handler: WarningHandler) {
+        self.exporter.reporter.handler = Some(handler);
     }
 
     /// Sends what `registry` shows every so often until `closing` is ready; then once more, for up to [`LAST_MAX`].
@@ -82,8 +71,12 @@ impl Collector {
             () = closing => {}
             () = self.forward(&registry, every, &*counts) => {}
         }
-        let last = timeout(LAST_MAX, self.export(&registry)).await;
-        count(&*counts, matches!(last, Ok(Ok(()))));
+        self.exporter.closing.send_replace(true);
+        let last = timeout(LAST_MAX, self.export(&registry, LAST_MAX)).await;
+        if last.is_err() {
+            self.exporter.reporter.flush_timed_out();
+        }
+        count(&*counts, last.unwrap_or(false));
     }
 
     /// For ever.
@@ -92,49 +85,27 @@ impl Collector {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // The first comes at once, when there is nothing to say yet.
         ticks.tick().await;
-        let mut failing = false;
         loop {
             ticks.tick().await;
-            let sent = self.export(registry).await;
-            count(counts, sent.is_ok());
-            let endpoint = &self.endpoint;
-            match &sent {
-                Err(why) if !failing => {
-                    tracing::warn!(endpoint, why, "cannot export metrics to the collector");
-                }
-                Ok(()) if failing => {
-                    tracing::info!(endpoint, "metrics export to the collector has recovered");
-                }
-                _ => {}
-            }
-            failing = sent.is_err();
+            count(counts, self.export(registry, every).await);
         }
     }
 
-    /// One round, which ends within [`CALL_MAX`].
-    async fn export(&mut self, registry: &Registry) -> Result<(), String> {
+    /// Exports the current values. Returns whether the collector accepted all of them.
+    pub(crate) async fn export(&mut self, registry: &Registry, retry_for: Duration) -> bool {
         let times = Times { started: self.started, told: self.told, now: now(&*self.clock) };
-        let metrics = shown(registry, times)?;
-        let scope = ScopeMetrics { scope: Some(convert::scope()), metrics, schema_url: String::new() };
-        let of_process = ResourceMetrics {
-            resource: Some(self.resource.clone()),
-            scope_metrics: vec![scope],
-            schema_url: String::new(),
-        };
-        let request = ExportMetricsServiceRequest { resource_metrics: vec![of_process] };
-        let answer = timeout(CALL_MAX, self.client.export(request))
-            .await
-            .map_err(|_| format!("no response within {CALL_MAX:?}"))?
-            .map_err(|status| status.to_string())?;
-        self.told = times.now;
-        match answer.into_inner().partial_success {
-            Some(ExportMetricsPartialSuccess { rejected_data_points, error_message })
-                if rejected_data_points > 0 =>
-            {
-                Err(format!("{rejected_data_points} data points were rejected: {error_message}"))
+        let snapshot = match shown(registry, times) {
+            Ok(metrics) => Snapshot { resource: self.resource.clone(), metrics },
+            Err(why) => {
+                self.exporter.reporter.failed(&why);
+                return false;
             }
-            _ => Ok(()),
+        };
+        let outcome = self.exporter.export(&snapshot, retry_for).await;
+        if outcome != Outcome::Abandoned {
+            self.told = times.now;
         }
+        outcome == Outcome::Accepted
     }
 }
 

@@ -10,8 +10,8 @@ pub struct Service {
     pub name: String,
     /// `service.instance.id`, one per process of the same name.
     pub instance: String,
-    /// More about it.
-    pub attributes: Vec<(&'static str, String)>,
+    /// Further attributes, which override the built-in ones.
+    pub attributes: Vec<(String, String)>,
 }
 
 impl Service {
@@ -20,16 +20,21 @@ impl Service {
         Self { name: name.into(), instance: instance.into(), attributes: Vec::new() }
     }
 
+    /// A process with a random instance id. Its process id would not be unique: it is 1 in most containers.
+    pub fn with_random_instance(name: impl Into<String>) -> Self {
+        Self::new(name, uuid::Uuid::new_v4().to_string())
+    }
+
     /// Says more about it.
     #[must_use]
     pub fn with(mut self, key: &'static str, value: impl Into<String>) -> Self {
-        self.attributes.push((key, value.into()));
+        self.attributes.push((key.to_owned(), value.into()));
         self
     }
 
     /// With the namespace and the version that all of this project's processes have.
     pub(crate) fn resource(&self) -> Resource {
-        let more = self.attributes.iter().map(|(key, value)| KeyValue::new(*key, value.clone()));
+        let more = self.attributes.iter().map(|(key, value)| KeyValue::new(key.clone(), value.clone()));
         Resource::builder_empty()
             .with_service_name(self.name.clone())
             .with_attributes([

@@ -1,22 +1,22 @@
 //! Spans on their way out: batches from a bounded queue, each given a while, none tried for ever.
 
-use crate::convert::data;
-use crate::{CALL_MAX, InvalidEndpoint, LAST_MAX, Service};
+mod bridge;
+
+use crate::exporter::{Batch, Exporter, Outcome};
+use crate::{Batching, Config, InvalidSetting, LAST_MAX, Service, Signal, WarningHandler};
+use bridge::Bridge;
+use bytes::Bytes;
 use flotilla_types::trace::Span;
-use opentelemetry_otlp::{RetryPolicy, SpanExporter, WithExportConfig, WithTonicConfig};
-use opentelemetry_sdk::trace::SpanExporter as _;
 use std::fmt::Debug;
 use std::future::Future;
+use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
-/// Spans of one call.
-const BATCH_MAX_SPANS: usize = 512;
-/// How long spans wait for company.
-const LINGER: Duration = Duration::from_millis(200);
-/// Pause after a call that failed; what comes meanwhile waits in the queue, or is dropped there.
-const PAUSE: Duration = Duration::from_secs(1);
+/// A batch that is still throttled after this time is dropped. Other retries end sooner, at the limit of attempts.
+const RETRY_MAX: Duration = Duration::from_secs(900);
 
 /// Hears what became of spans.
 pub trait Counts: Send + Sync + Debug {
@@ -46,6 +46,8 @@ impl Queue {
         if self.spans.try_send(span).is_err() {
             self.counts.no_room(1);
         }
+        // The queue also grows while the exporter is retrying.
+        self.counts.waiting(self.spans.max_capacity() - self.spans.capacity());
     }
 }
 
@@ -53,46 +55,34 @@ impl Queue {
 #[derive(Debug)]
 pub struct Outgoing {
     spans: mpsc::Receiver<Arc<Span>>,
+    batching: Batching,
     counts: Arc<dyn Counts>,
 }
 
-/// A queue with room for so many spans, at least 1.
-pub fn queue(spans: usize, counts: Arc<dyn Counts>) -> (Queue, Outgoing) {
-    let (sender, receiver) = mpsc::channel(spans.max(1));
-    (Queue { spans: sender, counts: Arc::clone(&counts) }, Outgoing { spans: receiver, counts })
+/// Creates both ends of a queue.
+pub fn queue(batching: Batching, counts: Arc<dyn Counts>) -> (Queue, Outgoing) {
+    let (sender, receiver) = mpsc::channel(batching.queue_spans.max(1) as usize);
+    (Queue { spans: sender, counts: Arc::clone(&counts) }, Outgoing { spans: receiver, batching, counts })
 }
 
-/// A collector and the way to it; the connection is made with the first call.
+/// The destination of spans. It connects with the first request.
 #[derive(Debug)]
 pub struct Collector {
-    endpoint: String,
-    exporter: SpanExporter,
+    exporter: Exporter,
+    bridge: Bridge,
 }
 
 impl Collector {
-    /// The collector at `http://host:port`, which hears of spans as `service`'s. Must be called inside a tokio
-    /// runtime.
-    pub fn new(endpoint: &str, service: &Service) -> Result<Self, InvalidEndpoint> {
-        InvalidEndpoint::check(endpoint)?;
-        let exporter = SpanExporter::builder()
-            .with_tonic()
-            .with_endpoint(endpoint)
-            .with_timeout(CALL_MAX)
-            .with_retry_policy(RetryPolicy::default().with_max_retries(0))
-            .build();
-        let mut exporter = exporter.map_err(|error| InvalidEndpoint::new(endpoint, error.to_string()))?;
-        exporter.set_resource(&service.resource());
-        Ok(Self { endpoint: endpoint.to_owned(), exporter })
+    /// Exports the spans of `service`. Must be called inside a tokio runtime.
+    pub fn new(config: &Config, service: &Service) -> Result<Self, InvalidSetting> {
+        let exporter = Exporter::new(Signal::Traces, config)?;
+        let bridge = Bridge::new(service).map_err(|why| InvalidSetting { key: "exporter", why })?;
+        Ok(Self { exporter, bridge })
     }
 
-    async fn take(&self, batch: &[Arc<Span>]) -> Result<(), String> {
-        let spans = batch.iter().map(|span| data(span)).collect();
-        // Its own deadline is not enough: connecting is not part of it.
-        match tokio::time::timeout(CALL_MAX, self.exporter.export(spans)).await {
-            Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("no response within {CALL_MAX:?}")),
-        }
+    /// Passes warnings to `handler` instead of logging them.
+    pub fn on_warning(&mut self, handler: WarningHandler) {
+        self.exporter.reporter.handler = Some(handler);
     }
 }
 
@@ -109,79 +99,98 @@ impl Outgoing {
 
     /// Sends what comes through the queue until `closing` is ready or every [`Queue`] is gone; then what is there
     /// gets [`LAST_MAX`] to leave, and what comes later comes too late.
-    pub async fn run(mut self, collector: Collector, closing: impl Future<Output = ()>) {
-        // A batch is kept until it is answered: one that was on its way when the end came is sent once more.
-        let mut batch = Vec::new();
-        let ended = {
-            let forward = self.forward(&collector, &mut batch);
-            tokio::select! {
-                biased;
-                () = closing => false,
-                () = forward => true,
-            }
+    pub async fn run(mut self, mut collector: Collector, closing: impl Future<Output = ()>) {
+        let is_closing = collector.exporter.closing.clone();
+        // The request in flight continues, because sending it again would duplicate its spans.
+        let deadline = async {
+            closing.await;
+            is_closing.send_replace(true);
+            tokio::time::sleep(LAST_MAX).await;
         };
+        tokio::select! {
+            biased;
+            () = deadline => collector.exporter.reporter.flush_timed_out(),
+            () = self.forward(&mut collector) => {}
+        }
         self.spans.close();
-        if !ended {
-            let _ = tokio::time::timeout(LAST_MAX, self.drain(&collector, &mut batch)).await;
-        }
-        let left = batch.len() + self.spans.len();
-        if left > 0 {
-            self.counts.not_taken(left as u64);
+        if !self.is_empty() {
+            self.counts.not_taken(self.len() as u64);
         }
     }
 
-    /// Until every queue is gone.
-    async fn forward(&mut self, collector: &Collector, batch: &mut Vec<Arc<Span>>) {
-        let mut failing = false;
-        while self.spans.recv_many(batch, BATCH_MAX_SPANS).await > 0 {
-            if batch.len() < BATCH_MAX_SPANS {
-                tokio::time::sleep(LINGER).await;
-                self.fill(batch);
-            }
-            self.counts.waiting(self.spans.len());
-            let sent = self.send(collector, batch).await;
-            let endpoint = &collector.endpoint;
-            match &sent {
-                Err(why) if !failing => {
-                    tracing::warn!(endpoint, why, "cannot export traces to the collector; spans are dropped");
-                }
-                Ok(()) if failing => tracing::info!(endpoint, "trace export to the collector has recovered"),
-                _ => {}
-            }
-            failing = sent.is_err();
-            if failing {
-                tokio::time::sleep(PAUSE).await;
-            }
-        }
-    }
-
-    /// Until nothing is left, or the collector does not take it.
-    async fn drain(&mut self, collector: &Collector, batch: &mut Vec<Arc<Span>>) {
+    /// Exports batches until the queue is closed and empty, or the collector is unavailable during shutdown.
+    async fn forward(&mut self, collector: &mut Collector) {
+        let Collector { exporter, bridge } = collector;
+        let mut closing = exporter.closing.subscribe();
         loop {
-            self.fill(batch);
-            if batch.is_empty() || self.send(collector, batch).await.is_err() {
+            let counts = Arc::clone(&self.counts);
+            let mut batch = SpanBatch { spans: Vec::new(), accepted: AtomicUsize::new(0), bridge, counts };
+            self.fill(&mut batch.spans, 1, &mut closing).await;
+            if batch.spans.is_empty() {
+                return;
+            }
+            let Batching { batch_spans, batch_delay, .. } = self.batching;
+            tokio::time::timeout(
+                batch_delay,
+                self.fill(&mut batch.spans, batch_spans as usize, &mut closing),
+            )
+            .await
+            .ok();
+            self.counts.waiting(self.len());
+            if exporter.export(&batch, RETRY_MAX).await == Outcome::Abandoned && *closing.borrow() {
                 return;
             }
         }
     }
 
-    fn fill(&mut self, batch: &mut Vec<Arc<Span>>) {
-        while batch.len() < BATCH_MAX_SPANS
-            && let Ok(span) = self.spans.try_recv()
-        {
-            batch.push(span);
+    /// Receives spans until `batch` has `size` of them or the queue has ended. Closes the queue at shutdown.
+    async fn fill(&mut self, batch: &mut Vec<Arc<Span>>, size: usize, closing: &mut watch::Receiver<bool>) {
+        while batch.len() < size {
+            if *closing.borrow_and_update() {
+                self.spans.close();
+            }
+            let missing = size - batch.len();
+            tokio::select! {
+                received = self.spans.recv_many(batch, missing) => {
+                    if received == 0 {
+                        return;
+                    }
+                }
+                _ = closing.changed() => {}
+            }
         }
     }
+}
 
-    async fn send(&self, collector: &Collector, batch: &mut Vec<Arc<Span>>) -> Result<(), String> {
-        let sent = collector.take(batch).await;
-        let count = batch.len() as u64;
-        batch.clear();
-        match &sent {
-            Ok(()) => self.counts.exported(count),
-            Err(_) => self.counts.not_taken(count),
+/// Spans that have left the queue. Dropping the batch counts those that the collector has not accepted.
+struct SpanBatch<'a> {
+    spans: Vec<Arc<Span>>,
+    accepted: AtomicUsize,
+    bridge: &'a Bridge,
+    counts: Arc<dyn Counts>,
+}
+
+impl Batch for SpanBatch<'_> {
+    fn count(&self) -> usize {
+        self.spans.len()
+    }
+
+    fn encode(&self, items: Range<usize>) -> impl Future<Output = Result<Bytes, String>> + Send {
+        self.bridge.request(&self.spans[items])
+    }
+
+    fn accepted(&self, count: usize) {
+        self.accepted.fetch_add(count, Ordering::Relaxed);
+        self.counts.exported(count as u64);
+    }
+}
+
+impl Drop for SpanBatch<'_> {
+    fn drop(&mut self) {
+        let lost = self.spans.len() - *self.accepted.get_mut();
+        if lost > 0 {
+            self.counts.not_taken(lost as u64);
         }
-        sent
     }
 }
 

@@ -1,5 +1,6 @@
 //! What the process says of itself: log lines, spans and where they go.
 
+mod conventions;
 pub mod export;
 mod json;
 pub mod log;

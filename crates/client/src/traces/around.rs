@@ -100,7 +100,11 @@ impl Tracing {
         let (service, method) = (service.to_owned(), method.to_owned());
         let name = if name.is_empty() { "flotilla.v1 call".to_owned() } else { name.to_owned() };
         self.end(around, name, failed, |span| {
-            span.with("rpc.system", "grpc").with("rpc.service", service).with("rpc.method", method)
+            span.with("rpc.system", "grpc")
+                .with("rpc.system.name", "grpc")
+                .with("rpc.service", service)
+                .with("rpc.method", method)
+                .with_some("rpc.status_code", failed.is_none().then_some("OK"))
         });
     }
 

@@ -1,21 +1,22 @@
 //! Spans of a program to a collector.
 
+mod builder;
+
+pub use builder::ExporterBuilder;
+
 use crate::error::{Error, Result};
 use crate::task::Owned;
-use flotilla_otlp::{Collector, Counts, Queue, Service};
+use flotilla_otlp::{Batching, Collector, Counts, Queue};
 use flotilla_types::trace::{Origin, Span, SpanSink};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
 
-/// Spans that wait for the collector.
-const QUEUE_SPANS: usize = 8_192;
-
 /// Exports spans to a collector. Any number of clients can share its [sink](Exporter::sink).
 ///
-/// The client never blocks on the collector. Spans are dropped and counted if the queue (8,192 spans) is full
-/// or the collector does not accept them. Dropping the exporter without calling [`close`](Exporter::close)
-/// discards the queued spans.
+/// The client never blocks on the collector. Transient failures are retried. Spans are dropped and counted if
+/// the queue (8,192 spans by default) is full or the collector does not accept them. Dropping the exporter
+/// without calling [`close`](Exporter::close) discards the queued spans.
 #[derive(Debug)]
 pub struct Exporter {
     sink: Arc<Sink>,
@@ -42,6 +43,7 @@ pub struct SpanCounts {
 struct Sink {
     queue: Queue,
     counted: Arc<Counted>,
+    ratio: Option<f64>,
 }
 
 #[derive(Debug, Default)]
@@ -53,23 +55,39 @@ struct Counted {
 }
 
 impl Exporter {
-    /// Starts exporting to the collector at `http://host:port` using OTLP over gRPC. `service` is the service
-    /// name, and defaults to `flotilla-client` if empty. Must be called inside a tokio runtime.
+    /// Starts exporting to the collector at `http://host:port` or `https://host:port` using OTLP over gRPC.
+    /// `service` is the service name; if it is empty, `OTEL_SERVICE_NAME` or else `flotilla-client` applies. The
+    /// standard `OTEL_…` variables supply the other settings. Must be called inside a tokio runtime.
     pub fn start(endpoint: &str, service: &str) -> Result<Self> {
-        let name = if service.is_empty() { "flotilla-client" } else { service };
-        let service = Service::new(name, std::process::id().to_string());
-        let collector =
-            Collector::new(endpoint, &service).map_err(|error| Error::invalid(error.to_string()))?;
+        let builder = Self::builder("flotilla-client").endpoint(endpoint);
+        let builder = if service.is_empty() { builder } else { builder.service_name(service) };
+        builder
+            .start()?
+            .ok_or_else(|| Error::invalid("the collector endpoint is empty, expected http://host:4317"))
+    }
+
+    /// Returns a builder for an exporter with TLS files, headers or an endpoint from the environment.
+    /// `default_service` is the service name unless a variable or the builder sets another.
+    pub fn builder(default_service: &str) -> ExporterBuilder {
+        ExporterBuilder::new(default_service)
+    }
+
+    fn spawn(collector: Collector, batching: Batching, ratio: Option<f64>) -> Self {
         let counted = Arc::new(Counted::default());
         let (queue, outgoing) =
-            flotilla_otlp::spans::queue(QUEUE_SPANS, Arc::clone(&counted) as Arc<dyn Counts>);
+            flotilla_otlp::spans::queue(batching, Arc::clone(&counted) as Arc<dyn Counts>);
         let (closing, mut ordered) = watch::channel(false);
         let (ended, closed) = watch::channel(false);
         let task = Owned::spawn(async move {
             outgoing.run(collector, async move { drop(ordered.wait_for(|closing| *closing).await) }).await;
             ended.send_replace(true);
         });
-        Ok(Self { sink: Arc::new(Sink { queue, counted }), closing, closed, _task: task })
+        Self { sink: Arc::new(Sink { queue, counted, ratio }), closing, closed, _task: task }
+    }
+
+    /// Returns the sampling ratio that the builder or `OTEL_TRACES_SAMPLER` has set.
+    pub fn ratio(&self) -> Option<f64> {
+        self.sink.ratio
     }
 
     /// Returns the span sink to pass to [`Traces::to`](super::Traces::to).
@@ -107,6 +125,10 @@ impl SpanSink for Sink {
 
     fn record(&self, span: Span) {
         self.queue.push(Arc::new(span));
+    }
+
+    fn ratio(&self) -> f64 {
+        self.ratio.unwrap_or(0.0)
     }
 
     fn malformed(&self) {

@@ -41,6 +41,18 @@ struct Way {
     trail: Arc<Trail>,
     /// The fetch that brought it, if that was sampled.
     receive: Option<TraceContext>,
+    /// That fetch, until its records are delivered to the application.
+    prefetch: Mutex<Option<Box<Around>>>,
+}
+
+/// The messaging conventions allow no `receive` span for records that were only prefetched. Their fetch is recorded as
+/// a plain call, so that the node's span has a parent.
+impl Drop for Way {
+    fn drop(&mut self) {
+        if let Some(around) = self.prefetch.get_mut().take() {
+            self.trail.tracing.called(*around, None);
+        }
+    }
 }
 
 /// Tracing state is ignored when records are compared.
@@ -76,32 +88,52 @@ impl Trail {
         (topic, partition): (&TopicName, PartitionId),
         outcome: Result<&mut Vec<ConsumedRecord>, &Error>,
     ) {
-        let receive = around.as_ref().map(|around| around.context());
-        let (records, failed) = match outcome {
-            Ok(records) => (records, None),
-            Err(error) => (&mut Vec::new(), Some(error)),
-        };
-        if let Some(mut around) = around {
-            let mut links: Vec<TraceContext> = Vec::new();
-            for context in records.iter().filter_map(|record| creation(record).context()) {
-                if links.len() < LINKS_MAX && !links.contains(&context) {
-                    links.push(context);
+        match outcome {
+            Ok(records) if !records.is_empty() => {
+                let receive = around.as_ref().map(|around| around.context());
+                let way = Arc::new(Way { trail: Arc::clone(self), receive, prefetch: Mutex::new(around) });
+                records.iter_mut().for_each(|record| record.received.way = Some(Arc::clone(&way)));
+            }
+            outcome => {
+                if let Some(around) = around {
+                    self.record_receive(*around, (topic, partition), &[], outcome.err());
                 }
             }
-            around.link(links);
-            self.tracing.end(*around, format!("receive {topic}"), failed, |span| {
-                span.with("messaging.operation.name", "receive")
-                    .with("messaging.operation.type", "receive")
-                    .with("messaging.destination.name", topic.to_string())
-                    .with("messaging.destination.partition.id", partition.to_string())
-                    .with("messaging.batch.message_count", records.len())
-                    .with_some("messaging.consumer.group.name", self.group.clone())
-            });
         }
-        if !records.is_empty() {
-            let way = Arc::new(Way { trail: Arc::clone(self), receive });
-            records.iter_mut().for_each(|record| record.received.way = Some(Arc::clone(&way)));
+    }
+
+    /// Records the `receive` span of a fetch when the application starts to read its records.
+    pub(crate) fn delivered(records: &[ConsumedRecord]) {
+        if let Some(first) = records.first()
+            && let Some(way) = &first.received.way
+            && let Some(around) = way.prefetch.lock().take()
+        {
+            way.trail.record_receive(*around, (&first.topic, first.partition), records, None);
         }
+    }
+
+    fn record_receive(
+        &self,
+        mut around: Around,
+        (topic, partition): (&TopicName, PartitionId),
+        records: &[ConsumedRecord],
+        failed: Option<&Error>,
+    ) {
+        let mut links: Vec<TraceContext> = Vec::new();
+        for context in records.iter().filter_map(|record| creation(record).context()) {
+            if links.len() < LINKS_MAX && !links.contains(&context) {
+                links.push(context);
+            }
+        }
+        around.link(links);
+        self.tracing.end(around, format!("receive {topic}"), failed, |span| {
+            span.with("messaging.operation.name", "receive")
+                .with("messaging.operation.type", "receive")
+                .with("messaging.destination.name", topic.to_string())
+                .with("messaging.destination.partition.id", partition.to_string())
+                .with("messaging.batch.message_count", records.len())
+                .with_some("messaging.consumer.group.name", self.group.clone())
+        });
     }
 
     /// An offset commit begins: a child of the processing that it settles, else of `parent`, else by chance.

@@ -1,12 +1,14 @@
-//! A collector gets rounds until the end; one that hangs or refuses costs a bounded time.
+//! A collector gets rounds until the end. `exporter::tests` covers collectors that fail.
 
 #![expect(clippy::disallowed_methods, reason = "tests time what they wait for, and serve by themselves")]
 
 use super::*;
 use flotilla_types::time::SystemClock;
-use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceResponse;
 use opentelemetry_proto::tonic::collector::metrics::v1::metrics_service_server::{
     MetricsService, MetricsServiceServer,
+};
+use opentelemetry_proto::tonic::collector::metrics::v1::{
+    ExportMetricsServiceRequest, ExportMetricsServiceResponse,
 };
 use opentelemetry_proto::tonic::metrics::v1::metric::Data;
 use opentelemetry_proto::tonic::metrics::v1::number_data_point::Value;
@@ -42,14 +44,13 @@ async fn bound() -> (TcpListener, String) {
 }
 
 fn collector(endpoint: &str) -> Collector {
-    Collector::new(endpoint, &Service::new("test", "7"), Arc::new(SystemClock::new())).unwrap()
+    Collector::new(&Config::new(endpoint), &Service::new("test", "7"), Arc::new(SystemClock::new())).unwrap()
 }
 
-/// Keeps what it gets and refuses as many points of each.
+/// Keeps what it gets.
 #[derive(Clone, Default)]
 struct Keeps {
     got: Arc<Mutex<Vec<ExportMetricsServiceRequest>>>,
-    refuses: i64,
 }
 
 #[tonic::async_trait]
@@ -59,11 +60,7 @@ impl MetricsService for Keeps {
         request: Request<ExportMetricsServiceRequest>,
     ) -> Result<Response<ExportMetricsServiceResponse>, Status> {
         self.got.lock().unwrap().push(request.into_inner());
-        let refused = ExportMetricsPartialSuccess {
-            rejected_data_points: self.refuses,
-            error_message: "not these".to_owned(),
-        };
-        Ok(Response::new(ExportMetricsServiceResponse { partial_success: Some(refused) }))
+        Ok(Response::new(ExportMetricsServiceResponse { partial_success: None }))
     }
 }
 
@@ -102,13 +99,6 @@ async fn rounds_come_until_the_end_and_then_once_more() {
     assert!(about.contains(&"service.name") && about.contains(&"service.instance.id"), "{about:?}");
 }
 
-#[tokio::test]
-async fn points_that_are_refused_are_a_round_that_failed() {
-    let endpoint = serve(Keeps { refuses: 2, ..Keeps::default() }).await;
-    let refused = collector(&endpoint).export(&Registry::default()).await.unwrap_err();
-    assert!(refused.contains("2 data points") && refused.contains("not these"), "{refused}");
-}
-
 /// The library writes a help text as it is; one of two lines is no page.
 #[tokio::test]
 async fn a_line_that_is_not_understood_is_named_and_is_a_round_that_failed() {
@@ -116,32 +106,10 @@ async fn a_line_that_is_not_understood_is_named_and_is_a_round_that_failed() {
     let endpoint = serve(keeps.clone()).await;
     let mut registry = Registry::default();
     registry.register("it", "Of two\nlines", Counter::<u64>::default());
-    let why = collector(&endpoint).export(&registry).await.unwrap_err();
+    let why = shown(&registry, Times { started: 0, told: 0, now: 0 }).unwrap_err();
     assert!(why.contains("line 2 ") && why.contains("lines."), "{why}");
     let seen = Arc::new(Seen::default());
     let closing = std::future::ready(());
-    collector(&endpoint).run(Arc::new(registry), CALL_MAX, seen.clone(), closing).await;
+    collector(&endpoint).run(Arc::new(registry), LAST_MAX, seen.clone(), closing).await;
     assert_eq!((counted(&seen), keeps.got.lock().unwrap().len()), ((0, 1), 0));
-}
-
-/// A collector that takes connections and never says a word; also one that does not run.
-#[tokio::test]
-async fn a_collector_that_hangs_or_is_gone_costs_a_bounded_time() {
-    let (listener, hanging) = bound().await;
-    let (gone, refused) = bound().await;
-    drop(gone);
-    let every = Duration::from_millis(50);
-    for (endpoint, least) in [(hanging, 0), (refused, 2)] {
-        let seen = Arc::new(Seen::default());
-        let closing = tokio::time::sleep(every * 6);
-        let ended = collector(&endpoint).run(Arc::default(), every, seen.clone(), closing);
-        tokio::time::timeout(every * 6 + LAST_MAX + Duration::from_secs(1), ended)
-            .await
-            .expect("the end is bounded in time");
-        let (taken, failed) = counted(&seen);
-        assert!(taken == 0 && failed > least, "{endpoint}: {taken} taken, {failed} failed");
-    }
-    let (_, hanging) = (&listener, format!("http://{}", listener.local_addr().unwrap()));
-    let why = collector(&hanging).export(&Registry::default()).await.unwrap_err();
-    assert!(why.contains("no response within"), "{why}");
 }

@@ -37,7 +37,7 @@ fn counted(seen: &Seen) -> [u64; 3] {
 #[test]
 fn a_queue_that_nobody_empties_is_bounded() {
     let seen = Arc::new(Seen::default());
-    let (queue, outgoing) = queue(20, seen.clone());
+    let (queue, outgoing) = queue(Batching { queue_spans: 20, ..Batching::default() }, seen.clone());
     (0..90).for_each(|_| queue.push(span()));
     assert_eq!((outgoing.len(), counted(&seen)), (20, [0, 70, 0]));
     drop(outgoing);
@@ -46,7 +46,7 @@ fn a_queue_that_nobody_empties_is_bounded() {
 }
 
 /// A collector that takes connections and never says a word; also one that does not run.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_collector_that_hangs_or_is_gone_costs_the_spans_and_a_bounded_time() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let hanging = format!("http://{}", listener.local_addr().unwrap());
@@ -55,9 +55,9 @@ async fn a_collector_that_hangs_or_is_gone_costs_the_spans_and_a_bounded_time() 
     drop(gone);
     for endpoint in [hanging, refused] {
         let seen = Arc::new(Seen::default());
-        let (queue, outgoing) = queue(2_000, seen.clone());
+        let (queue, outgoing) = queue(Batching::default(), seen.clone());
         (0..1_500).for_each(|_| queue.push(span()));
-        let collector = Collector::new(&endpoint, &Service::new("test", "1")).unwrap();
+        let collector = Collector::new(&Config::new(&endpoint), &Service::new("test", "1")).unwrap();
         let ended = outgoing.run(collector, std::future::ready(()));
         let bound = LAST_MAX + Duration::from_secs(1);
         tokio::time::timeout(bound, ended).await.expect("the end is bounded in time");
@@ -66,16 +66,4 @@ async fn a_collector_that_hangs_or_is_gone_costs_the_spans_and_a_bounded_time() 
         assert_eq!(counted(&seen), [0, 1, 1_500]);
     }
     drop(listener);
-}
-
-#[tokio::test]
-async fn an_endpoint_that_is_none_is_named() {
-    for endpoint in ["", "localhost:4317", "https://a:4317", "http://", "http://a b"] {
-        let refused = Collector::new(endpoint, &Service::new("test", "1"));
-        let message = refused.map(|_| ()).unwrap_err().to_string();
-        assert!(
-            message.contains(&format!("{endpoint:?}")) && message.contains("http://host:4317"),
-            "{message}"
-        );
-    }
 }

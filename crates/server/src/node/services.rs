@@ -137,11 +137,11 @@ pub(super) fn export_telemetry(
 ) {
     let Context { config, clock, phases, metrics, .. } = context;
     let traces = &config.telemetry.traces;
-    let service = export::service(traces, config.node_id.get(), &config.cluster_id.to_string());
+    let service = export::service(&config.telemetry, config.node_id.get(), &config.cluster_id.to_string());
     if let Some(spans) = spans {
-        tasks.spawn(export::run(traces.endpoint.clone(), service.clone(), spans, phases.clone()));
+        tasks.spawn(export::run(traces.collector.clone(), service.clone(), spans, phases.clone()));
     }
-    if !config.telemetry.metrics.endpoint.is_empty() {
+    if config.telemetry.metrics.collector.is_enabled() {
         let (settings, clock) = (config.telemetry.metrics.clone(), Arc::clone(clock));
         tasks.spawn(export::send_metrics(
             settings,

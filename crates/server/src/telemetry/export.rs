@@ -1,21 +1,23 @@
 //! The node's side of the OTLP export: its name for the collector, and the metrics of the export itself.
 
-use crate::config::{MetricsExport, Traces};
+use crate::config::{MetricsExport, Telemetry};
 use crate::metrics::{Metrics, ResultLabel, TraceDropLabel};
 use crate::shutdown::{Phase, Phases};
-use flotilla_otlp::{Collector, Counts, Outgoing, Service, metrics};
+use flotilla_otlp::{Collector, Config, Counts, Outgoing, Service, metrics};
 use flotilla_types::Clock;
 use prometheus_client::registry::Registry;
 use std::sync::Arc;
 
 /// How this process is named to a collector.
-pub fn service(settings: &Traces, node: u32, cluster: &str) -> Service {
-    Service::new(settings.service_name(node), node.to_string()).with("messaging.flotilla.cluster_id", cluster)
+pub fn service(settings: &Telemetry, node: u32, cluster: &str) -> Service {
+    let mut service = Service::new(settings.traces.service_name(node), node.to_string());
+    service.attributes.extend(settings.resource.clone());
+    service.with("messaging.flotilla.cluster_id", cluster)
 }
 
 /// Sends what comes through the queue until the node closes.
-pub async fn run(endpoint: String, service: Service, spans: Outgoing, phases: Phases) {
-    match Collector::new(&endpoint, &service) {
+pub async fn run(config: Config, service: Service, spans: Outgoing, phases: Phases) {
+    match Collector::new(&config, &service) {
         Ok(collector) => spans.run(collector, async { phases.reached(Phase::Closing).await }).await,
         Err(error) => tracing::error!(%error, "traces are not exported"),
     }
@@ -30,7 +32,7 @@ pub async fn send_metrics(
     clock: Arc<dyn Clock>,
     phases: Phases,
 ) {
-    match metrics::Collector::new(&settings.endpoint, &service, clock) {
+    match metrics::Collector::new(&settings.collector, &service, clock) {
         Ok(collector) => {
             let closing = async { phases.reached(Phase::Closing).await };
             collector.run(registry, settings.interval, Arc::new(counts), closing).await;

@@ -5,6 +5,7 @@
 
 use crate::config::Traces;
 use crate::metrics::{Metrics, TraceDropLabel, TraceLabels};
+use crate::telemetry::conventions;
 use crate::telemetry::ring::Ring;
 use flotilla_otlp::{Outgoing, Queue};
 use flotilla_types::trace::{Origin, Span, SpanSink, Tracer};
@@ -30,8 +31,8 @@ pub struct Collected {
 impl Collected {
     /// As `settings` say; with the exporter's end of the queue, if there is to be one.
     pub fn new(settings: &Traces, clock: Arc<dyn Clock>, metrics: Metrics) -> (Arc<Self>, Option<Outgoing>) {
-        let exports = !settings.endpoint.is_empty();
-        let made = || flotilla_otlp::spans::queue(settings.queue_spans as usize, Arc::new(metrics.clone()));
+        let exports = settings.collector.is_enabled();
+        let made = || flotilla_otlp::spans::queue(settings.batching, Arc::new(metrics.clone()));
         let (queue, spans) = exports.then(made).unzip();
         let rate = Rate { clock, max: u64::from(settings.max_spans_per_second), window: AtomicU64::new(0) };
         let ring = Ring::new(settings.ring_spans as usize);
@@ -40,7 +41,7 @@ impl Collected {
 
     /// The tracer whose spans come here; off if spans are neither exported nor kept.
     pub fn tracer(self: &Arc<Self>, clock: Arc<dyn Clock>, random: Arc<dyn Random>) -> Tracer {
-        if self.settings.endpoint.is_empty() && self.settings.ring_spans == 0 {
+        if self.queue.is_none() && self.settings.ring_spans == 0 {
             return Tracer::off();
         }
         Tracer::new(Arc::clone(self) as Arc<dyn SpanSink>, clock, random)
@@ -67,7 +68,7 @@ impl SpanSink for Collected {
             return;
         }
         self.metrics.trace_spans.inc();
-        let span = Arc::new(span);
+        let span = Arc::new(conventions::complete(span));
         self.ring.push(Arc::clone(&span), self.rate.clock.wall());
         if let Some(queue) = &self.queue {
             queue.push(span);

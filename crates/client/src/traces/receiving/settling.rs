@@ -6,12 +6,13 @@ use crate::record::ConsumedRecord;
 use crate::traces::Around;
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{PartitionId, TopicName};
+use parking_lot::Mutex;
 use std::sync::Arc;
 
 impl Trail {
     /// Records came by themselves, without a fetch.
     pub(crate) fn came<'a>(self: &Arc<Self>, records: impl Iterator<Item = &'a mut ConsumedRecord>) {
-        let way = Arc::new(Way { trail: Arc::clone(self), receive: None });
+        let way = Arc::new(Way { trail: Arc::clone(self), receive: None, prefetch: Mutex::default() });
         records.for_each(|record| record.received.way = Some(Arc::clone(&way)));
     }
 

@@ -19,10 +19,10 @@ impl Clock for Hand {
 
 fn settings(endpoint: &str) -> Traces {
     Traces {
-        endpoint: endpoint.to_owned(),
+        collector: flotilla_otlp::Config::new(endpoint),
         max_spans_per_second: 100,
         ring_spans: 50,
-        queue_spans: 20,
+        batching: flotilla_otlp::Batching { queue_spans: 20, ..Default::default() },
         ..Traces::default()
     }
 }

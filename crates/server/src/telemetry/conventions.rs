@@ -1,0 +1,46 @@
+//! Adds the attributes of the current semantic conventions for RPC to a node's spans, beside the released ones.
+
+use crate::grpc::status;
+use flotilla_types::Reason;
+use flotilla_types::trace::{Span, SpanKind, Value};
+use tonic::Code;
+
+/// Completes the span of a gRPC call. This also covers the spans of the broker, which does not know status codes.
+pub(super) fn complete(mut span: Span) -> Span {
+    if span.kind != SpanKind::Server || span.attribute("rpc.system").is_none() {
+        return span;
+    }
+    let code = match span.attribute("error.type") {
+        Some(Value::Text(name)) => {
+            Reason::ALL.into_iter().find(|reason| *name == reason.name()).map_or(Code::Unknown, status::code)
+        }
+        _ => Code::Ok,
+    };
+    if span.attribute("rpc.grpc.status_code").is_none() {
+        span = span.with("rpc.grpc.status_code", code as i64);
+    }
+    span.with("rpc.system.name", "grpc").with("rpc.status_code", flotilla_otlp::code_name(code))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flotilla_types::trace::{SpanId, SpanIds, TraceContext, TraceId};
+
+    #[test]
+    fn a_call_has_released_and_current_attributes() {
+        let context =
+            TraceContext { trace: TraceId::new(1).unwrap(), span: SpanId::new(2).unwrap(), sampled: true };
+        let span = || Span::new("call", SpanKind::Server, SpanIds { context, parent: None }, (1, 2));
+        assert!(complete(span()).attributes.is_empty());
+        for (span, number, name) in [
+            (span().with("rpc.grpc.status_code", 0_i64), 0, "OK"),
+            (span().failed(Reason::DiskFull.name(), "full"), 8, "RESOURCE_EXHAUSTED"),
+        ] {
+            let span = complete(span.with("rpc.system", "grpc"));
+            assert_eq!(span.attribute("rpc.system.name"), span.attribute("rpc.system"));
+            assert_eq!(span.attribute("rpc.grpc.status_code"), Some(&Value::Number(number)));
+            assert_eq!(span.attribute("rpc.status_code"), Some(&Value::from(name)));
+        }
+    }
+}
