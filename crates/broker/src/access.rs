@@ -21,6 +21,9 @@ pub enum Denied {
     /// The credentials are not in a supported format. A protocol can replace the message with one that names its format.
     #[error("credentials do not contain exactly one well-formed token")]
     Malformed,
+    /// The token is not in a format that this node accepts.
+    #[error("token {0}")]
+    InvalidToken(&'static str),
     /// No token has this id and secret.
     #[error("token is unknown")]
     UnknownToken,
@@ -66,7 +69,7 @@ impl Denied {
     pub const fn cause(&self) -> Option<&'static str> {
         match self {
             Self::NoToken => Some("missing"),
-            Self::Malformed => Some("malformed"),
+            Self::Malformed | Self::InvalidToken(_) => Some("malformed"),
             Self::UnknownToken => Some("unknown"),
             Self::Expired(_) => Some("expired"),
             Self::Revoked(_) => Some("revoked"),
@@ -79,13 +82,17 @@ impl Denied {
 impl Describe for Denied {
     fn describe(&self) -> Failure {
         let message = self.to_string();
+        let with_source = |failure: Failure| match self {
+            Self::Provided { .. } | Self::NoKeys => failure.with("token_source", "openid"),
+            _ => failure,
+        };
         if let Some(cause) = self.cause() {
-            return Failure::new(Reason::Unauthenticated, message).with("token", cause);
+            return with_source(Failure::new(Reason::Unauthenticated, message).with("token", cause));
         }
         match self {
-            Self::NoKeys | Self::NotReady => {
-                Failure::new(Reason::LeaderNotAvailable, message).retry_after(Duration::from_millis(200))
-            }
+            Self::NoKeys | Self::NotReady => with_source(
+                Failure::new(Reason::LeaderNotAvailable, message).retry_after(Duration::from_millis(200)),
+            ),
             Self::NotAllowed { principal, operation, resource } => {
                 Failure::new(Reason::PermissionDenied, message)
                     .with("principal", principal)

@@ -1,5 +1,6 @@
 //! Whether the cluster is well, check by check, as this node sees it.
 
+mod access;
 mod clock;
 mod damage;
 mod heal_request;
@@ -100,7 +101,7 @@ pub(crate) async fn health(admin: &Admin) -> Health {
         check_quarantine(&reports, &out_of_service),
         healing::check_healing(&routes),
         moves::check_moves(admin, &reports),
-        check_access(&reports),
+        access::check_access(&reports),
         check_upgrade(admin),
         clock::check_clocks(&routes, &reports),
         queues::check_queues(&routes, &reports),
@@ -330,21 +331,6 @@ fn check_quarantine(
     }
 }
 
-/// Says who is let in, and leaves the status as it is: only operators know whether they trust the network.
-fn check_access(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
-    let open: Vec<String> =
-        reports.values().filter(|report| report.is_exposed).map(|report| report.node.to_string()).collect();
-    let detail = match open.is_empty() {
-        true => "all clients on other hosts must authenticate".to_owned(),
-        false => format!(
-            "these nodes allow full access without authentication: {}; set auth.mode = \"required\" and \
-             enable TLS",
-            open.join(", ")
-        ),
-    };
-    check("access", Status::Healthy, detail)
-}
-
 /// Mixed builds are healthy, because a rolling upgrade waits for that after each node.
 fn check_upgrade(admin: &Admin) -> Check {
     match admin.features() {
@@ -375,6 +361,8 @@ mod tests {
             quarantine: None,
             in_flight_bytes: 0,
             is_exposed: false,
+            allows_anonymous: false,
+            auth_error: None,
             non_members: Vec::new(),
             clock: None,
             logs_ahead: Vec::new(),

@@ -20,4 +20,6 @@ pub(crate) struct Notices {
     pub damaged_entries: DamagedEntries,
     /// Replicas that lost what they had acknowledged, and why.
     pub reverted: Mutex<BTreeMap<(ShardId, NodeId), String>>,
+    /// Why valid credentials may be rejected on this node. Written by the server.
+    pub auth_error: Mutex<Option<String>>,
 }

@@ -44,6 +44,12 @@ pub(crate) struct NodeReport {
     /// Whether other hosts have full access to it without authentication. Absent from older nodes.
     #[serde(default, rename = "is_open")]
     pub is_exposed: bool,
+    /// Whether it serves clients without credentials. Absent from older nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_anonymous: bool,
+    /// Why it may reject valid credentials. Absent from older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auth_error: Option<String>,
     /// Nodes in its `initial_nodes` that are not members of the cluster. Absent from older nodes.
     #[serde(default)]
     pub non_members: Vec<NodeId>,
@@ -110,6 +116,8 @@ impl Admin {
             quarantine: self.quarantined().map(str::to_owned),
             in_flight_bytes: self.admission.in_flight(),
             is_exposed: self.is_exposed,
+            allows_anonymous: !self.requires_auth,
+            auth_error: self.notices.auth_error.lock().clone(),
             non_members,
             clock: self.serving.is_ok().then(|| self.cluster_clock.state()),
             logs_ahead: if shards.is_none() { self.logs_ahead() } else { Vec::new() },

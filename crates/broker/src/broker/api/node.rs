@@ -70,6 +70,11 @@ impl Broker {
         self.core.restore_damage(damaged);
     }
 
+    /// Sets or clears the authentication problem that the `access` health check reports for this node.
+    pub fn set_auth_error(&self, error: Option<String>) {
+        *self.core.notices.auth_error.lock() = error;
+    }
+
     /// Describes the unavailable coordinators, based on this node's state alone. `None` if all are available.
     pub fn coordinator_error(&self) -> Option<String> {
         health::groups_away(&self.core)
