@@ -156,6 +156,9 @@ impl Failed {
         if let Some(cause) = error.metadata().get("tls") {
             return of_tls(cause);
         }
+        if error.metadata().contains_key("token_source") {
+            return Some(of_openid_token(error.metadata().get("token").map(String::as_str)));
+        }
         if let Some(cause) = error.metadata().get("token") {
             return Some(of_token(cause));
         }
@@ -164,7 +167,9 @@ impl Failed {
             Reason::PermissionDenied if error.metadata().contains_key("principal") => {
                 Some("an administrator can grant access with `flotilla access grant`")
             }
-            Reason::PermissionDenied => Some("authenticate with --token-file, FLOTILLA_TOKEN or a profile"),
+            Reason::PermissionDenied => Some(
+                "authenticate with --token-file, FLOTILLA_TOKEN or a profile; a node with auth.mode = \"off\" ignores tokens",
+            ),
             Reason::NotFound | Reason::LeaderNotAvailable if is_about("node") => {
                 Some("`flotilla cluster nodes` lists the nodes")
             }
@@ -179,7 +184,9 @@ impl Failed {
             Reason::NotFound if is_about("transaction") => {
                 Some("`flotilla txn list` lists the transactional ids")
             }
-            Reason::NotFound if is_about("token") => Some("`flotilla token list` lists the tokens"),
+            Reason::NotFound if is_about("token") => Some(
+                "`flotilla token list` lists the tokens; a bootstrap token stays valid until it is removed from auth.admin_token_file and the nodes are restarted",
+            ),
             Reason::NotFound if is_about("access rule") => Some("`flotilla access list` lists the ACLs"),
             Reason::NotFound if is_about("dead letter") => {
                 Some("`flotilla dead-letter list TOPIC -g GROUP` lists the dead letters")
@@ -249,7 +256,28 @@ fn of_token(cause: &str) -> &'static str {
     match cause {
         "missing" => "authenticate with --token-file, FLOTILLA_TOKEN, --cert or a profile",
         "expired" | "revoked" => "an administrator can create a new token with `flotilla token create`",
+        "malformed" => "check the content of --token-file, FLOTILLA_TOKEN or the profile's token file",
+        "too_large" => {
+            "raise limits.header_list_bytes on the nodes, or request a token with fewer claims, such as groups"
+        }
         _ => "check that the token from --token-file, FLOTILLA_TOKEN or the profile belongs to this cluster",
+    }
+}
+
+/// The remedy for a token of the OpenID provider. Without a cause, the node could not verify the token.
+fn of_openid_token(cause: Option<&str>) -> &'static str {
+    match cause {
+        None => "the node is reachable; check its log and its auth.openid.keys setting",
+        Some("expired") => "get a new token from the OpenID provider",
+        Some("early") => "check the clocks of the node and the OpenID provider",
+        Some("issuer") => "the node's auth.openid.issuer must match the token's iss claim exactly",
+        Some("audience") => "request a token for the audience in the node's auth.openid.audience",
+        Some("principal") => {
+            "the node's auth.openid.principal_claim must name a claim with 1 to 255 visible ASCII characters"
+        }
+        Some(_) => {
+            "use a complete access token or ID token for the issuer and audience in the node's auth.openid"
+        }
     }
 }
 
@@ -265,7 +293,10 @@ fn of_tls(cause: &str) -> Option<&'static str> {
         "not_trusted" => Some(
             "set --cafile FILE to the CA that signed the node's certificate (the file in the node's tls.ca setting)",
         ),
-        "certificate_wanted" | "certificate_refused" => {
+        "certificate_refused" => Some(
+            "inspect the client certificate with `flotilla cert show FILE -o wide`; it must be signed by a CA in the node's tls.ca",
+        ),
+        "certificate_wanted" => {
             Some("set a client certificate with --cert and --cert-key; `flotilla cert client` creates one")
         }
         _ => None,

@@ -108,6 +108,8 @@ impl Client {
         };
         match tokio::time::timeout(options.call_timeout, asked).await {
             Ok(asked) => asked?,
+            // The node is reachable, but cannot verify the token.
+            Err(_) if last.metadata().contains_key("token_source") => return Err(last),
             Err(_) => {
                 let message = format!("cannot reach any of {}: {}", seeds.join(", "), last.message());
                 return Err(Error::retriable(Reason::LeaderNotAvailable, message));

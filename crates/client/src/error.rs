@@ -149,6 +149,12 @@ impl Error {
                 status.message(),
             ));
         }
+        if has_oversized_headers(status) {
+            // The token is the only header of variable size.
+            let message = "token is too large: the request headers exceed the node's limits.header_list_bytes \
+                (default 16KiB) or the limit of a proxy";
+            return Self::fatal(Reason::Unauthenticated, message).with("token", "too_large");
+        }
         let message = match status.message() {
             "" => format!("{:?}", status.code()),
             text => format!("{:?}: {text}", status.code()),
@@ -241,6 +247,15 @@ impl Error {
         self.remote.metadata.insert(key.to_owned(), value.to_string());
         self
     }
+}
+
+/// A node responds to oversized headers with status 431, and to those far above its limit with a GOAWAY frame. tonic
+/// exposes both only as text.
+fn has_oversized_headers(status: &tonic::Status) -> bool {
+    let text = flotilla_types::error::with_causes(status);
+    ["HTTP status code 431", "header_list_way_too_large", "too_many_continuations"]
+        .iter()
+        .any(|sign| text.contains(sign))
 }
 
 impl fmt::Display for Error {

@@ -10,12 +10,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tower::Service;
 
 /// How often a token's file is read: another token may replace it while a program runs.
 const READ_EVERY: Duration = Duration::from_secs(10);
+/// Maximum size of a token: the highest value of a node's `limits.header_list_bytes`.
+const MAX_BYTES: usize = 1 << 20;
+const TOO_LARGE: &str = "exceeds the limit of 1MiB, expected a single token";
 
 /// A bearer token for clusters that require authentication. It never appears in logs or errors.
 #[derive(Clone)]
@@ -86,7 +90,10 @@ impl Authorization {
 
 async fn read(file: &Path) -> Result<HeaderValue> {
     let refused = |why: String| Error::invalid(format!("token file {}: {why}", file.display()));
-    let bytes = tokio::fs::read(file).await.map_err(|error| {
+    let mut bytes = Vec::new();
+    let read =
+        async { tokio::fs::File::open(file).await?.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes).await };
+    read.await.map_err(|error| {
         // Whoever gives the token instead of its file must not find it in logs. A JWT begins with `{"` in base64.
         let is_token = |name: &str| flotilla_types::Token::parse(name).is_some() || name.starts_with("eyJ");
         if file.file_name().and_then(|name| name.to_str()).is_some_and(is_token) {
@@ -94,19 +101,39 @@ async fn read(file: &Path) -> Result<HeaderValue> {
         }
         refused(error.to_string())
     })?;
+    if bytes.len() > MAX_BYTES {
+        return Err(refused(TOO_LARGE.to_owned()));
+    }
     flotilla_types::text::decode(&bytes).and_then(|text| bearer(&text)).map_err(refused)
 }
 
 /// The header's value. An error shows nothing of the text, which may be a secret with a slip.
 fn bearer(token: &str) -> Result<HeaderValue, String> {
     let token = token.trim();
+    if token.len() > MAX_BYTES {
+        return Err(TOO_LARGE.to_owned());
+    }
     let is_part = |byte: u8| byte.is_ascii_graphic() && !b"'\"".contains(&byte);
     let is_one_word = !token.is_empty() && token.bytes().all(is_part);
     let header = HeaderValue::from_str(&format!("Bearer {token}")).ok().filter(|_| is_one_word);
-    let mut header = header.ok_or("expected a single line without spaces or quotes")?;
+    let mut header =
+        header.ok_or_else(|| format!("{}, expected a single line with only the token", defect(token)))?;
     // So it is not in debug output either, nor in the tables with which HTTP/2 compresses headers.
     header.set_sensitive(true);
     Ok(header)
+}
+
+/// Describes why `text` cannot be sent as a token.
+fn defect(text: &str) -> &'static str {
+    match text.to_ascii_lowercase().as_str() {
+        "" => "is empty",
+        text if text.starts_with(['{', '[']) => "contains JSON (extract its access_token or secret field)",
+        text if text.starts_with("-----begin") => "contains a PEM certificate or key",
+        text if text.contains("bearer ") => "contains the prefix Bearer",
+        text if text.contains(['\n', '\r']) => "has several lines",
+        text if text.contains(['"', '\'']) => "contains quotes",
+        _ => "contains spaces or characters other than visible ASCII",
+    }
 }
 
 /// A connection that says with each call who makes it, if the client has a token.
@@ -161,6 +188,24 @@ mod tests {
         replace("header.claims.second\n");
         assert!(tokio::time::timeout(READ_EVERY * 2, authorization.keep()).await.is_err());
         assert_eq!(authorization.header.lock().as_bytes(), b"Bearer header.claims.second");
+    }
+
+    #[tokio::test]
+    async fn the_defect_of_a_token_file_is_named() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (content, expected) in [
+            ("\n", "is empty"),
+            (r#"{"access_token":"a.b.c"}"#, "contains JSON"),
+            ("-----BEGIN CERTIFICATE-----\n", "PEM certificate"),
+            ("Authorization: Bearer a.b.c", "prefix Bearer"),
+            ("a.b\r\n.c", "several lines"),
+            ("'a.b.c'", "contains quotes"),
+            (&"a".repeat(MAX_BYTES + 1), "limit of 1MiB"),
+        ] {
+            std::fs::write(file.path(), content).unwrap();
+            let error = read(file.path()).await.unwrap_err();
+            assert!(error.message().contains(expected), "{error}");
+        }
     }
 
     #[tokio::test]
