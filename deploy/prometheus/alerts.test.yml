@@ -439,3 +439,30 @@ tests:
         eval_time: 13m
         exp_samples: [{ labels: '{alertname="FlotillaNodeDown"}', value: 1 }]
       - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 16m, exp_samples: [] }
+
+  - name: an outage of the OpenID provider, with a restarted node, a running node and a node without a provider
+    interval: 1m
+    input_series:
+      - { series: 'flotilla_server_openid_keys{node="1"}', values: '0x20 2x10' }
+      - { series: 'flotilla_server_openid_keys{node="2"}', values: '2x30' }
+      - { series: 'flotilla_server_openid_keys{node="3"}', values: '0x30' }
+      - { series: 'flotilla_server_openid_refresh_failed{node="1"}', values: '1x20 0x10' }
+      - { series: 'flotilla_server_openid_refresh_failed{node="2"}', values: '1x20 0x10' }
+      - { series: 'flotilla_server_openid_refresh_failed{node="3"}', values: '0x30' }
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: FlotillaOpenidKeysMissing
+        exp_alerts:
+          - exp_labels: { severity: critical, node: '1' }
+            exp_annotations:
+              summary: "A node has no keys of the OpenID provider and rejects its tokens."
+              runbook: docs/operating/alerts.md#flotillaopenidkeysmissing
+      - eval_time: 18m
+        alertname: FlotillaOpenidKeysStale
+        exp_alerts:
+          - exp_labels: { severity: warning, node: '2' }
+            exp_annotations:
+              summary: "A node cannot refresh the keys of the OpenID provider."
+              runbook: docs/operating/alerts.md#flotillaopenidkeysstale
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 25m, exp_samples: [] }

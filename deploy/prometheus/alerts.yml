@@ -236,6 +236,22 @@ groups:
         annotations:
           summary: "The certificate of a node expires within a week."
           runbook: docs/operating/alerts.md#flotillacertificateexpires
+      - alert: FlotillaOpenidKeysMissing
+        expr: 'flotilla_server_openid_refresh_failed == 1 and flotilla_server_openid_keys == 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A node has no keys of the OpenID provider and rejects its tokens."
+          runbook: docs/operating/alerts.md#flotillaopenidkeysmissing
+      - alert: FlotillaOpenidKeysStale
+        expr: 'flotilla_server_openid_refresh_failed == 1 and flotilla_server_openid_keys > 0'
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A node cannot refresh the keys of the OpenID provider."
+          runbook: docs/operating/alerts.md#flotillaopenidkeysstale
       - alert: FlotillaUpgradeNotFinalized
         expr: 'max(flotilla_feature_level_supported) > max(flotilla_feature_level)'
         for: 24h

@@ -43,6 +43,43 @@ impl Url {
         Ok(Self { is_tls, address, host, target: target.to_owned() })
     }
 
+    /// Resolves an absolute or relative reference against this URL, as in RFC 3986, section 5.2.
+    pub fn join(&self, reference: &str) -> Result<Self, &'static str> {
+        let scheme = if self.is_tls { "https" } else { "http" };
+        let reference = reference.split('#').next().unwrap_or_default();
+        let (path, query) = reference.split_at(reference.find('?').unwrap_or(reference.len()));
+        if path.starts_with("//") {
+            return Self::parse(&format!("{scheme}:{reference}"));
+        }
+        if path.split('/').next().is_some_and(|first| first.contains(':')) {
+            return Self::parse(reference);
+        }
+        let base = self.target.split('?').next().unwrap_or_default();
+        let merged = match path {
+            "" if query.is_empty() => return Ok(self.clone()),
+            "" => base.to_owned(),
+            _ if path.starts_with('/') => path.to_owned(),
+            _ => format!("{}/{path}", base.rsplit_once('/').map_or("", |(directory, _)| directory)),
+        };
+        let mut segments = Vec::new();
+        for segment in merged.split('/').skip(1) {
+            match segment {
+                "." => {}
+                ".." => _ = segments.pop(),
+                _ => segments.push(segment),
+            }
+        }
+        if matches!(merged.rsplit('/').next(), Some("." | "..")) {
+            segments.push("");
+        }
+        Self::parse(&format!("{scheme}://{}/{}{query}", self.host, segments.join("/")))
+    }
+
+    /// Whether both URLs have the same scheme, host and port.
+    pub fn is_same_origin(&self, other: &Self) -> bool {
+        self.is_tls == other.is_tls && self.address.eq_ignore_ascii_case(&other.address)
+    }
+
     /// Whether it begins with `https://`.
     pub fn is_tls(&self) -> bool {
         self.is_tls
@@ -86,6 +123,25 @@ impl fmt::Display for Url {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn references_are_resolved() {
+        let base = Url::parse("https://a/b/c?q=/x").unwrap();
+        for (reference, expected, is_same_origin) in [
+            ("keys", "https://a:443/b/keys", true),
+            ("../../keys/./1#top", "https://a:443/keys/1", true),
+            (".", "https://a:443/b/", true),
+            ("/keys?from=http://d", "https://a:443/keys?from=http://d", true),
+            ("?p=1", "https://a:443/b/c?p=1", true),
+            ("https://A:443/keys", "https://A:443/keys", true),
+            ("//d/keys", "https://d:443/keys", false),
+            ("https://a:8443", "https://a:8443", false),
+            ("http://a:443", "http://a:443", false),
+        ] {
+            let url = base.join(reference).unwrap();
+            assert_eq!((url.to_string().as_str(), url.is_same_origin(&base)), (expected, is_same_origin));
+        }
+    }
 
     #[test]
     fn urls_have_a_scheme_a_host_and_a_port() {

@@ -5,11 +5,15 @@
 
 mod admin_tokens;
 mod caller;
+mod file;
+mod malformed;
 mod openid;
+mod settings;
 
 pub use admin_tokens::{AdminTokens, hash};
 pub use caller::{Caller, Refused};
 pub use openid::Provider;
+pub use settings::warnings;
 
 use crate::config::AuthMode;
 use crate::listener::Client;
@@ -108,7 +112,8 @@ impl Authenticator {
 
     fn identify_token(&self, text: &str) -> Result<Caller, Refused> {
         let Some(token) = Token::parse(text) else {
-            return self.provider.as_ref().ok_or(Denied::Malformed)?.identify(text);
+            let provider = self.provider.as_ref().filter(|_| malformed::is_jwt(text));
+            return provider.ok_or_else(|| Denied::InvalidToken(malformed::defect(text)))?.identify(text);
         };
         let hash = hash(&token);
         if self.admin_tokens.contains(&hash) {

@@ -113,7 +113,7 @@ flotilla_types::metrics! {
     receive_window: Family<ListenerLabel, Gauge> =
         register_with_unit("flotilla_server_receive_window", "Total HTTP/2 receive window granted to connections", Unit::Bytes);
     certificate_expires: Gauge =
-        register_with_unit("flotilla_server_certificate_expires", "Expiry of the node's certificate as Unix time; 0 without TLS", Unit::Seconds);
+        register_with_unit("flotilla_server_certificate_expires", "Earliest expiry in the node's certificate chain, including its CA, as Unix time; 0 without TLS", Unit::Seconds);
     certificate_reads: Family<ResultLabel, Counter> =
         register("flotilla_server_certificate_reads", "Reloads of changed TLS files, by result");
     call_seconds: Family<CallLabel, Seconds> =
@@ -122,6 +122,9 @@ flotilla_types::metrics! {
         register("flotilla_server_call_errors", "Calls that returned an error, by call and reason");
     callers: Family<CallerLabel, Counter> =
         register("flotilla_server_callers", "Calls by type of caller; not counted while auth.mode is off");
+    openid_keys: Gauge = register("flotilla_server_openid_keys", "Usable signing keys of the OpenID provider; 0 without a provider");
+    openid_refresh_failed: Gauge =
+        register("flotilla_server_openid_refresh_failed", "1 if the OpenID provider's keys are missing or their last refresh failed");
     produce_streams: Gauge = register("flotilla_server_produce_streams", "Open produce streams");
     link_up: Family<LinkLabels, Gauge> =
         register("flotilla_server_link_up", "1 if the connection to a peer is established");

@@ -30,8 +30,7 @@ impl AdminTokens {
 }
 
 fn read(file: &Path) -> Result<Arc<[TokenHash]>, String> {
-    let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
-    let text = flotilla_types::text::decode(&bytes)?;
+    let text = super::file::read_blocking(file)?;
     let lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
     // An invalid line may be a mistyped secret, so the error omits it.
     let token = |(number, line): (usize, &str)| {

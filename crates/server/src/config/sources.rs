@@ -33,7 +33,7 @@ const PREFIX: &str = "FLOTILLA_";
 /// Settings whose values are read in letters of any case.
 const WORDS: [&str; 3] = ["log.format", "tls.require", "auth.mode"];
 /// Settings that are paths.
-const PATHS: [&str; 7] = [
+const PATHS: [&str; 8] = [
     "data_dir",
     "tls.ca",
     "tls.certificate",
@@ -41,6 +41,7 @@ const PATHS: [&str; 7] = [
     "auth.admin_token_file",
     "auth.openid.keys",
     "auth.openid.ca",
+    "auth.openid.token_file",
 ];
 
 /// Variables with our prefix that are not the node's settings: the server's own options, the service unit's, the command

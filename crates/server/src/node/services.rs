@@ -36,6 +36,9 @@ impl AuthSources {
             .map_err(|why| StartError::System(format!("auth.admin_token_file: {why}")))?;
         let provider = Provider::open(&auth.openid, Arc::clone(&context.clock))
             .map_err(|(key, why)| StartError::System(format!("{key}: {why}")))?;
+        for warning in crate::auth::warnings(auth) {
+            tracing::warn!("{warning}");
+        }
         Ok(Self { admin_tokens, provider })
     }
 
@@ -51,7 +54,12 @@ impl AuthSources {
             return None;
         }
         if let Some(provider) = &self.provider {
-            tasks.spawn(Arc::clone(provider).run_refresh(context.phases.clone()));
+            let (broker, metrics) = (Arc::clone(broker), metrics.clone());
+            tasks.spawn(Arc::clone(provider).run_refresh(context.phases.clone(), move |keys, error| {
+                metrics.openid_keys.set(keys as i64);
+                metrics.openid_refresh_failed.set(i64::from(error.is_some()));
+                broker.set_auth_error(error);
+            }));
         }
         Some(Authenticator::new(Arc::clone(broker), mode, self.admin_tokens, self.provider, metrics))
     }

@@ -1,18 +1,18 @@
 //! The source of a provider's public keys: a file that another program updates, or a URL.
 
+use super::remote::Remote;
+use crate::auth::file;
 use crate::config::Openid;
-use flotilla_http_client::{ClientFiles, StatusCode, Url, WebServer};
-use flotilla_types::endpoint;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::timeout;
 
+/// The path of the discovery document, relative to the issuer.
+pub const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 /// How often a key file is read, and how soon a failed refresh is retried.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Time limit for fetching the keys.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum size of the key set.
-const MAX_BYTES: usize = 1 << 20;
 /// How often keys are fetched from a URL while no token has an unknown key.
 const FETCH_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -20,49 +20,39 @@ const FETCH_INTERVAL: Duration = Duration::from_secs(300);
 #[derive(Debug)]
 pub(super) enum Source {
     File(PathBuf),
-    Address(WebServer),
+    Address(Box<Remote>),
 }
 
 impl Source {
     /// The error contains the invalid setting and the reason.
     pub fn new(settings: &Openid) -> Result<Self, (&'static str, String)> {
-        let Openid { keys, ca, .. } = settings;
-        if !is_url(keys) {
-            if !ca.as_os_str().is_empty() {
-                let why = "set, but auth.openid.keys is a file: a CA applies only to keys fetched from a URL";
-                return Err(("auth.openid.ca", why.to_owned()));
+        let Openid { keys, ca, token_file, .. } = settings;
+        if keys.is_empty() || is_url(keys) {
+            return Ok(Self::Address(Box::new(Remote::new(&location(settings), settings)?)));
+        }
+        for (setting, path) in [("auth.openid.ca", ca), ("auth.openid.token_file", token_file)] {
+            if !path.as_os_str().is_empty() {
+                let why = "set, but auth.openid.keys is a file: it applies only to keys fetched from a URL";
+                return Err((setting, why.to_owned()));
             }
-            return Ok(Self::File(keys.into()));
         }
-        let refused =
-            |why| ("auth.openid.keys", format!("{keys:?} {why}, expected a path or an https:// URL"));
-        let url = Url::parse(keys).map_err(refused)?;
-        if !url.is_tls() && !endpoint::is_loopback(url.address()) {
-            return Err(refused("is insecure, because an attacker on the network could replace the keys"));
-        }
-        let ca = Some(ca.clone()).filter(|ca| !ca.as_os_str().is_empty());
-        let server = WebServer::new(url, ClientFiles { ca, ..ClientFiles::default() });
-        server.map(Self::Address).map_err(|error| ("auth.openid.ca", error.to_string()))
+        Ok(Self::File(keys.into()))
     }
 
     /// Reads a file synchronously. Returns `None` for a URL, because fetching it could delay the start.
-    pub fn read_if_local(&self) -> Option<Result<Vec<u8>, String>> {
+    pub fn read_if_local(&self) -> Option<Result<String, String>> {
         match self {
-            Self::File(path) => Some(std::fs::read(path).map_err(|error| error.to_string())),
+            Self::File(path) => Some(file::read_blocking(path)),
             Self::Address(_) => None,
         }
     }
 
-    pub async fn read(&self) -> Result<Vec<u8>, String> {
-        let server = match self {
-            Self::File(path) => return tokio::fs::read(path).await.map_err(|error| error.to_string()),
-            Self::Address(server) => server,
-        };
-        match timeout(RESPONSE_TIMEOUT, server.get("", MAX_BYTES)).await {
-            Ok(Ok((StatusCode::OK, body))) => Ok(body.into()),
-            Ok(Ok((status, _))) => Err(format!("returned {status}, expected 200 with the keys")),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("did not respond within {RESPONSE_TIMEOUT:?}")),
+    pub async fn read(&self) -> Result<String, String> {
+        match self {
+            Self::File(path) => file::read(path).await,
+            Self::Address(remote) => timeout(RESPONSE_TIMEOUT, remote.fetch())
+                .await
+                .map_err(|_| format!("did not respond within {RESPONSE_TIMEOUT:?}"))?,
         }
     }
 
@@ -77,6 +67,14 @@ impl Source {
             Self::File(_) => POLL_INTERVAL,
             Self::Address(_) => FETCH_INTERVAL,
         }
+    }
+}
+
+/// The configured path or URL, or else the URL of the issuer's discovery document.
+pub(super) fn location(settings: &Openid) -> String {
+    match settings.keys.as_str() {
+        "" => format!("{}{DISCOVERY_PATH}", settings.issuer.trim_end_matches('/')),
+        keys => keys.to_owned(),
     }
 }
 

@@ -1,5 +1,8 @@
 //! Tests which OpenID tokens are accepted, when they expire, and the errors for the others.
 
+mod encodings;
+mod providers;
+
 use super::*;
 use crate::testing::{Issuer, base64};
 use flotilla_types::Monotonic;
@@ -126,7 +129,7 @@ async fn keys_are_replaced_with_their_file() {
     assert_eq!((provider.renew().await, known()), (Ok(false), [true, false]));
     replace(&json!({ "keys": [old.key(), new.key()] }).to_string());
     assert_eq!((provider.renew().await, known()), (Ok(true), [true, true]));
-    assert_eq!(without_id(), Some("unknown"), "either could be meant");
+    assert_eq!(without_id(), None, "both keys are tried");
     replace(&json!({ "keys": [new.key()] }).to_string());
     assert_eq!((provider.renew().await, known()), (Ok(true), [false, true]));
     assert_eq!(without_id(), None);
@@ -162,6 +165,7 @@ async fn refreshed(provider: &Provider, refused: &Refused) -> bool {
         if let Ok(refreshed) = provider.refresh_for(refused).await {
             return refreshed;
         }
+        tokio::task::yield_now().await;
     }
 }
 
@@ -177,7 +181,7 @@ async fn keys_at_an_address_are_asked_for_when_a_token_needs_them() {
     assert_eq!(refused.denied.cause(), None, "the token may be right: clients try again");
 
     // The first request waits for the first fetch.
-    tasks.spawn(Arc::clone(&provider).run_refresh(Phases::default()));
+    tasks.spawn(Arc::clone(&provider).run_refresh(Phases::default(), |_, _| {}));
     assert!(refreshed(&provider, &refused).await);
     assert_eq!(cause(&provider, &old.token(&good())), None);
 
@@ -211,7 +215,7 @@ async fn a_node_that_stops_does_not_wait_for_keys() {
         let (_asked, _) = silent.accept().await.unwrap();
         phases.reach(Phase::Closing);
     };
-    let refresh = Arc::clone(&provider).run_refresh(phases.clone());
+    let refresh = Arc::clone(&provider).run_refresh(phases.clone(), |_, _| {});
     let (waited, (), ()) = tokio::join!(provider.refresh_for(&refused), refresh, stop);
     assert_eq!(waited.unwrap_err().denied.cause(), None);
 }
@@ -232,5 +236,46 @@ fn an_address_is_one_that_nobody_on_the_way_can_change() {
         let (setting, message) = opened(keys, ca).unwrap_err();
         assert_eq!(setting, key);
         assert!(message.contains(why), "{message}");
+    }
+}
+
+#[test]
+fn common_mistakes_are_named_to_the_client() {
+    let issuer = Issuer::new("first");
+    let (provider, _, _file) = provider(&[issuer.key()]);
+    let valid = issuer.token(&good());
+    for (token, expected) in [
+        (issuer.token(&claims("iss", "https://login.example/")), "by a trailing slash"),
+        (issuer.token(&claims("iss", "login.example")), "wrong issuer"),
+        (issuer.token(&json!({ "iss": "https://login.example", "exp": NOW })), "no aud claim"),
+        (issuer.signed(&json!({ "alg": "HS256" }), &good()), "shared secret"),
+        (issuer.signed(&json!({ "alg": "ES256K" }), &good()), "unsupported algorithm"),
+        (valid[..valid.len() - 1].to_owned(), "truncated"),
+    ] {
+        let message = provider.identify(&token).unwrap_err().denied.to_string();
+        assert!(message.contains(expected), "{expected}: {message}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_and_stale_keys_are_reported_until_a_refresh_succeeds() {
+    let (provider, _, file) = provider(&[json!({ "kty": "RSA", "n": base64([0xff; 128]), "e": "AQAB" })]);
+    let (sender, mut status) = watch::channel((0, None));
+    let mut tasks = JoinSet::new();
+    tasks.spawn(
+        provider.run_refresh(Phases::default(), move |keys, error| drop(sender.send_replace((keys, error)))),
+    );
+    let valid = Issuer::new("first").key().to_string();
+    for (count, expected, next) in [
+        (0, "all of its tokens are rejected", valid.as_str()),
+        (1, "healthy", "<html>"),
+        (1, "the previous keys stay in use", valid.as_str()),
+        (1, "healthy", ""),
+    ] {
+        let reached = status.wait_for(|(keys, error)| {
+            *keys == count && error.as_deref().unwrap_or("healthy").contains(expected)
+        });
+        drop(timeout(crate::testing::PROGRESS, reached).await.expect(expected).unwrap());
+        std::fs::write(file.path(), next).unwrap();
     }
 }
