@@ -66,3 +66,41 @@ async fn programs_do_what_an_administrator_allows_until_their_token_ends() {
     assert!(!logs.contains(token), "a secret is in a log");
     cluster.assert_healthy();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_errors_and_ineffective_revocations_are_explained() {
+    let files = tempfile::tempdir().expect("temporary directory");
+    let (file, token) = (files.path().join("admin.token"), flotilla_types::Token::random());
+    std::fs::write(&file, token.reveal()).expect("a new directory can be written");
+    // The only key is too short to be used.
+    let keys = files.path().join("keys.json");
+    std::fs::write(&keys, r#"{"keys":[{"kty":"RSA","n":"AQAB","e":"AQAB"}]}"#)
+        .expect("a new directory can be written");
+    let settings = format!(
+        "[auth]\nmode = \"optional\"\nadmin_token_file = \"{}\"\n\
+         [auth.openid]\nissuer = \"provider\"\naudience = \"flotilla\"\nkeys = \"{}\"\n",
+        file.display(),
+        keys.display()
+    );
+    let cluster = Cluster::start(1, &settings).await;
+    let (endpoint, admin) = (cluster.endpoints().join(","), token.reveal());
+    run_with(admin, &endpoint, "access grant w admin topic:t", "").succeeded();
+    for (token, line, code, expected) in [
+        (admin, "access revoke w delete topic:t", 0, "w may still delete topic:t"),
+        (admin, "access revoke w delete topic:t", 0, "auth.mode is not \"required\" on these nodes: 1"),
+        (admin, "access grant User:w read topic:t", 0, "did you mean 'w'?"),
+        (admin, "cluster health", 0, "the OpenID provider's keys"),
+        (admin, "cluster health", 0, "DEGRADED"),
+        (&admin[..80], "topic list", 4, "token is truncated"),
+        (&"a".repeat(17_000), "topic list", 4, "raise limits.header_list_bytes"),
+        (&"a".repeat(70_000), "topic list", 4, "raise limits.header_list_bytes"),
+        ("eyJhbGciOiJIUzI1NiJ9.e30.c2ln", "topic list", 4, "the node's auth.openid"),
+    ] {
+        // The checks behind warnings can time out on a busy machine.
+        let mut attempts = std::iter::repeat_with(|| run_with(token, &endpoint, line, "")).take(30);
+        let result =
+            attempts.find(|result| !result.errors.contains("did not complete")).expect("the checks complete");
+        assert_eq!(result.code, Some(code), "{result:?}");
+        assert!(result.errors.contains(expected) || result.out.contains(expected), "{expected}: {result:?}");
+    }
+}

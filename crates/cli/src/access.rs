@@ -1,7 +1,15 @@
 //! `flotilla access`: what principals may do.
 
+pub(crate) mod checks;
+mod principals;
+pub(crate) mod remaining;
+mod resources;
+mod subject;
+#[cfg(test)]
+mod tests;
+
 use crate::args::OutputArgument;
-use crate::exit::Failed;
+use crate::exit::{Failed, is_not_found};
 use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::warnings;
@@ -28,6 +36,8 @@ pub enum Command {
         output: OutputArgument,
     },
     /// Revoke a principal's operations on a resource
+    ///
+    /// Prints a warning for each ACL that still allows one of the operations.
     Revoke {
         /// Principal, exactly as it appears in the ACL
         principal: String,
@@ -108,17 +118,35 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let printer = output.printer(&RULE)?;
             let admin = session.client().await?.admin();
             let rule = AccessRule { principal, resource, operations };
-            printer.one(row(&admin.grant(&rule).await?))
+            checks::refuse_secret(&rule.principal)?;
+            printer.one(row(&admin.grant(&rule).await?))?;
+            checks::principal(&admin, &rule.principal).await;
+            checks::resource(&admin, &rule).await;
+            Ok(())
         }
         Command::Revoke { principal, operations, resource } => {
             let admin = session.client().await?.admin();
-            warnings::of_unreachable(&admin.revoke(&AccessRule { principal, resource, operations }).await?);
+            let rule = AccessRule { principal, resource, operations };
+            checks::refuse_secret(&rule.principal)?;
+            let before = checks::before_change(admin.access_rules(None).await)?;
+            let result = admin.revoke(&rule).await;
+            if result.as_ref().err().is_none_or(is_not_found) {
+                checks::warn_all(remaining::after_revoke(&before, &rule));
+                if result.is_err() {
+                    checks::principal(&admin, &rule.principal).await;
+                }
+                checks::anonymous_access(&admin).await;
+            }
+            warnings::of_unreachable(&result?);
             Ok(())
         }
         Command::List { principal, output } => {
             let printer = output.printer(&RULE)?;
             let admin = session.client().await?.admin();
             let rules = admin.access_rules(principal.as_deref()).await?;
+            if let Some(principal) = principal.filter(|_| rules.is_empty()) {
+                checks::principal(&admin, &principal).await;
+            }
             printer.list(rules.iter().map(row).collect())
         }
         Command::Check { principal, operation, resource, output } => {
@@ -126,9 +154,15 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let admin = session.client().await?.admin();
             match admin.check_access(&principal, operation, &resource).await? {
                 Some(rule) => printer.one(row(&rule)),
-                None => Err(Failed::NotAllowed(format!(
-                    "{principal} is not authorized to {operation} {resource}"
-                ))),
+                None => {
+                    let denied = Failed::NotAllowed(format!(
+                        "{principal} is not authorized to {operation} {resource}"
+                    ));
+                    Err(match principals::misspelling(&principal) {
+                        Some(hint) => denied.hinted(hint),
+                        None => denied,
+                    })
+                }
             }
         }
     }

@@ -1,5 +1,6 @@
 //! `flotilla quota`: how much principals may use a second.
 
+use crate::access::{checks, remaining};
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
@@ -102,7 +103,12 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Set { principal, limits, output } => {
             let printer = output.printer(&QUOTA)?;
             let admin = session.client().await?.admin();
+            checks::refuse_secret(&principal)?;
+            let before = checks::before_change(admin.quotas().await)?;
             admin.set_quota(&principal, limits.quota()).await?;
+            checks::warn_all(remaining::after_quota_change(&before, &principal, Some(limits.quota())));
+            checks::principal(&admin, &principal).await;
+            checks::anonymous_access(&admin).await;
             printer.one(row(&principal, limits.quota()))
         }
         Command::List { output } => {
@@ -113,10 +119,17 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         }
         Command::Remove { principal } => {
             let admin = session.client().await?.admin();
-            if !admin.quotas().await?.iter().any(|(name, _)| *name == principal) {
+            let before = admin.quotas().await?;
+            let exists = before.iter().any(|(name, _)| *name == principal);
+            if exists {
+                admin.set_quota(&principal, Quota::default()).await?;
+            }
+            checks::warn_all(remaining::after_quota_change(&before, &principal, None));
+            if !exists {
+                checks::principal(&admin, &principal).await;
                 return Err(Failed::NotFound(format!("no quota is set for principal {principal}")));
             }
-            Ok(admin.set_quota(&principal, Quota::default()).await?)
+            Ok(())
         }
     }
 }

@@ -1,5 +1,6 @@
 //! `flotilla token`: what programs show to say who calls.
 
+use crate::access::{checks, remaining};
 use crate::args::{OutputArgument, duration};
 use crate::confirm::confirm;
 use crate::exit::Failed;
@@ -96,6 +97,10 @@ fn row(token: &TokenInfo) -> Value {
 /// A token's id as it was typed. Whoever pastes the whole token means its id, and an error does not repeat a secret.
 fn id(typed: &str) -> Result<String, Failed> {
     let typed = typed.trim();
+    if typed.starts_with("eyJ") {
+        let remedy = "remove the principal's ACLs with `flotilla access revoke`";
+        return Err(Failed::Usage(format!("an OpenID token stays valid until it expires; {remedy}")));
+    }
     let id = TokenId::parse(typed).or_else(|| Token::parse(typed).map(|token| token.id()));
     id.map(|id| id.to_string()).ok_or_else(|| {
         let shown = if typed.len() > 20 { "the value".to_owned() } else { format!("{typed:?}") };
@@ -124,11 +129,18 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Create { principal, lifetime, output } => {
             let printer = output.printer(&NEW)?;
             let admin = session.client().await?.admin();
-            print_new(printer, &admin.create_token(&principal, lifetime).await?)
+            checks::refuse_secret(&principal)?;
+            print_new(printer, &admin.create_token(&principal, lifetime).await?)?;
+            checks::token_principal(&admin, &principal).await;
+            Ok(())
         }
         Command::List { principal, output } => {
             let printer = output.printer(&TOKEN)?;
-            let tokens = session.client().await?.admin().tokens(principal.as_deref()).await?;
+            let admin = session.client().await?.admin();
+            let tokens = admin.tokens(principal.as_deref()).await?;
+            if let Some(principal) = principal.filter(|_| tokens.is_empty()) {
+                checks::principal(&admin, &principal).await;
+            }
             printer.list(tokens.iter().map(row).collect())
         }
         Command::Rotate { token_id, overlap, lifetime, output } => {
@@ -140,7 +152,11 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Revoke { token_id, yes } => {
             let token_id = id(&token_id)?;
             confirm(&format!("revoke token {token_id} immediately"), yes)?;
-            let (_, unreached) = session.client().await?.admin().revoke_token(&token_id).await?;
+            let admin = session.client().await?.admin();
+            let before = checks::before_change(admin.tokens(None).await)?;
+            let (revoked, unreached) = admin.revoke_token(&token_id).await?;
+            checks::warn_all(remaining::other_tokens(&before, &revoked, session.clock.wall()));
+            checks::anonymous_access(&admin).await;
             warnings::of_unreachable(&unreached);
             Ok(())
         }

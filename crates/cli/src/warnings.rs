@@ -20,7 +20,7 @@ fn is_transient(error: &Error) -> bool {
 }
 
 /// Runs a check for `subject`, and warns if it does not complete.
-async fn briefly(subject: &str, check: impl Future<Output = flotilla_client::Result<()>>) {
+pub(crate) async fn briefly(subject: &str, check: impl Future<Output = flotilla_client::Result<()>>) {
     if let Some(cause) = why_incomplete(check).await {
         warn(&format!("the check for {subject} did not complete: {cause}"));
     }

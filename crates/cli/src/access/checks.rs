@@ -1,0 +1,81 @@
+//! Queries the cluster for the warnings of `access`, `token` and `quota`, and prints them.
+
+use super::{principals, resources};
+use crate::exit::Failed;
+use crate::warnings::{briefly, warn};
+use flotilla_client::admin::AccessRule;
+use flotilla_client::{Admin, Class};
+use flotilla_types::{ResourceKind, Token};
+
+/// Precedes the node ids in the detail of the `access` health check.
+const ANONYMOUS_NODES: &str = "nodes that accept anonymous clients: ";
+
+pub(crate) fn warn_all(warnings: impl IntoIterator<Item = String>) {
+    warnings.into_iter().for_each(|warning| warn(&warning));
+}
+
+/// Principals are listed and logged, so a token must not become one.
+pub(crate) fn refuse_secret(principal: &str) -> Result<(), Failed> {
+    match Token::parse(principal.trim()) {
+        Some(_) => Err(Failed::Usage(
+            "expected a principal, but got a token; `flotilla token list` shows its principal".to_owned(),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// A list that is read first, because the change may end the caller's own access. If the list is denied, the change is
+/// still attempted, so that the audit log records it.
+pub(crate) fn before_change<T>(list: flotilla_client::Result<Vec<T>>) -> flotilla_client::Result<Vec<T>> {
+    list.or_else(|error| if error.class() == Class::Fatal { Ok(Vec::new()) } else { Err(error) })
+}
+
+/// Warns if the principal of an ACL, a quota or a filter is unlikely to match a client.
+pub(crate) async fn principal(admin: &Admin, name: &str) {
+    briefly("a misspelled principal", async {
+        let (tokens, rules, quotas) =
+            tokio::try_join!(admin.tokens(None), admin.access_rules(None), admin.quotas())?;
+        let others = rules.iter().map(|rule| rule.principal.as_str());
+        let others: Vec<&str> = others.chain(quotas.iter().map(|(name, _)| name.as_str())).collect();
+        warn_all(principals::unmatched(name, &tokens, &others));
+        Ok(())
+    })
+    .await;
+}
+
+/// Warns if the principal of a new token is unlikely to match the intended ACLs.
+pub(crate) async fn token_principal(admin: &Admin, name: &str) {
+    briefly("a misspelled principal", async {
+        warn_all(principals::without_acls(name, &admin.access_rules(None).await?));
+        Ok(())
+    })
+    .await;
+}
+
+/// Warns if a new ACL is unlikely to match a request.
+pub(super) async fn resource(admin: &Admin, rule: &AccessRule) {
+    warn_all(resources::inapplicable(rule));
+    briefly("a misspelled resource", async {
+        let existing: Vec<String> = match rule.resource.kind() {
+            ResourceKind::Topic => admin.topics().await?.into_iter().map(|topic| topic.topic).collect(),
+            ResourceKind::Group => admin.groups("").await?.into_iter().map(|group| group.group_id).collect(),
+            ResourceKind::Cluster | ResourceKind::TransactionalId => Vec::new(),
+        };
+        warn_all(resources::unmatched(&rule.resource, &existing));
+        Ok(())
+    })
+    .await;
+}
+
+/// Warns if clients can avoid a restriction by omitting their credentials.
+pub(crate) async fn anonymous_access(admin: &Admin) {
+    briefly("nodes that do not require authentication", async {
+        let checks = admin.health().await?.checks;
+        let mut clauses = checks.iter().filter(|check| check.name == "access").flat_map(|check| check.detail.split("; "));
+        if let Some(nodes) = clauses.find_map(|clause| clause.strip_prefix(ANONYMOUS_NODES)) {
+            warn(&format!("clients without a token bypass ACLs and quotas, because auth.mode is not \"required\" on these nodes: {nodes}"));
+        }
+        Ok(())
+    })
+    .await;
+}

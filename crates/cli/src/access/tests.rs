@@ -1,0 +1,174 @@
+//! Tests the warnings about ACLs, tokens and quotas, and their absence in ordinary use.
+
+use super::*;
+use flotilla_client::admin::TokenInfo;
+use flotilla_types::Quota;
+
+fn rule(text: &str) -> AccessRule {
+    let words: Vec<&str> = text.split(' ').collect();
+    AccessRule {
+        principal: words[0].to_owned(),
+        operations: revoked(words[1]).unwrap(),
+        resource: words[2].parse().unwrap(),
+    }
+}
+
+fn token(id: &str, principal: &str, expire_time: Option<i64>, revoke_time: Option<i64>) -> TokenInfo {
+    TokenInfo {
+        token_id: id.to_owned(),
+        principal: principal.to_owned(),
+        create_time: 0,
+        expire_time,
+        revoke_time,
+    }
+}
+
+/// An empty `expected` means that there must be no warning.
+#[track_caller]
+fn assert_warns(case: &str, warnings: impl IntoIterator<Item = String>, expected: &str) {
+    let found: String = warnings.into_iter().collect();
+    assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{case}: {found:?}");
+}
+
+#[test]
+fn a_revocation_reports_the_access_that_remains() {
+    for (before, revoke, expected) in [
+        (
+            "w admin topic:t",
+            "w delete topic:t",
+            "w may still delete topic:t through the ACL `w admin topic:t`",
+        ),
+        (
+            "w read,describe topic:t",
+            "w describe topic:t",
+            "`w read topic:t` (every operation implies describe)",
+        ),
+        ("w read topic:t;w read topic:*", "w read topic:t", "`w read topic:*`"),
+        ("w read group:a*", "w read group:ab", "`w read group:a*`"),
+        ("w read topic:t*;w read topic:t1", "w read topic:t*", "w may still read topic:t1"),
+        (
+            "w read topic:t;* read topic:t",
+            "w all topic:t",
+            "w may still read,describe topic:t through the ACL `* read",
+        ),
+        ("w read topic:t;* read topic:t", "* read topic:t", "w may still read topic:t"),
+        ("w read topic:t;w admin cluster", "w read topic:t", "`w admin cluster`"),
+        ("w read topic:t", "w read,write topic:t", "write was not revoked"),
+        ("w read,write topic:t", "w write topic:t", ""),
+        ("w admin cluster", "w admin cluster", ""),
+        ("w read topic:t;v read topic:t;w read group:t;w read topic:t1;w alter cluster", "w all topic:t", ""),
+    ] {
+        let rules: Vec<AccessRule> = before.split(';').map(rule).collect();
+        assert_warns(before, remaining::after_revoke(&rules, &rule(revoke)), expected);
+    }
+    let revoked = token("1", "w", None, None);
+    for (other, expected) in [
+        (token("2", "w", None, None), "other tokens: 2"),
+        (token("3", "w", Some(11), Some(11)), "other tokens: 3"),
+        (token("4", "w", Some(10), None), ""),
+        (token("5", "w", None, Some(10)), ""),
+        (token("6", "v", None, None), ""),
+    ] {
+        assert_warns(
+            &other.token_id,
+            remaining::other_tokens(&[revoked.clone(), other.clone()], &revoked, 10),
+            expected,
+        );
+    }
+    let (old, new) =
+        (Quota { requests: 5, ..Quota::default() }, Quota { fetch_bytes: 9, ..Quota::default() });
+    for (owners, principal, quota, expected) in [
+        ("w *", "w", None, "still limited by the quota of '*'"),
+        ("w *", "*", None, "not affected: w"),
+        ("w", "*", Some(new), "not affected: w"),
+        ("*", "w", Some(new), "--requests 5 from the quota of '*' no longer limits w"),
+        ("w *", "w", Some(new), "--requests 5 from the quota of 'w'"),
+        ("w *", "w", Some(old), ""),
+        ("w v", "w", None, ""),
+    ] {
+        let before: Vec<_> = owners.split(' ').map(|name| (name.to_owned(), old)).collect();
+        assert_warns(owners, remaining::after_quota_change(&before, principal, quota), expected);
+    }
+}
+
+#[test]
+fn a_principal_that_matches_no_client_has_a_suggestion() {
+    let tokens = [token("00000000000000ff", "billing", None, None), token("1", "user:7", None, None)];
+    let others = ["team-a", "worker1", "CN=shop,O=Example", "CN=a, O=B"];
+    for (name, expected) in [
+        ("team-*", "patterns are not supported"),
+        ("CN=*,O=B", "patterns are not supported"),
+        ("a,b", "lists are not supported"),
+        ("Group:ops", "groups and roles"),
+        ("User:a", "mean 'a'?"),
+        ("User:*", "mean '*'?"),
+        ("User:ANONYMOUS", "auth.mode"),
+        ("administrator", "auth.admin_token_file"),
+        ("\"a\"", "mean 'a'?"),
+        ("URI:spiffe://a/b", "mean 'spiffe://a/b'?"),
+        ("subject=CN=a,O=B", "mean 'CN=a,O=B'?"),
+        ("User:cn=a, o=B", "mean 'CN=a,O=B'?"),
+        ("/O=B/CN=a", "mean 'CN=a,O=B'?"),
+        ("subject=CN=a, O=B", "mean 'O=B,CN=a'?"),
+        ("O = \"B, Inc.\", CN = a", r"mean 'CN=a,O=B\, Inc.'?"),
+        ("emailAddress=a@b,CN=a", "mean '1.2.840.113549.1.9.1=#1603614062,CN=a'?"),
+        ("CN=a,serialNumber=1,street=x", "mean 'CN=a,2.5.4.5=#130131,STREET=x'?"),
+        ("CN=a,pseudonym=x", "flotilla cert show"),
+        ("OU=ops", "without CN"),
+        ("Billing", "mean 'billing'?"),
+        ("biling", "mean 'billing'?"),
+        ("00000000000000ff", "mean 'billing'?"),
+        ("team_a", "mean 'team-a'?"),
+        ("shop", "mean 'CN=shop,O=Example'?"),
+        ("O=Example,CN=shop", "mean 'CN=shop,O=Example'?"),
+    ] {
+        assert_warns(name, principals::unmatched(name, &tokens, &others), expected);
+    }
+    for name in [
+        "*",
+        "billing",
+        "user:7",
+        "team-b",
+        "worker2",
+        "CN=a,O=B",
+        "O=B,CN=b",
+        r"CN=a+UID=1,O=B\, Inc.",
+        "CN=*.example.org",
+        "2.5.4.5=#130131,CN=a",
+        "system:serviceaccount:shop:default",
+        "auth0|1",
+        "a@example.org",
+        "YWJjZA==",
+    ] {
+        assert_warns(name, principals::unmatched(name, &tokens, &others), "");
+    }
+    for (name, expected) in [("Shop", "mean 'shop'?"), ("User:a", "mean 'a'?"), ("shop", ""), ("new", "")] {
+        assert_warns(name, principals::without_acls(name, &[rule("shop read topic:t")]), expected);
+    }
+}
+
+#[test]
+fn an_acl_that_matches_no_request_has_a_suggestion() {
+    let existing = ["orders".to_owned(), "logs.app".to_owned()];
+    for (text, expected) in [
+        ("w create cluster", "mean create 'topic:*'?"),
+        ("w write group:g", "require read"),
+        ("w read transactional_id:t", "requires write"),
+        ("w read topic:.*", "mean 'topic:*'?"),
+        ("w read topic:orders.*", "mean 'topic:orders*'?"),
+        ("w read topic:Logs.*", "mean 'topic:logs.*'?"),
+        ("w read topic:logs.", "mean 'topic:logs.*'?"),
+        ("w read group:Orders", "mean 'group:orders'?"),
+        ("w read topic:order", "mean 'topic:orders'?"),
+        ("w all topic:orders", ""),
+        ("w read topic:logs.*", ""),
+        ("w read topic:future.*", ""),
+        ("w read,delete,alter group:*", ""),
+        ("w alter,describe,admin cluster", ""),
+    ] {
+        let rule = rule(text);
+        let warnings =
+            resources::inapplicable(&rule).into_iter().chain(resources::unmatched(&rule.resource, &existing));
+        assert_warns(text, warnings, expected);
+    }
+}
