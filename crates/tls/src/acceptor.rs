@@ -1,10 +1,10 @@
 //! The server side of the TLS handshake.
 
 use crate::config::Require;
-use crate::error::{TlsError, of_caller};
+use crate::error::{TlsError, is_ended, of_caller};
 use crate::node::NodeTls;
 use crate::stream::{Ended, Stream};
-use std::io;
+use crate::verifier::diagnosed;
 use std::sync::Arc;
 use tokio::net::TcpStream;
 
@@ -33,7 +33,7 @@ pub enum Accepted {
     Admitted(Stream),
     /// The connection does not meet the requirements. Use it only to send the error to the client.
     Refused(Stream, TlsError),
-    /// The client closed the connection without sending anything, as a TCP health check does.
+    /// The client closed the connection without a TLS error, as a TCP health check or a client that timed out does.
     Closed,
 }
 
@@ -64,12 +64,11 @@ impl Acceptor {
                 Require::Tls | Require::Certificate => Accepted::Refused(stream, TlsError::tls_wanted()),
             });
         }
-        let stream = self
-            .tls
-            .tls_acceptor(self.port)
-            .accept(stream)
-            .await
-            .map_err(|error: io::Error| of_caller(&error))?;
+        let stream = match diagnosed(self.tls.tls_acceptor(self.port).accept(stream)).await {
+            (Ok(stream), _) => stream,
+            (Err(error), None) if is_ended(&error) => return Ok(Accepted::Closed),
+            (Err(error), diagnosis) => return Err(of_caller(&error, diagnosis)),
+        };
         let has_certificate = stream.get_ref().1.peer_certificates().is_some();
         let stream = Stream::Tls(Box::new(stream.into()), Ended::default());
         let requires_certificate = match self.port {

@@ -1,7 +1,9 @@
 //! What a certificate is good for.
 
-use crate::error::of_certificate;
+use crate::algorithm::{KeyType, SUPPORTED_KEYS};
+use crate::diagnosis::Diagnosis;
 use crate::files::{Pem, Unusable};
+use crate::info::CertificateInfo;
 use crate::settings::provider;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -21,15 +23,47 @@ use x509_parser::oid_registry::OID_X509_EXT_EXTENDED_KEY_USAGE;
 /// A certificate and its key, which have to belong together.
 pub(crate) fn pair(certificate: &Pem<'_>, key: &Pem<'_>) -> Result<CertifiedKey, Unusable> {
     let chain = certificate.certificates()?;
-    CertifiedKey::from_der(chain, key.key()?, provider()).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(_) => key.unusable(
-            "the key does not match the first certificate in the file; the key's certificate must come first",
-        ),
-        rustls::Error::InvalidCertificate(why) => {
-            certificate.unusable(format!("the certificate {}", of_certificate(&why)))
+    let private = key.key()?;
+    let key_type = KeyType::of_private(&private);
+    let signer =
+        provider().key_provider.load_private_key(private).map_err(|_| key.unusable(invalid_key(key_type)))?;
+    let own = CertifiedKey::new(chain, signer);
+    match own.keys_match() {
+        Ok(()) | Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::Unknown)) => Ok(own),
+        Err(rustls::Error::InconsistentKeys(_)) => Err(key.unusable(key_mismatch(&own, certificate))),
+        Err(error) => {
+            Err(certificate.unusable(format!("the certificate {}", Diagnosis::default().explain(&error))))
         }
-        other => key.unusable(format!("the key cannot be used: {other}")),
-    })
+    }
+}
+
+fn invalid_key(key_type: Option<KeyType>) -> String {
+    match key_type {
+        Some(key) if !key.can_sign() => format!("the key type {key} is not supported; use {SUPPORTED_KEYS}"),
+        Some(key @ KeyType::Rsa { .. }) => {
+            format!(
+                "the key ({key}) is damaged, or has a public exponent below 65537 or more than two primes"
+            )
+        }
+        Some(key) => format!("the key ({key}) is damaged, or does not include its uncompressed public key"),
+        None => format!("the key is damaged or of an unknown type; use {SUPPORTED_KEYS}"),
+    }
+}
+
+fn key_mismatch(own: &CertifiedKey, certificate: &Pem<'_>) -> String {
+    let is_match = |der: &CertificateDer<'static>| {
+        CertifiedKey::new(vec![der.clone()], Arc::clone(&own.key)).keys_match().is_ok()
+    };
+    let remedy = match (own.cert.iter().position(is_match), certificate.skipped().first()) {
+        (Some(index), _) => format!("it matches certificate {}, which must come first", index + 1),
+        (None, Some(skipped)) => skipped.why.clone(),
+        (None, None) => "use the key that the certificate was issued for".to_owned(),
+    };
+    let first = CertificateInfo::of_all(own.cert.first()).pop().unwrap_or_default().subject;
+    format!(
+        "the key does not match the first certificate in {} (\"{first}\"); {remedy}",
+        certificate.file.display()
+    )
 }
 
 /// Whether servers with this name may show a certificate.

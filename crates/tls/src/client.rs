@@ -1,8 +1,10 @@
 //! What a client trusts and shows.
 
+use crate::audit::client_defect;
 use crate::certificate::{expires, pair};
 use crate::connect::Connector;
 use crate::files::{Part, Pem, Unusable, fingerprint};
+use crate::info::CertificateInfo;
 use crate::settings;
 use parking_lot::Mutex;
 use rustls::pki_types::UnixTime;
@@ -30,6 +32,8 @@ pub struct ClientTls {
 #[derive(Clone)]
 struct Loaded {
     seen: u64,
+    /// The client certificate and its intermediates.
+    chain: Arc<[CertificateInfo]>,
     config: Arc<ClientConfig>,
 }
 
@@ -44,6 +48,16 @@ impl ClientTls {
     pub fn open(files: ClientFiles) -> Result<Arc<Self>, Unusable> {
         let current = Mutex::new(load(&files, None)?);
         Ok(Arc::new(Self { files, current }))
+    }
+
+    /// The warnings that [`Self::open`] logs, for programs without a log. Pipes are left unread.
+    pub fn warnings(files: &ClientFiles) -> Vec<Unusable> {
+        let [ca, certificate] = [(Part::Authorities, &files.ca), (Part::Certificate, &files.certificate)]
+            .map(|(part, file)| {
+                let pem = Pem::read(part, file.as_deref().filter(|file| file.is_file())?).ok()?;
+                pem.certificates().is_ok().then_some(pem)
+            });
+        warnings(ca.as_ref(), certificate.as_ref())
     }
 
     /// Connects to `host:port`.
@@ -81,9 +95,9 @@ fn load(files: &ClientFiles, before: Option<&Loaded>) -> Result<Loaded, Unusable
     if let Some(before) = before.filter(|before| before.seen == seen) {
         return Ok(before.clone());
     }
-    let roots = match &ca {
-        Some(ca) => ca.authorities()?,
-        None => of_machine()?,
+    let (roots, cas) = match &ca {
+        Some(ca) => (ca.authorities()?, CertificateInfo::of_all(&ca.certificates()?)),
+        None => (of_machine()?, Vec::new()),
     };
     let own = match (&certificate, &key) {
         (Some(certificate), Some(key)) => {
@@ -96,7 +110,27 @@ fn load(files: &ClientFiles, before: Option<&Loaded>) -> Result<Loaded, Unusable
         (None, Some(key)) => return Err(key.unusable("a key without its certificate")),
         _ => None,
     };
-    Ok(Loaded { seen, config: settings::client(Arc::new(roots), own) })
+    let chain = own.as_ref().map(|own| CertificateInfo::of_all(&own.cert)).unwrap_or_default();
+    let leaf_defect = |chain: &[CertificateInfo]| client_defect(chain.get(..1)?, UnixTime::now().as_secs());
+    // Keep a working certificate while its replacement would be rejected.
+    if let (Some(certificate), Some(before), Some(why)) = (&certificate, before, leaf_defect(&chain))
+        && leaf_defect(&before.chain).is_none()
+    {
+        return Err(certificate.unusable(why));
+    }
+    for warning in warnings(ca.as_ref(), certificate.as_ref()) {
+        tracing::warn!("{warning}");
+    }
+    Ok(Loaded { seen, chain: chain.into(), config: settings::client(Arc::new(roots), cas.into(), own) })
+}
+
+/// These are not errors, because the server decides: its clock may differ, or it may not request a certificate.
+fn warnings(ca: Option<&Pem<'_>>, certificate: Option<&Pem<'_>>) -> Vec<Unusable> {
+    let defect = certificate.and_then(|pem| {
+        let chain = CertificateInfo::of_all(&pem.certificates().ok()?);
+        client_defect(&chain, UnixTime::now().as_secs()).map(|why| pem.unusable(why))
+    });
+    ca.into_iter().chain(certificate).flat_map(Pem::skipped).chain(defect).collect()
 }
 
 /// The authorities that this machine trusts.

@@ -1,7 +1,10 @@
 //! Outgoing connections with TLS, as the gRPC library takes them.
 
-use crate::error::{Cause, TlsError};
+use crate::error::{Cause, TlsError, is_ended};
 use crate::stream::{Ended, Stream};
+use crate::verifier::diagnosed;
+use flotilla_types::Clock as _;
+use flotilla_types::time::SystemClock;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -13,9 +16,13 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tower::Service;
+
+/// A plaintext server closes a TLS connection at once. A later close is a timeout, such as after a suspended process.
+const PLAINTEXT_CLOSE_MAX: Duration = Duration::from_secs(2);
 
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +36,15 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
+    /// Classifies a handshake that failed after `elapsed`.
+    pub(crate) fn of_handshake(error: &io::Error, diagnosis: Option<String>, elapsed: Duration) -> Self {
+        if is_ended(error) && elapsed > PLAINTEXT_CLOSE_MAX {
+            let why = format!("the server closed the connection after {} s", elapsed.as_secs());
+            return Self::Tcp(io::Error::new(io::ErrorKind::TimedOut, why));
+        }
+        Self::Tls(TlsError::of_server(error, diagnosis))
+    }
+
     /// What is wrong with TLS, if that is why something failed.
     pub fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a TlsError> {
         let mut next = Some(error);
@@ -106,36 +122,45 @@ impl Connector {
                         "connected in plaintext, because tls.require is \"none\": {tls_error}"
                     );
                 }
-                Ok(Stream::Plain(self.reach().await?))
+                Ok(Stream::Plain(Self::reach(&self.resolve().await?).await?))
             }
             done => done,
         }
     }
 
-    async fn reach(&self) -> Result<TcpStream, ConnectError> {
+    async fn resolve(&self) -> Result<Vec<SocketAddr>, ConnectError> {
         let mut addresses: Vec<_> = match self.socket {
             Some(socket) => vec![socket],
             None => tokio::net::lookup_host(&self.address).await.map_err(ConnectError::Tcp)?.collect(),
         };
         let first = self.rotation.checked_rem(addresses.len()).unwrap_or(0);
         addresses.rotate_left(first);
-        let stream = TcpStream::connect(&addresses[..]).await.map_err(ConnectError::Tcp)?;
+        Ok(addresses)
+    }
+
+    async fn reach(addresses: &[SocketAddr]) -> Result<TcpStream, ConnectError> {
+        let stream = TcpStream::connect(addresses).await.map_err(ConnectError::Tcp)?;
         // Small requests must not wait for larger company.
         stream.set_nodelay(true).ok();
         Ok(stream)
     }
 
     async fn handshake(&self) -> Result<Stream, ConnectError> {
-        let stream = self.reach().await?;
+        let addresses = self.resolve().await?;
+        let clock = SystemClock::new();
+        let started = clock.monotonic();
+        let stream = Self::reach(&addresses).await?;
         let connector = TlsConnector::from((self.current)());
-        let connected = match server_name(&self.address) {
-            Some(name) => connector.connect(name, stream).await,
-            None => Err(io::Error::other(format!("{:?} has no host", self.address))),
+        let (connected, diagnosis) = match server_name(&self.address) {
+            Some(name) => diagnosed(connector.connect(name, stream)).await,
+            None => (Err(io::Error::other(format!("{:?} has no host", self.address))), None),
         };
         self.ended.forget();
         match connected {
             Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()), self.ended.clone())),
-            Err(error) => Err(ConnectError::Tls(TlsError::of_server(&error))),
+            Err(error) => {
+                Err(ConnectError::of_handshake(&error, diagnosis, clock.monotonic().since(started)))
+            }
         }
     }
 }

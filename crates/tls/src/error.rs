@@ -1,6 +1,7 @@
 //! TLS errors, with messages that suggest a remedy.
 
-use rustls::{AlertDescription, CertificateError};
+use crate::diagnosis::{Diagnosis, variant_words};
+use rustls::{AlertDescription, CertificateError, PeerIncompatible};
 use std::io;
 
 /// The category of a TLS error. Its name is a stable identifier for programs.
@@ -69,16 +70,19 @@ impl TlsError {
     }
 
     /// Classifies a failed handshake with a server.
-    pub(crate) fn of_server(error: &io::Error) -> Self {
+    pub(crate) fn of_server(error: &io::Error, diagnosis: Option<String>) -> Self {
         match rustls_error(error) {
             Some(rustls::Error::InvalidMessage(_)) => Self::new(Cause::NoTls, "the server does not use TLS"),
-            Some(rustls::Error::InvalidCertificate(why)) => {
+            Some(error @ rustls::Error::InvalidCertificate(why)) => {
                 let unknown = matches!(why, CertificateError::UnknownIssuer | CertificateError::BadSignature);
                 let cause = if unknown { Cause::NotTrusted } else { Cause::BadCertificate };
-                Self::new(cause, format!("the server's certificate {}", of_certificate(why)))
+                Self::new(cause, format!("the server's certificate {}", of_certificate(error, diagnosis)))
             }
             Some(rustls::Error::AlertReceived(alert)) => Self::of_alert(*alert),
-            Some(other) => Self::new(Cause::Other, format!("TLS handshake with the server failed: {other}")),
+            Some(other) => Self::new(
+                Cause::Other,
+                format!("TLS handshake with the server failed: {}", of_protocol(other)),
+            ),
             // The server treated the ClientHello as a malformed plaintext request.
             None if is_ended(error) => Self::new(
                 Cause::NoTls,
@@ -109,67 +113,83 @@ impl TlsError {
             | AlertDescription::DecryptError
             | AlertDescription::AccessDenied => Self::new(
                 Cause::CertificateRefused,
-                format!("the server rejected the client certificate: {alert:?}"),
+                format!("the server rejected the client certificate: {}", alert_reason(alert)),
             ),
-            _ => Self::new(Cause::Other, format!("the server rejected the TLS handshake: {alert:?}")),
+            _ => Self::new(
+                Cause::Other,
+                format!("the server rejected the TLS handshake: {}", alert_reason(alert)),
+            ),
         }
     }
 }
 
 /// Describes a failed handshake with a client.
-pub(crate) fn of_caller(error: &io::Error) -> String {
+pub(crate) fn of_caller(error: &io::Error, diagnosis: Option<String>) -> String {
     match rustls_error(error) {
-        Some(rustls::Error::InvalidCertificate(why)) => format!("its certificate {}", of_certificate(why)),
-        Some(rustls::Error::AlertReceived(alert)) => {
-            format!("it rejected this node's certificate: {alert:?}")
+        Some(error @ rustls::Error::InvalidCertificate(_)) => {
+            format!("its certificate {}", of_certificate(error, diagnosis))
         }
-        Some(other) => other.to_string(),
+        Some(rustls::Error::AlertReceived(alert)) => {
+            format!("it rejected this node's certificate: {}", alert_reason(*alert))
+        }
+        Some(other) => of_protocol(other),
         None => error.to_string(),
     }
 }
 
-/// Describes a certificate error, as the predicate of a sentence whose subject is the certificate.
-pub(crate) fn of_certificate(error: &CertificateError) -> String {
+fn of_certificate(error: &rustls::Error, diagnosis: Option<String>) -> String {
+    diagnosis.unwrap_or_else(|| Diagnosis::default().explain(error))
+}
+
+const NO_COMMON_VERSION: &str = "no TLS version in common; TLS 1.2 or 1.3 is required";
+const NO_COMMON_PROTOCOL: &str = "no application protocol (ALPN) in common; check the port";
+
+fn of_protocol(error: &rustls::Error) -> String {
     match error {
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "is not signed by a trusted CA".to_owned()
-        }
-        CertificateError::ExpiredContext { time, not_after } => {
-            format!("expired {} ago", rough(time.as_secs().saturating_sub(not_after.as_secs())))
-        }
-        CertificateError::NotValidYetContext { time, not_before } => {
-            let wait = rough(not_before.as_secs().saturating_sub(time.as_secs()));
-            format!("is not valid for another {wait}: check the clocks")
-        }
-        CertificateError::NotValidForNameContext { expected, presented } => {
-            let names = if presented.is_empty() { "nothing".to_owned() } else { presented.join(", ") };
-            format!("is not valid for {}, only for {names}", expected.to_str())
-        }
-        CertificateError::InvalidPurposeContext { required, .. } => {
-            format!("is not valid for this purpose: its extended key usage lacks {required}")
-        }
-        // `openssl req -x509` creates such certificates.
-        other if format!("{other:?}").contains("CaUsedAsEndEntity") => {
-            "is a CA certificate: expected a certificate signed by a CA".to_owned()
-        }
-        other => format!("cannot be used: {other}"),
+        rustls::Error::PeerIncompatible(
+            PeerIncompatible::ServerDoesNotSupportTls12Or13
+            | PeerIncompatible::Tls12NotOffered
+            | PeerIncompatible::Tls12NotOfferedOrEnabled,
+        ) => NO_COMMON_VERSION.to_owned(),
+        rustls::Error::PeerIncompatible(why) => format!("incompatible TLS settings: {}", variant_words(why)),
+        rustls::Error::PeerMisbehaved(why) => format!("TLS protocol violation: {}", variant_words(why)),
+        rustls::Error::NoApplicationProtocol => NO_COMMON_PROTOCOL.to_owned(),
+        other => variant_words(other),
     }
 }
 
-/// Formats an approximate duration, such as `3 days`.
-fn rough(seconds: u64) -> String {
-    match seconds {
-        0..7_200 => format!("{} min", seconds / 60),
-        7_200..172_800 => format!("{} hours", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
-    }
+fn alert_reason(alert: AlertDescription) -> String {
+    let reason = match alert {
+        AlertDescription::UnknownCA => {
+            "it is not signed by a trusted CA, or an intermediate certificate is missing"
+        }
+        AlertDescription::CertificateExpired => {
+            "it or an intermediate certificate has expired or is not yet valid"
+        }
+        AlertDescription::UnsupportedCertificate => "its extended key usage does not allow this purpose",
+        AlertDescription::DecryptError => {
+            "it is not signed by a trusted CA, or its signature algorithm is not supported"
+        }
+        AlertDescription::BadCertificate => "it is malformed or not valid for the host",
+        AlertDescription::CertificateUnknown => {
+            "it is not acceptable, for example because it violates a constraint of its CA"
+        }
+        AlertDescription::HandshakeFailure => {
+            "no cipher suite or key type in common, or a client certificate is required"
+        }
+        AlertDescription::ProtocolVersion => NO_COMMON_VERSION,
+        AlertDescription::NoApplicationProtocol => NO_COMMON_PROTOCOL,
+        other => return variant_words(&other),
+    };
+    reason.to_owned()
 }
 
 fn rustls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
-fn is_ended(error: &io::Error) -> bool {
+/// Whether the peer closed the connection without a TLS alert.
+pub(crate) fn is_ended(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
 }

@@ -10,21 +10,29 @@
 //!
 //! - A file that cannot be used never replaces one that could (`node::tests`).
 //! - A client's certificate does not open the port for nodes (`node::tests`).
+//! - No certificate in a file is skipped without an error or a warning (`files::tests`).
 //! - No error has a byte of a key (`files::tests`).
 
 mod acceptor;
+mod algorithm;
+mod audit;
 mod certificate;
 mod client;
 mod config;
 mod connect;
+mod diagnosis;
 mod error;
 mod files;
+mod info;
 #[cfg(any(test, feature = "issue"))]
 pub mod issue;
 mod node;
+mod pem;
+mod public_key;
 mod settings;
 mod stream;
 mod subject;
+mod verifier;
 
 pub use acceptor::{Accepted, Acceptor, Port};
 pub use client::{ClientFiles, ClientTls};
@@ -32,5 +40,7 @@ pub use config::{Config, Require};
 pub use connect::{ConnectError, Connector};
 pub use error::{Cause, TlsError};
 pub use files::{Part, Unusable};
+pub use info::CertificateInfo;
 pub use node::NodeTls;
+pub use public_key::PublicKey;
 pub use stream::{Ended, Stream};

@@ -1,18 +1,24 @@
 //! What a node shows and trusts on all its ports.
 
 use crate::acceptor::{Acceptor, Port};
-use crate::certificate::{OfNodes, expires, is_for, pair};
+use crate::audit::Audit;
+use crate::certificate::{OfNodes, is_for, pair};
 use crate::config::{Config, Require};
 use crate::connect::{Connector, server_name};
-use crate::error::of_certificate;
+use crate::diagnosis::{Diagnosis, name_mismatch};
 use crate::files::{Part, Pem, Unusable, fingerprint};
+use crate::info::CertificateInfo;
+use crate::pem::DAMAGED;
 use crate::settings::{self, provider};
+use crate::verifier::Diagnosing;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, ServerConfig};
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 
@@ -31,7 +37,9 @@ struct Loaded {
     peer: Arc<ServerConfig>,
     http: Arc<ServerConfig>,
     outgoing: Arc<ClientConfig>,
-    expires: u64,
+    audit: Audit,
+    /// Warnings about unusable PEM blocks.
+    skipped: Vec<Unusable>,
 }
 
 impl fmt::Debug for NodeTls {
@@ -67,7 +75,7 @@ impl NodeTls {
             return Ok(false);
         }
         let loaded = files.and_then(|files| Loaded::of(&self.config, &files));
-        match loaded.and_then(|loaded| self.keeps_names(&loaded, addresses).map(|()| loaded)) {
+        match loaded.and_then(|loaded| self.check_replacement(&loaded, addresses).map(|()| loaded)) {
             Ok(loaded) => {
                 self.current.store(Arc::new(loaded));
                 *broken = None;
@@ -84,24 +92,37 @@ impl NodeTls {
         }
     }
 
-    fn keeps_names(&self, next: &Loaded, addresses: &[String]) -> Result<(), Unusable> {
+    /// Rejects files with a defect that the current files do not have, even if it would not prevent a start.
+    fn check_replacement(&self, next: &Loaded, addresses: &[String]) -> Result<(), Unusable> {
         let current = self.current.load();
-        let is_lost = |address: &&String| {
-            server_name(address).is_some_and(|name| is_for(&current.own, &name) && !is_for(&next.own, &name))
-        };
-        match addresses.iter().find(is_lost) {
+        let is_damage = |block: &&Unusable| block.why.ends_with(DAMAGED);
+        let is_new =
+            |block: &&Unusable| current.skipped.iter().filter(is_damage).all(|old| old.part != block.part);
+        if let Some(block) = next.skipped.iter().filter(is_damage).find(is_new) {
+            return Err(block.clone());
+        }
+        let mut covered = addresses.iter().filter(|address| current.uncovered(address).is_none());
+        match covered.find_map(|address| next.uncovered(address)) {
             None => Ok(()),
-            Some(address) => {
-                let why =
-                    format!("the certificate is not valid for {address}, the node's advertised address");
-                Err(Unusable::new(Part::Certificate, &self.config.certificate, why))
-            }
+            Some(why) => Err(Unusable::new(Part::Certificate, &self.config.certificate, why)),
         }
     }
 
-    /// When the node's certificate expires, in seconds since 1970.
+    /// Problems that do not prevent a start, but fail some handshakes at `now` (in seconds since 1970) or soon after.
+    /// `addresses` are the node's advertised addresses.
+    pub fn warnings(&self, addresses: &[String], now: u64) -> Vec<Unusable> {
+        let current = self.current.load();
+        let names =
+            addresses.iter().filter_map(|address| Some((Part::Certificate, current.uncovered(address)?)));
+        let found = names.chain(current.audit.warnings(now));
+        let found = found.map(|(part, why)| Unusable::new(part, self.config.file(part), why));
+        current.skipped.iter().cloned().chain(found).collect()
+    }
+
+    /// The earliest expiry among the node's certificate and the intermediate and CA certificates that it depends on,
+    /// in seconds since 1970.
     pub fn expires(&self) -> u64 {
-        self.current.load().expires
+        self.current.load().audit.expires()
     }
 
     /// Connects to another node at `host:port`.
@@ -151,26 +172,45 @@ impl Loaded {
             .build()
             .map_err(|error| authorities.unusable(error.to_string()))?;
         let nodes = Arc::new(OfNodes { shown: Arc::clone(&shown), roots: Arc::clone(&roots) });
+        let cas: Arc<[CertificateInfo]> = CertificateInfo::of_all(&authorities.certificates()?).into();
+        let skipped = [certificate.skipped(), authorities.skipped()].concat();
         nodes.check(&own).map_err(|error| {
-            let why = match &error {
-                rustls::Error::InvalidCertificate(why) => of_certificate(why),
-                other => format!("cannot be used: {other}"),
-            };
-            certificate.unusable(format!(
-                "the certificate {why} (tls.ca is {}; create one with `flotilla cert node`)",
-                config.ca.display()
-            ))
+            let why = Diagnosis { chain: &CertificateInfo::of_all(&own.cert), cas: &cas }.explain(&error);
+            let note = skipped.first().map_or_else(
+                || "`flotilla cert show` lists the certificates in a file".to_owned(),
+                Unusable::to_string,
+            );
+            certificate.unusable(format!("the certificate {why} (tls.ca is {}; {note})", config.ca.display()))
         })?;
+        let diagnosing =
+            |inner: Arc<dyn ClientCertVerifier>| Arc::new(Diagnosing { inner, cas: Arc::clone(&cas) });
         Ok(Self {
             seen: seen(files),
             own: Arc::clone(&own),
             // Clients are asked for a certificate also where they need none: it says who they are.
-            client: settings::server(Arc::clone(&own), shown, "h2"),
-            peer: settings::server(Arc::clone(&own), nodes, "h2"),
+            client: settings::server(Arc::clone(&own), diagnosing(shown), "h2"),
+            peer: settings::server(Arc::clone(&own), diagnosing(nodes), "h2"),
             http: settings::server(Arc::clone(&own), WebPkiClientVerifier::no_client_auth(), "http/1.1"),
-            expires: expires(&own),
-            outgoing: settings::client(roots, Some(own)),
+            audit: Audit::new(&own.cert, &roots, Arc::clone(&cas)),
+            skipped,
+            outgoing: settings::client(roots, cas, Some(own)),
         })
+    }
+
+    /// Why a client that connects to `address` would reject the certificate.
+    fn uncovered(&self, address: &str) -> Option<String> {
+        if address.parse::<SocketAddr>().is_ok_and(|socket| socket.ip().is_unspecified()) {
+            return None;
+        }
+        let reason = match server_name(address) {
+            Some(name) if is_for(&self.own, &name) => return None,
+            Some(name) => name_mismatch(self.audit.chain.first()?, &name.to_str()),
+            None => ": the host is neither a valid DNS name nor an IP address".to_owned(),
+        };
+        Some(format!(
+            "the certificate is not valid for {address} (the node's advertised address){reason}; add the host to \
+             the certificate or change the address"
+        ))
     }
 }
 

@@ -1,5 +1,8 @@
 //! What the TLS library is told: which cryptography, which protocols, no shortcuts.
 
+use crate::info::CertificateInfo;
+use crate::verifier::Diagnosing;
+use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
@@ -37,11 +40,19 @@ pub(crate) fn server(
 }
 
 /// For gRPC to a server whose authority is among `roots`.
-pub(crate) fn client(roots: Arc<RootCertStore>, own: Option<Arc<CertifiedKey>>) -> Arc<ClientConfig> {
+pub(crate) fn client(
+    roots: Arc<RootCertStore>,
+    cas: Arc<[CertificateInfo]>,
+    own: Option<Arc<CertifiedKey>>,
+) -> Arc<ClientConfig> {
+    let inner = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider()))
+        .build()
+        .expect("an empty list of CAs is rejected when it is read");
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider()))
         .with_safe_default_protocol_versions()
         .expect(CONSISTENT)
-        .with_root_certificates(roots);
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(Diagnosing { inner, cas }));
     let mut config = match own {
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
         None => builder.with_no_client_auth(),

@@ -1,10 +1,10 @@
 //! A connection with TLS or without.
 
-use crate::certificate::end_of;
+use crate::audit::peer_expiry;
 use crate::error::TlsError;
 use crate::subject;
 use parking_lot::Mutex;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -52,17 +52,17 @@ impl Stream {
 
     /// Whom the certificate names that the other side has shown, and that was verified.
     pub fn principal(&self) -> Option<String> {
-        subject::of(self.shown()?)
+        subject::of(self.shown()?.first()?)
     }
 
-    /// When that certificate expires, in seconds since 1970.
+    /// When that certificate or one of its intermediates expires, in seconds since 1970.
     pub fn expires(&self) -> Option<u64> {
-        self.shown().map(end_of)
+        peer_expiry(self.shown()?, UnixTime::now().as_secs())
     }
 
-    fn shown(&self) -> Option<&CertificateDer<'static>> {
+    fn shown(&self) -> Option<&[CertificateDer<'static>]> {
         let Self::Tls(stream, _) = self else { return None };
-        stream.get_ref().1.peer_certificates()?.first()
+        stream.get_ref().1.peer_certificates()
     }
 }
 

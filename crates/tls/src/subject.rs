@@ -36,12 +36,19 @@ pub(crate) fn of(certificate: &[u8]) -> Option<String> {
     // another client's principal, so the subject is read from its encoding.
     let start = <[u8] as Offset>::offset(certificate, parsed.subject().as_raw());
     let (subject, _) = elements(certificate.get(start..)?).next()?;
-    let name = distinguished(subject.data).or_else(|| alternative(&parsed));
+    let name =
+        distinguished(subject.data).and_then(|(name, has_common_name)| has_common_name.then_some(name));
+    let name = name.or_else(|| alternative(&parsed));
     name.filter(|name| principal::check(name).is_ok())
 }
 
-/// The subject in RFC 2253 order, most specific RDN first. `None` if it has no common name.
-fn distinguished(subject: &[u8]) -> Option<String> {
+/// Formats the contents of a subject or issuer for messages.
+pub(crate) fn display(name: &[u8]) -> String {
+    distinguished(name).map(|(name, _)| name).unwrap_or_default()
+}
+
+/// The subject in RFC 2253 order, most specific RDN first, and whether it has a common name.
+fn distinguished(subject: &[u8]) -> Option<(String, bool)> {
     let mut has_common_name = false;
     let mut rdns = Vec::new();
     for (rdn, _) in elements(subject) {
@@ -55,7 +62,7 @@ fn distinguished(subject: &[u8]) -> Option<String> {
         rdns.push(attributes.join("+"));
     }
     rdns.reverse();
-    has_common_name.then(|| rdns.join(","))
+    Some((rdns.join(","), has_common_name))
 }
 
 /// The first URI or email address among the subject alternative names. Malformed names of other types are ignored.
@@ -98,7 +105,7 @@ fn escaped(text: &str) -> String {
 }
 
 /// Formats an OID as `1.2.840.113549.1.9.1`. `Oid::to_id_string` would change principals: it misprints `2.999`.
-fn dotted(id: &[u8]) -> String {
+pub(crate) fn dotted(id: &[u8]) -> String {
     let mut numbers = Vec::new();
     let mut number = 0_u64;
     for byte in id {
@@ -121,7 +128,7 @@ fn is_primitive(element: &Any<'_>, class: Class, tags: &[Tag]) -> bool {
 }
 
 /// Consecutive DER elements, each with its complete encoding, up to the first malformed one.
-fn elements(mut input: &[u8]) -> impl Iterator<Item = (Any<'_>, &[u8])> {
+pub(crate) fn elements(mut input: &[u8]) -> impl Iterator<Item = (Any<'_>, &[u8])> {
     std::iter::from_fn(move || {
         let (rest, element) = Any::from_der(input).ok()?;
         let encoded = &input[..input.len() - rest.len()];

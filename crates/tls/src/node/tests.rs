@@ -1,5 +1,7 @@
 //! Two sides over real sockets: who comes in, what a renewed certificate changes, and which files are refused.
 
+mod chains;
+
 use super::*;
 use crate::acceptor::Accepted;
 use crate::client::{ClientFiles, ClientTls};
@@ -104,6 +106,19 @@ async fn who_only_looks_whether_a_port_is_open_is_not_refused() {
     let (stream, _) = listener.accept().await.unwrap();
     let accepted = server.acceptor(Port::Peer).accept(stream).await;
     assert!(matches!(accepted, Ok(Accepted::Closed)), "{accepted:?}");
+}
+
+#[tokio::test]
+async fn an_abandoned_handshake_is_not_a_tls_error() {
+    let server = Files::of(&authority()).open();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    TcpStream::connect(listener.local_addr().unwrap()).await.unwrap().write_all(&[0x16, 3, 1]).await.unwrap();
+    let accepted = server.acceptor(Port::Peer).accept(listener.accept().await.unwrap().0).await;
+    assert!(matches!(accepted, Ok(Accepted::Closed)), "{accepted:?}");
+
+    let closed = std::io::ErrorKind::UnexpectedEof.into();
+    let after = |seconds| ConnectError::of_handshake(&closed, None, std::time::Duration::from_secs(seconds));
+    assert!(matches!((after(0), after(5)), (ConnectError::Tls(_), ConnectError::Tcp(_))));
 }
 
 #[tokio::test]
@@ -252,7 +267,7 @@ fn files_that_can_never_work_are_refused_with_what_to_do() {
         (
             &|files| files.config.ca.clone_from(&foreign.config.ca),
             Part::Certificate,
-            "is not signed by a trusted CA (tls.ca is ",
+            "is not signed by a trusted CA: a trusted CA is named \"CN=Flotilla CA\", but another key",
         ),
         (&|files| files.replace(&expired()), Part::Certificate, "the certificate expired "),
         (
