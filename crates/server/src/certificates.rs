@@ -9,8 +9,8 @@ use std::time::Duration;
 
 /// How often the files are looked at.
 const LOOK: Duration = Duration::from_secs(10);
-/// From so many days before its end on, a certificate is warned of: once a day.
-const WARN_DAYS: u64 = 14;
+/// How often warnings about unchanged files are repeated.
+const WARNING_INTERVAL_SECONDS: u64 = 86_400;
 
 /// Until the node closes. Others reach it at `addresses`.
 pub async fn keep(
@@ -25,9 +25,14 @@ pub async fn keep(
     loop {
         metrics.certificate_expires.set(tls.expires() as i64);
         let now = u64::try_from(clock.wall() / 1000).unwrap_or(0);
-        let days = tls.expires().saturating_sub(now) / 86_400;
-        if days < WARN_DAYS && warned.replace(days) != Some(days) {
-            tracing::warn!(days, "the node's certificate expires soon: renew tls.certificate and tls.key");
+        let warnings = tls.warnings(&addresses, now);
+        // A new warning and the expiry itself are logged without waiting for the interval.
+        let state = (now / WARNING_INTERVAL_SECONDS, warnings.len(), tls.expires() < now);
+        if warned.replace(state) != Some(state) {
+            let days = tls.expires().saturating_sub(now) / 86_400;
+            for warning in warnings {
+                tracing::warn!(setting = warning.part.setting(), days, "{warning}");
+            }
         }
         tokio::select! {
             () = phases.reached(Phase::Closing) => return,
@@ -37,6 +42,7 @@ pub async fn keep(
             Ok(false) => {}
             Ok(true) => {
                 read("taken");
+                warned = None;
                 tracing::info!("certificates reloaded; existing connections stay open");
             }
             Err(error) => {

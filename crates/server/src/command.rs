@@ -27,7 +27,7 @@ pub struct Arguments {
     #[arg(long, value_name = "NODES", num_args = 0..=1, require_equals = true, default_missing_value = "majority")]
     pub init: Option<Init>,
 
-    /// Print the effective settings as TOML, with secrets masked, and exit
+    /// Validate the settings and TLS files, print the effective settings as TOML with secrets masked, and exit
     #[arg(long)]
     pub check_config: bool,
 
@@ -73,6 +73,9 @@ pub fn run(arguments: Arguments) -> u8 {
     };
     if arguments.check_config {
         print!("{}", config.to_toml());
+        for warning in config.tls_warnings().into_iter().chain(crate::auth::warnings(&config.auth)) {
+            eprintln!("flotilla-server: warning: {}", config.mask_secrets(warning));
+        }
         return exit::CLEAN;
     }
     let levels = match crate::telemetry::start(&config.log) {

@@ -6,9 +6,11 @@
 mod check;
 mod file;
 mod layers;
+pub(crate) mod secrets;
 mod sources;
 #[cfg(test)]
 mod tests;
+mod tls;
 
 pub use check::InvalidConfig;
 pub(crate) use check::is_advertisable;
@@ -220,11 +222,13 @@ pub struct Openid {
     pub issuer: String,
     /// What tokens for this cluster have in `aud`.
     pub audience: String,
-    /// The provider's public keys, a JSON Web Key Set: a file, which is read again when it changes, or an address that
-    /// begins with `https://`, which is asked every five minutes.
+    /// The provider's JSON Web Key Set: a file, or the `https://` URL of the key set or of a discovery document. Default
+    /// empty: the discovery document of `issuer`.
     pub keys: String,
     /// File with the authorities of that address's certificate. Default empty: those that the machine trusts.
     pub ca: PathBuf,
+    /// File with a bearer token for that URL, read before each fetch. Default empty: none.
+    pub token_file: PathBuf,
     /// The claim that names the principal. Default `sub`.
     pub principal_claim: String,
 }
@@ -376,6 +380,7 @@ impl Default for Openid {
             audience: String::new(),
             keys: String::new(),
             ca: PathBuf::new(),
+            token_file: PathBuf::new(),
             principal_claim: "sub".to_owned(),
         }
     }
@@ -495,8 +500,19 @@ impl Config {
         }]
     }
 
-    /// The effective settings as TOML. Secrets are in files of their own, of which only the paths are shown.
+    /// Masks the credentials of all settings wherever `text` quotes them.
+    pub(crate) fn mask_secrets(&self, text: String) -> String {
+        // A data directory whose name is not UTF-8 cannot be serialized.
+        let printable =
+            Self { data_dir: self.data_dir.to_string_lossy().into_owned().into(), ..self.clone() };
+        match toml::Value::try_from(printable) {
+            Ok(settings) => secrets::mask(text, &settings),
+            Err(_) => text,
+        }
+    }
+
+    /// The effective settings as TOML. Credentials are masked.
     pub fn to_toml(&self) -> String {
-        toml::to_string_pretty(self).expect("settings are plain values")
+        self.mask_secrets(toml::to_string_pretty(self).expect("settings are plain values"))
     }
 }

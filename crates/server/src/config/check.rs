@@ -79,7 +79,12 @@ pub(crate) fn is_advertisable(address: &str) -> bool {
 impl Config {
     /// Refuses what could not work. The other crates' tables are checked by their own rules.
     pub fn check(&self) -> Result<(), InvalidConfig> {
-        self.check_all().map_err(|error| InvalidConfig { place: self.place(&error.key), ..error })
+        self.check_all().map_err(|error| InvalidConfig {
+            place: self.place(&error.key),
+            value: self.mask_secrets(error.value),
+            expected: self.mask_secrets(error.expected),
+            key: error.key,
+        })
     }
 
     /// Where a setting was given, or the list that it is in.

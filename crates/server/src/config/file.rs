@@ -23,7 +23,7 @@ pub(super) struct Given {
 impl Given {
     /// Says that the value is refused.
     pub fn refused(&self, why: impl Display) -> String {
-        format!("{}: {} is {}: {why}", self.place, self.key, self.value)
+        super::secrets::mask(format!("{}: {} is {}: {why}", self.place, self.key, self.value), &self.value)
     }
 }
 
