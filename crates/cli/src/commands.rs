@@ -71,7 +71,7 @@ pub enum Command {
     /// Run benchmarks that also check for lost, duplicate and reordered records
     #[command(subcommand)]
     Bench(load::Command),
-    /// Create a CA and certificates for nodes and clients
+    /// Create and inspect certificates for a CA, nodes and clients
     #[command(subcommand)]
     Cert(cert::Command),
     /// Manage profiles, which store the connection settings of a cluster

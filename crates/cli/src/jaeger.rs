@@ -34,7 +34,9 @@ impl Jaeger {
         let url = Url::parse(text).and_then(|url| if url.has_query() { Err("has a query") } else { Ok(url) });
         url.map(|url| Self(url.as_base())).map_err(|why| {
             let form = "expected http://host:port of Jaeger's query API, such as http://127.0.0.1:16686";
-            Failed::Usage(format!("jaeger url {text:?} {why}, {form}"))
+            // The user information or the query may contain a credential.
+            let shown = if text.contains(['@', '?']) { "***" } else { text };
+            Failed::Usage(format!("jaeger url {shown:?} {why}, {form}"))
         })
     }
 

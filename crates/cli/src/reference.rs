@@ -62,7 +62,8 @@ const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("ACL", &crate::access::RULE, &["access grant", "access list", "access check"]),
     ("Quota", &crate::quota::QUOTA, &["quota set", "quota list"]),
     ("Benchmark report", &crate::load::report::REPORT, &["bench"]),
-    ("Certificate", &crate::cert::SHAPE, &["cert"]),
+    ("Certificate", &crate::cert::SHAPE, &["cert ca", "cert node", "cert client"]),
+    ("Certificate details", &crate::cert::DETAILS, &["cert show"]),
     ("Profile", &crate::profile::SHAPE, &["profile list", "profile current"]),
 ];
 

@@ -169,6 +169,7 @@ impl Session {
             certificate: file("cert", cert.as_ref(), |profile| profile.cert)?,
             key: file("cert_key", cert_key.as_ref(), |profile| profile.cert_key)?,
         };
+        warn_about_tls_files(&tls);
         Ok((tls != Tls::default()).then_some(tls))
     }
 
@@ -292,6 +293,16 @@ impl SpanSink for Sink {
             exporter.malformed();
         }
     }
+}
+
+/// Prints the warnings about the TLS files, once per process.
+fn warn_about_tls_files(files: &Tls) {
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        for warning in flotilla_tls::ClientTls::warnings(files) {
+            eprintln!("warning: {warning}");
+        }
+    });
 }
 
 /// Says once if others can read the token on its way.

@@ -76,6 +76,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("cert ca", ""),
     ("cert node", "node-1 localhost"),
     ("cert client", "billing"),
+    ("cert show", "billing.crt"),
     ("profile list", ""),
     ("profile use", "local"),
     ("profile create", "local"),
