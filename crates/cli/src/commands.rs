@@ -2,6 +2,7 @@
 
 use crate::args::Global;
 use crate::environment::Environment;
+use crate::escape::{is_unsafe, printable};
 use crate::exit::Failed;
 use crate::output::Output;
 use crate::session::Session;
@@ -157,6 +158,20 @@ pub(crate) fn with_number_tip(mut error: clap::Error) -> clap::Error {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
     error
+}
+
+/// Clap repeats an invalid argument verbatim. If it has unsafe characters, the error becomes one printable line.
+pub(crate) fn with_printable_arguments(mut error: clap::Error) -> clap::Error {
+    let replacement = error.context().find_map(|(kind, value)| match value {
+        ContextValue::String(text) if text.contains(is_unsafe) => Some((kind, printable(text))),
+        _ => None,
+    });
+    let Some((kind, text)) = replacement else { return error };
+    error.insert(kind, ContextValue::String(text));
+    error.remove(ContextKind::Suggested);
+    error.remove(ContextKind::Usage);
+    let line = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+    clap::Error::raw(error.kind(), printable(line.trim_start_matches("error: ")) + "\n")
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Errors of a command: an exit code for scripts, text or JSON on stderr.
 
+use crate::escape;
 use clap::ValueEnum;
 use flotilla_client::Error;
 use flotilla_types::Reason;
@@ -125,7 +126,7 @@ impl Failed {
             return ExitCode::from(self.code());
         }
         if as_json {
-            eprintln!("{}", self.to_json());
+            eprintln!("{}", escape::json(&self.to_json().to_string()));
         } else {
             eprintln!("error: {self}");
             if let Some(hint) = self.hint() {

@@ -58,7 +58,7 @@ impl Jaeger {
                 let told = answer.ok().and_then(|answer| answer.errors).unwrap_or_default();
                 let told = told.into_iter().next().map(|error| error.msg);
                 let told = told.unwrap_or_else(|| String::from_utf8_lossy(&body).into_owned());
-                let told: String = crate::output::printable(told.trim()).chars().take(SHOWN).collect();
+                let told: String = crate::escape::printable(told.trim()).chars().take(SHOWN).collect();
                 let message =
                     format!("Jaeger at {self} returned {status} ({told}); check the URL of its query API");
                 Err(Failed::Other(message))

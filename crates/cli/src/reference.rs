@@ -17,7 +17,7 @@ const REGENERATE: &str =
 
 /// The heading of each kind of output, its fields, and the commands that print it. A command stands for its subcommands
 /// too. Options that select the output follow the command.
-const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
+pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Topic", &crate::topics::TOPIC, &["topic list", "topic describe", "topic create", "topic update"]),
     (
         "Partition",
@@ -223,7 +223,7 @@ fn has_output(command: &Command) -> bool {
 }
 
 /// The names of the outputs that a command prints.
-fn outputs_of(path: &str, command: &Command) -> impl Iterator<Item = &'static str> {
+pub(crate) fn outputs_of(path: &str, command: &Command) -> impl Iterator<Item = &'static str> {
     let is_user = move |user: &&str| {
         has_output(command) && format!("{path} ").starts_with(&format!("{} ", without_options(user)))
     };

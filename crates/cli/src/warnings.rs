@@ -1,7 +1,7 @@
 //! Warnings on stderr about settings that lose data or have no effect. They never fail a command: a caller who may not
 //! see the other side of a contradiction gets none. A check that does not complete is reported.
 
-use crate::output::printable;
+use crate::escape::shell;
 use flotilla_client::admin::Topic;
 use flotilla_client::{Admin, Class, Error};
 use flotilla_types::{NodeId, Reason, duration};
@@ -11,7 +11,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) fn warn(message: &str) {
-    eprintln!("warning: {}", printable(message));
+    eprintln!("warning: {message}");
 }
 
 /// Whether the cluster could not respond, as opposed to a resource that is missing or hidden from the caller.
@@ -90,7 +90,7 @@ pub(crate) async fn of_record_times(admin: &Admin, topic: &str, delay: Option<Du
 }
 
 fn without_queue_group(topic: &str, delay: Option<Duration>, retention: Option<Duration>) -> String {
-    let create = format!("`flotilla queue create {topic} -g GROUP`");
+    let create = format!("`{}`", shell::command("queue create", &[topic], &[("-g", Some("GROUP"))]));
     match delay.zip(retention).filter(|(delay, retention)| retention <= delay) {
         Some((delay, retention)) => format!(
             "--deliver-after {} is not within the retention of {}, and only a queue group keeps records longer: run \

@@ -5,7 +5,7 @@ use crate::exit;
 use crate::node::{Node, StartError, Startup};
 use crate::reload;
 use crate::shutdown::Signals;
-use crate::telemetry::Levels;
+use crate::telemetry::{Levels, escape};
 use clap::Parser;
 use flotilla_broker::store::Identity;
 use flotilla_types::ClusterId;
@@ -62,19 +62,24 @@ fn setting(text: &str) -> Result<(String, String), String> {
 /// Does what the command line says; the process's exit code.
 pub fn run(arguments: Arguments) -> u8 {
     for name in ignored_variables(environment()) {
-        eprintln!(
-            "flotilla-server: ignoring {name}, which is not a setting (see deploy/config/node.toml; \
+        report(&format!(
+            "ignoring {name}, which is not a setting (see deploy/config/node.toml; \
              separate table and key with __)"
-        );
+        ));
     }
     let (config, temporary) = match settings(&arguments) {
         Ok(settings) => settings,
-        Err(error) => return refused(&error.to_string(), exit::USAGE),
+        Err(error) => {
+            // A syntax error shows an excerpt of the file on several lines.
+            let lines: Vec<String> = error.to_string().lines().map(|line| escape(line, usize::MAX)).collect();
+            eprintln!("flotilla-server: {}", lines.join("\n"));
+            return exit::USAGE;
+        }
     };
     if arguments.check_config {
         print!("{}", config.to_toml());
         for warning in config.tls_warnings().into_iter().chain(crate::auth::warnings(&config.auth)) {
-            eprintln!("flotilla-server: warning: {}", config.mask_secrets(warning));
+            report(&format!("warning: {}", config.mask_secrets(warning)));
         }
         return exit::CLEAN;
     }
@@ -151,7 +156,7 @@ fn remove(temporary: Option<&Path>) {
         && let Err(error) = std::fs::remove_dir_all(directory)
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        eprintln!("flotilla-server: cannot remove {}: {error}", directory.display());
+        report(&format!("cannot remove {}: {error}", directory.display()));
     }
 }
 
@@ -241,8 +246,13 @@ fn announce(node: &Node, scheme: &str, data: &std::path::Path) {
 }
 
 fn refused(why: &str, code: u8) -> u8 {
-    eprintln!("flotilla-server: {why}");
+    report(why);
     code
+}
+
+/// Prints one line to stderr, outside the log. The message may contain text from a peer or a certificate.
+fn report(message: &str) {
+    eprintln!("flotilla-server: {}", escape(message, usize::MAX));
 }
 
 #[cfg(test)]

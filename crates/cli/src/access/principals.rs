@@ -3,6 +3,7 @@
 //! The cluster has no list of certificates or OpenID users, so an unknown name alone is not suspicious.
 
 use super::subject;
+use crate::escape::shell::quote;
 use flotilla_client::admin::{AccessRule, TokenInfo};
 
 /// The principal of ACLs and quotas that apply to all principals.
@@ -16,7 +17,10 @@ pub(super) fn unmatched(name: &str, tokens: &[TokenInfo], others: &[&str]) -> Op
         return None;
     }
     if let Some(token) = tokens.iter().find(|token| token.token_id == name) {
-        return Some(format!("'{name}' is a token id, not a principal; did you mean '{}'?", token.principal));
+        return Some(format!(
+            "'{name}' is a token id, not a principal; did you mean {}?",
+            quote(&token.principal)
+        ));
     }
     let known = tokens.iter().map(|token| token.principal.as_str()).chain(others.iter().copied());
     misspelling(name).or_else(|| similar(name, known))
@@ -48,12 +52,12 @@ pub(super) fn misspelling(name: &str) -> Option<String> {
         text => match subject {
             Some(subject) if !subject.contains("CN=") => "a subject without CN is never a principal; `flotilla cert show FILE` prints a certificate's principal".to_owned(),
             Some(subject) if subject == name => return None,
-            Some(subject) => format!("did you mean '{subject}'? `flotilla cert show FILE` prints a certificate's principal"),
+            Some(subject) => format!("did you mean {}? `flotilla cert show FILE` prints a certificate's principal", quote(&subject)),
             None if text.contains([',', ';']) => "lists are not supported, so name each principal separately".to_owned(),
             // openssl prints alternative names with their type.
             None => match ["URI:", "email:"].iter().find_map(|prefix| subject::strip_prefix(bare, prefix)).unwrap_or(bare) {
                 likely if likely == name => return None,
-                likely => format!("did you mean '{likely}'?"),
+                likely => format!("did you mean {}?", quote(likely)),
             },
         },
     };
@@ -66,7 +70,7 @@ fn similar<'a>(name: &str, mut known: impl Iterator<Item = &'a str>) -> Option<S
             && (is_typo(name, other) || subject::is_related(name, other))
             && misspelling(other).is_none()
     })?;
-    Some(format!("principal '{name}' is matched literally; did you mean '{likely}'?"))
+    Some(format!("principal '{name}' is matched literally; did you mean {}?", quote(likely)))
 }
 
 /// Whether two names differ only in case, separators or one letter. Series such as `team-a` and `team-b` are no typos.

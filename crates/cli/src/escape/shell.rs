@@ -20,12 +20,17 @@ pub(crate) fn option(flag: &str, value: &str) -> String {
     format!("{flag}{separator}{}", word(value))
 }
 
+/// A value in single quotes.
+pub(crate) fn quote(value: &str) -> String {
+    format!("'{}'", value.replace('\'', r"'\''"))
+}
+
 /// Quotes a value if necessary.
 fn word(value: &str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.,:/=@+".contains(c);
     // zsh expands `=name` to the path of a program.
     if value.is_empty() || value.starts_with('=') || !value.chars().all(is_plain) {
-        format!("'{}'", value.replace('\'', r"'\''"))
+        quote(value)
     } else {
         value.to_owned()
     }
