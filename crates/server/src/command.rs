@@ -69,12 +69,7 @@ pub fn run(arguments: Arguments) -> u8 {
     }
     let (config, temporary) = match settings(&arguments) {
         Ok(settings) => settings,
-        Err(error) => {
-            // A syntax error shows an excerpt of the file on several lines.
-            let lines: Vec<String> = error.to_string().lines().map(|line| escape(line, usize::MAX)).collect();
-            eprintln!("flotilla-server: {}", lines.join("\n"));
-            return exit::USAGE;
-        }
+        Err(error) => return refused(&error.to_string(), exit::USAGE),
     };
     if arguments.check_config {
         print!("{}", config.to_toml());

@@ -134,3 +134,18 @@ async fn metrics(State(pages): State<Pages>) -> impl IntoResponse {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_readiness_page_is_one_line_of_plain_text() {
+        let pages = Pages::default();
+        pages.set(Readiness::Not("a\nready\x1b".to_owned()));
+        let response = readyz(State(pages)).await.into_response();
+        assert_eq!(response.headers()[header::CONTENT_TYPE], "text/plain; charset=utf-8");
+        let body = axum::body::to_bytes(response.into_body(), 1024).await.unwrap();
+        assert_eq!(body, "not ready: a\\u{a}ready\\u{1b}\n");
+    }
+}

@@ -101,6 +101,7 @@ fn a_principal_that_matches_no_client_has_a_suggestion() {
         ("a,b", "lists are not supported"),
         ("Group:ops", "groups and roles"),
         ("User:a", "mean 'a'?"),
+        ("User:o'hara", r"mean 'o'\''hara'?"),
         ("User:*", "mean '*'?"),
         ("User:ANONYMOUS", "auth.mode"),
         ("administrator", "auth.admin_token_file"),
