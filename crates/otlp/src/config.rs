@@ -143,6 +143,7 @@ impl Config {
         {
             warnings.push(format!("{key}: {why}"));
         }
+        warnings.extend(ClientTls::warnings(&self.files()).iter().map(ToString::to_string));
         warnings.iter().map(|warning| format!("collector {endpoint}: {warning}")).collect()
     }
 

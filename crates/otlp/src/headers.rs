@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 
 const HEADERS_MAX: usize = 100;
-const REDACTED: &str = "<redacted>";
+const REDACTED: &str = "***";
 /// Shorter values, such as a tenant number, would match all over a message.
 const SECRET_MIN_BYTES: usize = 3;
 /// Set by the transport or forbidden in HTTP/2, like all names that start with `grpc-`.

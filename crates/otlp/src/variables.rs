@@ -76,6 +76,10 @@ impl Variables {
             ("CLIENT_KEY", "key", &mut config.key),
         ] {
             let parse = |path: &str| {
+                // Messages quote file names, and must not quote a key.
+                if path.contains("-----BEGIN") {
+                    return Err("expected the name of a PEM file, not its content".to_owned());
+                }
                 is_tls
                     .then(|| PathBuf::from(path))
                     .ok_or_else(|| "the endpoint does not use https://".to_owned())

@@ -73,7 +73,12 @@ pub fn run(arguments: Arguments) -> u8 {
     };
     if arguments.check_config {
         print!("{}", config.to_toml());
-        for warning in config.tls_warnings().into_iter().chain(crate::auth::warnings(&config.auth)) {
+        for warning in config
+            .tls_warnings()
+            .into_iter()
+            .chain(config.telemetry.warnings())
+            .chain(crate::auth::warnings(&config.auth))
+        {
             eprintln!("flotilla-server: warning: {}", config.mask_secrets(warning));
         }
         return exit::CLEAN;
@@ -82,6 +87,9 @@ pub fn run(arguments: Arguments) -> u8 {
         Ok(levels) => levels,
         Err(why) => return refused(&why, exit::USAGE),
     };
+    for warning in config.telemetry.warnings() {
+        tracing::warn!("{warning}");
+    }
     exit::on_panic();
     match client_runtime() {
         Ok(runtime) => {

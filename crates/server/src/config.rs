@@ -8,6 +8,7 @@ mod file;
 mod layers;
 pub(crate) mod secrets;
 mod sources;
+mod telemetry;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -15,6 +16,7 @@ mod tls;
 pub use check::InvalidConfig;
 pub(crate) use check::is_advertisable;
 pub use sources::{LoadError, Overrides, ignored_variables, keys, load};
+pub use telemetry::{MetricsExport, Telemetry, Traces};
 
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{ClusterId, NodeId};
@@ -258,51 +260,6 @@ pub struct Log {
     pub format: LogFormat,
 }
 
-/// What the node tells collectors.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Telemetry {
-    /// The `[telemetry.traces]` table.
-    pub traces: Traces,
-    /// The `[telemetry.metrics]` table.
-    pub metrics: MetricsExport,
-}
-
-/// Where metrics are sent, besides the page at `/metrics`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct MetricsExport {
-    /// Where metrics are sent, OTLP over gRPC: `http://host:4317`. Default empty: nowhere.
-    pub endpoint: String,
-    /// Pause between two rounds. Default 15s, as often as lags are measured; 1s to 1h.
-    #[serde(with = "flotilla_types::duration")]
-    pub interval: Duration,
-}
-
-/// Which requests are traced, and where their spans go.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Traces {
-    /// Where spans are sent, OTLP over gRPC: `http://host:4317`. Default empty: nowhere.
-    pub endpoint: String,
-    /// `service.name` of this node's spans and metrics. Default empty: `flotilla-node-` and its id, so that each node is
-    /// a service of its own.
-    pub service_name: String,
-    /// Share of batches without a trace context that are sampled where their topic does not say it, 0 to 1.
-    /// Default 0.
-    pub sample_ratio: f64,
-    /// Most spans recorded in any second; when it is reached, no more requests are sampled. Default 2000.
-    pub max_spans_per_second: u32,
-    /// A request that takes this long becomes a trace afterwards, and so does one that fails. Default 1s; 0s
-    /// stands for no limit on time.
-    #[serde(with = "flotilla_types::duration")]
-    pub slow: Duration,
-    /// Newest spans kept in memory for `flotilla trace`. Default 8192, some 8 MiB; 0 keeps none.
-    pub ring_spans: u32,
-    /// Spans that wait for the collector; more are dropped and counted. Default 8192.
-    pub queue_spans: u32,
-}
-
 /// How log lines look.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -343,33 +300,6 @@ impl Default for Config {
             broker: flotilla_broker::Config::default(),
             places: BTreeMap::new(),
         }
-    }
-}
-
-impl Default for Traces {
-    fn default() -> Self {
-        Self {
-            endpoint: String::new(),
-            service_name: String::new(),
-            sample_ratio: 0.0,
-            max_spans_per_second: 2000,
-            slow: Duration::from_secs(1),
-            ring_spans: 8192,
-            queue_spans: 8192,
-        }
-    }
-}
-
-impl Default for MetricsExport {
-    fn default() -> Self {
-        Self { endpoint: String::new(), interval: Duration::from_secs(15) }
-    }
-}
-
-impl Traces {
-    /// What this node's spans and metrics are told apart by.
-    pub fn service_name(&self, node: u32) -> String {
-        if self.service_name.is_empty() { format!("flotilla-node-{node}") } else { self.service_name.clone() }
     }
 }
 

@@ -43,19 +43,8 @@ fn invalid(key: &str, value: impl ToString, expected: &str) -> InvalidConfig {
     InvalidConfig { place: None, key, value, expected }
 }
 
-/// Bounds of [`super::MetricsExport::interval`].
-const INTERVAL_MIN: Duration = Duration::from_secs(1);
-const INTERVAL_MAX: Duration = Duration::from_secs(3600);
-
-/// Nothing, or where OTLP over gRPC is spoken.
-fn check_collector(key: &str, endpoint: &str) -> Result<(), InvalidConfig> {
-    let is_uri = endpoint
-        .parse::<http::Uri>()
-        .is_ok_and(|uri| uri.scheme_str() == Some("http") && uri.authority().is_some());
-    if !endpoint.is_empty() && !is_uri {
-        return Err(invalid(key, format!("{endpoint:?}"), "http://host:port, or an empty string"));
-    }
-    Ok(())
+fn invalid_in(table: &str, error: flotilla_otlp::InvalidSetting) -> InvalidConfig {
+    invalid(&format!("{table}.{}", error.key), error.why, "")
 }
 
 /// Whether an address stands for all of a machine's: `0.0.0.0:7401`, `[::]:7401`.
@@ -193,14 +182,17 @@ impl Config {
     fn check_traces(&self) -> Result<(), InvalidConfig> {
         let traces = &self.telemetry.traces;
         let key = |name: &str| format!("telemetry.traces.{name}");
-        check_collector(&key("endpoint"), &traces.endpoint)?;
+        traces
+            .collector
+            .check()
+            .and(traces.batching.check())
+            .map_err(|error| invalid_in("telemetry.traces", error))?;
         if !(0.0..=1.0).contains(&traces.sample_ratio) {
             return Err(invalid(&key("sample_ratio"), traces.sample_ratio, "0 to 1"));
         }
         let counts = [
             ("max_spans_per_second", traces.max_spans_per_second, 1, 10_000_000),
             ("ring_spans", traces.ring_spans, 0, 1 << 22),
-            ("queue_spans", traces.queue_spans, 1, 1 << 22),
         ];
         for (name, value, least, most) in counts {
             if !(least..=most).contains(&value) {
@@ -212,8 +204,8 @@ impl Config {
 
     fn check_metrics(&self) -> Result<(), InvalidConfig> {
         let metrics = &self.telemetry.metrics;
-        check_collector("telemetry.metrics.endpoint", &metrics.endpoint)?;
-        if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&metrics.interval) {
+        metrics.collector.check().map_err(|error| invalid_in("telemetry.metrics", error))?;
+        if !flotilla_otlp::INTERVALS.contains(&metrics.interval) {
             let value = flotilla_types::duration::format(metrics.interval);
             return Err(invalid("telemetry.metrics.interval", value, "1s to 1h"));
         }

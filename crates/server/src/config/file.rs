@@ -23,6 +23,10 @@ pub(super) struct Given {
 impl Given {
     /// Says that the value is refused.
     pub fn refused(&self, why: impl Display) -> String {
+        // The whole value is secret.
+        if self.key.rsplit('.').next() == Some("headers") {
+            return format!("{}: {}: {why}", self.place, self.key);
+        }
         super::secrets::mask(format!("{}: {} is {}: {why}", self.place, self.key, self.value), &self.value)
     }
 }

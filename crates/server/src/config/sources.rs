@@ -31,9 +31,15 @@ pub enum LoadError {
 const PREFIX: &str = "FLOTILLA_";
 
 /// Settings whose values are read in letters of any case.
-const WORDS: [&str; 3] = ["log.format", "tls.require", "auth.mode"];
+const WORDS: [&str; 5] = [
+    "log.format",
+    "tls.require",
+    "auth.mode",
+    "telemetry.traces.compression",
+    "telemetry.metrics.compression",
+];
 /// Settings that are paths.
-const PATHS: [&str; 8] = [
+const PATHS: [&str; 14] = [
     "data_dir",
     "tls.ca",
     "tls.certificate",
@@ -42,6 +48,12 @@ const PATHS: [&str; 8] = [
     "auth.openid.keys",
     "auth.openid.ca",
     "auth.openid.token_file",
+    "telemetry.traces.ca",
+    "telemetry.traces.certificate",
+    "telemetry.traces.key",
+    "telemetry.metrics.ca",
+    "telemetry.metrics.certificate",
+    "telemetry.metrics.key",
 ];
 
 /// Variables with our prefix that are not the node's settings: the server's own options, the service unit's, the command
@@ -78,7 +90,7 @@ pub fn load(
     let layers = vec![
         Layer::defaults(default_values()),
         layer(file)?,
-        layer(variables(environment).0)?,
+        layer(variables(environment.clone()).0)?,
         layer(options(overrides))?,
     ];
     let mut explicit = merge(layers).map_err(LoadError::Read)?.explicit;
@@ -102,6 +114,12 @@ pub fn load(
     if let Some(directory) = overrides.data_dir.as_deref().filter(|directory| directory.to_str().is_none()) {
         directory.clone_into(&mut config.data_dir);
     }
+    // An empty endpoint disables the export. Any other empty string selects the default.
+    let overriding =
+        explicit.values().filter(|given| given.value.as_str() != Some("") || given.key.ends_with("endpoint"));
+    config
+        .telemetry
+        .apply_variables(environment, overriding.map(|given| (given.key.as_str(), given.place.as_str())));
     config.places = explicit.into_iter().map(|(key, given)| (key, given.place)).collect();
     Ok(config)
 }
@@ -297,7 +315,17 @@ impl Config {
     /// The keys, dotted, whose values are others there.
     pub fn differing_keys(&self, other: &Self) -> Vec<String> {
         let [ours, theirs] = [self, other].map(table);
-        keys().into_iter().filter(|key| at(&ours, key) != at(&theirs, key)).collect()
+        let mut differing = keys();
+        differing.retain(|key| at(&ours, key) != at(&theirs, key));
+        // Headers are redacted in the tables.
+        for ((name, ours), (_, theirs)) in
+            self.telemetry.collectors().into_iter().zip(other.telemetry.collectors())
+        {
+            if ours.headers != theirs.headers {
+                differing.insert(format!("{name}.headers"));
+            }
+        }
+        differing.into_iter().collect()
     }
 }
 

@@ -417,7 +417,7 @@ fn settings_that_cannot_work_are_named() {
         ("log.level", "verbose"),
         ("log.level", "info,information"),
         ("telemetry.traces.endpoint", "collector:4317"),
-        ("telemetry.metrics.endpoint", "https://collector:4317"),
+        ("telemetry.metrics.endpoint", "grpc://collector:4317"),
         ("telemetry.metrics.interval", "0s"),
         ("telemetry.metrics.interval", "2h"),
         ("broker.pool_threads", "0"),

@@ -20,6 +20,7 @@ const CASES: &[(&str, &str, &str)] = &[
     ("+ @METRICS_INSECURE=false", "", "ignoring @METRICS_INSECURE: the scheme"),
     ("@ENDPOINT=a:1 @CERTIFICATE=/no/ca", "*.endpoint=https://a:1 *.ca=/no/ca", "ca: /no/ca"),
     ("@ENDPOINT=a:1 @CLIENT_CERTIFICATE=/no/c @TRACES_CLIENT_KEY=/no/k", "*.endpoint=https://a:1 *.certificate=/no/c traces.key=/no/k", "/no/c"),
+    ("@ENDPOINT=a:1 @CLIENT_KEY=-----BEGINhunter2", "*.endpoint=https://a:1", "not its content"),
     ("+ @CERTIFICATE=/no/ca", "", "ignoring @CERTIFICATE: the endpoint does not use https://"),
     ("+ @HEADERS=a=hunter2 @METRICS_HEADERS=b=2", "traces.headers=a=hunter2 metrics.headers=b=2", ""),
     ("+ @HEADERS=a=1,hunter2", "*.headers=a=1", "ignoring part of @HEADERS: header 2"),
@@ -121,7 +122,10 @@ fn invalid_explicit_settings_are_errors() {
         ("traces.endpoint=https://a:1 traces.ca=/no/ca", "telemetry.traces.ca: /no/ca"),
         ("traces.endpoint=http://a:1 traces.ca=/no/ca", "use https://"),
     ] {
-        let error = configure(line).and_then(|config| config.check().map_err(LoadError::from)).unwrap_err().to_string();
+        let error = configure(line)
+            .and_then(|config| config.check().map_err(LoadError::from))
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(expected) && !error.contains("hunter2"), "{line}: {error}");
     }
 }
