@@ -146,7 +146,7 @@ impl Exporter {
             self.reporter.failed(&failure.message);
             match failure.kind {
                 Kind::Throttled(requested) => {
-                    self.throttle = Some(Box::pin(sleep(requested.min(THROTTLE_MAX))))
+                    self.throttle = Some(Box::pin(sleep(requested.min(THROTTLE_MAX))));
                 }
                 // A command must not wait at exit for a collector that is down.
                 Kind::Connection if *closing.borrow() => return None,
