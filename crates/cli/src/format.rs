@@ -114,7 +114,7 @@ impl Format {
                             crate::escape::json(&String::from_utf8_lossy(&field)).as_bytes(),
                         ),
                         Style::Plain | Style::Hex | Style::Base64 => {
-                            crate::escape::record_field(&field, *letter == 'v', out)
+                            crate::escape::record_field(&field, *letter == 'v', out);
                         }
                     }
                 }
