@@ -1,11 +1,12 @@
 //! What a client trusts and shows.
 
-use crate::audit::client_defect;
 use crate::certificate::{expires, pair};
 use crate::connect::Connector;
 use crate::files::{Part, Pem, Unusable, fingerprint};
 use crate::info::CertificateInfo;
+use crate::inspection::client_defect;
 use crate::settings;
+use crate::trust::{self, Usage};
 use parking_lot::Mutex;
 use rustls::pki_types::UnixTime;
 use rustls::{ClientConfig, RootCertStore};
@@ -96,7 +97,7 @@ fn load(files: &ClientFiles, before: Option<&Loaded>) -> Result<Loaded, Unusable
         return Ok(before.clone());
     }
     let (roots, cas) = match &ca {
-        Some(ca) => (ca.authorities()?, CertificateInfo::of_all(&ca.certificates()?)),
+        Some(ca) => (trust::roots(ca, Usage::Server, &[])?, CertificateInfo::of_all(&ca.certificates()?)),
         None => (of_machine()?, Vec::new()),
     };
     let own = match (&certificate, &key) {

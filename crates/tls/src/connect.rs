@@ -1,10 +1,9 @@
 //! Outgoing connections with TLS, as the gRPC library takes them.
 
 use crate::error::{Cause, TlsError, is_ended};
+use crate::probe::{self, Protocol, Server};
 use crate::stream::{Ended, Stream};
 use crate::verifier::diagnosed;
-use flotilla_types::Clock as _;
-use flotilla_types::time::SystemClock;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -16,19 +15,15 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tower::Service;
-
-/// A plaintext server closes a TLS connection at once. A later close is a timeout, such as after a suspended process.
-const PLAINTEXT_CLOSE_MAX: Duration = Duration::from_secs(2);
 
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     /// Nobody answers at the address.
-    #[error("tcp connect error")]
+    #[error("cannot connect")]
     Tcp(#[source] io::Error),
     /// Somebody does.
     #[error(transparent)]
@@ -36,15 +31,6 @@ pub enum ConnectError {
 }
 
 impl ConnectError {
-    /// Classifies a handshake that failed after `elapsed`.
-    pub(crate) fn of_handshake(error: &io::Error, diagnosis: Option<String>, elapsed: Duration) -> Self {
-        if is_ended(error) && elapsed > PLAINTEXT_CLOSE_MAX {
-            let why = format!("the server closed the connection after {} s", elapsed.as_secs());
-            return Self::Tcp(io::Error::new(io::ErrorKind::TimedOut, why));
-        }
-        Self::Tls(TlsError::of_server(error, diagnosis))
-    }
-
     /// What is wrong with TLS, if that is why something failed.
     pub fn tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a TlsError> {
         let mut next = Some(error);
@@ -145,23 +131,50 @@ impl Connector {
         Ok(stream)
     }
 
+    /// Identifies the server after a failed connection. `None` if it may be an older node, or a proxy in front of one.
+    pub async fn identify(&self) -> Option<Server> {
+        let target = self.target();
+        if let Some(port) = probe::node_port(&target).await {
+            return Some(Server::Node(port));
+        }
+        match self.handshake().await {
+            Ok(stream) => Server::behind(stream).await,
+            Err(ConnectError::Tls(error)) if error.cause == Cause::NoTls => Server::at(&target).await,
+            Err(ConnectError::Tls(error)) if error.message.contains("ALPN") => Some(Server::Other),
+            Err(_) => None,
+        }
+    }
+
+    fn target(&self) -> String {
+        self.socket.map_or_else(|| self.address.clone(), |socket| socket.to_string())
+    }
+
+    /// A plaintext server may close the connection, but so does one that is starting or at its connection limit. The
+    /// server counts as plaintext only if it responds to plaintext and then closes a second handshake.
     async fn handshake(&self) -> Result<Stream, ConnectError> {
-        let addresses = self.resolve().await?;
-        let clock = SystemClock::new();
-        let started = clock.monotonic();
-        let stream = Self::reach(&addresses).await?;
+        let (mut connected, mut diagnosis) = self.attempt().await?;
+        if !self.takes_plain && connected.as_ref().is_err_and(is_ended) {
+            let target = self.target();
+            // A node that identifies itself would also have responded to the handshake.
+            let is_node = probe::node_port(&target).await.is_some();
+            if is_node || matches!(Protocol::at(&target).await, None | Some(Protocol::Closed | Protocol::Tls)) {
+                return Err(ConnectError::Tcp(io::Error::other(probe::CLOSED)));
+            }
+            (connected, diagnosis) = self.attempt().await?;
+        }
+        connected.map_err(|error| ConnectError::Tls(TlsError::of_server(&error, diagnosis)))
+    }
+
+    /// The result of one handshake, with the diagnosis of a rejected certificate.
+    async fn attempt(&self) -> Result<(io::Result<Stream>, Option<String>), ConnectError> {
+        let stream = Self::reach(&self.resolve().await?).await?;
         let connector = TlsConnector::from((self.current)());
         let (connected, diagnosis) = match server_name(&self.address) {
             Some(name) => diagnosed(connector.connect(name, stream)).await,
             None => (Err(io::Error::other(format!("{:?} has no host", self.address))), None),
         };
         self.ended.forget();
-        match connected {
-            Ok(stream) => Ok(Stream::Tls(Box::new(stream.into()), self.ended.clone())),
-            Err(error) => {
-                Err(ConnectError::of_handshake(&error, diagnosis, clock.monotonic().since(started)))
-            }
-        }
+        Ok((connected.map(|stream| Stream::Tls(Box::new(stream.into()), self.ended.clone())), diagnosis))
     }
 }
 

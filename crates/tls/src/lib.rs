@@ -15,7 +15,7 @@
 
 mod acceptor;
 mod algorithm;
-mod audit;
+mod inspection;
 mod certificate;
 mod client;
 mod config;
@@ -32,6 +32,7 @@ mod public_key;
 mod settings;
 mod stream;
 mod subject;
+mod trust;
 mod verifier;
 
 pub use acceptor::{Accepted, Acceptor, Port};

@@ -1,15 +1,16 @@
 //! What a node shows and trusts on all its ports.
 
 use crate::acceptor::{Acceptor, Port};
-use crate::audit::Audit;
 use crate::certificate::{OfNodes, is_for, pair};
 use crate::config::{Config, Require};
 use crate::connect::{Connector, server_name};
 use crate::diagnosis::{Diagnosis, name_mismatch};
 use crate::files::{Part, Pem, Unusable, fingerprint};
 use crate::info::CertificateInfo;
+use crate::inspection::Inspection;
 use crate::pem::DAMAGED;
 use crate::settings::{self, provider};
+use crate::trust::{self, Usage};
 use crate::verifier::Diagnosing;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -37,7 +38,7 @@ struct Loaded {
     peer: Arc<ServerConfig>,
     http: Arc<ServerConfig>,
     outgoing: Arc<ClientConfig>,
-    audit: Audit,
+    inspection: Inspection,
     /// Warnings about unusable PEM blocks.
     skipped: Vec<Unusable>,
 }
@@ -114,7 +115,7 @@ impl NodeTls {
         let current = self.current.load();
         let names =
             addresses.iter().filter_map(|address| Some((Part::Certificate, current.uncovered(address)?)));
-        let found = names.chain(current.audit.warnings(now));
+        let found = names.chain(current.inspection.warnings(now));
         let found = found.map(|(part, why)| Unusable::new(part, self.config.file(part), why));
         current.skipped.iter().cloned().chain(found).collect()
     }
@@ -122,7 +123,7 @@ impl NodeTls {
     /// The earliest expiry among the node's certificate and the intermediate and CA certificates that it depends on,
     /// in seconds since 1970.
     pub fn expires(&self) -> u64 {
-        self.current.load().audit.expires()
+        self.current.load().inspection.expires()
     }
 
     /// Connects to another node at `host:port`.
@@ -165,8 +166,9 @@ impl Loaded {
     fn of(config: &Config, files: &[Pem<'_>; 3]) -> Result<Self, Unusable> {
         let [certificate, key, authorities] = files;
         let own = Arc::new(pair(certificate, key)?);
-        let roots = Arc::new(authorities.authorities()?);
-        let shown = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider()))
+        let roots = Arc::new(trust::roots(authorities, Usage::Server, &own.cert)?);
+        let client_roots = Arc::new(trust::roots(authorities, Usage::Client, &own.cert)?);
+        let shown = WebPkiClientVerifier::builder_with_provider(client_roots, Arc::clone(provider()))
             // Who shows none is told so in words, and gets no further.
             .allow_unauthenticated()
             .build()
@@ -191,7 +193,7 @@ impl Loaded {
             client: settings::server(Arc::clone(&own), diagnosing(shown), "h2"),
             peer: settings::server(Arc::clone(&own), diagnosing(nodes), "h2"),
             http: settings::server(Arc::clone(&own), WebPkiClientVerifier::no_client_auth(), "http/1.1"),
-            audit: Audit::new(&own.cert, &roots, Arc::clone(&cas)),
+            inspection: Inspection::new(&own.cert, &authorities.authorities()?, Arc::clone(&cas)),
             skipped,
             outgoing: settings::client(roots, cas, Some(own)),
         })
@@ -204,7 +206,7 @@ impl Loaded {
         }
         let reason = match server_name(address) {
             Some(name) if is_for(&self.own, &name) => return None,
-            Some(name) => name_mismatch(self.audit.chain.first()?, &name.to_str()),
+            Some(name) => name_mismatch(self.inspection.chain.first()?, &name.to_str()),
             None => ": the host is neither a valid DNS name nor an IP address".to_owned(),
         };
         Some(format!(

@@ -3,19 +3,16 @@
 //! The rustls parser silently skips a block with a misplaced marker or an unknown label, so it is used only to decode
 //! the blocks that are found here.
 
-use crate::subject::{dotted, elements};
+use crate::subject::elements;
+use crate::trust::Usage;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use x509_parser::asn1_rs::Tag;
 
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
 pub(crate) const DAMAGED: &str = "is damaged (truncated, or with an invalid character); copy the file again";
-
-/// The OIDs of server authentication, client authentication and any usage.
-const TLS_USAGES: [&str; 3] = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2", "2.5.29.37.0"];
 
 /// A PEM block, or a fragment of one.
 pub(crate) struct Block<'t> {
@@ -68,24 +65,18 @@ impl<'t> Block<'t> {
         if !rest.is_empty() && self.label != "TRUSTED CERTIFICATE" {
             return Err(DAMAGED);
         }
-        if !rest.is_empty() && !is_trusted_for_tls(rest) {
+        if !Usage::Server.is_allowed_by(rest) && !Usage::Client.is_allowed_by(rest) {
             return Err("has trust settings that exclude TLS; to use it, remove them with `openssl x509`");
         }
         Ok(Some(certificate.to_vec().into()))
     }
-}
 
-/// Evaluates the lists of trusted and rejected usages that OpenSSL appends to a `TRUSTED CERTIFICATE`.
-fn is_trusted_for_tls(settings: &[u8]) -> bool {
-    let Some((settings, _)) = elements(settings).next() else { return false };
-    elements(settings.data).all(|(list, _)| {
-        let has_tls = elements(list.data).any(|(oid, _)| TLS_USAGES.contains(&dotted(oid.data).as_str()));
-        match list.tag() {
-            Tag::Sequence => has_tls,
-            Tag(0) => !has_tls,
-            _ => true,
-        }
-    })
+    /// The data that follows the certificate in a `TRUSTED CERTIFICATE` block.
+    pub fn trust_settings(&self) -> Vec<u8> {
+        let Some(der) = self.decode::<CertificateDer<'static>>("CERTIFICATE") else { return Vec::new() };
+        let start = elements(&der).next().map_or(0, |(_, certificate)| certificate.len());
+        der[start..].to_vec()
+    }
 }
 
 /// The blocks of `text`, whose lines are trimmed. Lines that start with `#` are comments.
@@ -125,23 +116,4 @@ pub(crate) fn blocks(text: &str) -> Vec<Block<'_>> {
 fn marker<'t>(text: &'t str, prefix: &str) -> Option<(&'t str, &'t str)> {
     let (label, rest) = text.strip_prefix(prefix)?.split_once(DASHES)?;
     Some((label, rest.trim_start()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn trust_settings_can_exclude_a_certificate() {
-        let (trusted, rejected, server, email) = (0x30, 0xa0, 1, 4);
-        for (list, usage, expected) in [
-            (trusted, server, true),
-            (trusted, email, false),
-            (rejected, server, false),
-            (rejected, email, true),
-        ] {
-            let settings = [0x30, 12, list, 10, 6, 8, 0x2b, 6, 1, 5, 5, 7, 3, usage];
-            assert_eq!(is_trusted_for_tls(&settings), expected, "{settings:02x?}");
-        }
-    }
 }

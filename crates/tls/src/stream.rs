@@ -1,7 +1,7 @@
 //! A connection with TLS or without.
 
-use crate::audit::peer_expiry;
 use crate::error::TlsError;
+use crate::inspection::peer_expiry;
 use crate::subject;
 use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, UnixTime};

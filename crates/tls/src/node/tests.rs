@@ -1,6 +1,7 @@
 //! Two sides over real sockets: who comes in, what a renewed certificate changes, and which files are refused.
 
 mod chains;
+mod trust;
 
 use super::*;
 use crate::acceptor::Accepted;

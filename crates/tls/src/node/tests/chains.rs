@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::algorithm::KeyType;
-use crate::audit::peer_expiry;
+use crate::inspection::peer_expiry;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose as Usage,
     GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints, SanType, date_time_ymd,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 const WARNING_SECONDS: u64 = 14 * 86_400;
 
 /// A node's verified chain and its CAs.
-pub(crate) struct Audit {
+pub(crate) struct Inspection {
     pub chain: Vec<CertificateInfo>,
     cas: Arc<[CertificateInfo]>,
     /// The certificate whose expiry leaves no valid path to a CA.
@@ -28,30 +28,31 @@ pub(crate) struct Audit {
 /// A certificate's file and its index there.
 type Position = (Part, usize);
 
-impl Audit {
+impl Inspection {
     /// `cas` describes `roots`, in the same order.
     pub fn new(ders: &[CertificateDer<'_>], roots: &RootCertStore, cas: Arc<[CertificateInfo]>) -> Self {
         let chain = CertificateInfo::of_all(ders);
-        let mut audit = Self { chain, cas, first_to_expire: (Part::Certificate, 0), omitted: None };
+        let mut inspection = Self { chain, cas, first_to_expire: (Part::Certificate, 0), omitted: None };
         // The files may hold unused, renewed or cross-signed certificates, so the earliest date is not always the one
         // that matters. Remove certificates in order of expiry until verification fails.
-        let mut order: Vec<Position> = audit.positions().collect();
-        order.sort_by_key(|position| audit.at(*position).not_after);
+        let mut order: Vec<Position> = inspection.positions().collect();
+        order.sort_by_key(|position| inspection.at(*position).not_after);
         let removed: Vec<usize> = (1..order.len()).collect();
-        audit.first_to_expire =
+        inspection.first_to_expire =
             order[removed.partition_point(|count| verifies(ders, roots, &order[*count..]))];
 
-        let is_root_or_sent = |at: &Position| at.0 == Part::Certificate || audit.at(*at).is_self_issued();
+        let is_root_or_sent =
+            |at: &Position| at.0 == Part::Certificate || inspection.at(*at).is_self_issued();
         order.retain(is_root_or_sent);
         if !verifies(ders, roots, &order) {
-            audit.omitted = audit.cas.iter().position(|ca| {
+            inspection.omitted = inspection.cas.iter().position(|ca| {
                 !ca.is_self_issued()
-                    && audit.chain.iter().any(|sent| sent.issuer == ca.subject)
-                    && audit.chain.iter().all(|sent| sent.subject != ca.subject)
-                    && audit.cas.iter().any(|parent| parent.subject == ca.issuer)
+                    && inspection.chain.iter().any(|sent| sent.issuer == ca.subject)
+                    && inspection.chain.iter().all(|sent| sent.subject != ca.subject)
+                    && inspection.cas.iter().any(|parent| parent.subject == ca.issuer)
             });
         }
-        audit
+        inspection
     }
 
     /// When the chain stops being valid, in seconds since 1970.
