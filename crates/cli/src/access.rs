@@ -116,9 +116,9 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
         Command::Grant { principal, operations, resource, output } => {
             let printer = output.printer(&RULE)?;
+            checks::reject_token(&principal)?;
             let admin = session.client().await?.admin();
             let rule = AccessRule { principal, resource, operations };
-            checks::refuse_secret(&rule.principal)?;
             printer.one(row(&admin.grant(&rule).await?))?;
             checks::principal(&admin, &rule.principal).await;
             checks::resource(&admin, &rule).await;
@@ -127,8 +127,11 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Revoke { principal, operations, resource } => {
             let admin = session.client().await?.admin();
             let rule = AccessRule { principal, resource, operations };
-            checks::refuse_secret(&rule.principal)?;
-            let before = checks::before_change(admin.access_rules(None).await)?;
+            let before = checks::before_change("remaining ACLs", admin.access_rules(None)).await;
+            // An ACL that was granted to a token by mistake can be removed.
+            if before.iter().all(|existing| existing.principal != rule.principal) {
+                checks::reject_token(&rule.principal)?;
+            }
             let result = admin.revoke(&rule).await;
             if result.as_ref().err().is_none_or(is_not_found) {
                 checks::warn_all(remaining::after_revoke(&before, &rule));
@@ -142,6 +145,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         }
         Command::List { principal, output } => {
             let printer = output.printer(&RULE)?;
+            principal.as_deref().map_or(Ok(()), checks::reject_token)?;
             let admin = session.client().await?.admin();
             let rules = admin.access_rules(principal.as_deref()).await?;
             if let Some(principal) = principal.filter(|_| rules.is_empty()) {
@@ -151,6 +155,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         }
         Command::Check { principal, operation, resource, output } => {
             let printer = output.printer(&RULE)?;
+            checks::reject_token(&principal)?;
             let admin = session.client().await?.admin();
             match admin.check_access(&principal, operation, &resource).await? {
                 Some(rule) => printer.one(row(&rule)),

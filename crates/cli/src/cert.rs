@@ -4,6 +4,7 @@ use crate::args::{OutputArgument, path};
 use crate::exit::Failed;
 use crate::output::{Column, Shape, timestamp};
 use crate::session::Session;
+use crate::warnings::warn;
 use clap::{Args, Subcommand};
 use flotilla_tls::CertificateInfo;
 use flotilla_tls::issue::{Authority, Issued, days};
@@ -131,7 +132,7 @@ fn details(file: &Path, now: TimestampMs) -> Result<Vec<Value>, Failed> {
     let (certificates, warnings) =
         CertificateInfo::read(file).map_err(|error| Failed::Input(error.to_string()))?;
     for warning in warnings {
-        eprintln!("warning: {warning}");
+        warn(&warning.to_string());
     }
     let time = |seconds: u64| match timestamp(Some(seconds as i64 * 1000)) {
         // RFC 5280 uses this date for "no expiry". It is just beyond the range of timestamps.
@@ -193,9 +194,7 @@ fn authority(place: &Place, now: TimestampMs, lasts: u32) -> Result<Authority, F
     // The margin of a day avoids a warning when both are created with the same --days.
     if cas.iter().all(|ca| ca.not_after < days(now, lasts - 1).end) {
         let file = certificate.display();
-        eprintln!(
-            "warning: {file} expires before the new certificate; most clients reject both from then on"
-        );
+        warn(&format!("{file} expires before the new certificate; most clients reject both from then on"));
     }
     Authority::read(&certificate, &key, days(now, lasts)).map_err(|error| Failed::Input(error.to_string()))
 }

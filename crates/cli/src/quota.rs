@@ -102,9 +102,9 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
         Command::Set { principal, limits, output } => {
             let printer = output.printer(&QUOTA)?;
+            checks::reject_token(&principal)?;
             let admin = session.client().await?.admin();
-            checks::refuse_secret(&principal)?;
-            let before = checks::before_change(admin.quotas().await)?;
+            let before = checks::before_change("overlapping quotas", admin.quotas()).await;
             admin.set_quota(&principal, limits.quota()).await?;
             checks::warn_all(remaining::after_quota_change(&before, &principal, Some(limits.quota())));
             checks::principal(&admin, &principal).await;
@@ -123,6 +123,8 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let exists = before.iter().any(|(name, _)| *name == principal);
             if exists {
                 admin.set_quota(&principal, Quota::default()).await?;
+            } else {
+                checks::reject_token(&principal)?;
             }
             checks::warn_all(remaining::after_quota_change(&before, &principal, None));
             if !exists {

@@ -9,6 +9,7 @@ use crate::session::Session;
 use crate::warnings;
 use clap::Subcommand;
 use flotilla_client::admin::{NewToken, TokenInfo};
+use flotilla_types::token::looks_like_jwt;
 use flotilla_types::{Token, TokenId};
 use serde_json::{Value, json};
 use std::io::Write;
@@ -97,7 +98,7 @@ fn row(token: &TokenInfo) -> Value {
 /// A token's id as it was typed. Whoever pastes the whole token means its id, and an error does not repeat a secret.
 fn id(typed: &str) -> Result<String, Failed> {
     let typed = typed.trim();
-    if typed.starts_with("eyJ") {
+    if looks_like_jwt(typed) {
         let remedy = "remove the principal's ACLs with `flotilla access revoke`";
         return Err(Failed::Usage(format!("an OpenID token stays valid until it expires; {remedy}")));
     }
@@ -128,14 +129,15 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
         Command::Create { principal, lifetime, output } => {
             let printer = output.printer(&NEW)?;
+            checks::reject_token(&principal)?;
             let admin = session.client().await?.admin();
-            checks::refuse_secret(&principal)?;
             print_new(printer, &admin.create_token(&principal, lifetime).await?)?;
             checks::token_principal(&admin, &principal).await;
             Ok(())
         }
         Command::List { principal, output } => {
             let printer = output.printer(&TOKEN)?;
+            principal.as_deref().map_or(Ok(()), checks::reject_token)?;
             let admin = session.client().await?.admin();
             let tokens = admin.tokens(principal.as_deref()).await?;
             if let Some(principal) = principal.filter(|_| tokens.is_empty()) {
@@ -153,7 +155,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let token_id = id(&token_id)?;
             confirm(&format!("revoke token {token_id} immediately"), yes)?;
             let admin = session.client().await?.admin();
-            let before = checks::before_change(admin.tokens(None).await)?;
+            let before = checks::before_change("other tokens of the principal", admin.tokens(None)).await;
             let (revoked, unreached) = admin.revoke_token(&token_id).await?;
             checks::warn_all(remaining::other_tokens(&before, &revoked, session.clock.wall()));
             checks::anonymous_access(&admin).await;

@@ -3,8 +3,9 @@
 use super::{principals, resources};
 use crate::exit::Failed;
 use crate::warnings::{briefly, warn};
+use flotilla_client::Admin;
 use flotilla_client::admin::AccessRule;
-use flotilla_client::{Admin, Class};
+use flotilla_types::token::looks_like_jwt;
 use flotilla_types::{ResourceKind, Token};
 
 /// Precedes the node ids in the detail of the `access` health check.
@@ -15,19 +16,31 @@ pub(crate) fn warn_all(warnings: impl IntoIterator<Item = String>) {
 }
 
 /// Principals are listed and logged, so a token must not become one.
-pub(crate) fn refuse_secret(principal: &str) -> Result<(), Failed> {
-    match Token::parse(principal.trim()) {
-        Some(_) => Err(Failed::Usage(
-            "expected a principal, but got a token; `flotilla token list` shows its principal".to_owned(),
-        )),
-        None => Ok(()),
-    }
+pub(crate) fn reject_token(principal: &str) -> Result<(), Failed> {
+    let last_word = principal.split_whitespace().next_back().unwrap_or_default();
+    let remedy = if Token::parse(last_word).is_some() {
+        "`flotilla token list` shows its principal"
+    } else if looks_like_jwt(last_word) && last_word.contains('.') {
+        "use the value of the claim that auth.openid.principal_claim names"
+    } else {
+        return Ok(());
+    };
+    Err(Failed::Usage(format!("expected a principal, but got a token; {remedy}")))
 }
 
-/// A list that is read first, because the change may end the caller's own access. If the list is denied, the change is
-/// still attempted, so that the audit log records it.
-pub(crate) fn before_change<T>(list: flotilla_client::Result<Vec<T>>) -> flotilla_client::Result<Vec<T>> {
-    list.or_else(|error| if error.class() == Class::Fatal { Ok(Vec::new()) } else { Err(error) })
+/// Reads a list for the warnings about a change. It is read first, because the change may end the caller's own access.
+/// A failure yields an empty list, so that it never prevents the change.
+pub(crate) async fn before_change<T>(
+    subject: &str,
+    list: impl Future<Output = flotilla_client::Result<Vec<T>>>,
+) -> Vec<T> {
+    let mut items = Vec::new();
+    briefly(subject, async {
+        items = list.await?;
+        Ok(())
+    })
+    .await;
+    items
 }
 
 /// Warns if the principal of an ACL, a quota or a filter is unlikely to match a client.

@@ -73,7 +73,7 @@ fn similar<'a>(name: &str, mut known: impl Iterator<Item = &'a str>) -> Option<S
     Some(format!("principal '{name}' is matched literally; did you mean {}?", quote(likely)))
 }
 
-/// Whether two names differ only in case, separators or one letter. Series such as `team-a` and `team-b` are no typos.
+/// Whether two names differ only in case, separators or one letter. Series such as `team-a` and `team-b` are not typos.
 pub(super) fn is_typo(one: &str, other: &str) -> bool {
     let words = |name: &str| -> Vec<String> {
         name.split(['-', '_', '.', ' ', ',', '=', ':', '/', '@']).map(str::to_ascii_lowercase).collect()

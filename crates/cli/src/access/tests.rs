@@ -173,3 +173,17 @@ fn an_acl_that_matches_no_request_has_a_suggestion() {
         assert_warns(text, warnings, expected);
     }
 }
+
+#[test]
+fn a_token_is_rejected_as_a_principal_without_being_printed() {
+    let token = flotilla_types::Token::random();
+    let jwt = "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJhIn0.c2lnbmF0dXJl";
+    for secret in [token.reveal(), jwt] {
+        for text in [secret.to_owned(), format!("Bearer {secret}\n")] {
+            assert!(!checks::reject_token(&text).unwrap_err().to_string().contains(secret));
+        }
+    }
+    for principal in ["billing", "eyJones", "CN=Orders Service", ""] {
+        assert!(checks::reject_token(principal).is_ok(), "{principal}");
+    }
+}
