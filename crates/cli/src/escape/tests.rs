@@ -65,7 +65,8 @@ fn assert_harmless(printed: &str) {
 
 #[test]
 fn hostile_text_stays_text_in_every_format_of_every_command() {
-    let root = Cli::command();
+    let mut root = Cli::command();
+    root.build();
     for (path, command) in subcommands(&root).iter().filter(|(_, command)| !command.has_subcommands()) {
         let tables = [
             outputs_of(path, command).next().is_some(),
