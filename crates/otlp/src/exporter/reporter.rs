@@ -57,10 +57,10 @@ impl Reporter {
         if let Some(warning) = warning.filter(|_| !self.has_warned) {
             match &self.handler {
                 Some(handler) => {
-                    handler(&format!("{endpoint} accepted the {signal} with a warning: {warning}"))
+                    handler(&format!("{endpoint} accepted the {signal} with a warning: {warning}"));
                 }
                 None => {
-                    tracing::warn!(endpoint, warning, "the collector accepted the {signal} with a warning")
+                    tracing::warn!(endpoint, warning, "the collector accepted the {signal} with a warning");
                 }
             }
         }
