@@ -170,5 +170,6 @@ fn halves(items: Range<usize>) -> [Range<usize>; 2] {
     [middle..items.end, items.start..middle]
 }
 
-#[cfg(all(test, feature = "metrics"))]
+#[cfg(test)]
+#[cfg(feature = "metrics")]
 mod tests;
