@@ -170,9 +170,9 @@ async fn a_summary_counts_only_settlements_that_the_cluster_confirmed() {
             "0 acknowledged, 0 to be retried, 0 dead-lettered, 1 with unknown",
         ),
         (exec, expired.clone(), true, "0 acknowledged, 0 to be retried, 0 dead-lettered, 1 not accepted"),
-        (ack, expired, true, "received 1 records, 1 not accepted"),
-        (ack, QueueFault::SettleAndBreak, true, "received 1 records\n"),
-        (ack, QueueFault::SettleAndBreak, false, "received 1 records, 1 with unknown"),
+        (ack, expired, true, "received 1 record, 1 not accepted"),
+        (ack, QueueFault::SettleAndBreak, true, "received 1 record\n"),
+        (ack, QueueFault::SettleAndBreak, false, "received 1 record, 1 with unknown"),
     ] {
         let mock = queue(&["a"]);
         mock.with_queue(|q| {

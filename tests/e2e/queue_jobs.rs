@@ -79,7 +79,7 @@ async fn every_process_of_a_job_has_exited_before_its_record_is_settled() {
     const KILLED: &str = "orders/0@0 was interrupted by the shutdown; terminated with SIGKILL";
     const LEFT: &str = "orders/0@0 left background processes; terminated with SIGKILL";
     let (int, term) = (Deliver(Signal::INT), Deliver(Signal::TERM));
-    let (draining, terminating) = (Expect("waiting for 1 jobs"), Expect("terminating 1 jobs"));
+    let (draining, terminating) = (Expect("waiting for 1 job"), Expect("terminating 1 job"));
     // Flags, steps, the settlement that the cluster accepts, the worker's exit code, and its report.
     let cases = [
         (SHORT, vec![Finish], Some(Ack), Some(0), LEFT),
@@ -182,6 +182,10 @@ async fn a_closed_output_stops_the_worker_without_a_failed_attempt() {
         let mut command = worker(&mock, job, "");
         let command = if is_stdout { command.stdout(Stdio::piped()) } else { command.stderr(Stdio::piped()) };
         let mut process = child::start(command);
+        // An idle worker would stop before its first job.
+        if let Some(stdout) = &mut process.stdout {
+            std::io::Read::read_exact(stdout, &mut [0]).unwrap();
+        }
         drop((process.stdout.take(), process.stderr.take()));
         assert_eq!(exit_code(&mut process).await, Some(0), "{job}");
         let (first, failures) = mock.with_queue(|q| (q.settled[0].1, q.entries[&(0, 0)].failures));

@@ -4,10 +4,16 @@ use crate::escape::shell;
 use crate::exit::Failed;
 use crate::output::{Output, Printer, Shape};
 use clap::{Args, ValueEnum, ValueHint};
-use flotilla_types::Compression;
+use flotilla_types::bytesize::ByteSize;
+use flotilla_types::{Compression, limits};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+/// The longest duration. Added to the current time, it is still a valid timestamp.
+const DURATION_MAX: Duration = Duration::from_secs(1_000_000 * 86_400);
+/// The API represents offsets and sizes as signed 64-bit numbers.
+pub(crate) const INT64_MAX: u64 = i64::MAX as u64;
 
 /// What holds for every command.
 #[derive(Clone, Debug, Default, Args)]
@@ -42,7 +48,13 @@ pub struct Global {
     #[arg(long, global = true, value_name = "ENDPOINT", help_heading = "Tracing options")]
     pub otlp: Option<String>,
     /// Fraction of batches and requests to trace, from 0 to 1 [default: 1 with --otlp]
-    #[arg(long, global = true, value_name = "RATIO", help_heading = "Tracing options")]
+    #[arg(
+        long,
+        global = true,
+        value_name = "RATIO",
+        allow_negative_numbers = true,
+        help_heading = "Tracing options"
+    )]
     pub trace_ratio: Option<String>,
     /// Print the ids of sampled traces to stderr
     #[arg(short = 'v', long, global = true, help_heading = "Output options")]
@@ -50,6 +62,36 @@ pub struct Global {
 }
 
 impl Global {
+    /// The specified options that configure a client. A `-X` option includes its key.
+    pub(crate) fn client_options(&self) -> Vec<String> {
+        let Self {
+            endpoints,
+            profile,
+            set,
+            token_file,
+            cafile,
+            cert,
+            cert_key,
+            no_progress: _,
+            otlp,
+            trace_ratio,
+            verbose,
+        } = self;
+        let named = [
+            ("--endpoints", endpoints),
+            ("--profile", profile),
+            ("--token-file", token_file),
+            ("--cafile", cafile),
+            ("--cert", cert),
+            ("--cert-key", cert_key),
+            ("--otlp", otlp),
+            ("--trace-ratio", trace_ratio),
+        ];
+        let flags = named.into_iter().filter(|(_, value)| value.is_some()).map(|(flag, _)| flag);
+        let keys = set.iter().map(|setting| format!("-X {}", setting.split('=').next().unwrap_or_default()));
+        flags.chain(verbose.then_some("--verbose")).map(str::to_owned).chain(keys).collect()
+    }
+
     /// The connection and TLS options of the command line, each preceded by a space. A suggested command needs them to
     /// reach the same cluster.
     pub(crate) fn connection_options(&self) -> String {
@@ -70,6 +112,25 @@ impl Global {
 /// Parses a node id, which the API limits to positive 32-bit signed numbers.
 pub(crate) fn node_id() -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(1..=i64::from(i32::MAX))
+}
+
+pub(crate) fn partition_count() -> clap::builder::RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(1..=i64::from(limits::TOPIC_MAX_PARTITIONS))
+}
+
+/// Parses a partition number, which the API limits to 32-bit signed numbers.
+pub(crate) fn partition_number() -> clap::builder::RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(0..=i64::from(i32::MAX))
+}
+
+/// Parses a replication factor of at least `min`.
+pub(crate) fn replication_factor(min: i64) -> clap::builder::RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(min..=i64::from(limits::REPLICATION_MAX))
+}
+
+/// Rejects a blank value, which is usually an unset shell variable.
+pub(crate) fn non_blank(text: &str) -> Result<String, String> {
+    if text.trim().is_empty() { Err("the value must not be empty".to_owned()) } else { Ok(text.to_owned()) }
 }
 
 /// `-o`, for every command that does not mean an offset by it.
@@ -118,12 +179,28 @@ impl From<CompressionName> for Compression {
 
 /// Reads `500ms`, `30s`, `10m`, `12h`, `7d`.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    flotilla_types::duration::parse(text)
+    match flotilla_types::duration::parse(text)? {
+        time if time > DURATION_MAX => {
+            Err(format!("expected at most {}", flotilla_types::duration::format(DURATION_MAX)))
+        }
+        time => Ok(time),
+    }
+}
+
+/// Like [`duration`], for options that cannot work with zero.
+pub(crate) fn positive_duration(text: &str) -> Result<Duration, String> {
+    let time = duration(text)?;
+    if time.is_zero() {
+        Err("expected a positive duration, such as 500ms or 10s".to_owned())
+    } else {
+        Ok(time)
+    }
 }
 
 /// Reads `64MiB`, `1GiB`, `500`.
-pub fn size(text: &str) -> Result<flotilla_types::bytesize::ByteSize, String> {
-    text.parse()
+pub fn size(text: &str) -> Result<ByteSize, String> {
+    let size: ByteSize = text.parse()?;
+    if size.0 > INT64_MAX { Err(format!("expected less than {}", ByteSize(INT64_MAX + 1))) } else { Ok(size) }
 }
 
 /// Reads `key=value`.

@@ -6,6 +6,7 @@ use crate::escape::{is_unsafe, printable};
 use crate::exit::Failed;
 use crate::output::Output;
 use crate::session::Session;
+use crate::warnings::warn;
 use crate::{
     access, cert, cluster, completion_script, consume, dead_letters, groups, load, node, produce, profile,
     queue, quota, retries, token, topics, trace, transactions,
@@ -83,6 +84,21 @@ pub enum Command {
 }
 
 impl Command {
+    /// Whether one of [`Global::client_options`] has no effect on this command.
+    fn ignores(&self, option: &str) -> bool {
+        match self {
+            Self::Profile(profile::Command::Create { .. }) => {
+                matches!(option, "--verbose" | "-X call_timeout" | "-X connect_timeout")
+            }
+            Self::Profile(profile::Command::Current { .. }) => option != "--profile",
+            Self::Profile(_)
+            | Self::Cert(_)
+            | Self::Completion(_)
+            | Self::Token(token::Command::Generate) => true,
+            _ => false,
+        }
+    }
+
     /// Long-running commands print progress and warnings to stderr even if their output is JSON.
     fn is_long_running(&self) -> bool {
         matches!(
@@ -113,12 +129,23 @@ pub(crate) fn output_format(matches: &ArgMatches) -> Output {
 /// Runs a parsed command line.
 pub(crate) async fn run(cli: Cli, output: Output) -> Result<(), Failed> {
     let is_terse = output.is_json() && !cli.command.is_long_running();
+    let mut ignored = cli.global.client_options();
+    ignored.retain(|option| cli.command.ignores(option));
+    // `trace` has its own `--verbose`.
+    let uses_verbose = cli.global.verbose && !matches!(cli.command, Command::Trace(_));
     let session = Session::new(cli.global, Environment::of_process()).terse(is_terse);
     if session.shows_progress() && !is_terse {
         retries::show(std::sync::Arc::clone(&session.clock));
     }
     let ended = dispatch(&session, cli.command).await;
     session.flush().await;
+    // After a failure, stderr may have to contain only the JSON error.
+    if ended.is_ok() {
+        ignored.iter().for_each(|option| warn(&format!("{option} has no effect on this command")));
+        if uses_verbose && session.is_untraced() {
+            warn("--verbose has no effect because tracing is off; add --trace-ratio 1");
+        }
+    }
     ended
 }
 

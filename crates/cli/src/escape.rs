@@ -1,8 +1,9 @@
 //! Escaping of untrusted text, such as records, labels and error messages, for each kind of output.
 
 pub(crate) mod csv;
-pub(crate) mod shell;
 pub(crate) mod yaml;
+
+pub(crate) use flotilla_types::shell;
 
 use std::io::Write;
 

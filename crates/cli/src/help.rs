@@ -6,7 +6,10 @@ use crate::environment::VARIABLES;
 use crate::exit;
 use crate::output::Output;
 use clap::{Arg, Command, CommandFactory, FromArgMatches};
+use flotilla_types::bytesize::ByteSize;
+use std::any::TypeId;
 use std::ffi::OsString;
+use std::time::Duration;
 
 /// The order in which [`crate::session::Session`] looks up a setting.
 pub(crate) const PRECEDENCE: &str = "Global options are accepted before and after the subcommand. Each setting, \
@@ -31,7 +34,7 @@ pub(crate) fn parse<T: Into<OsString> + Clone>(
 /// The command tree for parsing and help. Shell completion uses `Cli::command` instead, because clap does not offer hidden
 /// options next to visible ones.
 fn command() -> Command {
-    let root = Cli::command();
+    let root = parse_negative_values(Cli::command());
     let globals: Vec<Arg> = root.get_arguments().filter(|option| option.is_global_set()).cloned().collect();
     let after_help = format!(
         "{PRECEDENCE}\n\nEnvironment variables:\n{}\n\nExit codes:\n{}",
@@ -39,6 +42,32 @@ fn command() -> Command {
         columns(&exit::codes())
     );
     root.after_help(after_help).mut_subcommands(|subcommand| hide_globals(subcommand, &globals))
+}
+
+/// Passes values such as `-1` and `-5s` to a numeric argument's parser, whose error names the argument. Clap would
+/// report an unknown option instead.
+fn parse_negative_values(command: Command) -> Command {
+    let allow = |argument: Arg| match (is_numeric(&argument), argument.is_positional()) {
+        (true, true) => argument.allow_negative_numbers(true),
+        (true, false) => argument.allow_hyphen_values(true),
+        (false, _) => argument,
+    };
+    command.mut_args(allow).mut_subcommands(parse_negative_values)
+}
+
+fn is_numeric(argument: &Arg) -> bool {
+    let types = [
+        TypeId::of::<u16>(),
+        TypeId::of::<u32>(),
+        TypeId::of::<u64>(),
+        TypeId::of::<usize>(),
+        TypeId::of::<i32>(),
+        TypeId::of::<i64>(),
+        TypeId::of::<f64>(),
+        TypeId::of::<Duration>(),
+        TypeId::of::<ByteSize>(),
+    ];
+    types.into_iter().any(|id| argument.get_value_parser().type_id() == id)
 }
 
 /// Clap copies a global option into a subcommand only if the subcommand has no argument with that id. A hidden copy
@@ -72,5 +101,7 @@ fn columns<T: AsRef<str>>(rows: &[(T, T)]) -> String {
     lines.join("\n")
 }
 
+#[cfg(test)]
+mod table_tests;
 #[cfg(test)]
 mod tests;

@@ -40,6 +40,7 @@ pub mod dead_letters;
 pub mod encoding;
 pub mod environment;
 mod escape;
+mod existence;
 pub mod exit;
 pub mod filter;
 pub mod format;
@@ -55,6 +56,7 @@ pub mod node;
 pub mod offset;
 pub mod output;
 mod partitions;
+mod plural;
 pub mod produce;
 pub mod profile;
 pub mod progress;
@@ -67,6 +69,8 @@ mod retries;
 mod send_target;
 pub mod session;
 mod signals;
+mod stdout;
+mod stop;
 #[cfg(test)]
 mod testing;
 pub mod token;
@@ -97,7 +101,10 @@ pub fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return Failed::from(error).report(output.is_json()),
     };
-    let ended = runtime.block_on(commands::run(cli, output));
+    let ended = runtime.block_on(async {
+        signals::exit_on_termination()?;
+        commands::run(cli, output).await
+    });
     // Nothing that was promised waits any more; a blocked read of stdin must not keep the process.
     runtime.shutdown_background();
     match ended {

@@ -188,12 +188,11 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::CanStop { nodes, output } => {
             let printer = output.printer(&STOP_CHECK)?;
             let check = session.client().await?.admin().check_stop(&nodes.ids()).await?;
-            let printed = printer.one(json!({
+            printer.one(json!({
                 "node_ids": nodes.ids, "can_stop": check.can_stop, "shards": check.shards, "reasons": check.reasons,
-            }));
-            // A broken pipe exits with 0, so it must not hide a negative result.
+            }))?;
             if check.can_stop {
-                return printed;
+                return Ok(());
             }
             let shown = &check.reasons[..check.reasons.len().min(REASONS_SHOWN)];
             let more = match (check.shards as usize).saturating_sub(shown.len()) {

@@ -9,6 +9,7 @@
 //! | `@TIME` | the first record at or after a time: RFC 3339, a date, Unix milliseconds, or `-1h` from now |
 //! | `A:B` | from A up to B, without B; an absent A is the start; reading stops there |
 
+use crate::args::INT64_MAX;
 use crate::exit::Failed;
 use flotilla_client::{Admin, Isolation, OffsetQuery};
 use flotilla_types::{Offset, PartitionId, TimestampMs};
@@ -53,6 +54,9 @@ impl Point {
                 _ => number(text).map(Self::At),
             },
         };
+        if matches!(point, Some(Self::At(offset)) if offset > INT64_MAX) {
+            return Err(format!("{text} exceeds the largest offset, {INT64_MAX}"));
+        }
         point
             .ok_or_else(|| format!("{text:?} is not a valid offset, expected start, end, N, +N, -N or @TIME"))
     }
@@ -63,7 +67,9 @@ impl Span {
     pub fn parse(text: &str, now: TimestampMs) -> Result<Self, String> {
         match Point::parse(text, now) {
             Ok(from) => return Ok(Self { from, to: None }),
-            Err(why) if text.starts_with('@') && !text.contains(':') => return Err(why),
+            Err(why) if (text.starts_with('@') && !text.contains(':')) || text.parse::<u64>().is_ok() => {
+                return Err(why);
+            }
             Err(_) => {}
         }
         // A time holds colons of its own, so every one is tried.
@@ -91,7 +97,7 @@ pub fn time(text: &str, now: TimestampMs) -> Result<TimestampMs, String> {
     if let Some(ago) = text.strip_prefix('-')
         && let Ok(ago) = flotilla_types::duration::parse(ago)
     {
-        return Ok(now - ago.as_millis() as TimestampMs);
+        return Ok(now.saturating_sub_unsigned(ago.as_millis() as u64).max(0));
     }
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     if is_number && text.len() == 8 {
@@ -140,16 +146,18 @@ pub async fn resolve(
         Point::Time(time) => OffsetQuery::At(time),
     };
     let found = admin.offsets(topic, query, isolation).await?;
-    let starts = match point {
-        Point::BeforeEnd(_) => Some(admin.offsets(topic, OffsetQuery::Earliest, isolation).await?),
-        _ => None,
+    // The other end of each partition limits a relative position.
+    let limits = match point {
+        Point::BeforeEnd(_) => admin.offsets(topic, OffsetQuery::Earliest, isolation).await?,
+        Point::AfterStart(_) => admin.offsets(topic, OffsetQuery::Latest, Isolation::ReadUncommitted).await?,
+        _ => Vec::new(),
     };
     let place = |(index, found): (usize, &flotilla_client::ListedOffset)| {
-        let start = starts.as_ref().and_then(|s| s.get(index)).map_or(0, |s| s.offset.get());
+        let limit = limits.get(index).unwrap_or(found).offset.get();
         let offset = match point {
             Point::At(offset) => Offset(offset),
-            Point::AfterStart(count) => found.offset.plus(count),
-            Point::BeforeEnd(count) => Offset(found.offset.get().saturating_sub(count).max(start)),
+            Point::AfterStart(count) => Offset(found.offset.get().saturating_add(count).min(limit)),
+            Point::BeforeEnd(count) => Offset(found.offset.get().saturating_sub(count).max(limit)),
             Point::Start | Point::End | Point::Time(_) => found.offset,
         };
         (found.partition, offset)

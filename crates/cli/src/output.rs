@@ -3,10 +3,10 @@
 
 use crate::escape::{self, printable};
 use crate::exit::Failed;
+use crate::stdout::print_result;
 use clap::ValueEnum;
 use flotilla_types::TimestampMs;
 use serde_json::{Value, json};
-use std::io::Write;
 
 /// A cell with more characters does not widen its column, because every other row would be padded to match.
 const COLUMN_WIDTH_MAX: usize = 1024;
@@ -90,7 +90,7 @@ impl Printer {
     }
 
     pub fn list(self, items: Vec<Value>) -> Result<(), Failed> {
-        Ok(std::io::stdout().write_all(self.list_text(&items)?.as_bytes())?)
+        print_result(&self.list_text(&items)?)
     }
 
     /// The text that [`Self::list`] prints.
@@ -99,7 +99,7 @@ impl Printer {
     }
 
     pub fn one(self, item: Value) -> Result<(), Failed> {
-        Ok(std::io::stdout().write_all(render(self.format, self.shape, &[item], false)?.as_bytes())?)
+        print_result(&render(self.format, self.shape, &[item], false)?)
     }
 
     /// Prints a status with a list of items. JSON and YAML show the `status` object with the items in its field `key`.
@@ -116,7 +116,7 @@ impl Printer {
             return self.one(status);
         }
         if self.format != Output::Csv {
-            writeln!(std::io::stdout(), "{}", printable(heading))?;
+            print_result(&(printable(heading) + "\n"))?;
         }
         self.list(items)
     }

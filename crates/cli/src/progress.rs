@@ -1,5 +1,6 @@
 //! How long work is going: one line on stderr every five seconds, and one at the end.
 
+use crate::plural::counted;
 use flotilla_types::{Clock, Monotonic, bytesize::ByteSize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +49,7 @@ impl Progress {
             return;
         }
         let rate = (records - self.last_records) as f64 / since.as_secs_f64();
-        eprintln!("{} {records} records, {rate:.0}/s", self.verb);
+        eprintln!("{} {}, {rate:.0}/s", self.verb, counted(records, "record"));
         self.last = now;
         self.last_records = records;
     }
@@ -72,6 +73,10 @@ impl Progress {
         let rate = self.records as f64 / elapsed.max(0.001);
         let mib = self.bytes as f64 / f64::from(1 << 20);
         let size = if mib >= 1.0 { format!("{mib:.1}MiB") } else { ByteSize(self.bytes).to_string() };
-        eprintln!("{} {} records, {size}, {elapsed:.1}s, {rate:.0}/s{detail}", self.verb, self.records);
+        eprintln!(
+            "{} {}, {size}, {elapsed:.1}s, {rate:.0}/s{detail}",
+            self.verb,
+            counted(self.records, "record")
+        );
     }
 }

@@ -7,7 +7,8 @@ use crate::format::Format;
 use crate::json::to_json;
 use crate::output::Output;
 use crate::warnings::warn;
-use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Args, ValueEnum};
 use flotilla_client::ConsumedRecord;
 use serde_json::Value;
 use std::io::{IsTerminal, Write};
@@ -37,9 +38,14 @@ pub struct Printing {
     #[arg(long)]
     meta_only: bool,
     /// Output format. json and jsonl print one JSON object per record, csv prints one row per record, and table
-    /// prints text as set by --format. The other formats are not supported for records
-    #[arg(long, value_enum, ignore_case = true, default_value_t, value_name = "FORMAT")]
+    /// prints text as set by --format
+    #[arg(long, value_parser = record_output(), ignore_case = true, default_value = "table", value_name = "FORMAT")]
     output: Output,
+}
+
+/// Parses the output formats that apply to records.
+fn record_output() -> impl TypedValueParser<Value = Output> {
+    PossibleValuesParser::new(["table", "json", "jsonl", "csv"]).try_map(|name| Output::from_str(&name, true))
 }
 
 const META: &str = "%t %p %o %d{rfc3339} %k %h %V\\n";
@@ -88,13 +94,7 @@ impl Printing {
         match self.output {
             Output::Json | Output::Jsonl => return Writer::parse("json", destination),
             Output::Csv => return Writer::parse("csv", destination),
-            Output::Table => {}
-            _ => {
-                return Err(Failed::Usage(
-                    "--output supports only json, jsonl and csv for records; use --format for other layouts"
-                        .to_owned(),
-                ));
-            }
+            _ => {}
         }
         let mut placeholders = String::new();
         for (is_set, placeholder) in [
@@ -178,13 +178,6 @@ impl Writer {
             }
         }
     }
-}
-
-/// Writes formatted records to stdout and flushes it.
-pub(crate) fn print(out: &[u8]) -> std::io::Result<()> {
-    let mut stdout = std::io::stdout().lock();
-    stdout.write_all(out)?;
-    stdout.flush()
 }
 
 #[cfg(test)]

@@ -153,7 +153,8 @@ fn page() -> String {
         "## Exit codes".to_owned(),
         table(&["Code", "Meaning"], exit::codes().iter().map(|(number, text)| vec![code(number), inline(text)])),
         "## Output formats".to_owned(),
-        "Select a format with `-o` or `--output`. `consume` and `tail` accept only `--output`.".to_owned(),
+        "Select a format with `-o` or `--output`. `consume` and `tail` accept only `--output`. They and `queue receive` \
+         support `table`, `json`, `jsonl` and `csv`.".to_owned(),
         table(
             &["Format", "Description"],
             Output::value_variants()
@@ -254,7 +255,7 @@ fn argument_row(argument: &Arg) -> Vec<String> {
     };
     let mut description = inline(described.map_or(help.as_str(), |(text, _)| text)) + ".";
     let values: Vec<String> = argument.get_possible_values().iter().map(possible_value).collect();
-    if argument.get_id() == "output" {
+    if argument.get_id() == "output" && values.len() == Output::value_variants().len() {
         description.push_str(&format!(" See {}.", link("Output formats")));
     } else if !values.is_empty() {
         description.push_str(&format!(" Possible values: {}.", values.join(", ")));

@@ -1,10 +1,11 @@
 //! What every command uses: settings, a clock, and a client on request.
 
-use crate::args::{Global, duration, list, pair, path};
+use crate::args::{Global, list, pair, path, positive_duration};
 use crate::config_file::{Profile, Profiles};
 use crate::environment::Environment;
 use crate::exit::Failed;
 use crate::progress::Progress;
+use crate::warnings::warn;
 use flotilla_client::traces::{Exporter, Origin, Span, SpanSink, Traces};
 use flotilla_client::{Client, Options, Tls, Token};
 use flotilla_types::time::SystemClock;
@@ -24,6 +25,8 @@ pub struct Session {
     pub clock: Arc<dyn Clock>,
     /// Of this command's spans, once there is a client.
     exporter: OnceLock<Option<Exporter>>,
+    /// Whether the clients record traces. Set by the first connection.
+    is_traced: OnceLock<bool>,
     /// Whoever reads stderr expects nothing but an error.
     is_terse: bool,
     /// The profile that this command changes. It counts instead of the one in use.
@@ -53,7 +56,15 @@ impl Session {
     /// Reads nothing yet.
     pub fn new(global: Global, environment: Environment) -> Self {
         let clock = Arc::new(SystemClock::new());
-        Self { global, environment, clock, exporter: OnceLock::new(), is_terse: false, changed: None }
+        Self {
+            global,
+            environment,
+            clock,
+            exporter: OnceLock::new(),
+            is_traced: OnceLock::new(),
+            is_terse: false,
+            changed: None,
+        }
     }
 
     /// The same without warnings, if a program reads stderr.
@@ -117,7 +128,9 @@ impl Session {
     }
 
     fn set_time(&self, key: &str) -> Result<Option<Duration>, Failed> {
-        let time = |value: String| duration(&value).map_err(|why| Failed::Usage(format!("-X {key}: {why}")));
+        let time = |value: String| {
+            positive_duration(&value).map_err(|why| Failed::Usage(format!("-X {key}: {why}")))
+        };
         self.set(key)?.map(time).transpose()
     }
 
@@ -219,7 +232,7 @@ impl Session {
         }
         let traces = self.traces()?;
         let exporter = self.exporter(&traces)?;
-        if traces.is_enabled || exporter.is_some() {
+        if *self.is_traced.get_or_init(|| traces.is_enabled || exporter.is_some()) {
             let ratio = exporter.map_or(traces.ratio, Exporter::ratio);
             let sink = Arc::new(Sink { exporter: exporter.map(Exporter::sink), prints_ids });
             options.traces = Traces::to(sink).ratio(ratio.unwrap_or(1.0)).client_id("flotilla");
@@ -246,7 +259,7 @@ impl Session {
             builder = builder.ratio(ratio);
         }
         if self.shows_export_warnings() {
-            builder = builder.on_warning(crate::warnings::warn);
+            builder = builder.on_warning(warn);
         }
         let started =
             builder.start().map_err(|error| Failed::Usage(format!("--otlp: {}", error.message())))?;
@@ -263,8 +276,13 @@ impl Session {
         let counts = exporter.close().await;
         let lost = counts.no_room + counts.not_taken;
         if lost > 0 && self.shows_export_warnings() {
-            crate::warnings::warn(&format!("{lost} of {} spans were not exported", lost + counts.exported));
+            warn(&format!("{lost} of {} spans were not exported", lost + counts.exported));
         }
+    }
+
+    /// Whether the command has connected without tracing.
+    pub(crate) fn is_untraced(&self) -> bool {
+        self.is_traced.get() == Some(&false)
     }
 
     /// Whether traces are to be named.
@@ -322,7 +340,7 @@ fn warn_about_tls_files(files: &Tls) {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         for warning in flotilla_tls::ClientTls::warnings(files) {
-            eprintln!("warning: {warning}");
+            warn(&warning.to_string());
         }
     });
 }
@@ -333,7 +351,7 @@ fn warn_of_plain_text(endpoints: &[String]) {
     let has_tls = |typed: &String| endpoint::parse(typed).is_ok_and(|(_, tls)| tls);
     if !endpoints.iter().any(has_tls) && !endpoints.iter().all(|typed| endpoint::is_loopback(typed)) {
         ONCE.call_once(|| {
-            eprintln!("warning: the token is sent without TLS and can be intercepted");
+            warn("the token is sent without TLS and can be intercepted");
         });
     }
 }

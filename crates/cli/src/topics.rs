@@ -2,13 +2,14 @@
 
 mod settings;
 
-use crate::args::{OutputArgument, pair};
+use crate::args::{OutputArgument, pair, partition_count, replication_factor};
 use crate::confirm::confirm;
 use crate::exit::{Failed, is_not_found};
 use crate::move_progress;
 use crate::offset::Point;
 use crate::output::{Column, Printer, Shape};
 use crate::partitions::{PARTITION, partition_row};
+use crate::plural::counted;
 use crate::session::Session;
 use crate::warnings;
 use clap::{Args, Subcommand};
@@ -70,7 +71,7 @@ pub enum Command {
         /// Topic name
         #[arg(add = crate::completion::topics())]
         topic: String,
-        /// First offset to keep: end, N, -N (N records before the end) or @TIME
+        /// First offset to keep: end, N, +N (N records after the start), -N (N records before the end) or @TIME
         #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
         before: String,
         /// Trim only these partitions (comma-separated)
@@ -92,18 +93,18 @@ pub enum Command {
 pub struct CreateArguments {
     /// Topic name: 1 to 249 characters from A-Z, a-z, 0-9, '.', '_' and '-'
     topic: String,
-    /// Number of partitions; 0 uses the cluster's default
-    #[arg(short = 'p', long, default_value_t = 0)]
-    partitions: u32,
-    /// Number of replicas per partition; 0 uses the cluster's default
-    #[arg(short = 'r', long, default_value_t = 0)]
-    replication_factor: u32,
+    /// Number of partitions [default: the cluster's default]
+    #[arg(short = 'p', long, value_parser = partition_count())]
+    partitions: Option<u32>,
+    /// Number of replicas per partition; 0 selects the default [default: the cluster's default]
+    #[arg(short = 'r', long, value_parser = replication_factor(0))]
+    replication_factor: Option<u32>,
     #[command(flatten)]
     settings: Settings,
     /// Label to set on the topic. Can be repeated
     #[arg(long = "label", value_parser = pair, value_name = "KEY=VALUE")]
     labels: Vec<(String, String)>,
-    /// Do not fail if the topic already exists
+    /// Do not fail if the topic already exists, and leave it unchanged
     #[arg(long)]
     if_not_exists: bool,
     /// Validate the request without creating the topic
@@ -120,10 +121,10 @@ pub struct UpdateArguments {
     #[arg(add = crate::completion::topics())]
     topic: String,
     /// New number of partitions. The count can only increase, and increasing it maps keys to different partitions
-    #[arg(short = 'p', long)]
+    #[arg(short = 'p', long, value_parser = partition_count())]
     partitions: Option<u32>,
     /// New number of replicas per partition. The command waits until the replicas have been added or removed
-    #[arg(short = 'r', long, value_name = "N")]
+    #[arg(short = 'r', long, value_parser = replication_factor(1), value_name = "N")]
     pub(crate) replication_factor: Option<u32>,
     /// Return when the change of the replication factor has started
     #[arg(long, requires = "replication_factor")]
@@ -254,7 +255,11 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
     let new = NewTopic {
         config: arguments.settings.config(),
         labels: arguments.labels.into_iter().collect(),
-        ..NewTopic::new(arguments.topic, arguments.partitions, arguments.replication_factor)
+        ..NewTopic::new(
+            arguments.topic,
+            arguments.partitions.unwrap_or(0),
+            arguments.replication_factor.unwrap_or(0),
+        )
     };
     let admin = session.client().await?.admin();
     let made = match admin.create_topic(&new, arguments.dry_run).await {
@@ -263,6 +268,7 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
         }
         made => made?,
     };
+    warnings::of_topic_counts(&made, arguments.partitions, arguments.replication_factor);
     warnings::of_topic(&admin, &made, arguments.dry_run).await;
     printer.one(topic_row(&made))
 }
@@ -335,9 +341,9 @@ fn report_factor_change(topic: &Topic, factor: u32) {
     let changed = || topic.partitions.iter().filter(|partition| partition.replicas.len() != factor as usize);
     let size = move_progress::size(changed().map(|partition| partition.size_bytes).sum());
     eprintln!(
-        "the replicas of {} of {} partitions would change ({size})",
+        "the replicas of {} of {} would change ({size})",
         changed().count(),
-        topic.partition_count
+        counted(topic.partition_count, "partition")
     );
 }
 

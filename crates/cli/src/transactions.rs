@@ -2,6 +2,7 @@
 
 use crate::args::OutputArgument;
 use crate::confirm::confirm;
+use crate::existence::require_topics;
 use crate::exit::Failed;
 use crate::filter::{self, DurationCondition};
 use crate::output::{Column, Shape, timestamp};
@@ -87,6 +88,9 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::List { state, topic, age, .. } => {
             let filter = filter::expression(state.as_deref(), topic.as_deref(), "age", age);
             let found = admin.transactions(&filter).await?;
+            if found.is_empty() {
+                require_topics(&admin, &topic).await?;
+            }
             let now = session.clock.wall();
             let old = |status: &&TransactionStatus| {
                 age.is_none_or(|bound| status.age(now).is_some_and(|age| bound.holds(age)))

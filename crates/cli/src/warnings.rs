@@ -2,9 +2,11 @@
 //! see the other side of a contradiction gets none. A check that does not complete is reported.
 
 use crate::escape::shell;
+use crate::plural::{counted, counted_as};
 use flotilla_client::admin::Topic;
-use flotilla_client::{Admin, Class, Error};
-use flotilla_types::{NodeId, Reason, duration};
+use flotilla_client::{Admin, Class, Error, ProducerOptions};
+use flotilla_types::bytesize::ByteSize;
+use flotilla_types::{NodeId, Reason, duration, limits};
 use std::time::Duration;
 
 /// Longest time that the requests for warnings may delay a command.
@@ -36,6 +38,36 @@ async fn why_incomplete(check: impl Future<Output = flotilla_client::Result<()>>
 /// After an update that both set and unset a setting. `flag` is its flag without the leading dashes.
 pub(crate) fn of_ignored_unset(flag: &str) {
     warn(&format!("--{flag} takes precedence over --unset {flag}, which is ignored"));
+}
+
+/// Before a producer starts: the batch limits that the client library adjusts.
+pub(crate) fn of_batch_limits(options: &ProducerOptions) {
+    let [size, min, max] =
+        [options.batch_bytes, 1 << 10, limits::BATCH_MAX_BYTES].map(|bytes| ByteSize(bytes as u64));
+    if !(min..=max).contains(&size) {
+        warn(&format!("--batch-bytes {size} is outside {min} to {max}; using {}", size.clamp(min, max)));
+    }
+    let (records, max) = (options.batch_records, limits::BATCH_MAX_RECORDS);
+    if records > max {
+        warn(&format!("--batch-records {records} exceeds the limit; using {max}"));
+    }
+}
+
+/// After a topic was created or found to exist: the requested counts that it does not have.
+pub(crate) fn of_topic_counts(topic: &Topic, partitions: Option<u32>, factor: Option<u32>) {
+    for (flag, requested, actual) in [
+        ("--partitions", partitions, topic.partition_count),
+        ("--replication-factor", factor, topic.replication_factor),
+    ] {
+        match requested.filter(|requested| *requested != actual) {
+            Some(0) => warn(&format!("{flag} 0 selects the default; topic {} has {actual}", topic.topic)),
+            Some(requested) => warn(&format!(
+                "{flag} {requested} has no effect: topic {} already exists with {actual}",
+                topic.topic
+            )),
+            None => {}
+        }
+    }
 }
 
 /// After a queue group's policy was set or shown.
@@ -114,8 +146,10 @@ pub(crate) async fn of_trim(admin: &Admin, topic: &str) {
             let stats = admin.queue_stats(&group.group_id, Some(topic)).await?;
             let unsettled: u64 = stats.iter().filter_map(|one| Some(one.depth.as_ref().ok()?.total())).sum();
             if unsettled > 0 {
-                let group = &group.group_id;
-                warn(&format!("queue group {group} has {unsettled} unsettled records in {topic}; trimmed records will not be delivered"));
+                let (group, unsettled) = (&group.group_id, counted(unsettled, "unsettled record"));
+                warn(&format!(
+                    "queue group {group} has {unsettled} in {topic}; trimmed records will not be delivered"
+                ));
             }
             failed = failed.or(stats.into_iter().find_map(|one| one.depth.err()));
         }
@@ -132,8 +166,13 @@ pub(crate) async fn of_dropped(admin: &Admin, group: &str, topics: &[String]) {
             let stats = admin.queue_stats_with_retention(group, Some(topic)).await?;
             let dropped: u64 = stats.iter().map(|(_, retention)| retention.dropped).sum();
             if dropped > 0 {
+                let dropped = counted_as(
+                    dropped,
+                    &format!("record of {topic} was"),
+                    &format!("records of {topic} were"),
+                );
                 warn(&format!(
-                    "{dropped} records of {topic} were dropped by retention_bytes or a trim before group {group} settled \
+                    "{dropped} dropped by retention_bytes or a trim before group {group} settled \
                      them (total since the group was created)"
                 ));
             }

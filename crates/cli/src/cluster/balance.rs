@@ -44,7 +44,7 @@ enum State {
 }
 
 fn rate(text: &str) -> Result<u64, String> {
-    text.strip_suffix("/s").unwrap_or(text).parse::<ByteSize>().map(|size| size.0)
+    crate::args::size(text.strip_suffix("/s").unwrap_or(text)).map(|size| size.0)
 }
 
 pub(crate) const BALANCER: Shape = Shape {

@@ -4,20 +4,24 @@ pub(crate) mod balance;
 pub(crate) mod move_partition;
 pub(crate) mod moves;
 pub(crate) mod nodes;
+mod partition_name;
 pub(crate) mod recover;
 pub(crate) mod reset_time;
 pub(crate) mod scrub;
 pub(crate) mod upgrade;
 
-use crate::args::{OutputArgument, duration};
+use crate::args::{OutputArgument, node_id, positive_duration};
+use crate::existence::require;
 use crate::exit::Failed;
 use crate::output::{Column, Printer, Shape};
 use crate::partitions::{PARTITION, partition_row};
 use crate::session::Session;
+use crate::stdout;
 use clap::{Args, Subcommand};
 use flotilla_client::admin::{Health, HealthStatus};
 use flotilla_client::{Client, PartitionFilter};
-use flotilla_types::{NodeId, PartitionId};
+use flotilla_types::{NodeId, Reason};
+use partition_name::PartitionName;
 use serde_json::json;
 use std::time::Duration;
 
@@ -40,20 +44,17 @@ pub enum Command {
         #[arg(long, conflicts_with = "node")]
         under_replicated: bool,
         /// List only partitions with a replica on this node
-        #[arg(long, value_name = "N")]
+        #[arg(long, value_name = "N", value_parser = node_id())]
         node: Option<u32>,
         #[command(flatten)]
         output: OutputArgument,
     },
     /// Transfer the leadership of a partition to another replica
     TransferLeader {
-        /// Topic name
-        #[arg(add = crate::completion::topics())]
-        topic: String,
-        /// Partition number
-        partition: u32,
+        #[command(flatten)]
+        name: PartitionName,
         /// Id of the new leader [default: chosen by the cluster]
-        #[arg(long, value_name = "NODE")]
+        #[arg(long, value_name = "NODE", value_parser = node_id())]
         to: Option<u32>,
         #[command(flatten)]
         output: OutputArgument,
@@ -99,8 +100,8 @@ pub struct HealthArguments {
     /// Wait until the cluster is healthy
     #[arg(long)]
     exit_when_healthy: bool,
-    /// Stop after this time, with exit code 10 if the cluster is not healthy by then
-    #[arg(long, value_parser = duration, value_name = "TIME")]
+    /// Stop after this time, with exit code 10 if the cluster is then unhealthy, or degraded with --exit-when-healthy
+    #[arg(long, value_parser = positive_duration, value_name = "TIME")]
     timeout: Option<Duration>,
     #[command(flatten)]
     output: OutputArgument,
@@ -122,6 +123,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
+        // With --exit-when-healthy, an early exit with 0 would report a healthy cluster.
+        Command::Health(arguments) if arguments.watch && !arguments.exit_when_healthy => {
+            stdout::while_open(health(session, &arguments)).await
+        }
         Command::Health(arguments) => health(session, &arguments).await,
         Command::ResetTime(arguments) => reset_time::run(session, &arguments).await,
         Command::Scrub(arguments) => scrub::run(session, &arguments).await,
@@ -139,13 +144,21 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
                 None if under_replicated => PartitionFilter::UnderReplicated,
                 None => PartitionFilter::All,
             };
-            let partitions = session.client().await?.admin().partitions(filter).await?;
+            let admin = session.client().await?.admin();
+            let partitions = admin.partitions(filter).await?;
+            if let Some(node) = node.filter(|_| partitions.is_empty())
+                && let Some(nodes) = require(|| admin.list_nodes()).await?
+                && nodes.iter().all(|listed| listed.node.node != NodeId(node))
+            {
+                return Err(Failed::NotFound(format!("node {node} does not exist")));
+            }
             printer.list(partitions.iter().map(partition_row).collect())
         }
-        Command::TransferLeader { topic, partition, to, output } => {
+        Command::TransferLeader { name, to, output } => {
             let printer = output.printer(&PARTITION)?;
+            let (topic, partition) = name.resolve()?;
             let admin = session.client().await?.admin();
-            let state = admin.transfer_leadership(&topic, PartitionId(partition), to.map(NodeId)).await?;
+            let state = admin.transfer_leadership(&topic, partition, to.map(NodeId)).await?;
             printer.one(partition_row(&state))
         }
     }
@@ -159,10 +172,14 @@ async fn health(session: &Session, arguments: &HealthArguments) -> Result<(), Fa
     let mut client = None;
     loop {
         let left = timeout.map(|timeout| timeout.saturating_sub(session.clock.monotonic().since(begun)));
-        let looked = tokio::time::timeout(left.unwrap_or(Duration::MAX), look(session, &mut client)).await;
+        // The last of several checks must have time to complete.
+        let limit =
+            left.map_or(Duration::MAX, |left| if client.is_some() { left.max(LOOK_EVERY) } else { left });
+        let looked = tokio::time::timeout(limit, look(session, &mut client)).await;
         let late = left.is_some_and(|left| left <= LOOK_EVERY);
         let health = match looked {
             Ok(Ok(health)) => health,
+            Ok(Err(error)) if is_misconfigured(&error) => return Err(error),
             // The command may be waiting for a cluster that has just been started.
             Ok(Err(error)) if again && !late => {
                 if session.shows_progress() {
@@ -195,6 +212,14 @@ async fn health(session: &Session, arguments: &HealthArguments) -> Result<(), Fa
             };
         }
         tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Whether the command's own settings cause the error, so that waiting cannot help.
+fn is_misconfigured(failed: &Failed) -> bool {
+    match failed {
+        Failed::Cluster(error) => error.reason() == Some(Reason::InvalidArgument),
+        _ => true,
     }
 }
 

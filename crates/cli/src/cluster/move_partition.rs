@@ -1,5 +1,6 @@
 //! `flotilla cluster move`.
 
+use super::partition_name::PartitionName;
 use crate::args::{OutputArgument, node_id};
 use crate::exit::Failed;
 use crate::move_progress::{MOVES, MoveOptions};
@@ -7,22 +8,19 @@ use crate::session::Session;
 use clap::Args;
 use flotilla_client::Admin;
 use flotilla_client::admin::PartitionMove;
-use flotilla_types::{NodeId, PartitionId};
+use flotilla_types::NodeId;
 
 pub(super) const EXAMPLES: &str = "Examples:
   # Move partition 3, with node 1 as its preferred leader
   flotilla cluster move orders 3 --to 1,4,5
   # Release the pin without moving the partition
-  flotilla cluster move orders 3 --unpin";
+  flotilla cluster move orders/3 --unpin";
 
 /// `flotilla cluster move`.
 #[derive(Debug, Args)]
 pub struct Arguments {
-    /// Topic name
-    #[arg(add = crate::completion::topics())]
-    topic: String,
-    /// Partition number
-    partition: u32,
+    #[command(flatten)]
+    name: PartitionName,
     /// Ids of as many nodes as the replication factor, the preferred leader first (comma-separated)
     #[arg(long, value_name = "NODE", value_delimiter = ',', value_parser = node_id(), required_unless_present = "unpin")]
     to: Vec<u32>,
@@ -39,7 +37,8 @@ pub struct Arguments {
 pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&MOVES)?;
     let to = arguments.to.iter().copied().map(NodeId);
-    let mut request = PartitionMove::new(arguments.topic.as_str(), PartitionId(arguments.partition), to);
+    let (topic, partition) = arguments.name.resolve()?;
+    let mut request = PartitionMove::new(topic.as_str(), partition, to);
     request.unpin = arguments.unpin;
     let (admin, options) = (session.client().await?.admin(), arguments.options);
     let moves = admin.move_partition(&request, options.dry_run).await?;

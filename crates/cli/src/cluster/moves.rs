@@ -27,9 +27,9 @@ pub struct Arguments {
     /// Print the list every two seconds until interrupted
     #[arg(long)]
     watch: bool,
-    /// First cancel the move of this partition, or with 'all' every move that can be cancelled
-    #[arg(long, value_name = "TOPIC/N", value_parser = selection)]
-    cancel: Option<Selection>,
+    /// First cancel the move of this partition (TOPIC/N or TOPIC N), or with 'all' every move that can be cancelled
+    #[arg(long, value_name = "TOPIC/N", num_args = 1..=2, action = clap::ArgAction::Set)]
+    cancel: Option<Vec<String>>,
     #[command(flatten)]
     output: OutputArgument,
 }
@@ -44,12 +44,7 @@ fn selection(text: &str) -> Result<Selection, String> {
     if text == "all" {
         return Ok(Selection::All);
     }
-    let parts = text.rsplit_once('/').filter(|(topic, _)| !topic.is_empty());
-    parts
-        .and_then(|(topic, number)| {
-            Some(Selection::Partition(topic.to_owned(), PartitionId(number.parse().ok()?)))
-        })
-        .ok_or_else(|| "expected a topic and a partition, such as orders/3, or all".to_owned())
+    super::partition_name::parse(text).map(|(topic, partition)| Selection::Partition(topic, partition))
 }
 
 pub(crate) const MOVE: Shape = Shape {
@@ -77,8 +72,10 @@ pub(crate) const MOVE: Shape = Shape {
 /// Runs the command.
 pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&MOVE)?;
+    let selected = arguments.cancel.as_ref().map(|words| selection(&words.join("/"))).transpose();
+    let selected = selected.map_err(|why| Failed::Usage(format!("--cancel: {why}, or all")))?;
     let admin = session.client().await?.admin();
-    let cancelled = match &arguments.cancel {
+    let cancelled = match &selected {
         Some(Selection::All) => Some(admin.cancel_all_moves().await?),
         Some(Selection::Partition(topic, partition)) => Some(admin.cancel_move(topic, *partition).await?),
         None => None,
@@ -96,7 +93,9 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
         if !arguments.watch {
             return Ok(());
         }
-        tokio::time::sleep(WATCH_INTERVAL).await;
+        if let Ok(closed) = tokio::time::timeout(WATCH_INTERVAL, crate::stdout::closed()).await {
+            return Err(closed);
+        }
     }
 }
 

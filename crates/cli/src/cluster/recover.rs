@@ -14,7 +14,6 @@ use flotilla_client::Error;
 use flotilla_client::admin::{PartitionLoss, RecoveryPlan, ShardRecovery};
 use flotilla_types::NodeId;
 use serde_json::{Value, json};
-use std::io::Write;
 
 pub(super) const EXAMPLES: &str = "Examples:
   # Show what is lost if the cluster continues without nodes 2 and 3
@@ -118,7 +117,7 @@ fn with_hint(error: Error, output: Output) -> Failed {
 
 fn show(printer: Printer, plan: &RecoveryPlan, stage: Stage<'_>) -> Result<(), Failed> {
     if matches!(printer.format, Output::Table | Output::Wide) {
-        return Ok(std::io::stdout().write_all(report(printer, plan, stage)?.as_bytes())?);
+        return crate::stdout::print_result(&report(printer, plan, stage)?);
     }
     printer.status("", status(plan, stage), "shards", rows(plan))
 }

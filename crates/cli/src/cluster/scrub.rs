@@ -3,6 +3,7 @@
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
+use crate::plural::{counted, counted_as};
 use crate::progress::EVERY;
 use crate::session::Session;
 use clap::Args;
@@ -38,7 +39,7 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     let show_progress = |report: &ScrubReport| {
         let now = session.clock.monotonic();
         if session.shows_progress() && now.since(shown_at) >= EVERY {
-            eprintln!("{}, {} replicas remaining", totals(report), report.remaining_replicas);
+            eprintln!("{}, {} remaining", totals(report), counted(report.remaining_replicas, "replica"));
             shown_at = now;
         }
     };
@@ -59,7 +60,8 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
 fn totals(report: &ScrubReport) -> String {
     let bytes: u64 = report.replicas.values().map(|replica| replica.checked_bytes).sum();
     let repaired: u64 = report.replicas.values().map(|replica| replica.repaired_entries).sum();
-    format!("checked {:.1}MiB, repaired {repaired} entries", bytes as f64 / f64::from(1 << 20))
+    let repaired = counted_as(repaired, "entry", "entries");
+    format!("checked {:.1}MiB, repaired {repaired}", bytes as f64 / f64::from(1 << 20))
 }
 
 fn verdict(report: &ScrubReport) -> Result<(), Failed> {
@@ -70,7 +72,10 @@ fn verdict(report: &ScrubReport) -> Result<(), Failed> {
         .map(|(node, why)| format!("node {node} was not scrubbed: {why}"))
         .collect();
     if damaged > 0 {
-        problems.insert(0, format!("damage remains in {damaged} of {} replicas", report.replicas.len()));
+        problems.insert(
+            0,
+            format!("damage remains in {damaged} of {}", counted(report.replicas.len(), "replica")),
+        );
         let hint = "the `broken_shards` check of `flotilla cluster health` shows when it has been repaired or rebuilt";
         return Err(Failed::Unhealthy(problems.join("; ")).hinted(hint.to_owned()));
     }

@@ -2,6 +2,7 @@
 
 use crate::escape::shell;
 use crate::output::timestamp;
+use crate::plural::counted;
 use flotilla_client::groups::admin::{Group, Member};
 use flotilla_types::TimestampMs;
 use std::collections::BTreeMap;
@@ -43,9 +44,9 @@ pub(super) fn reasons(group: &Group, member_id: &str, now: TimestampMs) -> Vec<S
     }));
     let all: usize = own.topics.iter().map(|topic| partitions(topic)).sum();
     if all > 0 && own.target.is_empty() && own.assigned.is_empty() {
-        let members = group.member_count;
+        let (members, all) = (counted(group.member_count, "member"), counted(all, "partition"));
         reasons.push(format!(
-            "group {id} has {members} members for {all} partitions: this member is idle until another one leaves"
+            "group {id} has {members} for {all}: this member is idle until another one leaves"
         ));
     }
     reasons

@@ -1,14 +1,18 @@
 //! `flotilla consume -g`: as a member of a group. A line is written and flushed first, and committed
 //! then, so what was seen may come again after a crash, and nothing is left out.
 //!
-//! SIGINT and SIGTERM leave the group in order: what was written is committed, and other members take over at once.
+//! Whatever stops the member, it leaves the group: what was written is committed, and other members take over at once.
 
+use super::printed::Printed;
 use super::{Arguments, idle};
+use crate::existence::require_topics;
 use crate::exit::Failed;
 use crate::hints::{Hints, partition_hints};
-use crate::record_writer::{self, Writer};
+use crate::record_writer::Writer;
 use crate::session::Session;
 use crate::signals::Signals;
+use crate::stdout::print_records;
+use crate::stop::{check_count, check_readable, requested};
 use crate::warnings::warn;
 use flotilla_client::groups::{Event, OffsetReset, State};
 use flotilla_client::{Admin, GroupConsumer, GroupOptions};
@@ -35,7 +39,7 @@ pub struct Membership {
     /// Treat the topic as a regular expression that must match the whole name. Topics that are created later also match
     #[arg(long, requires = "group")]
     regex: bool,
-    /// Interval between offset commits [default: 1s]
+    /// Interval between offset commits, at least 10ms [default: 1s]
     #[arg(long, value_parser = crate::args::duration, value_name = "TIME", requires = "group")]
     commit_interval: Option<Duration>,
 }
@@ -55,6 +59,8 @@ fn reset(text: &str) -> Result<OffsetReset, Failed> {
 
 /// How often what was printed is committed, unless told otherwise.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+/// The client library raises shorter intervals to this one.
+const COMMIT_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// How long a poll waits, so that hints and timeouts are looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
@@ -74,11 +80,14 @@ pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Resul
         auto_commit: Some(membership.commit_interval.unwrap_or(COMMIT_INTERVAL)),
         ..GroupOptions::default()
     };
-    let mut signals = Signals::new()?;
-    let client = tokio::select! {
-        client = session.client() => client?,
-        () = signals.any() => return Err(Failed::Interrupted),
-    };
+    if membership.commit_interval.is_some_and(|interval| interval < COMMIT_INTERVAL_MIN) {
+        warn(&format!("--commit-interval is below the minimum; using {COMMIT_INTERVAL_MIN:?}"));
+    }
+    let client = session.client().await?;
+    let admin = client.admin();
+    if !membership.regex {
+        require_topics(&admin, &arguments.topics).await?;
+    }
     let mut builder = client.group(group).options(options);
     builder = match (membership.regex, arguments.topics.as_slice()) {
         (false, topics) => builder.topics(topics),
@@ -91,8 +100,9 @@ pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Resul
     if let Some(assignor) = &membership.assignor {
         builder = builder.assignor(assignor);
     }
+    let mut signals = Signals::new()?;
     let mut consumer = builder.start()?;
-    let admin = client.admin();
+    let mut printed = Printed::default();
     let telling = session.shows_progress().then(|| tell(group.to_owned(), consumer.events()));
     let telling = async move {
         match telling {
@@ -101,17 +111,21 @@ pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Resul
         }
     };
     let ended = tokio::select! {
-        ended = follow(session, &mut consumer, &admin, &writer, arguments) => ended,
-        () = signals.any() => Err(Failed::Interrupted),
+        ended = follow(session, &mut consumer, &admin, &writer, arguments, &mut printed) => ended,
+        stopped = requested(&mut signals) => Err(stopped),
         () = telling => Ok(()),
     };
-    let closed = match &ended {
-        // Every line that a poll returned is on its way out before anything else is waited for, so only
-        // a failure can have left some unwritten; another member gets those again.
-        Ok(()) | Err(Failed::Interrupted) => consumer.close().await,
-        Err(_) => consumer.abandon().await,
-    };
-    ended.and(closed.map_err(Failed::from))
+    printed.prune(&consumer);
+    let has_failed = printed.is_incomplete || matches!(ended, Err(Failed::Cluster(_)));
+    let closed = if has_failed { consumer.abandon().await } else { consumer.close().await };
+    if let (Err(Failed::Interrupted | Failed::Io(_)), Err(error)) = (&ended, &closed) {
+        warn(&format!("printed records may be delivered again: {error}"));
+    }
+    ended?;
+    closed?;
+    let received = printed.records;
+    printed.verify(&admin, group).await?;
+    check_count(received, arguments.num, arguments.idle_timeout)
 }
 
 async fn follow(
@@ -120,6 +134,7 @@ async fn follow(
     admin: &Admin,
     writer: &Writer,
     arguments: &Arguments,
+    printed: &mut Printed,
 ) -> Result<(), Failed> {
     let mut left = arguments.num;
     let mut last_record = session.clock.monotonic();
@@ -135,8 +150,14 @@ async fn follow(
         }
         let now = session.clock.monotonic();
         if records.is_empty() {
+            printed.prune(consumer);
+            // The time that it takes to join is not idle time.
+            if consumer.state() == State::Joining && consumer.heartbeat_error().is_none() {
+                last_record = now;
+            }
             if arguments.idle_timeout.is_some_and(|idle| now.since(last_record) >= idle) {
-                return Ok(());
+                check_readable(&consumer.trouble())?;
+                return consumer.heartbeat_error().map_or(Ok(()), |error| Err(error.into()));
             }
             if hints.is_due(session) {
                 let by_name: &[String] = if arguments.membership.regex { &[] } else { &arguments.topics };
@@ -147,12 +168,15 @@ async fn follow(
         last_record = now;
         let processing: Vec<_> = records.iter().map(|record| record.process()).collect();
         records.iter().for_each(|record| writer.write(record, &mut out));
-        record_writer::print(&out)?;
+        print_records(&out).inspect_err(|_| printed.is_incomplete = true)?;
+        printed.add(&records);
         out.clear();
         drop(processing); // what is shown is processed
         if let Some(left) = &mut left {
             *left -= records.len() as u64;
         }
+        // A backlog and a slow reader must not delay a stop signal.
+        tokio::task::yield_now().await;
     }
     Ok(())
 }

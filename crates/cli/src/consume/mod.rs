@@ -2,21 +2,23 @@
 
 mod idle;
 mod member;
-mod range;
+mod printed;
+pub(crate) mod range;
 
 use crate::exit::Failed;
 use crate::hints::{Hints, partition_hints};
 use crate::offset::{Point, Span, resolve};
 use crate::output::Output;
-use crate::record_writer::{self, Printing, Writer};
+use crate::record_writer::{Printing, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
+use crate::stdout::print_records;
+use crate::stop::{check_count, check_readable, requested};
 use crate::warnings::warn;
 use clap::{Args, ValueEnum};
 use flotilla_client::{Client, ConsumedRecord, Consumer, ConsumerOptions, Isolation, OutOfRange, Position};
 use flotilla_types::{Offset, PartitionId, TopicName};
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::time::Duration;
 
 /// What `-h` says at its end.
@@ -34,7 +36,7 @@ Keys, values, headers and message ids accept the modifiers {hex}, {base64} and {
 Offsets:
   start, end  the start or the current end of each partition
   N           offset N
-  +N, -N      N records after the start, or N records before the end
+  +N, -N      N records after the start, or N records before the end, limited to each partition
   @TIME       the first record appended at or after TIME
   FROM:TO     a range that excludes TO, such as 100:200, :end or @-48h:-24h
 
@@ -58,8 +60,8 @@ pub struct Arguments {
     /// Stop at the end offsets that the partitions had when the command started
     #[arg(long)]
     until_end: bool,
-    /// Stop if no record arrives for this long
-    #[arg(long, value_parser = crate::args::duration, value_name = "TIME")]
+    /// Stop if no record arrives for this long. The exit code is 6 if --num or an end offset was not reached
+    #[arg(long, value_parser = crate::args::positive_duration, value_name = "TIME")]
     idle_timeout: Option<Duration>,
     #[command(flatten)]
     pub reading: Reading,
@@ -116,6 +118,8 @@ impl Reading {
 struct Stop {
     records: Option<u64>,
     idle: Option<Duration>,
+    /// Whether the current end of each partition also limits an explicit range.
+    is_capped: bool,
     /// First offset that is not printed, by partition.
     ends: Option<BTreeMap<(TopicName, PartitionId), Offset>>,
     /// The end offset that each partition in `ends` last reported.
@@ -136,10 +140,11 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
     if range::is_reversed(span) {
         return Err(Failed::Usage(format!("-o {}: the range ends before it starts", arguments.offset)));
     }
+    let is_capped = arguments.until_end && span.to.is_some();
     if arguments.until_end && span.to.is_none() {
         span.to = Some(Point::End);
     }
-    let stop = Stop { records: arguments.num, idle: arguments.idle_timeout, ..Stop::default() };
+    let stop = Stop { records: arguments.num, idle: arguments.idle_timeout, is_capped, ..Stop::default() };
     read(session, &arguments.topics, span, stop, &arguments.reading).await
 }
 
@@ -169,12 +174,10 @@ async fn read(
     }
     let mut progress = session.progress("consumed");
     let bounded = stop.ends.is_some() || stop.records.is_some();
-    let mut out = Vec::with_capacity(1 << 20);
     let ended = tokio::select! {
-        ended = follow(session, &mut consumer, &writer, &mut stop, &mut progress, &mut out) => ended,
-        () = signals.any() => Err(Failed::Interrupted),
+        ended = follow(session, &mut consumer, &writer, &mut stop, &mut progress) => ended,
+        stopped = requested(&mut signals) => Err(stopped),
     };
-    record_writer::print(&out)?;
     match &ended {
         Err(Failed::Interrupted) => progress.finish(", then interrupted"),
         _ if bounded => progress.finish(""),
@@ -203,6 +206,7 @@ async fn assign(
         Some(to) => Some(resolve(&admin, topic, to, isolation).await?),
         None => None,
     };
+    let caps = if stop.is_capped { resolve(&admin, topic, Point::End, isolation).await? } else { Vec::new() };
     if let Some(missing) = reading.partitions.iter().find(|p| **p as usize >= from.len()) {
         return Err(Failed::NotFound(format!("partition {topic}/{missing} does not exist")));
     }
@@ -217,8 +221,9 @@ async fn assign(
         }
         if let (Some(ends), Some(to)) = (&mut stop.ends, &to) {
             let end = to.get(place).map_or(offset, |(_, end)| *end);
+            let end = caps.get(place).map_or(end, |(_, cap)| end.min(*cap));
             if offset >= end {
-                if matches!(span.from, Point::At(_) | Point::AfterStart(_)) {
+                if matches!(span.from, Point::At(_)) {
                     range::check_start(client, topic, partition, offset, reading.skip_removed).await?;
                 }
                 continue; // nothing to read there
@@ -238,8 +243,6 @@ async fn assign(
 
 /// How often a reader that gets nothing looks whether it should say so.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Written at once.
-const WRITE_BYTES: usize = 256 << 10;
 
 async fn follow(
     session: &Session,
@@ -247,8 +250,9 @@ async fn follow(
     writer: &Writer,
     stop: &mut Stop,
     progress: &mut crate::progress::Progress,
-    out: &mut Vec<u8>,
 ) -> Result<(), Failed> {
+    let mut out = Vec::with_capacity(1 << 20);
+    let num = stop.records;
     let mut last_record = session.clock.monotonic();
     let mut hints = Hints::new(session);
     let mut processing = Vec::new();
@@ -263,7 +267,12 @@ async fn follow(
         let now = session.clock.monotonic();
         if records.is_empty() {
             if stop.idle.is_some_and(|idle| now.since(last_record) >= idle) {
-                return Ok(());
+                finish_partitions(consumer, stop);
+                check_readable(&consumer.trouble())?;
+                return match &stop.ends {
+                    Some(ends) => check_ends(ends),
+                    None => check_count(progress.records, num, stop.idle),
+                };
             }
             if hints.is_due(session) {
                 partition_hints(consumer.trouble()).iter().for_each(|hint| eprintln!("{hint}"));
@@ -275,24 +284,29 @@ async fn follow(
             let wanted = take(stop, record);
             if wanted {
                 processing.push(record.process());
-                writer.write(record, out);
+                writer.write(record, &mut out);
                 progress.count(record.value.as_ref().map_or(0, bytes::Bytes::len));
             }
         }
         finish_partitions(consumer, stop);
         // What has come is shown before waiting for more.
         if !out.is_empty() {
-            for piece in out.chunks(WRITE_BYTES) {
-                std::io::stdout().write_all(piece)?;
-            }
-            std::io::stdout().flush()?;
+            print_records(&out)?;
             out.clear();
         }
         processing.clear(); // what is shown is processed
         if stop.ends.is_some() {
             progress.tick();
         }
+        // A backlog and a slow reader must not delay a stop signal.
+        tokio::task::yield_now().await;
     }
+}
+
+/// Fails if the idle timeout has expired before all partitions reached their end offsets.
+fn check_ends(remaining: &BTreeMap<(TopicName, PartitionId), Offset>) -> Result<(), Failed> {
+    let Some(((topic, partition), end)) = remaining.first_key_value() else { return Ok(()) };
+    Err(Failed::Timeout(format!("--idle-timeout expired before {topic}/{partition} reached offset {end}")))
 }
 
 /// Whether a record is inside what was asked for; counts it.

@@ -10,7 +10,7 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Whether a range ends before it starts, whatever the partitions contain.
-pub(super) fn is_reversed(span: Span) -> bool {
+pub(crate) fn is_reversed(span: Span) -> bool {
     match (span.from, span.to) {
         (Point::At(from), Some(Point::At(to))) | (Point::AfterStart(from), Some(Point::AfterStart(to))) => {
             from > to

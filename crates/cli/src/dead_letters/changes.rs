@@ -6,6 +6,7 @@ use crate::confirm::confirm;
 use crate::escape::shell;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
+use crate::plural::counted;
 use crate::session::Session;
 use crate::signals::Signals;
 use clap::Args;
@@ -13,6 +14,7 @@ use flotilla_client::Admin;
 use flotilla_client::queue::admin::{Chosen, DeadLetterRun, Progress, ReplayTo};
 use flotilla_types::Offset;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Which dead letters are worked on.
@@ -83,6 +85,18 @@ impl Which {
         }
     }
 
+    /// Fails if only some of the specified offsets are dead letters.
+    fn check_complete(&self, progress: Progress) -> Result<(), Failed> {
+        let specified = self.stored_offsets.iter().collect::<BTreeSet<_>>().len() as u64;
+        if progress.matched >= specified {
+            return Ok(());
+        }
+        let (Of { topic, group }, matched) = (&self.of, progress.matched);
+        Err(Failed::NotFound(format!(
+            "group {group} has only {matched} of the {specified} specified dead letters for topic {topic}"
+        )))
+    }
+
     /// Fails where nothing was chosen because there is no such group, or no such dead letter.
     async fn check_matched(&self, admin: &Admin, progress: Progress) -> Result<(), Failed> {
         if progress.matched > 0 {
@@ -113,7 +127,8 @@ pub(super) async fn replay(session: &Session, arguments: &ReplayArguments) -> Re
     printer.one(row(progress))?;
     let hint = "use --republish to append the copies stored in the dead letters to the topic";
     verdict(progress, "replayed", run.failures())
-        .map_err(|failed| if arguments.republish { failed } else { failed.hinted(hint.to_owned()) })
+        .map_err(|failed| if arguments.republish { failed } else { failed.hinted(hint.to_owned()) })?;
+    which.check_complete(progress)
 }
 
 /// Deletes dead letters.
@@ -127,8 +142,8 @@ pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Resu
     which.check_matched(&admin, progress).await?;
     if !which.dry_run && progress.matched > 0 {
         let what = format!(
-            "permanently delete {} dead letters of group {group} and topic {topic}",
-            progress.matched
+            "permanently delete {} of group {group} and topic {topic}",
+            counted(progress.matched, "dead letter")
         );
         confirm(&what, arguments.yes)?;
         let chosen = match chosen {
@@ -141,7 +156,8 @@ pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Resu
         progress = follow(session, &mut run, tells_more(session, printer.format), "deleted").await?;
     }
     printer.one(row(progress))?;
-    verdict(progress, "deleted", &[])
+    verdict(progress, "deleted", &[])?;
+    which.check_complete(progress)
 }
 
 /// The filter without what was given up within this time: nobody was asked about that.
@@ -166,12 +182,12 @@ async fn follow(
         let progress = tokio::select! {
             progress = run.next() => progress.inspect_err(|_| {
                 if shown && last.done > 0 {
-                    eprintln!("failed: at least {} of {} dead letters {done}", last.done, last.matched);
+                    eprintln!("failed: at least {} of {} {done}", last.done, counted(last.matched, "dead letter"));
                 }
             })?,
             () = signals.any() => {
                 if shown {
-                    eprintln!("interrupted: at least {} of {} dead letters {done}", last.done, last.matched);
+                    eprintln!("interrupted: at least {} of {} {done}", last.done, counted(last.matched, "dead letter"));
                 }
                 return Err(Failed::Interrupted);
             }
@@ -181,7 +197,7 @@ async fn follow(
         let now = session.clock.monotonic();
         if shown && now >= next_line {
             next_line = now.plus(crate::progress::EVERY);
-            eprintln!("{} of {} dead letters {done}", last.done, last.matched);
+            eprintln!("{} of {} {done}", last.done, counted(last.matched, "dead letter"));
         }
     }
 }

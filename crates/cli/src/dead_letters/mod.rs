@@ -7,7 +7,8 @@ use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::filter::DurationCondition;
 use crate::output::{Column, Output, Shape, timestamp};
-use crate::record_writer::{self, Destination, Writer};
+use crate::plural::{counted, counted_as};
+use crate::record_writer::{Destination, Writer};
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::{Args, Subcommand, ValueEnum};
@@ -179,7 +180,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
                 None => printer.list(letters.iter().map(|(letter, times)| row(letter, *times)).collect())?,
             }
             if shown >= num && total > shown as u64 && tells_more(session, printer.format) {
-                eprintln!("showing {shown} of {total} dead letters; increase --num to see more");
+                eprintln!("showing {shown} of {}; increase --num to see more", counted(total, "dead letter"));
             }
             Ok(())
         }
@@ -215,7 +216,7 @@ fn record_format(text: &str) -> Result<Writer, Failed> {
 
 fn print_records(writer: &Writer, letters: &[(DeadLetter, RecordTimes)]) -> Result<(), Failed> {
     let mut out = Vec::new();
-    let mut omitted = 0_usize;
+    let mut omitted = 0;
     for (letter, times) in letters {
         match copy(letter, *times) {
             Some(record) => writer.write(&record, &mut out),
@@ -224,10 +225,15 @@ fn print_records(writer: &Writer, letters: &[(DeadLetter, RecordTimes)]) -> Resu
     }
     if omitted > 0 {
         warn(&format!(
-            "{omitted} dead letters have no copy of their record and are omitted; list them without --format"
+            "{} omitted; list them without --format",
+            counted_as(
+                omitted,
+                "dead letter has no copy of its record and is",
+                "dead letters have no copy of their record and are"
+            )
         ));
     }
-    Ok(record_writer::print(&out)?)
+    crate::stdout::print_records(&out)
 }
 
 /// The original record, if the dead letter has a copy of it.

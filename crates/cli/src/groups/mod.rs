@@ -4,11 +4,13 @@ pub(crate) mod lag;
 mod offsets_file;
 pub(crate) mod seek;
 
-use crate::args::{OutputArgument, duration};
+use crate::args::{OutputArgument, partition_number, positive_duration};
 use crate::confirm::confirm;
+use crate::existence::require_topics;
 use crate::exit::{Failed, is_not_found};
 use crate::filter::{self, CountCondition};
 use crate::output::{Column, Shape, timestamp};
+use crate::plural::counted;
 use crate::session::Session;
 use clap::{Subcommand, ValueEnum};
 use flotilla_client::groups::TopicPartition;
@@ -61,7 +63,7 @@ pub enum Command {
         #[arg(add = crate::completion::groups())]
         group: String,
         /// Pause delivery to the group's members or workers for this duration, such as 10m
-        #[arg(long, value_parser = duration, value_name = "TIME", required_unless_present = "resume")]
+        #[arg(long, value_parser = positive_duration, value_name = "TIME", required_unless_present = "resume")]
         pause: Option<Duration>,
         /// Resume a paused group
         #[arg(long, conflicts_with = "pause")]
@@ -94,7 +96,7 @@ pub enum Command {
         #[arg(long, value_name = "TOPIC", add = crate::completion::topics())]
         topic: String,
         /// Delete only the offsets of these partitions (comma-separated)
-        #[arg(short = 'p', long = "partition", value_delimiter = ',', value_name = "N")]
+        #[arg(short = 'p', long = "partition", value_delimiter = ',', value_parser = partition_number(), value_name = "N")]
         partitions: Vec<u32>,
         /// Do not prompt for confirmation
         #[arg(long)]
@@ -181,7 +183,11 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::List { group_type, state, topic, lag, output } => {
             let printer = output.printer(&GROUP)?;
             let filter = filter::expression(state.as_deref(), topic.as_deref(), "lag", lag);
-            let groups = session.client().await?.admin().groups(&filter).await?;
+            let admin = session.client().await?.admin();
+            let groups = admin.groups(&filter).await?;
+            if groups.is_empty() {
+                require_topics(&admin, &topic).await?;
+            }
             let is_wanted =
                 |group: &&Group| group_type.is_none_or(|of| group.group_type == GroupType::from(of));
             printer.list(groups.iter().filter(is_wanted).map(group_row).collect())
@@ -226,7 +232,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let admin = session.client().await?.admin();
             let deleted = admin.delete_group_offsets(&group, &topic, &partitions).await.map_err(in_use)?;
             if session.shows_progress() {
-                eprintln!("deleted {deleted} offsets");
+                eprintln!("deleted {}", counted(deleted, "offset"));
             }
             Ok(())
         }

@@ -1,6 +1,7 @@
 //! Every subcommand has help, shows its own options first, and accepts the global options.
 
 use super::*;
+use crate::args::Global;
 use crate::exit::Failed;
 use crate::reference::{RECORD_COMMANDS, subcommands};
 use clap::error::ErrorKind;
@@ -182,23 +183,27 @@ fn global_options_are_parsed_before_and_after_every_command() {
         {
             let (Cli { global, .. }, _) =
                 parse(line.split_whitespace()).unwrap_or_else(|error| panic!("{line}: {error}"));
-            let values = [
-                global.endpoints,
-                global.profile,
-                global.token_file,
-                global.cafile,
-                global.cert,
-                global.cert_key,
-                global.otlp,
-                global.trace_ratio,
-            ];
+            let Global {
+                endpoints,
+                profile,
+                set,
+                token_file,
+                cafile,
+                cert,
+                cert_key,
+                no_progress,
+                otlp,
+                trace_ratio,
+                verbose,
+            } = global;
+            let values = [endpoints, profile, token_file, cafile, cert, cert_key, otlp, trace_ratio];
             assert_eq!(
                 values.map(Option::unwrap_or_default),
                 ["a:1", "p", "t", "ca", "c", "k", "o", "1"],
                 "{line}"
             );
-            assert_eq!(global.set, ["call_timeout=1s"], "{line}");
-            assert!(global.no_progress && global.verbose, "{line}");
+            assert_eq!(set, ["call_timeout=1s"], "{line}");
+            assert!(no_progress && verbose, "{line}");
         }
     }
 }
@@ -213,7 +218,6 @@ fn invalid_arguments_of_node_and_move_commands_are_refused() {
         ("node add four", ErrorKind::ValueValidation),
         ("cluster move orders 0", ErrorKind::MissingRequiredArgument),
         ("cluster move orders 0 --to 1,0", ErrorKind::ValueValidation),
-        ("cluster moves --cancel orders", ErrorKind::ValueValidation),
         ("cluster recover --lost 2,0", ErrorKind::ValueValidation),
         ("cluster balance maybe", ErrorKind::InvalidValue),
         ("cluster balance --rate 200MB", ErrorKind::ValueValidation),

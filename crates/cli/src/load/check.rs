@@ -106,6 +106,11 @@ impl Checks {
         *self.1.lock() += 1;
     }
 
+    /// The number of acknowledged records, including those of the warm-up.
+    pub fn acknowledged_count(&self) -> u64 {
+        self.0.lock().values().map(|seen| seen.acknowledged).sum()
+    }
+
     /// Whether every acknowledged record was read.
     pub fn all_seen(&self) -> bool {
         self.0.lock().values().all(|seen| seen.lost() == 0)

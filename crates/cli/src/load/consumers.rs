@@ -58,17 +58,21 @@ pub async fn run_bounded(
     checks: &Checks,
 ) -> Result<(), Failed> {
     let span = Span::parse(&arguments.from, now).map_err(|why| Failed::Usage(format!("--from: {why}")))?;
+    if crate::consume::range::is_reversed(span) {
+        return Err(Failed::Usage(format!("--from {}: the range ends before it starts", arguments.from)));
+    }
+    let follows = arguments.records.is_some() && span.to.is_none();
     let topic = &arguments.topic;
     let admin = client.admin();
     let from = resolve(&admin, topic, span.from, Isolation::ReadCommitted).await?;
     let to = resolve(&admin, topic, span.to.unwrap_or(Point::End), Isolation::ReadCommitted).await?;
     let mut consumer = client.consumer(ConsumerOptions::default());
-    if arguments.records.is_some() {
+    if follows {
         consumer.follow_topic(topic, from.len() as u32)?;
     }
     let mut ends: BTreeMap<PartitionId, Offset> = BTreeMap::new();
     for ((partition, from), (_, to)) in from.into_iter().zip(to) {
-        if from < to || arguments.records.is_some() {
+        if from < to || follows {
             consumer.assign(topic, partition, Position::Offset(from))?;
             ends.insert(partition, to);
         }
@@ -77,7 +81,7 @@ pub async fn run_bounded(
     while left > 0 && !ends.is_empty() && arguments.duration.is_none_or(|limit| measure.elapsed() < limit) {
         for record in consumer.poll(POLL).await? {
             let end = ends.get(&record.partition).copied();
-            if left == 0 || (arguments.records.is_none() && end.is_none_or(|end| record.offset >= end)) {
+            if left == 0 || (!follows && end.is_none_or(|end| record.offset >= end)) {
                 continue;
             }
             left -= 1;
@@ -89,7 +93,7 @@ pub async fn run_bounded(
                 Found::Foreign => {}
             }
         }
-        if arguments.records.is_none() {
+        if !follows {
             // The last records before an end may be of aborted transactions, which are left out.
             let read = |partition, end| consumer.position(topic, partition).is_some_and(|at| at >= end);
             let read: Vec<PartitionId> =

@@ -4,6 +4,7 @@
 use super::measure::Measure;
 use super::plan::FailoverArguments;
 use crate::exit::Failed;
+use std::cell::Cell;
 use std::time::Duration;
 use tokio::process::Command;
 
@@ -15,7 +16,7 @@ pub fn check(arguments: &FailoverArguments) -> Result<(), Failed> {
     let last = arguments.kill_at + arguments.kill_every * (arguments.kills - 1);
     if last >= arguments.load.duration {
         return Err(Failed::Usage(format!(
-            "--duration is {:?}, but the last of {} kills is at {last:?}: increase it so that the last failover can complete",
+            "--duration is {:?}, but kill {} is at {last:?}: increase it so that the last failover can complete",
             arguments.load.duration, arguments.kills
         )));
     }
@@ -24,11 +25,22 @@ pub fn check(arguments: &FailoverArguments) -> Result<(), Failed> {
             "--rate is 0, expected a positive rate: gaps are measured between scheduled records".to_owned(),
         ));
     }
+    let needed = (arguments.load.warm_up + last).as_secs_f64() * arguments.load.rate;
+    if let Some(records) = arguments.load.records.filter(|records| *records as f64 <= needed) {
+        return Err(Failed::Usage(format!(
+            "--records {records} ends the run before the last kill, expected more than {needed:.0}"
+        )));
+    }
     Ok(())
 }
 
-/// Runs all kills, then waits for ever.
-pub async fn kill(arguments: &FailoverArguments, measure: &Measure, shown: bool) -> Result<(), Failed> {
+/// Runs all kills, then waits for ever. `is_down` is set between a kill and its restore.
+pub async fn kill(
+    arguments: &FailoverArguments,
+    measure: &Measure,
+    is_down: &Cell<bool>,
+    shown: bool,
+) -> Result<(), Failed> {
     for number in 0..arguments.kills {
         let at = arguments.load.warm_up + arguments.kill_at + arguments.kill_every * number;
         tokio::time::sleep(at.saturating_sub(measure.elapsed())).await;
@@ -38,13 +50,22 @@ pub async fn kill(arguments: &FailoverArguments, measure: &Measure, shown: bool)
         }
         shell("--kill", &arguments.kill).await?;
         measure.killed();
-        if let Some(restore) = &arguments.restore {
+        is_down.set(true);
+        if arguments.restore.is_some() {
             let repair = at + arguments.kill_every / 2;
             tokio::time::sleep(repair.saturating_sub(measure.elapsed())).await;
-            shell("--restore", restore).await?;
+            restore(arguments, is_down).await?;
         }
     }
     std::future::pending().await
+}
+
+/// Runs `--restore` if it has not run since the last kill.
+pub async fn restore(arguments: &FailoverArguments, is_down: &Cell<bool>) -> Result<(), Failed> {
+    match &arguments.restore {
+        Some(command) if is_down.take() => shell("--restore", command).await,
+        _ => Ok(()),
+    }
 }
 
 async fn shell(flag: &str, command: &str) -> Result<(), Failed> {

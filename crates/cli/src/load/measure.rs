@@ -135,6 +135,17 @@ impl Measure {
         }
     }
 
+    /// Whether a record that is due at this time is counted.
+    pub fn is_counted(&self, due: Duration) -> bool {
+        due >= self.warm_up
+    }
+
+    /// Replaces the count of acknowledged records, which includes those of aborted transactions.
+    pub fn set_committed(&self, records: u64, size: usize) {
+        let mut inner = self.inner();
+        (inner.ended, inner.bytes) = (records, records * size as u64);
+    }
+
     /// A record was read without being due; only rates and gaps count.
     pub fn read(&self, bytes: usize, partition: u32) {
         if self.elapsed() >= self.warm_up {

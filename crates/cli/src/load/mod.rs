@@ -19,12 +19,15 @@ use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::session::Session;
 use crate::signals::Signals;
+use crate::stop;
+use crate::warnings::warn;
 use check::Checks;
 use clap::Subcommand;
 use measure::Measure;
 use plan::{ConsumeArguments, FailoverArguments, Plan, ProduceArguments, QueueArguments};
 use producers::{Ends, Windows};
 use report::{REPORT, Report};
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 use workers::Workers;
@@ -102,30 +105,30 @@ const LAST_RECORDS_WAIT: Duration = Duration::from_secs(10);
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     let printer = command.output().printer(&REPORT)?;
     let mut max_gap = None;
-    let mut signals = Signals::new()?;
     let (report, ended) = match command {
-        Command::Produce(arguments) => produce(session, &arguments, &mut signals).await?,
+        Command::Produce(arguments) => produce(session, &arguments).await?,
         Command::E2e(arguments) => {
             plain_only("e2e", &arguments)?;
-            both(session, &arguments, None, &mut signals).await?
+            both(session, &arguments, None).await?
         }
-        Command::Consume(arguments) => consume(session, &arguments, &mut signals).await?,
+        Command::Consume(arguments) => consume(session, &arguments).await?,
         Command::Failover(arguments) => {
             plain_only("failover", &arguments.load)?;
             failover::check(&arguments)?;
             max_gap = arguments.max_gap;
-            both(session, &arguments.load, Some(&arguments), &mut signals).await?
+            both(session, &arguments.load, Some(&arguments)).await?
         }
         Command::Queue(arguments) => {
             plain_only("queue", &arguments.load)?;
-            queue(session, &arguments, &mut signals).await?
+            queue(session, &arguments).await?
         }
     };
     printer.one(report.to_json())?;
-    if ended == Ended::Interrupted {
-        return Err(Failed::Interrupted);
+    match ended {
+        Ended::Interrupted => return Err(Failed::Interrupted),
+        Ended::OutputClosed => report.integrity()?,
+        Ended::Complete => report.verdict()?,
     }
-    report.verdict()?;
     report.gap_within(max_gap)
 }
 
@@ -135,6 +138,14 @@ enum Ended {
     Complete,
     /// The report is of what was done until then.
     Interrupted,
+    OutputClosed,
+}
+
+async fn stopped(signals: &mut Signals) -> Ended {
+    match stop::requested(signals).await {
+        Failed::Interrupted => Ended::Interrupted,
+        _ => Ended::OutputClosed,
+    }
 }
 
 /// What is read back is held to what was acknowledged. A transaction's records are acknowledged before it is
@@ -154,22 +165,22 @@ fn measure(session: &Session, warm_up: Duration) -> Measure {
     Measure::new(Arc::clone(&session.clock), warm_up, session.shows_progress())
 }
 
-async fn produce(
-    session: &Session,
-    arguments: &ProduceArguments,
-    signals: &mut Signals,
-) -> Result<(Report, Ended), Failed> {
+async fn produce(session: &Session, arguments: &ProduceArguments) -> Result<(Report, Ended), Failed> {
     let client = session.client().await?;
     let plan = Plan::new(arguments, &client).await?;
-    let clients = producers::connect(session, &client, &plan).await?;
+    let mut sources = producers::connect(session, &client, &plan).await?;
+    let mut signals = Signals::new()?;
     let checks = Checks::default();
     let measure = measure(session, arguments.warm_up);
     let ended = tokio::select! {
-        sent = producers::run(&clients, &plan, &measure, &checks, Ends::Stored) => sent.map(|()| Ended::Complete)?,
-        () = measure.lines(arguments.rate) => Ended::Complete,
-        () = signals.any() => Ended::Interrupted,
+        sent = producers::run(&mut sources, &plan, &measure, &checks, Ends::Stored) => sent.map(|()| Ended::Complete),
+        () = measure.lines(arguments.rate) => Ok(Ended::Complete),
+        ended = stopped(&mut signals) => Ok(ended),
     };
-    Ok((Report::new("produce", &plan, &measure, &checks, false), ended))
+    if plan.transactions.is_some() {
+        measure.set_committed(producers::end_transactions(&mut sources).await, plan.size);
+    }
+    Ok((Report::new("produce", &plan, &measure, &checks, false), ended?))
 }
 
 /// Sends and reads back at once, with kills or without.
@@ -177,56 +188,60 @@ async fn both(
     session: &Session,
     arguments: &ProduceArguments,
     kills: Option<&FailoverArguments>,
-    signals: &mut Signals,
 ) -> Result<(Report, Ended), Failed> {
     let client = session.client().await?;
     let plan = Plan::new(arguments, &client).await?;
-    let clients = producers::connect(session, &client, &plan).await?;
+    let mut sources = producers::connect(session, &client, &plan).await?;
     let mut consumer = consumers::at_the_end(&client, &arguments.topic).await?;
+    let mut signals = Signals::new()?;
     let checks = Checks::default();
     let measure = measure(session, arguments.warm_up);
     let time_acks = kills.is_some();
     let reading = consumers::run(&mut consumer, plan.run, &measure, &checks, !time_acks);
     let ends = if time_acks { Ends::Stored } else { Ends::Read };
-    let sending = producers::run(&clients, &plan, &measure, &checks, ends);
+    let sending = producers::run(&mut sources, &plan, &measure, &checks, ends);
+    let is_down = Cell::new(false);
     let killing = async {
         match kills {
-            Some(kills) => failover::kill(kills, &measure, session.shows_progress()).await,
+            Some(kills) => failover::kill(kills, &measure, &is_down, session.shows_progress()).await,
             None => std::future::pending().await,
         }
     };
     let ended = tokio::select! {
-        ended = read_back(sending, reading, killing, &checks) => ended.map(|()| Ended::Complete)?,
-        () = measure.lines(arguments.rate) => Ended::Complete,
-        () = signals.any() => Ended::Interrupted,
+        ended = read_back(sending, reading, killing, &checks) => ended.map(|()| Ended::Complete),
+        () = measure.lines(arguments.rate) => Ok(Ended::Complete),
+        ended = stopped(&mut signals) => Ok(ended),
     };
     let mode = if kills.is_some() { "failover" } else { "e2e" };
     // What was on its way when a signal came is not lost.
-    Ok((Report::new(mode, &plan, &measure, &checks, ended == Ended::Complete), ended))
+    let report = Report::new(mode, &plan, &measure, &checks, matches!(ended, Ok(Ended::Complete)));
+    if let Some(kills) = kills
+        && let Err(failed) = failover::restore(kills, &is_down).await
+    {
+        warn(&failed.to_string());
+    }
+    Ok((report, ended?))
 }
 
 /// Sends to workers of a queue.
-async fn queue(
-    session: &Session,
-    arguments: &QueueArguments,
-    signals: &mut Signals,
-) -> Result<(Report, Ended), Failed> {
+async fn queue(session: &Session, arguments: &QueueArguments) -> Result<(Report, Ended), Failed> {
     let client = session.client().await?;
     let plan = Plan::new(&arguments.load, &client).await?;
-    let clients = producers::connect(session, &client, &plan).await?;
+    let mut sources = producers::connect(session, &client, &plan).await?;
     let mut workers = Workers::start(session, arguments).await?;
+    let mut signals = Signals::new()?;
     let checks = Checks::default();
     let measure = measure(session, arguments.load.warm_up);
     let windows = Windows::new(&plan);
     let working = workers.run(plan.run, &measure, &checks, &windows);
-    let sending = producers::run(&clients, &plan, &measure, &checks, Ends::Worked(&windows));
+    let sending = producers::run(&mut sources, &plan, &measure, &checks, Ends::Worked(&windows));
     // If the workers receive no more records, the producers' windows stay full: the run ends nevertheless.
     let most = plan.duration + plan.options.delivery_timeout;
     let sending = async { tokio::time::timeout(most, sending).await.unwrap_or(Ok(())) };
     let ended = tokio::select! {
         ended = read_back(sending, working, std::future::pending(), &checks) => ended.map(|()| Ended::Complete)?,
         () = measure.lines(arguments.load.rate) => Ended::Complete,
-        () = signals.any() => Ended::Interrupted,
+        ended = stopped(&mut signals) => ended,
     };
     let report = Report::new("queue", &plan, &measure, &checks, ended == Ended::Complete);
     workers.close().await?;
@@ -257,20 +272,17 @@ async fn read_back(
     }
 }
 
-async fn consume(
-    session: &Session,
-    arguments: &ConsumeArguments,
-    signals: &mut Signals,
-) -> Result<(Report, Ended), Failed> {
+async fn consume(session: &Session, arguments: &ConsumeArguments) -> Result<(Report, Ended), Failed> {
     let client = session.client().await?;
     let measure = measure(session, Duration::ZERO);
+    let mut signals = Signals::new()?;
     let checks = Checks::default();
     let now = session.clock.wall();
     let reading = consumers::run_bounded(&client, arguments, now, &measure, &checks);
     let ended = tokio::select! {
         ended = reading => ended.map(|()| Ended::Complete)?,
         () = measure.lines(0.0) => Ended::Complete,
-        () = signals.any() => Ended::Interrupted,
+        ended = stopped(&mut signals) => ended,
     };
     Ok((Report::read_only(&arguments.topic, &measure, &checks, arguments.records), ended))
 }

@@ -1,11 +1,16 @@
 //! What a load run does, from its command line.
 
-use crate::args::{CompressionName, OutputArgument, duration, size};
+use crate::args::{
+    CompressionName, OutputArgument, duration, non_blank, partition_count, positive_duration,
+    replication_factor, size,
+};
 use crate::exit::Failed;
+use crate::plural::counted;
+use crate::warnings;
 use clap::Args;
 use flotilla_client::{Client, NewTopic, ProducerOptions};
 use flotilla_types::bytesize::ByteSize;
-use flotilla_types::limits::PRODUCER_REMEMBERED_BATCHES;
+use flotilla_types::limits::{BATCH_MAX_BYTES, PRODUCER_REMEMBERED_BATCHES};
 use flotilla_types::random::Seeded;
 use flotilla_types::{Random, Reason};
 use std::time::Duration;
@@ -17,31 +22,29 @@ pub struct ProduceArguments {
     #[arg(add = crate::completion::topics())]
     pub topic: String,
     /// Create the topic with this many partitions if it does not exist. Without this option, the topic must exist
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "COUNT", value_parser = partition_count())]
     pub partitions: Option<u32>,
     /// Replication factor of the new topic [default: the cluster's default]
     #[arg(
         long,
         value_name = "COUNT",
         requires = "partitions",
-        default_value_t = 0,
-        hide_default_value = true
-    )]
-    pub replication_factor: u32,
+        value_parser = replication_factor(0))]
+    pub replication_factor: Option<u32>,
     /// Target rate in records per second across all producers; 0 is unlimited
     #[arg(short = 'r', long, default_value_t = 1_000.0, value_parser = rate)]
     pub rate: f64,
     /// Duration of the measurement
-    #[arg(short = 'd', long, value_parser = duration, default_value = "10s", value_name = "TIME")]
+    #[arg(short = 'd', long, value_parser = positive_duration, default_value = "10s", value_name = "TIME")]
     pub duration: Duration,
     /// Warm-up time before the measurement starts, in addition to --duration
     #[arg(long, value_parser = duration, default_value = "0s", value_name = "TIME")]
     pub warm_up: Duration,
-    /// Stop after this many records
-    #[arg(short = 'n', long, value_name = "COUNT")]
+    /// Stop after this many records. The exit code is 6 if --duration ends first
+    #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub records: Option<u64>,
     /// Size of each record value, at least 48 bytes
-    #[arg(short = 's', long, value_parser = size, default_value = "1KiB", value_name = "SIZE")]
+    #[arg(short = 's', long, value_parser = value_size, default_value = "1KiB", value_name = "SIZE")]
     pub size: ByteSize,
     /// Number of producers, each with its own connections
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=4096))]
@@ -74,13 +77,13 @@ pub struct ProduceArguments {
     #[arg(long, value_name = "ID")]
     pub transactional_id: Option<String>,
     /// Interval between transaction commits
-    #[arg(long, value_parser = duration, default_value = "100ms", value_name = "TIME", requires = "transactional_id")]
+    #[arg(long, value_parser = positive_duration, default_value = "100ms", value_name = "TIME", requires = "transactional_id")]
     pub commit_every: Duration,
     /// Disable idempotence for comparison. Retried batches can be stored twice
     #[arg(long, conflicts_with = "transactional_id")]
     pub no_idempotence: bool,
     /// Fail a record that is not acknowledged within this time
-    #[arg(long, value_parser = duration, default_value = "120s", value_name = "TIME")]
+    #[arg(long, value_parser = positive_duration, default_value = "120s", value_name = "TIME")]
     pub delivery_timeout: Duration,
     #[command(flatten)]
     pub output: OutputArgument,
@@ -109,6 +112,18 @@ fn buffer_bytes(text: &str) -> Result<ByteSize, String> {
     Err(format!("--buffer-bytes is {given}, expected {least} to {most}"))
 }
 
+fn value_size(text: &str) -> Result<ByteSize, String> {
+    let [min, max] = [super::mark::MARK_BYTES, BATCH_MAX_BYTES].map(|bytes| ByteSize(bytes as u64));
+    Some(size(text)?)
+        .filter(|size| (min..=max).contains(size))
+        .ok_or_else(|| format!("expected {min} to {max}"))
+}
+
+/// The share of `total` for the part with this index. The shares add up to the total.
+pub(super) fn split(total: u64, parts: u32, index: u32) -> u64 {
+    total / u64::from(parts) + u64::from(u64::from(index) < total % u64::from(parts))
+}
+
 fn in_flight(text: &str) -> Result<usize, String> {
     bounded(text, "--in-flight", PRODUCER_REMEMBERED_BATCHES as u64).map(|count| count as usize)
 }
@@ -128,7 +143,7 @@ pub struct FailoverArguments {
     #[command(flatten)]
     pub load: ProduceArguments,
     /// Shell command that kills, stops or isolates a node
-    #[arg(long, value_name = "COMMAND")]
+    #[arg(long, value_name = "COMMAND", value_parser = non_blank)]
     pub kill: String,
     /// Time of the first kill, measured from the end of the warm-up
     #[arg(long, value_parser = duration, default_value = "3s", value_name = "TIME")]
@@ -139,7 +154,7 @@ pub struct FailoverArguments {
     /// Interval between kills
     #[arg(long, value_parser = duration, default_value = "10s", value_name = "TIME")]
     pub kill_every: Duration,
-    /// Shell command that restores the node. It runs after half of --kill-every
+    /// Shell command that restores the node. It runs after half of --kill-every, or when the run ends
     #[arg(long, value_name = "COMMAND")]
     pub restore: Option<String>,
     /// Fail if no record is acknowledged for longer than this
@@ -173,10 +188,10 @@ pub struct ConsumeArguments {
     #[arg(long, default_value = "start", allow_hyphen_values = true)]
     pub from: String,
     /// Stop after this many records [default: stop at the end offsets that the run started with]
-    #[arg(short = 'n', long, value_name = "COUNT")]
+    #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub records: Option<u64>,
     /// Stop after this time
-    #[arg(short = 'd', long, value_parser = duration, value_name = "TIME")]
+    #[arg(short = 'd', long, value_parser = positive_duration, value_name = "TIME")]
     pub duration: Option<Duration>,
     #[command(flatten)]
     pub output: OutputArgument,
@@ -185,10 +200,10 @@ pub struct ConsumeArguments {
 fn rate(text: &str) -> Result<f64, String> {
     let number =
         text.trim_end_matches("/s").parse::<f64>().map_err(|_| format!("{text:?} is not a valid rate"))?;
-    if number.is_finite() && number >= 0.0 {
+    if number == 0.0 || (0.001..=1e12).contains(&number) {
         Ok(number)
     } else {
-        Err(format!("rate is {text}, expected a finite number of at least 0"))
+        Err(format!("rate is {text}, expected 0.001 to 1e12, or 0 for no limit"))
     }
 }
 
@@ -209,8 +224,8 @@ pub struct Plan {
     pub duration: Duration,
     /// Records of a producer and partition on the way at once.
     pub window: u32,
-    /// Records of one producer, at most.
-    pub records_each: u64,
+    /// The number of records that all producers together send, if it is limited.
+    pub records: Option<u64>,
     /// How many producers.
     pub producers: u32,
     /// Bytes of a value.
@@ -225,16 +240,11 @@ impl Plan {
     /// Looks the topic up and draws a number for the run.
     pub async fn new(arguments: &ProduceArguments, client: &Client) -> Result<Self, Failed> {
         let size = arguments.size.get();
-        if size < crate::load::mark::MARK_BYTES {
-            return Err(Failed::Usage(format!(
-                "--size is {size}, expected at least {}",
-                crate::load::mark::MARK_BYTES
-            )));
-        }
         if let Some(partitions) = arguments.partitions {
-            make(client, &arguments.topic, partitions, arguments.replication_factor).await?;
+            make(client, &arguments.topic, partitions, arguments.replication_factor.unwrap_or(0)).await?;
         }
         let topic = client.admin().topic(&arguments.topic).await?;
+        warnings::of_topic_counts(&topic, None, arguments.replication_factor);
         let linger = match arguments.linger {
             Some(linger) => linger,
             None if arguments.rate > 0.0 => Duration::ZERO,
@@ -243,7 +253,7 @@ impl Plan {
         let defaults =
             ProducerOptions { buffer_bytes: arguments.buffer_bytes.get(), ..ProducerOptions::default() };
         let producers = arguments.producers;
-        Ok(Self {
+        let plan = Self {
             run: Seeded::from_entropy().bits(),
             topic: arguments.topic.clone(),
             partitions: topic.partition_count,
@@ -255,7 +265,7 @@ impl Plan {
                 None if arguments.rate > 0.0 => WINDOW_MAX,
                 None => share(&defaults, size, topic.partition_count),
             },
-            records_each: arguments.records.map_or(u64::MAX, |count| count.div_ceil(u64::from(producers))),
+            records: arguments.records,
             producers,
             size,
             transactions: arguments.transactional_id.clone().map(|id| (id, arguments.commit_every)),
@@ -269,7 +279,9 @@ impl Plan {
                 delivery_timeout: arguments.delivery_timeout,
                 ..defaults
             },
-        })
+        };
+        warnings::of_batch_limits(&plan.options);
+        Ok(plan)
     }
 
     /// Whether each record has a time when it is due.
@@ -279,11 +291,12 @@ impl Plan {
 
     /// How many records of one producer are due after `elapsed`.
     pub fn due(&self, elapsed: Duration) -> u64 {
+        let limit = self.records.unwrap_or(u64::MAX);
         if self.rate_each == 0.0 {
-            return self.records_each;
+            return limit;
         }
         // The first is due at once.
-        ((elapsed.as_secs_f64() * self.rate_each) as u64 + 1).min(self.records_each)
+        ((elapsed.as_secs_f64() * self.rate_each) as u64).saturating_add(1).min(limit)
     }
 
     /// When a record of one producer is due, since the start.
@@ -306,8 +319,9 @@ async fn make(client: &Client, topic: &str, partitions: u32, replicas: u32) -> R
             if has == partitions {
                 return Ok(());
             }
+            let has = counted(has, "partition");
             Err(Failed::Usage(format!(
-                "--partitions {partitions}: topic {topic} already exists with {has} partitions; omit the option or use another topic"
+                "--partitions {partitions}: topic {topic} already exists with {has}; omit the option or use another topic"
             )))
         }
         made => Ok(made.map(drop)?),

@@ -3,11 +3,13 @@
 use super::check::Checks;
 use super::mark::{Lane, Mark};
 use super::measure::Measure;
-use super::plan::{Plan, WINDOW_MAX};
+use super::plan::{Plan, WINDOW_MAX, split};
 use crate::exit::Failed;
 use crate::send_target::SendTarget;
 use crate::session::Session;
-use flotilla_client::{Client, Delivery, Record, TransactionOptions};
+use crate::warnings::warn;
+use flotilla_client::transactions::Ended;
+use flotilla_client::{Client, Delivery, Record, TransactionOptions, TransactionalProducer};
 use flotilla_types::PartitionId;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::collections::BTreeMap;
@@ -54,29 +56,67 @@ fn window(plan: &Plan) -> Arc<Semaphore> {
     Arc::new(Semaphore::new(plan.window as usize))
 }
 
+/// One producer of a run. It outlives [`run`], so that its open transaction can be aborted.
+pub struct Source {
+    client: Client,
+    transactions: Option<Transactions>,
+}
+
+struct Transactions {
+    producer: TransactionalProducer,
+    commit_interval: Duration,
+    /// The counted records of all committed transactions.
+    committed: u64,
+    /// The value of `committed` if the commit in flight succeeds.
+    committing: Option<u64>,
+}
+
 /// A client for each producer, `first` among them: producers of one client would share its connections.
-pub async fn connect(session: &Session, first: &Client, plan: &Plan) -> Result<Vec<Client>, Failed> {
+pub async fn connect(session: &Session, first: &Client, plan: &Plan) -> Result<Vec<Source>, Failed> {
     // The usual soft limit of 1,024 open files is too low for hundreds of clients. Where it cannot be raised, a
     // connection fails with the reason.
     let files = getrlimit(Resource::Nofile);
     let _ = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files });
-    let mut clients = vec![first.clone()];
-    for _ in 1..plan.producers {
-        clients.push(session.client().await?);
+    let mut sources = Vec::new();
+    for number in 0..plan.producers {
+        let client = if number == 0 { first.clone() } else { session.client().await? };
+        let mut transactions = None;
+        if let Some((id, interval)) = &plan.transactions {
+            let options =
+                TransactionOptions { producer: plan.options.clone(), ..TransactionOptions::default() };
+            let producer =
+                client.transactional_producer(format!("{id}-{number}")).options(options).start().await?;
+            transactions =
+                Some(Transactions { producer, commit_interval: *interval, committed: 0, committing: None });
+        }
+        sources.push(Source { client, transactions });
     }
-    Ok(clients)
+    Ok(sources)
+}
+
+/// Aborts the open transactions and completes the commits in flight. Returns the number of committed records.
+pub async fn end_transactions(sources: &mut [Source]) -> u64 {
+    let each = sources.iter_mut().filter_map(|source| source.transactions.as_mut()).map(|state| async move {
+        match state.producer.outcome().await {
+            Ok(Ended::Committed) => return state.committing.unwrap_or(state.committed),
+            Ok(_) => {}
+            Err(error) => warn(&format!("a transaction may stay open until its timeout: {error}")),
+        }
+        state.committed
+    });
+    futures::future::join_all(each).await.into_iter().sum()
 }
 
 /// Sends all that is planned and waits until every record is acknowledged, or has failed.
 pub async fn run(
-    clients: &[Client],
+    sources: &mut [Source],
     plan: &Plan,
     measure: &Measure,
     checks: &Checks,
     ends: Ends<'_>,
 ) -> Result<(), Failed> {
     let each =
-        clients.iter().zip(0..).map(|(client, number)| one(client, plan, measure, checks, ends, number));
+        sources.iter_mut().zip(0..).map(|(source, number)| one(source, plan, measure, checks, ends, number));
     futures::future::try_join_all(each).await?;
     Ok(())
 }
@@ -95,6 +135,8 @@ struct Sender<'a> {
     checks: &'a Checks,
     lane: Lane,
     sequence: u64,
+    /// Records that were sent after the warm-up.
+    counted: u64,
     window: Arc<Semaphore>,
     outlet: mpsc::Sender<Waiting>,
 }
@@ -113,6 +155,7 @@ impl Sender<'_> {
         let record = Record::new(mark.value(self.plan.size));
         match to.send(&self.plan.topic, Some(PartitionId(self.lane.partition)), record).await {
             Ok(delivery) => {
+                self.counted += u64::from(self.measure.is_counted(due));
                 let _ = self.outlet.send(Waiting { due, sequence, delivery, place }).await;
             }
             Err(error) => {
@@ -136,10 +179,12 @@ struct Senders<'a> {
     begun: Duration,
     /// Records of a paced run that were sent.
     sent: u64,
+    /// This producer's share of `--records`.
+    limit: u64,
 }
 
 async fn one(
-    client: &Client,
+    source: &mut Source,
     plan: &Plan,
     measure: &Measure,
     checks: &Checks,
@@ -155,14 +200,15 @@ async fn one(
             Ends::Stored | Ends::Read => None,
         };
         let window = window.unwrap_or_else(|| self::window(plan));
-        lanes.push(Sender { plan, measure, checks, lane, sequence: 0, window, outlet });
+        lanes.push(Sender { plan, measure, checks, lane, sequence: 0, counted: 0, window, outlet });
         answers.push(hear(inlet, lane, plan.size, measure, checks, ends));
     }
-    let senders = Senders { plan, measure, lanes, begun: measure.elapsed(), sent: 0 };
+    let limit = split(plan.records.unwrap_or(u64::MAX), plan.producers, number);
+    let senders = Senders { plan, measure, lanes, begun: measure.elapsed(), sent: 0, limit };
     let sending = async {
-        match &plan.transactions {
-            None => plainly(client, plan, senders).await,
-            Some((id, every)) => in_transactions(client, &format!("{id}-{number}"), *every, senders).await,
+        match &mut source.transactions {
+            None => plainly(&source.client, plan, senders).await,
+            Some(state) => in_transactions(state, senders).await,
         }
     };
     let (sent, _) = tokio::join!(sending, futures::future::join_all(answers));
@@ -178,22 +224,19 @@ async fn plainly(client: &Client, plan: &Plan, mut senders: Senders<'_>) -> Resu
     sent.map(drop)
 }
 
-/// One transaction after the other. Their records count when they are acknowledged, but no rate is higher
-/// than that of their commits, since the next ones wait for those.
-async fn in_transactions(
-    client: &Client,
-    id: &str,
-    every: Duration,
-    mut senders: Senders<'_>,
-) -> Result<(), Failed> {
-    let (plan, measure) = (senders.plan, senders.measure);
-    let options = TransactionOptions { producer: plan.options.clone(), ..TransactionOptions::default() };
-    let mut producer = client.transactional_producer(id).options(options).start().await?;
+/// Runs consecutive transactions. A record's latency ends at its acknowledgement, but only committed records are counted.
+async fn in_transactions(state: &mut Transactions, mut senders: Senders<'_>) -> Result<(), Failed> {
+    let measure = senders.measure;
     loop {
-        let transaction = producer.begin().await?;
-        let ended = senders.until(SendTarget::Transaction(&transaction), measure.elapsed() + every).await?;
+        let transaction = state.producer.begin().await?;
+        let ended = senders
+            .until(SendTarget::Transaction(&transaction), measure.elapsed() + state.commit_interval)
+            .await?;
         let asked = measure.elapsed();
+        let total = senders.lanes.iter().map(|lane| lane.counted).sum();
+        state.committing = Some(total);
         transaction.commit().await?;
+        (state.committed, state.committing) = (total, None);
         measure.committed(asked);
         if ended {
             return Ok(());
@@ -208,11 +251,15 @@ impl Senders<'_> {
             return self.paced(to, then).await;
         }
         let (plan, measure) = (self.plan, self.measure);
-        let each = plan.records_each.div_ceil(u64::from(plan.partitions));
+        let limit = self.limit;
+        let share = |lane: Lane| split(limit, plan.partitions, lane.partition);
         let end = self.begun.saturating_add(plan.duration);
-        let all = self.lanes.iter_mut().map(|lane| flat_out(lane, to, each, then.min(end)));
+        let all = self.lanes.iter_mut().map(|sender| {
+            let records = share(sender.lane);
+            flat_out(sender, to, records, then.min(end))
+        });
         futures::future::try_join_all(all).await?;
-        Ok(measure.elapsed() >= end || self.lanes.iter().all(|lane| lane.sequence >= each))
+        Ok(measure.elapsed() >= end || self.lanes.iter().all(|sender| sender.sequence >= share(sender.lane)))
     }
 
     /// Each record when it is due, whatever became of those before; partitions in turn.
@@ -220,14 +267,14 @@ impl Senders<'_> {
         let (plan, measure, begun) = (self.plan, self.measure, self.begun);
         loop {
             let elapsed = measure.elapsed().saturating_sub(begun);
-            if self.sent >= plan.records_each || elapsed >= plan.duration {
+            if self.sent >= self.limit || elapsed >= plan.duration {
                 return Ok(true);
             }
             if measure.elapsed() >= then {
                 return Ok(false);
             }
             // An open loop that cannot keep up still ends when its time is up.
-            let burst = plan.due(elapsed).min(self.sent + BURST);
+            let burst = plan.due(elapsed).min(self.sent + BURST).min(self.limit);
             while self.sent < burst {
                 let turn = (self.sent + u64::from(self.lanes[0].lane.producer)) % self.lanes.len() as u64;
                 self.lanes[turn as usize].send(to, Some(begun + plan.due_at(self.sent))).await?;

@@ -6,6 +6,7 @@ use super::measure::{Measure, Measured};
 use super::plan::Plan;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
+use crate::plural::counted;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -75,8 +76,10 @@ pub struct Report {
     measured: Measured,
     verdict: Verdict,
     checked: bool,
-    /// Records that had to be read, where that was said.
+    /// The value of `--records`.
     wanted: Option<u64>,
+    /// The acknowledged records of a run that produced, including those of the warm-up.
+    acknowledged: Option<u64>,
 }
 
 impl Report {
@@ -98,7 +101,8 @@ impl Report {
             measured: measure.done(),
             verdict,
             checked,
-            wanted: None,
+            wanted: plan.records,
+            acknowledged: Some(checks.acknowledged_count()),
         }
     }
 
@@ -114,6 +118,7 @@ impl Report {
             verdict: checks.verdict(),
             checked: true,
             wanted,
+            acknowledged: None,
         }
     }
 
@@ -203,8 +208,8 @@ impl Report {
         }
     }
 
-    /// An error if a promise was broken, or if nothing worked at all.
-    pub fn verdict(&self) -> Result<(), Failed> {
+    /// An error if a record was lost, repeated, reordered or corrupt.
+    pub fn integrity(&self) -> Result<(), Failed> {
         let Verdict { lost, repeated, out_of_order, corrupt, refused_but_stored, .. } = self.verdict;
         if !self.verdict.is_clean() {
             return Err(Failed::Other(format!(
@@ -212,11 +217,19 @@ impl Report {
                  {refused_but_stored} refused but stored"
             )));
         }
-        if let Some(wanted) = self.wanted.filter(|wanted| self.measured.ended < *wanted) {
-            return Err(Failed::Other(format!(
-                "only {} records were read before the run ended, but --records is {wanted}",
-                self.measured.ended
-            )));
+        Ok(())
+    }
+
+    /// Like [`Self::integrity`], and an error if the run did not reach `--records` or stored nothing.
+    pub fn verdict(&self) -> Result<(), Failed> {
+        self.integrity()?;
+        let completed = self.acknowledged.unwrap_or(self.measured.ended);
+        if let Some(wanted) = self.wanted.filter(|wanted| completed < *wanted) {
+            let shortfall = format!("only {completed} of {} completed", counted(wanted, "record"));
+            return Err(match &self.measured.last_error {
+                Some(error) => Failed::Other(format!("{shortfall}: {error}")),
+                None => Failed::Timeout(format!("{shortfall}; raise --duration or lower --records")),
+            });
         }
         match &self.measured.last_error {
             Some(error) if self.measured.ended == 0 => {
@@ -261,6 +274,7 @@ mod tests {
             verdict: checks.verdict(),
             checked: true,
             wanted: None,
+            acknowledged: None,
         }
     }
 
@@ -287,7 +301,8 @@ mod tests {
     #[test]
     fn a_reader_that_was_to_find_more_fails() {
         let short = Report { wanted: Some(9), ..run(&[&[0, 1, 2, 3], &[0, 1, 2, 3]]) };
-        assert!(refused(&short).contains("8 records were read"));
+        let failed = short.verdict().unwrap_err();
+        assert!(failed.code() == 6 && failed.to_string().starts_with("only 8 of 9 records"), "{failed}");
         assert!(Report { wanted: Some(8), ..short }.verdict().is_ok());
     }
 

@@ -9,6 +9,7 @@ use crate::exit::Failed;
 use crate::session::Session;
 use flotilla_client::QueueOptions;
 use flotilla_client::queue::QueueConsumer;
+use flotilla_types::Reason;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::time::Duration;
@@ -78,7 +79,8 @@ async fn work(
                     other => other,
                 };
                 match (found, acknowledged) {
-                    // It comes again.
+                    // The record is redelivered, and counted then.
+                    (_, Err(error)) if matches!(error.reason(), Some(Reason::LeaseExpired | Reason::InvalidRecordState)) => {}
                     (_, Err(error)) => measure.failed(error.is_outcome_unknown(), &error),
                     (Found::Mark(mark), Ok(())) if mark.lane.run == run => {
                         checks.read(&mark);

@@ -16,9 +16,11 @@ use super::worker::{
 };
 use crate::exit::Failed;
 use crate::hints::Hints;
+use crate::plural::counted;
 use crate::record_writer::Writer;
 use crate::session::Session;
 use crate::signals::{RunnerSignals, Signals};
+use crate::stop::{check_count, check_readable};
 use flotilla_client::queue::{LeasedRecord, QueueHandle, SettlementCounts};
 use flotilla_client::{Admin, QueueOptions};
 use runner::Runner;
@@ -62,8 +64,10 @@ pub(super) async fn run(
         () = runner.shutdown.handle_signals(signals, &runner.supervisor, report) => Ok(()),
         () = runner.shutdown.enforce_timeout(arguments.jobs.shutdown_timeout) => Ok(()),
         () = runner.reap_orphans() => Ok(()),
+        () = runner.watch_stdout() => Ok(()),
         () = report_status(session, arguments, &handle, &admin, &runner) => Ok(()),
     };
+    let unreadable = handle.trouble();
     // After a timeout, the pending settlements are counted as unknown.
     let closed = tokio::time::timeout(CLOSE_TIMEOUT, consumer.close()).await;
     print_notices(&handle);
@@ -80,7 +84,12 @@ pub(super) async fn run(
     if runner.shutdown.has_started() {
         return Err(Failed::Interrupted);
     }
-    handle.settlement_error().map_or(Ok(()), |error| Err(Failed::from(error)))
+    handle.settlement_error().map_or(Ok(()), |error| Err(Failed::from(error)))?;
+    if state.is_output_closed || arguments.num == Some(state.started) {
+        return Ok(());
+    }
+    check_readable(&unreadable)?;
+    check_count(state.started, arguments.num, arguments.idle_timeout)
 }
 
 /// What the cluster has accepted, which can differ from what the commands returned.
@@ -88,8 +97,8 @@ fn summary(counts: &SettlementCounts) -> String {
     let SettlementCounts { acknowledged, retried, exhausted, rejected, released, .. } = *counts;
     let released = if released > 0 { format!(", {released} released") } else { String::new() };
     format!(
-        "processed {} records: {acknowledged} acknowledged, {} to be retried, {} dead-lettered{released}{}",
-        counts.total(),
+        "processed {}: {acknowledged} acknowledged, {} to be retried, {} dead-lettered{released}{}",
+        counted(counts.total(), "record"),
         retried - exhausted,
         rejected + exhausted,
         unconfirmed(counts)
@@ -100,9 +109,10 @@ fn report_shutdown(session: &Session, stage: Stage, running: u64) {
     if running == 0 || !session.shows_progress() {
         return;
     }
+    let (jobs, them) = (counted(running, "job"), if running == 1 { "it" } else { "them" });
     match stage {
-        Stage::Draining => eprintln!("waiting for {running} jobs; interrupt again to terminate them"),
-        Stage::Terminating => eprintln!("terminating {running} jobs; interrupt again to kill them"),
+        Stage::Draining => eprintln!("waiting for {jobs}; interrupt again to terminate {them}"),
+        Stage::Terminating => eprintln!("terminating {jobs}; interrupt again to kill {them}"),
         Stage::Running | Stage::Killing => {}
     }
 }

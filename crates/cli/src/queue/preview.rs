@@ -3,8 +3,9 @@
 
 use super::worker::write_record;
 use crate::exit::Failed;
-use crate::record_writer::{Writer, print};
+use crate::record_writer::Writer;
 use crate::session::Session;
+use crate::stdout::print_records;
 use flotilla_client::{Admin, ConsumerOptions, Position};
 use flotilla_types::Reason;
 use std::time::Duration;
@@ -41,7 +42,7 @@ pub(super) async fn run(
         }
         let mut out = Vec::new();
         records.iter().for_each(|record| write_record(writer, record, (1, 1), &mut out));
-        print(&out)?;
+        print_records(&out)?;
         shown += records.len() as u64;
     }
     Ok((shown, known))

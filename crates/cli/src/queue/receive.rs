@@ -7,7 +7,7 @@
 //! | `--reject REASON` | becomes a dead letter then |
 //! | `--exec COMMAND` | ends as the command's exit code says |
 //!
-//! SIGINT and SIGTERM end it in order: what was not begun goes to other workers at once.
+//! After a stop signal, or when stdout is closed, unprocessed records are released to other workers.
 
 use super::exec::options::{JobOptions, duration_in};
 use super::worker::{
@@ -16,9 +16,12 @@ use super::worker::{
 use super::{exec, preview};
 use crate::exit::Failed;
 use crate::hints::Hints;
-use crate::record_writer::{Destination, Printing, Writer, print};
+use crate::plural::counted;
+use crate::record_writer::{Destination, Printing, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
+use crate::stdout::print_records;
+use crate::stop::{check_count, check_readable, requested};
 use clap::Args;
 use flotilla_client::queue::{LeasedRecord, QueueConsumer};
 use flotilla_client::{Admin, QueueOptions};
@@ -71,13 +74,14 @@ pub struct Arguments {
     #[arg(long, value_name = "REASON", group = "ending")]
     reject: Option<String>,
     /// Run a shell command for each record. Its exit code determines how the record is settled; see below
-    #[arg(long, value_name = "COMMAND", group = "ending")]
+    #[arg(long, value_name = "COMMAND", value_parser = crate::args::non_blank, group = "ending")]
     pub(super) exec: Option<String>,
     /// Stop after this many records [default: 10 when previewing]
     #[arg(short = 'n', long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) num: Option<u64>,
-    /// Stop if no record arrives for this long [default: 2s when previewing]
-    #[arg(long, value_parser = crate::args::duration, value_name = "TIME")]
+    /// Stop if no record arrives for this long. If this option is set and --num was not reached, the exit code is 6
+    /// [default: 2s when previewing]
+    #[arg(long, value_parser = crate::args::positive_duration, value_name = "TIME")]
     pub(super) idle_timeout: Option<Duration>,
     /// Lease duration, from 1s to 12h. If the worker crashes, its records are redelivered after this time [default: the
     /// group's lease duration]
@@ -102,8 +106,15 @@ const LOOK_IDLE: Duration = Duration::from_secs(2);
 /// Records written between two flushes.
 const MOST_AT_ONCE: usize = 1_000;
 
-/// The end of the summary if records stay in the queue.
-const GIVEN_BACK: &str = " and left them in the queue (use --ack to acknowledge them)";
+/// The start of the summary.
+fn summary(count: u64, is_preview: bool) -> String {
+    let received = format!("received {}", counted(count, "record"));
+    if !is_preview {
+        return received;
+    }
+    let them = if count == 1 { "it" } else { "them" };
+    format!("{received} and left {them} in the queue (use --ack to acknowledge {them})")
+}
 
 /// What becomes of a record that was printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,7 +157,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
             let idle = arguments.idle_timeout.unwrap_or(LOOK_IDLE);
             tokio::select! {
                 previewed = preview::run(session, &arguments.group, &arguments.topics, &writer, (most, idle)) => previewed?,
-                () = signals.any() => return Err(Failed::Interrupted),
+                stopped = requested(&mut signals) => return Err(stopped),
             }
         }
         _ => (0, arguments.topics.clone()),
@@ -154,10 +165,9 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     let left = left.map(|left| left.saturating_sub(previewed));
     if topics.is_empty() || left == Some(0) {
         if session.shows_progress() {
-            let what = if previewed > 0 { GIVEN_BACK } else { "" };
-            eprintln!("received {previewed} records{what}");
+            eprintln!("{}", summary(previewed, previewed > 0));
         }
-        return Ok(());
+        return check_count(previewed, arguments.num, arguments.idle_timeout);
     }
     let options = QueueOptions {
         // No more than are to be shown are kept from other workers.
@@ -175,7 +185,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     let mut received = Received { writer, ending, left, shown: Vec::new(), records: previewed };
     let ended = tokio::select! {
         ended = follow(session, &mut consumer, &admin, arguments, &mut received) => ended,
-        () = signals.any() => Err(Failed::Interrupted),
+        stopped = requested(&mut signals) => Err(stopped),
     };
     let given_back = received.shown.len();
     received.shown.drain(..).for_each(|record| drop(record.release_unprocessed()));
@@ -184,12 +194,13 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     print_notices(&worker);
     let count = received.records;
     if session.shows_progress() && (count > 0 || !has_failed(&ended)) {
-        let what = if given_back > 0 { GIVEN_BACK } else { "" };
+        let what = summary(count, given_back > 0);
         let how = if matches!(ended, Err(Failed::Interrupted)) { ", then interrupted" } else { "" };
-        eprintln!("received {count} records{what}{}{how}", unconfirmed(&worker.settlements()));
+        eprintln!("{what}{}{how}", unconfirmed(&worker.settlements()));
     }
     crate::warnings::of_dropped(&admin, &arguments.group, &arguments.topics).await;
-    ended.and(worker.settlement_error().map_or(closed, Err).map_err(Failed::from))
+    ended.and(worker.settlement_error().map_or(closed, Err).map_err(Failed::from))?;
+    check_count(count, arguments.num, arguments.idle_timeout)
 }
 
 /// What was received so far.
@@ -223,7 +234,11 @@ async fn follow(
         let now = session.clock.monotonic();
         if records.is_empty() {
             if idle.is_some_and(|idle| now.since(last_record) >= idle) {
-                return Ok(());
+                return if arguments.idle_timeout.is_some() {
+                    check_readable(&consumer.trouble())
+                } else {
+                    Ok(())
+                };
             }
             print_hints(&mut hints, session, consumer, admin, &arguments.topics).await;
             continue;
@@ -241,10 +256,10 @@ impl Received {
         let processing: Vec<_> = records.iter().map(LeasedRecord::process).collect();
         records.iter().for_each(|record| write(&self.writer, record, &mut out));
         let count = records.len() as u64;
-        if let Err(error) = print(&out) {
+        if let Err(error) = print_records(&out) {
             // Nothing has seen them.
             records.into_iter().for_each(|record| drop(record.release_unprocessed()));
-            return Err(error.into());
+            return Err(error);
         }
         drop(processing); // what is shown is processed
         self.records += count;

@@ -2,9 +2,12 @@
 //! any sum with it.
 
 use crate::args::OutputArgument;
+use crate::existence::require;
 use crate::exit::Failed;
 use crate::output::{Column, Shape, timestamp};
+use crate::plural::counted_as;
 use crate::session::Session;
+use crate::warnings::warn;
 use clap::{Args, ValueEnum};
 use flotilla_client::queue::admin::{Depth, QueueDetails, QueueStats};
 use flotilla_types::{TimestampMs, duration as durations};
@@ -15,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Args)]
 pub struct Arguments {
     /// Topic name [default: all topics of the group]
-    #[arg(add = crate::completion::topics())]
+    #[arg(value_parser = crate::args::non_blank, add = crate::completion::topics())]
     topic: Option<String>,
     /// Queue group id
     #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
@@ -67,6 +70,15 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     if stats.is_empty() {
         // Fails if there is no such group, as other commands do.
         admin.queue_group(&arguments.group).await?;
+    } else if let Some(topic) = &arguments.topic
+        && stats.iter().all(|(partition, _)| partition.depth.is_ok())
+        && let Some(group) = require(|| admin.queue_group(&arguments.group)).await?
+        && !group.topics.contains(topic)
+    {
+        warn(&format!(
+            "queue group {} does not exist in {topic}; showing what it would receive",
+            group.group_id
+        ));
     }
     printer.list(rows(&arguments.group, &stats, arguments.by))?;
     if session.shows_progress() {
@@ -147,12 +159,13 @@ impl Total {
 
     /// What the default columns do not show.
     fn notes(&self) -> Vec<String> {
-        let waiting = (self.in_transaction > 0)
-            .then(|| format!("{} records are {}", self.in_transaction, self.waiting()));
+        let waiting = (self.in_transaction > 0).then(|| {
+            format!("{} {}", counted_as(self.in_transaction, "record is", "records are"), self.waiting())
+        });
         let unscanned = (self.unscanned > 0).then(|| {
             format!(
-                "the counts are approximate: {} records have not been scanned and may be delayed, blocked, expired or aborted",
-                self.unscanned
+                "the counts are approximate: {} not been scanned and may be delayed, blocked, expired or aborted",
+                counted_as(self.unscanned, "record has", "records have")
             )
         });
         self.pause().into_iter().chain(waiting).chain(unscanned).collect()
@@ -277,6 +290,6 @@ mod tests {
         assert_eq!(why_idle(&all).unwrap(), idle);
         let notes = Total::of(&all).notes();
         assert_eq!(notes[0], "5 records are waiting for transaction x");
-        assert!(notes[1].starts_with("the counts are approximate: 1 records"), "{notes:?}");
+        assert!(notes[1].starts_with("the counts are approximate: 1 record has"), "{notes:?}");
     }
 }

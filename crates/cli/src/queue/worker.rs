@@ -1,6 +1,7 @@
 //! What the modes of `flotilla queue receive` share: starting a worker, formatting its records and reporting its state.
 
 use super::stats;
+use crate::existence::require_topics;
 use crate::exit::Failed;
 use crate::hints::{Hints, partition_hints};
 use crate::record_writer::Writer;
@@ -41,6 +42,7 @@ pub(super) async fn start(
     options: QueueOptions,
 ) -> Result<(QueueConsumer, Admin), Failed> {
     let client = session.client().await?;
+    require_topics(&client.admin(), topics).await?;
     let consumer = client.queue(group).topics(topics).options(options).start()?;
     Ok((consumer, client.admin()))
 }

@@ -2,6 +2,7 @@
 
 use super::tree::{Placed, Row, Tree, What};
 use crate::escape::printable;
+use crate::plural::counted;
 use anstyle::{AnsiColor, Style};
 use flotilla_client::admin::TraceSpan;
 use flotilla_types::trace::{SpanId, TraceId};
@@ -258,10 +259,6 @@ fn why(span: &TraceSpan) -> String {
     let message = Some(&*span.status_message).filter(|message| !message.is_empty());
     let told: Vec<_> = error_type.into_iter().chain(message).collect();
     if told.is_empty() { "failed".to_owned() } else { printable(&told.join(": ")) }
-}
-
-fn counted(count: usize, what: &str) -> String {
-    if count == 1 { format!("1 {what}") } else { format!("{count} {what}s") }
 }
 
 fn chars(text: &str) -> usize {

@@ -21,7 +21,7 @@ fn partitions_share_the_buffer_of_a_producer() {
     assert_eq!(share(8 << 20, 1_000), 1);
 }
 
-fn plan(rate_each: f64, records_each: u64) -> Plan {
+fn plan(rate_each: f64, records: u64) -> Plan {
     Plan {
         run: 1,
         topic: "load".to_owned(),
@@ -30,7 +30,7 @@ fn plan(rate_each: f64, records_each: u64) -> Plan {
         rate: rate_each,
         duration: Duration::from_secs(1),
         window: WINDOW_MAX,
-        records_each,
+        records: Some(records),
         producers: 1,
         size: 48,
         transactions: None,

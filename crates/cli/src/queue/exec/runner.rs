@@ -6,15 +6,13 @@ use super::shutdown::{Shutdown, Stage};
 use super::status::{Meaning, is_signalled, meaning};
 use crate::queue::worker::write;
 use crate::record_writer::Writer;
+use crate::stdout::{self, is_closed};
 use flotilla_client::queue::{HandlerError, LeasedRecord};
 use flotilla_types::{Clock, Monotonic, duration};
 use std::io;
-use std::os::fd::AsFd;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::io::Interest;
-use tokio::net::unix::pipe;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -23,7 +21,7 @@ use tokio::time::{sleep, timeout};
 const SIGNAL_DELAY: Duration = Duration::from_millis(250);
 /// After the shell has exited, processes such as the reader of a process substitution have this long to finish.
 const LINGER: Duration = Duration::from_millis(250);
-/// The interval at which the stop conditions are checked, and the longest wait for the state of an output stream.
+/// The interval at which the stop conditions are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval at which adopted processes are reaped while jobs are running.
 const REAP_INTERVAL: Duration = Duration::from_secs(2);
@@ -50,8 +48,8 @@ pub(super) struct State {
     pub(super) running: u64,
     /// Why the command cannot run for any record.
     pub(super) unusable: Option<String>,
-    /// A job failed while the worker's stdout or stderr had no reader.
-    is_output_closed: bool,
+    /// The worker's stdout has no reader, or a job failed while its stderr had none.
+    pub(super) is_output_closed: bool,
     /// When the last job ended.
     idle_since: Monotonic,
 }
@@ -111,6 +109,15 @@ impl Runner {
             }
             let _ = timeout(CHECK_INTERVAL, self.declined.notified()).await;
         }
+    }
+
+    /// Stops starting jobs when stdout is closed. Never completes.
+    pub(super) async fn watch_stdout(&self) {
+        stdout::closed().await;
+        if !std::mem::replace(&mut self.state().is_output_closed, true) {
+            eprintln!("stopping: stdout was closed");
+        }
+        std::future::pending::<()>().await;
     }
 
     /// Reaps the orphans of long-running jobs for as long as it is polled.
@@ -215,15 +222,4 @@ fn report(record: &LeasedRecord, end: End, signal: Option<&str>) {
     };
     let action = signal.map(|signal| format!("; terminated with {signal}")).unwrap_or_default();
     eprintln!("warning: the job for {}/{}@{} {cause}{action}", record.topic, record.partition, record.offset);
-}
-
-/// Whether `stream` is a pipe or socket without a reader, or a terminal that has hung up.
-async fn is_closed(stream: impl AsFd) -> bool {
-    // This only registers the descriptor for polling, which fails for regular files. It stays in blocking mode.
-    let Ok(sender) = stream.as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked)
-    else {
-        return false;
-    };
-    let ready = timeout(CHECK_INTERVAL, sender.ready(Interest::WRITABLE)).await;
-    matches!(ready, Ok(Ok(ready)) if ready.is_write_closed())
 }

@@ -1,0 +1,38 @@
+//! Checks that a named resource exists, where a misspelled name would cause an empty result or an endless wait.
+
+use crate::exit::{Failed, is_not_found};
+use flotilla_client::Admin;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+
+/// Longest time that one lookup may delay a command.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The responding node may not have applied a recent creation yet.
+const RETRIES: u32 = 3;
+const BACKOFF: Duration = Duration::from_millis(150);
+
+/// Fails if the cluster reports that the resource does not exist. Any other failure returns `None`, because the command
+/// itself may work without the permission or the node that the lookup needs.
+pub(crate) async fn require<T, F>(lookup: impl Fn() -> F) -> Result<Option<T>, Failed>
+where
+    F: Future<Output = flotilla_client::Result<T>>,
+{
+    let mut retries = 0;
+    loop {
+        match timeout(TIMEOUT, lookup()).await {
+            Ok(Err(error)) if is_not_found(&error) && retries == RETRIES => return Err(error.into()),
+            Ok(Err(error)) if is_not_found(&error) => retries += 1,
+            other => return Ok(other.ok().and_then(Result::ok)),
+        }
+        sleep(BACKOFF).await;
+    }
+}
+
+/// Applies [`require`] to each topic.
+pub(crate) async fn require_topics(
+    admin: &Admin,
+    topics: impl IntoIterator<Item = &String>,
+) -> Result<(), Failed> {
+    let lookups = topics.into_iter().map(|topic| require(move || admin.topic(topic)));
+    futures::future::try_join_all(lookups).await.map(drop)
+}
