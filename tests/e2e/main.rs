@@ -9,6 +9,7 @@ mod balance;
 mod catch_up;
 mod client_defaults;
 mod clocks;
+mod command_table;
 mod commands;
 mod compose;
 mod connections;
