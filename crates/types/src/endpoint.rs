@@ -6,6 +6,8 @@ use std::net::{IpAddr, Ipv6Addr};
 pub const DEFAULT: &str = "127.0.0.1:7401";
 /// The port of [`DEFAULT`].
 const DEFAULT_PORT: u16 = 7401;
+/// The response header with which a node reports its id, so that a client can detect a misdirected address.
+pub const NODE_HEADER: &str = "flotilla-node-id";
 
 /// What is typed before an address that is to be reached with TLS.
 const TLS: &str = "https://";

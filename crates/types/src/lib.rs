@@ -7,8 +7,8 @@
 //! (the rows that applying a command writes) and [`error`] (what a failed call reports, and what to do about
 //! it).
 //!
-//! This crate has no async code or I/O. Its types derive serde's traits. [`record`] parses protobuf by hand,
-//! because batches are validated on the hot path without being decoded.
+//! This crate has no async code, and its only I/O is in [`mod@file`]. Its types derive serde's traits. [`record`]
+//! parses protobuf by hand, because batches are validated on the hot path without being decoded.
 //!
 //! [`mutant`] defines deliberate bugs for mutation testing. Only a build with the `mutants` feature can
 //! enable one.
@@ -27,6 +27,7 @@ pub mod compression;
 pub mod duration;
 pub mod endpoint;
 pub mod error;
+pub mod file;
 pub mod group;
 pub mod id;
 pub mod level;
@@ -39,6 +40,7 @@ pub mod principal;
 pub mod quota;
 pub mod random;
 pub mod record;
+pub mod shell;
 pub mod text;
 pub mod time;
 pub mod token;

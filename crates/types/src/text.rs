@@ -1,8 +1,41 @@
-//! Decoding of text files in the encodings that editors, shells and spreadsheets use.
+//! User-supplied text: decoding it as editors, shells and spreadsheets save it, and quoting it in messages.
+
+/// Characters that word processors and web pages substitute for ASCII quotes and spaces.
+const LOOKALIKES: [char; 8] =
+    ['\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}', '\u{a0}', '\u{200b}', '\u{3000}'];
+
+/// Whether a character can control a terminal, break a line or reorder the text around it.
+pub fn is_unsafe(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Keeps at most `max_bytes` of a message that quotes input. It omits the middle, because a message starts with the
+/// location and ends with the remedy.
+pub fn abbreviate(message: &str, max_bytes: usize) -> String {
+    if message.len() <= max_bytes {
+        return message.to_owned();
+    }
+    let head = message.floor_char_boundary(max_bytes / 2);
+    let tail = message.ceil_char_boundary(message.len() - max_bytes / 2);
+    format!("{}[{} bytes omitted]{}", &message[..head], tail - head, &message[tail..])
+}
+
+/// A suffix for a syntax error if `line` contains a typographic quote or space. Empty otherwise.
+pub fn lookalike_hint(line: &str) -> String {
+    line.chars().find(|c| LOOKALIKES.contains(c)).map_or_else(String::new, |c| {
+        format!("; the line contains {c:?} (U+{:04X}), use an ASCII quote or space instead", u32::from(c))
+    })
+}
 
 /// Decodes a text file: UTF-8 with or without a byte order mark, or UTF-16 with one, as PowerShell's `>`
-/// writes it. An error includes the line number and how to convert the file.
+/// writes it. CRLF and CR line endings become LF. An error includes the line number and how to convert the file.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
+    let text = to_utf8(bytes)?;
+    Ok(if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n") } else { text })
+}
+
+fn to_utf8(bytes: &[u8]) -> Result<String, String> {
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(convert("the file is UTF-32", "UTF-32")),
         [0xef, 0xbb, 0xbf, text @ ..] => utf8(text),
@@ -66,7 +99,7 @@ mod tests {
 
     #[test]
     fn the_same_text_is_read_from_each_encoding() {
-        let text = "rack = \"Zürich 🚢\"\r\n";
+        let text = "rack = \"Zürich 🚢\"\r\na\rb\n";
         let marked = [&b"\xef\xbb\xbf"[..], text.as_bytes()].concat();
         let files = [
             text.as_bytes().to_vec(),
@@ -75,11 +108,17 @@ mod tests {
             utf16_file(text, u16::to_be_bytes),
         ];
         for file in files {
-            assert_eq!(decode(&file).as_deref(), Ok(text), "{file:02x?}");
+            assert_eq!(decode(&file).as_deref(), Ok("rack = \"Zürich 🚢\"\na\nb\n"), "{file:02x?}");
         }
         for empty in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe"] {
             assert_eq!(decode(empty).as_deref(), Ok(""));
         }
+    }
+
+    #[test]
+    fn a_long_message_keeps_its_start_and_end() {
+        assert_eq!(abbreviate("aéééb", 8), "aéééb");
+        assert_eq!(abbreviate("aéééb", 4), "a[6 bytes omitted]b");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Bearer tokens, which authenticate clients, and the hashes that a cluster stores of them.
 
 use std::fmt::{self, Write as _};
+use std::path::Path;
 
 /// The beginning of every token, so that people and scanners recognise one that has leaked.
 const PREFIX: &str = "flotilla_";
@@ -69,6 +70,43 @@ impl Token {
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Token").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+/// `{"` in base64, with which JWTs usually start.
+pub const JWT_START: &str = "eyJ";
+
+/// Whether `text` starts like a JWT. It may be truncated or otherwise invalid.
+pub fn looks_like_jwt(text: &str) -> bool {
+    text.starts_with(JWT_START)
+}
+
+/// Whether a token was specified in place of a path. Errors must not print such a path.
+pub fn is_token_instead_of_path(path: &Path) -> bool {
+    let is_token = |name: &str| Token::parse(name).is_some() || looks_like_jwt(name);
+    [path.to_str(), path.file_name().and_then(|name| name.to_str())].into_iter().flatten().any(is_token)
+}
+
+/// Trims `text`, and checks that it is one word of visible ASCII without `forbidden` characters. An error never quotes
+/// the text.
+pub fn parse_bearer<'t>(text: &'t str, forbidden: &[char]) -> Result<&'t str, String> {
+    let token = text.trim();
+    if token.is_empty() || token.contains(forbidden) || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(format!("{}, expected a single line with only the token", defect(token)));
+    }
+    Ok(token)
+}
+
+/// Describes why `text` cannot be sent as a token.
+fn defect(text: &str) -> &'static str {
+    match text.to_ascii_lowercase().as_str() {
+        "" => "is empty",
+        text if text.starts_with(['{', '[']) => "contains JSON (extract its access_token or secret field)",
+        text if text.starts_with("-----begin") => "contains a PEM certificate or key",
+        text if text.contains("bearer ") => "contains the prefix Bearer",
+        text if text.contains(['\n', '\r']) => "has several lines",
+        text if text.contains(['"', '\'']) => "contains quotes",
+        _ => "contains spaces or characters other than visible ASCII",
     }
 }
 
