@@ -14,16 +14,24 @@
 
 use crate::args::list;
 use crate::exit::Failed;
+use flotilla_types::bytesize::ByteSize;
+use flotilla_types::file::FileKind;
+use flotilla_types::text::{abbreviate, lookalike_hint};
+use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use toml::Value;
+
+/// An error may quote a value of any size.
+const ERROR_MAX_BYTES: usize = 400;
 
 /// The contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Profiles {
     /// The profile that applies if none is specified.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "name", skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
     /// Profiles by name.
     #[serde(default)]
@@ -56,7 +64,7 @@ pub struct Profile {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub otlp: Option<String>,
     /// Fraction of batches and requests to trace, from 0 to 1.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "number", skip_serializing_if = "Option::is_none")]
     pub trace_ratio: Option<f64>,
 }
 
@@ -72,6 +80,22 @@ fn endpoints<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, 
         Typed::Text(text) => list(&text),
         Typed::List(texts) => texts.iter().flat_map(|text| list(text)).collect(),
     })
+}
+
+/// Accepts a number with or without quotes, as a node's configuration does.
+fn number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<f64>, D::Error> {
+    let value = Value::deserialize(deserializer)?;
+    let text = value.as_str().map_or_else(|| value.to_string(), |text| text.trim().replace('_', ""));
+    text.parse().map(Some).map_err(|_| D::Error::custom(format!("{value} is not a number, such as 0.1")))
+}
+
+/// Accepts a name such as `2` with or without quotes.
+fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    match Value::deserialize(deserializer)? {
+        Value::String(name) => Ok(Some(name)),
+        value @ (Value::Integer(_) | Value::Boolean(_)) => Ok(Some(value.to_string())),
+        value => Err(D::Error::custom(format!("{value} is not a profile name"))),
+    }
 }
 
 impl Profiles {
@@ -95,7 +119,7 @@ impl Profiles {
     }
 
     fn read_from(path: &Path) -> Result<Self, Failed> {
-        match std::fs::read(path) {
+        match FileKind::CONFIG.read(path) {
             Ok(bytes) => {
                 let text = flotilla_types::text::decode(&bytes);
                 let read =
@@ -103,6 +127,9 @@ impl Profiles {
                 read.map_err(|why| Failed::Usage(format!("{}: {why}", path.display())))
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self::default()),
+            Err(error) if error.kind() == std::io::ErrorKind::FileTooLarge => {
+                Err(Failed::Usage(format!("{}: {error}", path.display())))
+            }
             Err(error) => Err(Failed::Other(format!("{}: {error}", path.display()))),
         }
     }
@@ -110,6 +137,12 @@ impl Profiles {
     pub(crate) fn write(&self) -> Result<(), Failed> {
         let path = Self::path()?;
         let text = toml::to_string_pretty(self).map_err(|error| Failed::Other(error.to_string()))?;
+        if text.len() > FileKind::CONFIG.max_bytes {
+            let (path, limit) = (path.display(), ByteSize(FileKind::CONFIG.max_bytes as u64));
+            return Err(Failed::Usage(format!(
+                "{path} would exceed the limit of {limit}; remove unused profiles"
+            )));
+        }
         if let Some(directory) = path.parent() {
             std::fs::create_dir_all(directory)?;
         }
@@ -131,10 +164,10 @@ impl Profiles {
 
 /// A syntax error as one line. The library's own text is an excerpt of several lines.
 fn describe(error: &toml::de::Error, text: &str) -> String {
-    match error.span().and_then(|span| text.get(..span.start)) {
-        Some(before) => format!("line {}: {}", before.split('\n').count(), error.message()),
-        None => error.message().to_owned(),
-    }
+    let message = abbreviate(error.message(), ERROR_MAX_BYTES);
+    let Some(before) = error.span().and_then(|span| text.get(..span.start)) else { return message };
+    let line = before.split('\n').count();
+    format!("line {line}: {message}{}", lookalike_hint(text.lines().nth(line - 1).unwrap_or_default()))
 }
 
 #[cfg(test)]
@@ -156,6 +189,31 @@ mod tests {
         assert_eq!(profiles.chosen(Some("other")).unwrap_err().code(), 3);
         assert!(toml::from_str::<Profiles>("curent = \"x\"").is_err(), "a slip is not ignored");
         assert_eq!(Profiles::default().chosen(None).unwrap(), None);
+    }
+
+    #[test]
+    fn profiles_are_read_as_they_are_saved() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |bytes: &[u8]| {
+            std::fs::write(file.path(), bytes).unwrap();
+            Profiles::read_from(file.path())
+        };
+        let text = |ratio: &str| format!("current = 2\n[profiles.2]\ntrace_ratio = {ratio}\n");
+        for (ratio, expected) in [("0.1", 0.1), ("\" 0.1\"", 0.1), ("1", 1.0), ("'1'", 1.0)] {
+            for (variant, bytes) in crate::saved_files::saved_variants(&text(ratio)) {
+                let profile = read(&bytes).unwrap().chosen(None).unwrap().unwrap();
+                assert_eq!(profile.trace_ratio, Some(expected), "{ratio}, {variant}");
+            }
+        }
+        for (ratio, cause) in [
+            ("\"0,1\"", "line 3: \"0,1\" is not a number"),
+            ("\u{201c}0.1\u{201d}", "use an ASCII quote"),
+            (&format!("'{}'", "x".repeat(100_000)), "bytes omitted"),
+            (&" ".repeat(1 << 20), "exceeds the limit of 1MiB at line 3"),
+        ] {
+            let error = read(text(ratio).as_bytes()).unwrap_err();
+            assert!(error.code() == 2 && error.to_string().contains(cause), "{error}");
+        }
     }
 
     #[test]

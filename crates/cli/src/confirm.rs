@@ -2,7 +2,10 @@
 
 use crate::escape::printable;
 use crate::exit::Failed;
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::{BufRead, IsTerminal, Read, Write};
+
+/// A terminal in raw mode does not limit the length of a line.
+const LINE_MAX_BYTES: u64 = 4_096;
 
 /// Asks for `y` on a terminal and refuses without one; `yes` skips both.
 pub fn confirm(what: &str, yes: bool) -> Result<(), Failed> {
@@ -18,7 +21,7 @@ pub fn confirm(what: &str, yes: bool) -> Result<(), Failed> {
     eprint!("This will {}. Continue? [y/N] ", printable(what));
     std::io::stderr().flush()?;
     let mut answer = String::new();
-    stdin.lock().read_line(&mut answer)?;
+    stdin.lock().take(LINE_MAX_BYTES).read_line(&mut answer)?;
     if agrees(&answer) { Ok(()) } else { Err(Failed::Other("canceled; no changes were made".to_owned())) }
 }
 

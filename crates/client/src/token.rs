@@ -2,6 +2,8 @@
 
 use crate::error::{Error, Result};
 use flotilla_types::endpoint;
+use flotilla_types::file::FileKind;
+use flotilla_types::token::{is_token_instead_of_path, parse_bearer};
 use http::{HeaderValue, header};
 use parking_lot::Mutex;
 use std::fmt;
@@ -10,16 +12,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::AsyncReadExt as _;
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tower::Service;
 
 /// How often a token's file is read: another token may replace it while a program runs.
 const READ_EVERY: Duration = Duration::from_secs(10);
-/// Maximum size of a token: the highest value of a node's `limits.header_list_bytes`.
-const MAX_BYTES: usize = 1 << 20;
-const TOO_LARGE: &str = "exceeds the limit of 1MiB, expected a single token";
+const MAX_BYTES: usize = FileKind::TOKEN.max_bytes;
 
 /// A bearer token for clusters that require authentication. It never appears in logs or errors.
 #[derive(Clone)]
@@ -90,50 +89,25 @@ impl Authorization {
 
 async fn read(file: &Path) -> Result<HeaderValue> {
     let refused = |why: String| Error::invalid(format!("token file {}: {why}", file.display()));
-    let mut bytes = Vec::new();
-    let read =
-        async { tokio::fs::File::open(file).await?.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes).await };
-    read.await.map_err(|error| {
-        // Whoever gives the token instead of its file must not find it in logs. A JWT begins with `{"` in base64.
-        let is_token = |name: &str| flotilla_types::Token::parse(name).is_some() || name.starts_with("eyJ");
-        if file.file_name().and_then(|name| name.to_str()).is_some_and(is_token) {
+    let bytes = flotilla_tls::reload_file(FileKind::TOKEN, file).await.map_err(|error| {
+        if is_token_instead_of_path(file) {
             return Error::invalid("expected the path of a token file, but got a token");
         }
         refused(error.to_string())
     })?;
-    if bytes.len() > MAX_BYTES {
-        return Err(refused(TOO_LARGE.to_owned()));
-    }
     flotilla_types::text::decode(&bytes).and_then(|text| bearer(&text)).map_err(refused)
 }
 
 /// The header's value. An error shows nothing of the text, which may be a secret with a slip.
 fn bearer(token: &str) -> Result<HeaderValue, String> {
-    let token = token.trim();
+    let token = parse_bearer(token, &['"', '\''])?;
     if token.len() > MAX_BYTES {
-        return Err(TOO_LARGE.to_owned());
+        return Err("exceeds the limit of 1MiB, expected a single token".to_owned());
     }
-    let is_part = |byte: u8| byte.is_ascii_graphic() && !b"'\"".contains(&byte);
-    let is_one_word = !token.is_empty() && token.bytes().all(is_part);
-    let header = HeaderValue::from_str(&format!("Bearer {token}")).ok().filter(|_| is_one_word);
-    let mut header =
-        header.ok_or_else(|| format!("{}, expected a single line with only the token", defect(token)))?;
+    let mut header = HeaderValue::from_str(&format!("Bearer {token}")).map_err(|error| error.to_string())?;
     // So it is not in debug output either, nor in the tables with which HTTP/2 compresses headers.
     header.set_sensitive(true);
     Ok(header)
-}
-
-/// Describes why `text` cannot be sent as a token.
-fn defect(text: &str) -> &'static str {
-    match text.to_ascii_lowercase().as_str() {
-        "" => "is empty",
-        text if text.starts_with(['{', '[']) => "contains JSON (extract its access_token or secret field)",
-        text if text.starts_with("-----begin") => "contains a PEM certificate or key",
-        text if text.contains("bearer ") => "contains the prefix Bearer",
-        text if text.contains(['\n', '\r']) => "has several lines",
-        text if text.contains(['"', '\'']) => "contains quotes",
-        _ => "contains spaces or characters other than visible ASCII",
-    }
 }
 
 /// A connection that says with each call who makes it, if the client has a token.

@@ -2,15 +2,14 @@
 
 use crate::algorithm::SUPPORTED_KEYS;
 use crate::pem::{Block, DAMAGED, blocks};
+use flotilla_types::file::FileKind;
 use flotilla_types::text;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use tokio::io::AsyncReadExt as _;
 
 /// What a file is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +62,13 @@ impl fmt::Display for Unusable {
 
 impl std::error::Error for Unusable {}
 
+/// Runs [`FileKind::reload`] without blocking the calling task, for credentials that are rotated on disk.
+#[expect(clippy::disallowed_methods, reason = "tokio::fs uses the same thread pool")]
+pub async fn reload_file(kind: FileKind, path: &Path) -> std::io::Result<Vec<u8>> {
+    let path = path.to_owned();
+    tokio::task::spawn_blocking(move || kind.reload(&path)).await?
+}
+
 /// A file as it was read.
 pub(crate) struct Pem<'f> {
     part: Part,
@@ -70,27 +76,17 @@ pub(crate) struct Pem<'f> {
     bytes: Vec<u8>,
 }
 
-/// Far above the size of a bundle of all public CAs.
-const FILE_MAX_BYTES: u64 = 16 << 20;
 /// How many skipped blocks of a file are reported.
 const SKIPPED_MAX: usize = 20;
 
 impl<'f> Pem<'f> {
     pub(crate) fn read(part: Part, file: &'f Path) -> Result<Self, Unusable> {
-        let mut bytes = Vec::new();
-        let read =
-            std::fs::File::open(file).and_then(|file| file.take(FILE_MAX_BYTES + 1).read_to_end(&mut bytes));
-        Self::of(part, file, read.map(|_| bytes))
+        Self::of(part, file, FileKind::PEM.read(file))
     }
 
     /// For a task, which must not wait for a disk.
     pub(crate) async fn read_aside(part: Part, file: &'f Path) -> Result<Self, Unusable> {
-        let mut bytes = Vec::new();
-        let read = async {
-            tokio::fs::File::open(file).await?.take(FILE_MAX_BYTES + 1).read_to_end(&mut bytes).await
-        }
-        .await;
-        Self::of(part, file, read.map(|_| bytes))
+        Self::of(part, file, reload_file(FileKind::PEM, file).await)
     }
 
     fn of(part: Part, file: &'f Path, read: std::io::Result<Vec<u8>>) -> Result<Self, Unusable> {
@@ -105,10 +101,6 @@ impl<'f> Pem<'f> {
             }
             Unusable::new(part, file, error.to_string())
         })?;
-        if bytes.len() as u64 > FILE_MAX_BYTES {
-            let why = format!("larger than the limit of {} MiB, expected a PEM file", FILE_MAX_BYTES >> 20);
-            return Err(Unusable::new(part, file, why));
-        }
         Ok(Self { part, file, bytes })
     }
 
@@ -116,7 +108,7 @@ impl<'f> Pem<'f> {
         Unusable::new(self.part, self.file, why)
     }
 
-    fn text(&self) -> Result<String, Unusable> {
+    pub(crate) fn text(&self) -> Result<String, Unusable> {
         // DER begins so, and so do Windows' .pfx files.
         if matches!(self.bytes.as_slice(), [0x30, 0x80..=0xff, ..] | [0x30, _, 2, 1, ..]) {
             return Err(self.unusable(
@@ -132,9 +124,9 @@ impl<'f> Pem<'f> {
         }
         let text = text::decode(&self.bytes).map_err(|why| self.unusable(why))?;
         // Concatenation leaves byte order marks in the middle, and PowerShell's `>>` appends UTF-16.
-        let text = text.replace(['\u{feff}', '\0'], "").replace("\r\n", "\n");
+        let text = text.replace(['\u{feff}', '\0'], "");
         // Pasted lines are often indented.
-        Ok(text.split(['\n', '\r']).flat_map(|line| [line.trim(), "\n"]).collect())
+        Ok(text.split('\n').flat_map(|line| [line.trim(), "\n"]).collect())
     }
 
     /// The certificates in `text`, and why other blocks are unusable.
@@ -331,7 +323,7 @@ mod tests {
     async fn an_endless_file_is_rejected() {
         let file = Path::new("/dev/zero");
         for read in [Pem::read(Part::Key, file), Pem::read_aside(Part::Key, file).await] {
-            assert!(read.err().unwrap().why.contains("limit of 16 MiB"));
+            assert!(read.err().unwrap().why.contains("limit of 16MiB"));
         }
     }
 

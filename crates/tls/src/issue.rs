@@ -63,10 +63,7 @@ impl Authority {
         let signs = KeyPair::try_from(key.key()?.secret_der())
             .map_err(|error| key.unusable(format!("cannot be used: {error}")))?;
         let params = params(AUTHORITY, &[], &valid).map_err(|why| key.unusable(why))?;
-        let own = Issued {
-            certificate: std::fs::read_to_string(certificate).map_err(|e| pem.unusable(e.to_string()))?,
-            key: signs.serialize_pem(),
-        };
+        let own = Issued { certificate: format!("{}\n", pem.text()?.trim_end()), key: signs.serialize_pem() };
         let authority = Self { issuer: Issuer::new(params, signs), own, valid };
         // Nobody would trust what another key signs.
         let tried = authority.sign("a try", &[], &[ExtendedKeyUsagePurpose::ServerAuth]);

@@ -1,6 +1,8 @@
 //! The administrator tokens in the node's own token file, and the hash by which tokens are compared.
 
 use crate::config::Auth;
+use flotilla_types::file::FileKind;
+use flotilla_types::token::is_token_instead_of_path;
 use flotilla_types::{Token, TokenHash};
 use sha2::{Digest, Sha256};
 use std::path::Path;
@@ -18,7 +20,7 @@ impl AdminTokens {
             return Ok(Self::default());
         }
         // A token that was configured in place of the path must not appear in the log.
-        if file.to_str().is_some_and(|text| Token::parse(text).is_some()) {
+        if is_token_instead_of_path(file) && !file.exists() {
             return Err("contains a token, expected the path of a token file".to_owned());
         }
         read(file).map(Self).map_err(|why| format!("{}: {why}", file.display()))
@@ -30,7 +32,7 @@ impl AdminTokens {
 }
 
 fn read(file: &Path) -> Result<Arc<[TokenHash]>, String> {
-    let text = super::file::read_blocking(file)?;
+    let text = FileKind::TOKEN.read_text(file)?;
     let lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
     // An invalid line may be a mistyped secret, so the error omits it.
     let token = |(number, line): (usize, &str)| {

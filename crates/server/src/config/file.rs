@@ -1,14 +1,12 @@
 //! The configuration file, each setting with its line.
 
+use flotilla_types::file::FileKind;
+use flotilla_types::text::lookalike_hint;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::path::Path;
 use toml::de::{DeTable, DeValue};
 use toml::{Table, Value};
-
-/// What word processors and web pages put in place of plain quotes and blanks.
-const LOOKALIKES: [char; 8] =
-    ['\u{201c}', '\u{201d}', '\u{201e}', '\u{2018}', '\u{2019}', '\u{a0}', '\u{200b}', '\u{3000}'];
 
 /// A setting and where it was given.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,8 +32,7 @@ impl Given {
 /// The settings of a file, unknown keys included.
 pub(super) fn read(file: &Path, known: &BTreeSet<String>) -> Result<Vec<Given>, String> {
     let name = file.display();
-    let bytes = std::fs::read(file).map_err(|error| format!("{name}: {error}"))?;
-    let text = flotilla_types::text::decode(&bytes).map_err(|why| format!("{name}: {why}"))?;
+    let text = FileKind::CONFIG.read_text(file).map_err(|why| format!("{name}: {why}"))?;
     let lines = Lines::of(&text);
     let table = text.parse::<Table>().map_err(|error| format!("{name}{}", not_toml(&lines, &error)))?;
     let mut places = BTreeMap::new();
@@ -52,11 +49,7 @@ pub(super) fn read(file: &Path, known: &BTreeSet<String>) -> Result<Vec<Given>, 
 fn not_toml(lines: &Lines<'_>, error: &toml::de::Error) -> String {
     let Some(span) = error.span() else { return format!(": invalid TOML: {}", error.message()) };
     let line = lines.number(span.start);
-    let lookalike = lines.text(line).chars().find(|letter| LOOKALIKES.contains(letter));
-    let hint = lookalike.map_or_else(String::new, |letter| {
-        let code = u32::from(letter);
-        format!("; the line contains {letter:?} (U+{code:04X}), use an ASCII quote or space instead")
-    });
+    let hint = lookalike_hint(lines.text(line));
     format!(":{line}: invalid TOML: {}{hint}", error.message())
 }
 

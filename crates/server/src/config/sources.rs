@@ -4,6 +4,7 @@ use super::file::{Given, read};
 use super::layers::{Layer, merge};
 use super::{Config, InitialNode, InvalidConfig};
 use flotilla_types::NodeId;
+use flotilla_types::text::abbreviate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
@@ -21,13 +22,15 @@ pub struct Overrides {
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// A file cannot be read or is not TOML; a key is unknown or has a value of the wrong kind.
-    #[error("configuration: {0}")]
+    #[error("configuration: {}", abbreviate(.0, ERROR_MAX_BYTES))]
     Read(String),
     /// A setting that cannot work.
-    #[error("configuration: {0}")]
+    #[error("configuration: {}", abbreviate(&.0.to_string(), ERROR_MAX_BYTES))]
     Invalid(#[from] InvalidConfig),
 }
 
+/// An error may quote a value of any size.
+const ERROR_MAX_BYTES: usize = 1_500;
 const PREFIX: &str = "FLOTILLA_";
 
 /// Settings whose values are read in letters of any case.
