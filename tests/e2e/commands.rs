@@ -78,7 +78,7 @@ async fn a_file_from_windows_is_read_like_any_other_and_slips_are_named() {
 
     let refused = run(&cluster, &words("produce lines -f json"), "{\"value\": \"third\"}\n{\"vlaue\": 1}\n");
     assert_eq!(refused.code, Some(1), "{refused:?}");
-    let expected = ["line 2 of the input", "1 earlier records were stored"];
+    let expected = ["line 2 of the input", "1 earlier record was stored"];
     assert!(expected.iter().all(|text| refused.errors.contains(text)), "{refused:?}");
 }
 

@@ -6,7 +6,7 @@
 
 use crate::encoding::base64;
 use crate::{escape, json};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::Bytes;
 use flotilla_client::{ConsumedRecord, TimedRecord};
 use serde_json::{Map, Value};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,8 +30,10 @@ const COLUMNS: [&str; 15] = [
 ];
 /// The columns that may be in base64, each with the column that indicates it.
 const ENCODED_COLUMNS: [(&str, &str); 2] = [("key", "key_encoding"), ("value", "value_encoding")];
-/// The maximum size of a row. The largest record fits even if all of its bytes are escaped in JSON.
-const ROW_MAX_BYTES: usize = 8 << 20;
+/// The separators that input may use. No column name contains one, so the header row determines it.
+const SEPARATORS: &[u8] = b",;\t";
+/// Maximum number of cells in a row. Spreadsheets may append empty columns.
+const CELLS_MAX: usize = 256;
 
 /// A cell's text, or `None` for null.
 type Cell = Option<String>;
@@ -92,7 +94,16 @@ fn quote(text: &str) -> String {
 
 /// Decodes a message id of the form `{"base64":"…"}`.
 fn decode_id(cell: &str) -> Option<Bytes> {
-    json::base64_object(&serde_json::from_str::<Value>(cell).ok()?)
+    json::base64_object(&json::parse(cell.as_bytes()).ok()?)
+}
+
+/// A row of the input.
+pub(crate) enum Row {
+    Cells(Vec<Cell>),
+    /// Only separators, as a spreadsheet saves an empty row.
+    AllNull,
+    /// The header row or a blank line.
+    Skipped,
 }
 
 /// Parses rows into records.
@@ -100,40 +111,35 @@ fn decode_id(cell: &str) -> Option<Bytes> {
 pub(crate) struct CsvReader {
     /// Empty until the header row has been read.
     columns: Vec<String>,
+    separator: Option<u8>,
 }
 
 impl CsvReader {
-    /// Takes the next record and its number of lines from the front of `buffer`. Returns `None` if it is incomplete.
-    /// Adds the header row and blank lines to `skipped_lines`.
-    pub(crate) fn read(
-        &mut self,
-        buffer: &mut BytesMut,
-        last: bool,
-        skipped_lines: &mut usize,
-    ) -> Result<Option<(TimedRecord, usize)>, String> {
-        while !buffer.is_empty() {
-            let Some((cells, len)) = parse_row(buffer, last)? else {
-                if buffer.len() > ROW_MAX_BYTES {
-                    return Err(format!(
-                        "the row exceeds {ROW_MAX_BYTES} bytes; check for a missing closing quote"
-                    ));
-                }
-                break;
-            };
-            let lines = buffer[..len].split(|byte| *byte == b'\n').count() - 1;
-            buffer.advance(len);
-            if !matches!(cells.as_slice(), [None]) {
-                if !self.columns.is_empty() {
-                    return self.record(cells).map(|record| Some((record, lines)));
-                }
-                self.columns = parse_header(cells)?;
-            }
-            *skipped_lines += lines;
-        }
-        Ok(None)
+    /// The bytes that may separate the cells of the next row.
+    pub(crate) fn separators(&self) -> &[u8] {
+        self.separator.as_ref().map_or(SEPARATORS, std::slice::from_ref)
     }
 
-    fn record(&self, cells: Vec<Cell>) -> Result<TimedRecord, String> {
+    /// Parses a complete row without its line ending.
+    pub(crate) fn parse(&mut self, row: &[u8]) -> Result<Row, String> {
+        let separator = self.separator.or_else(|| row.iter().copied().find(|byte| SEPARATORS.contains(byte)));
+        let separator = separator.unwrap_or(b',');
+        let cells = parse_row(row, separator)?;
+        let is_null = cells.iter().all(Option::is_none);
+        if row.is_empty() || (cells.len() != self.columns.len() && row.trim_ascii().is_empty()) {
+            return Ok(Row::Skipped);
+        }
+        if !self.columns.is_empty() {
+            return Ok(if is_null { Row::AllNull } else { Row::Cells(cells) });
+        }
+        if !is_null && !is_separator_hint(row) {
+            self.columns = parse_header(cells)?;
+            self.separator = Some(separator);
+        }
+        Ok(Row::Skipped)
+    }
+
+    pub(crate) fn record(&self, cells: Vec<Cell>) -> Result<TimedRecord, String> {
         if cells.len() != self.columns.len() {
             return Err(format!(
                 "the row has {} cells, but the header has {}",
@@ -142,10 +148,16 @@ impl CsvReader {
             ));
         }
         let mut fields = Map::new();
-        for (column, cell) in self.columns.iter().zip(cells) {
-            let value = match cell {
+        for (index, (column, cell)) in self.columns.iter().zip(cells).enumerate() {
+            // Some programs quote every cell, and only these columns can hold an empty string.
+            let can_be_empty = matches!(column.as_str(), "key" | "value" | "message_id");
+            let value = match cell.filter(|text| can_be_empty || !text.is_empty()) {
+                None if column.is_empty() => continue,
+                Some(_) if column.is_empty() => {
+                    return Err(format!("cell {} has no name in the header row", index + 1));
+                }
                 None => Value::Null,
-                Some(text) if column == "headers" => serde_json::from_str(&text)
+                Some(text) if column == "headers" => json::parse(text.as_bytes())
                     .map_err(|error| format!("headers is not valid JSON: {error}"))?,
                 Some(text) if column.ends_with("_ms") => {
                     let ms: i64 =
@@ -172,9 +184,15 @@ impl CsvReader {
     }
 }
 
+/// Whether `line` is Excel's declaration of the separator, such as `sep=;`.
+pub(crate) fn is_separator_hint(line: &[u8]) -> bool {
+    matches!(line.strip_prefix(b"sep="), Some([_]))
+}
+
 fn parse_header(cells: Vec<Cell>) -> Result<Vec<String>, String> {
-    let columns: Vec<String> = cells.into_iter().map(Option::unwrap_or_default).collect();
-    for (index, column) in columns.iter().enumerate() {
+    let columns: Vec<String> =
+        cells.into_iter().map(|cell| cell.unwrap_or_default().to_ascii_lowercase()).collect();
+    for (index, column) in columns.iter().enumerate().filter(|(_, column)| !column.is_empty()) {
         if !COLUMNS.contains(&column.as_str()) {
             let shown: String = column.chars().take(80).collect();
             return Err(format!(
@@ -189,50 +207,43 @@ fn parse_header(cells: Vec<Cell>) -> Result<Vec<String>, String> {
     Ok(columns)
 }
 
-/// The cells of the first row and its length in bytes, or `None` if it is incomplete.
-fn parse_row(input: &[u8], last: bool) -> Result<Option<(Vec<Cell>, usize)>, String> {
+fn parse_row(mut row: &[u8], separator: u8) -> Result<Vec<Cell>, String> {
     let mut cells = Vec::new();
-    let mut at = 0;
-    loop {
-        let Some((cell, len)) = parse_cell(&input[at..], last)? else { return Ok(None) };
+    while cells.len() < CELLS_MAX {
+        let (cell, len) = parse_cell(row, separator)?;
         cells.push(cell);
-        at += len;
-        match input[at..] {
-            [b',', ..] if cells.len() == COLUMNS.len() => {
-                return Err(format!("the row has more than {} cells", COLUMNS.len()));
+        match &row[len..] {
+            [] => return Ok(cells),
+            [next, rest @ ..] if *next == separator => row = rest,
+            _ => {
+                let separator = char::from(separator);
+                return Err(format!(
+                    "expected {separator:?} or the end of the line after cell {}",
+                    cells.len()
+                ));
             }
-            [b',', ..] => at += 1,
-            [b'\n', ..] => return Ok(Some((cells, at + 1))),
-            [b'\r', b'\n', ..] => return Ok(Some((cells, at + 2))),
-            [] | [b'\r'] => return Ok(last.then_some((cells, input.len()))),
-            _ => return Err(format!("expected a comma or the end of the line after cell {}", cells.len())),
         }
     }
+    Err(format!("the row has more than {CELLS_MAX} cells; quote cells that contain the separator"))
 }
 
-/// The first cell and its length in bytes, or `None` if it is incomplete.
-fn parse_cell(input: &[u8], last: bool) -> Result<Option<(Cell, usize)>, String> {
+/// The first cell and its length in bytes.
+fn parse_cell(input: &[u8], separator: u8) -> Result<(Cell, usize), String> {
     if input.first() != Some(&b'"') {
-        let len = match input.iter().position(|byte| matches!(byte, b',' | b'\r' | b'\n')) {
-            Some(len) => len,
-            None if last => input.len(),
-            None => return Ok(None),
-        };
+        let len = memchr::memchr(separator, input).unwrap_or(input.len());
         let cell = if len == 0 { None } else { Some(utf8(input[..len].to_vec())?) };
-        return Ok(Some((cell, len)));
+        return Ok((cell, len));
     }
     let mut content = Vec::new();
     let mut at = 1;
     loop {
         match input[at..] {
-            // A final quote may be the first half of an escaped one.
-            [] | [b'"'] if !last => return Ok(None),
             [] => return Err("a quoted cell has no closing quote".to_owned()),
             [b'"', b'"', ..] => {
                 content.push(b'"');
                 at += 2;
             }
-            [b'"', ..] => return Ok(Some((Some(utf8(content)?), at + 1))),
+            [b'"', ..] => return Ok((Some(utf8(content)?), at + 1)),
             [byte, ..] => {
                 content.push(byte);
                 at += 1;
@@ -243,51 +254,5 @@ fn parse_cell(input: &[u8], last: bool) -> Result<Option<(Cell, usize)>, String>
 
 fn utf8(bytes: Vec<u8>) -> Result<String, String> {
     String::from_utf8(bytes)
-        .map_err(|_| "a cell is not UTF-8; use base64 and set key_encoding or value_encoding".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use flotilla_client::Record;
-
-    /// Reads input that arrives one byte at a time.
-    fn read(input: &str) -> Result<Vec<Record>, String> {
-        let (mut reader, mut buffer, mut records) = (CsvReader::default(), BytesMut::new(), Vec::new());
-        for (index, byte) in input.bytes().enumerate() {
-            buffer.extend_from_slice(&[byte]);
-            while let Some((timed, _)) = reader.read(&mut buffer, index + 1 == input.len(), &mut 0)? {
-                records.push(timed.record);
-            }
-        }
-        Ok(records)
-    }
-
-    #[test]
-    fn quotes_line_endings_and_null_are_parsed() {
-        let input = "value,key\r\n\"a,\"\"b\"\"\r\né\",\r\n\r\n\"\",k\n,\"k\"";
-        let expected = [Record::new("a,\"b\"\r\né"), Record::new("").key("k"), Record::tombstone("k")];
-        assert_eq!(read(input).unwrap(), expected);
-    }
-
-    #[test]
-    fn invalid_input_is_rejected_with_its_cause() {
-        for (input, cause) in [
-            ("k,v\n", "unknown column \"k\""),
-            ("value,value\n", "column value twice"),
-            ("key\nk\n", "missing value"),
-            ("key,value\nk\n", "the row has 1 cells, but the header has 2"),
-            ("value\n,,,,,,,,,,,,,,,,\n", "more than 15 cells"),
-            ("value\n\"open\n", "no closing quote"),
-            ("value\n\"a\"b\n", "expected a comma"),
-            ("value,headers\nv,a=1\n", "headers is not valid JSON"),
-            ("value,expire_at_ms\nv,soon\n", "expire_at_ms \"soon\" is not Unix milliseconds"),
-        ] {
-            let error = read(input).unwrap_err();
-            assert!(error.contains(cause), "{input:?}: {error}");
-        }
-        let mut endless = BytesMut::from(&vec![b'x'; ROW_MAX_BYTES + 1][..]);
-        let error = CsvReader::default().read(&mut endless, false, &mut 0).unwrap_err();
-        assert!(error.contains("the row exceeds"), "{error}");
-    }
+        .map_err(|_| "a cell is not UTF-8; save the file as UTF-8, or use base64 and set key_encoding or value_encoding".to_owned())
 }

@@ -9,6 +9,7 @@ use crate::encoding::{base64, from_base64};
 use bytes::Bytes;
 use flotilla_client::{ConsumedRecord, Header, Record, RecordTimes, TimedRecord};
 use flotilla_types::TimestampMs;
+use flotilla_types::limits::RECORD_MAX_HEADERS;
 use serde_json::{Map, Value, json};
 
 /// What is read of a line.
@@ -24,6 +25,35 @@ const STORED: [&str; 8] = [
     "delivery_count",
     "acquire_count",
 ];
+
+/// Maximum number of JSON values in a record. A parsed value can take a hundred times the memory of its text.
+const VALUES_MAX: usize = 20 * RECORD_MAX_HEADERS;
+
+/// Parses a record or one of its fields in bounded memory.
+pub(crate) fn parse(text: &[u8]) -> serde_json::Result<Value> {
+    if text.len() > VALUES_MAX && count_values(text) > VALUES_MAX {
+        return Err(serde::de::Error::custom(format!(
+            "exceeds the limit of {VALUES_MAX} JSON values; expected one record per line, with a string as its value and \
+             at most {RECORD_MAX_HEADERS} headers"
+        )));
+    }
+    serde_json::from_slice(text)
+}
+
+/// An upper bound on the number of nested values: each one follows a comma or an opening bracket.
+fn count_values(text: &[u8]) -> usize {
+    let (mut count, mut is_in_string, mut is_escaped) = (0, false, false);
+    for byte in text {
+        match byte {
+            _ if is_escaped => is_escaped = false,
+            b'\\' => is_escaped = true,
+            b'"' => is_in_string = !is_in_string,
+            b',' | b'[' | b'{' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
 
 fn text(bytes: &[u8]) -> (Value, &'static str) {
     match std::str::from_utf8(bytes) {
@@ -54,7 +84,7 @@ pub fn inline(bytes: Option<&[u8]>) -> Value {
 /// Reads what [`inline`] gave.
 pub fn from_inline(text: &[u8]) -> Result<Option<Bytes>, String> {
     let wrong = || format!("{:?} is not a JSON string or null", String::from_utf8_lossy(text));
-    match serde_json::from_slice(text).map_err(|_| wrong())? {
+    match parse(text).map_err(|_| wrong())? {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.into())),
         other => base64_object(&other).map(Some).ok_or_else(wrong),
@@ -100,7 +130,7 @@ pub fn to_json(record: &ConsumedRecord) -> Value {
 
 /// Reads a record from a line of JSON, which may also be a dead letter as `dead-letter list` prints it.
 pub fn from_json(line: &[u8]) -> Result<TimedRecord, String> {
-    let parsed: Value = serde_json::from_slice(line).map_err(|error| {
+    let parsed = parse(line).map_err(|error| {
         let hint =
             if error.is_eof() { "; each record must be on one line, which `jq -c .` ensures" } else { "" };
         format!("invalid JSON: {error}{hint}")
@@ -153,6 +183,7 @@ fn read_time(
     let text = match fields.remove(name) {
         None | Some(Value::Null) => return Ok(None),
         Some(Value::Number(ms)) if is_copy && ms.is_i64() => return Ok(ms.as_i64()),
+        Some(Value::String(text)) => text,
         Some(other) => other.to_string(),
     };
     crate::offset::unix_ms(&text).map(Some).map_err(|why| format!("{name} {why}"))
