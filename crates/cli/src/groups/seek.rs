@@ -9,18 +9,23 @@
 //! | `group:X` | where group X is |
 //! | `file:F` | lines of topic, partition and offset, or what `group lag -o csv` printed; `file:-` is stdin |
 
+use super::offsets_file;
 use crate::args::OutputArgument;
 use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
+use crate::plural::counted;
 use crate::session::Session;
+use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::Admin;
 use flotilla_client::groups::admin::{Move, SeekTo};
 use flotilla_client::groups::{CommitOffset, TopicPartition};
+use flotilla_types::file::FileKind;
 use flotilla_types::{Offset, PartitionId, TimestampMs, TopicName};
 use serde_json::{Value, json};
-use std::io::Read;
+use std::collections::{BTreeSet, HashSet};
+use std::io::ErrorKind;
 
 /// `flotilla group seek`.
 #[derive(Debug, Args)]
@@ -88,7 +93,7 @@ impl Destination {
                 }
                 (_, Some(("+", count))) => shift(count, 1),
                 (_, Some(("-", count))) => shift(count, -1),
-                _ => text.parse().ok().map(Self::At),
+                _ => text.parse().ok().map(offsets_file::check_offset).transpose()?.map(Self::At),
             },
         };
         destination
@@ -103,18 +108,7 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     let destination = Destination::parse(&arguments.to, session.clock.wall())
         .map_err(|why| Failed::Usage(format!("--to: {why}")))?;
     let listed = match &destination {
-        Destination::File(path) => {
-            let mut bytes = Vec::new();
-            if path == "-" {
-                std::io::stdin().read_to_end(&mut bytes)?;
-            } else {
-                bytes = std::fs::read(crate::args::path(path))
-                    .map_err(|error| Failed::Other(format!("{path}: {error}")))?;
-            }
-            let listed =
-                flotilla_types::text::decode(&bytes).and_then(|text| super::offsets_file::read(&text));
-            Some(listed.map_err(|why| Failed::Usage(format!("{path}: {why}")))?)
-        }
+        Destination::File(path) => Some(read_offsets(path, arguments)?),
         _ => None,
     };
     let admin = session.client().await?.admin();
@@ -122,7 +116,9 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     let to = match (destination, listed) {
         (Destination::To(to), _) => to,
         (_, Some(mut listed)) => {
-            listed.retain(|offset| is_chosen(&chosen, &offset.topic, offset.partition));
+            if !chosen.is_empty() {
+                retain_existing(&mut listed, &chosen);
+            }
             SeekTo::Offsets(listed)
         }
         (Destination::At(offset), None) => {
@@ -170,21 +166,53 @@ fn move_row(moved: &Move) -> Value {
     })
 }
 
-fn is_chosen(chosen: &[TopicPartition], topic: &str, partition: PartitionId) -> bool {
-    chosen.is_empty() || chosen.iter().any(|tp| tp.topic.as_str() == topic && tp.partition == partition)
+/// The offsets in a file that `--topic` and `--partition` select.
+fn read_offsets(path: &str, arguments: &Arguments) -> Result<Vec<CommitOffset>, Failed> {
+    let (name, bytes) = match path {
+        "-" => ("stdin", FileKind::OFFSETS.read_from(std::io::stdin())),
+        _ => (path, FileKind::OFFSETS.read(&crate::args::path(path))),
+    };
+    let bytes = bytes.map_err(|error| match error.kind() {
+        ErrorKind::FileTooLarge => Failed::Usage(format!("{name}: {error}")),
+        _ => Failed::Other(format!("{name}: {error}")),
+    })?;
+    let topics: HashSet<&String> = arguments.topics.iter().collect();
+    let partitions: HashSet<u32> = arguments.partitions.iter().copied().collect();
+    let is_selected = |offset: &CommitOffset| {
+        (topics.is_empty() || topics.contains(&offset.topic))
+            && (partitions.is_empty() || partitions.contains(&offset.partition.get()))
+    };
+    let offsets =
+        flotilla_types::text::decode(&bytes).and_then(|text| offsets_file::read(&text, is_selected));
+    offsets.map_err(|why| Failed::Usage(format!("{name}: {why}")))
+}
+
+fn retain_existing(offsets: &mut Vec<CommitOffset>, existing: &[TopicPartition]) {
+    let existing: HashSet<_> = existing.iter().map(|tp| (tp.topic.as_str(), tp.partition)).collect();
+    let missing: Vec<_> = offsets
+        .extract_if(.., |offset| !existing.contains(&(offset.topic.as_str(), offset.partition)))
+        .collect();
+    if let Some(CommitOffset { topic, partition, .. }) = missing.first() {
+        let count = counted(missing.len(), "offset");
+        warn(&format!("skipping {count} for partitions that do not exist, such as {topic}/{partition}"));
+    }
 }
 
 /// The partitions that the command line names; none = all.
 async fn chosen(admin: &Admin, arguments: &Arguments) -> Result<Vec<TopicPartition>, Failed> {
     let mut chosen = Vec::new();
+    let partitions: BTreeSet<u32> = arguments.partitions.iter().copied().collect();
+    let mut seen = HashSet::new();
     for topic in &arguments.topics {
+        if !seen.insert(topic) {
+            continue;
+        }
         let name = TopicName::new(topic).map_err(|error| Failed::Usage(error.to_string()))?;
         let count = admin.topic(topic).await?.partition_count;
-        if let Some(missing) = arguments.partitions.iter().find(|p| **p >= count) {
+        if let Some(missing) = partitions.range(count..).next() {
             return Err(Failed::NotFound(format!("partition {topic}/{missing} does not exist")));
         }
-        let wanted =
-            (0..count).filter(|p| arguments.partitions.is_empty() || arguments.partitions.contains(p));
+        let wanted = (0..count).filter(|p| partitions.is_empty() || partitions.contains(p));
         chosen.extend(wanted.map(|p| TopicPartition { topic: name.clone(), partition: PartitionId(p) }));
     }
     Ok(chosen)
@@ -226,7 +254,7 @@ mod tests {
         ] {
             assert_eq!(Destination::parse(text, NOW), Ok(destination), "{text}");
         }
-        for text in ["", "x", "+", "group:", "file:", "@", "1:2", "+-1", "--1"] {
+        for text in ["", "x", "+", "group:", "file:", "@", "1:2", "+-1", "--1", "18446744073709551615"] {
             assert!(Destination::parse(text, NOW).is_err(), "{text:?}");
         }
     }
