@@ -41,6 +41,8 @@ async fn every_reader_is_bounded() {
         ),
         ("$server --config /dev/zero", 2, small),
         ("$server --config <(printf 'node_id = \"x%0500000d\"' 0)", 2, "bytes omitted"),
+        ("$server --config <(yes '[[a.b]]' | head -n 100000)", 2, "limit of 20000 delimiters"),
+        ("$server --config <(printf '[%0500000d]\\n' 0; seq -f 'k%g=1' 10000)", 2, "is not a setting"),
         (&node("--set auth.mode=required --set auth.admin_token_file=/dev/zero"), 2, small),
         (&node("--set=tls.{ca,certificate,key}=/dev/zero"), 2, pem),
     ] {

@@ -14,8 +14,7 @@
 
 use crate::args::list;
 use crate::exit::Failed;
-use flotilla_types::bytesize::ByteSize;
-use flotilla_types::file::FileKind;
+use flotilla_types::file::{FileKind, check_toml};
 use flotilla_types::text::{abbreviate, lookalike_hint};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -122,8 +121,10 @@ impl Profiles {
         match FileKind::CONFIG.read(path) {
             Ok(bytes) => {
                 let text = flotilla_types::text::decode(&bytes);
-                let read =
-                    text.and_then(|text| toml::from_str(&text).map_err(|error| describe(&error, &text)));
+                let read = text.and_then(|text| {
+                    check_toml(&text)?;
+                    toml::from_str(&text).map_err(|error| describe(&error, &text))
+                });
                 read.map_err(|why| Failed::Usage(format!("{}: {why}", path.display())))
             }
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Self::default()),
@@ -137,10 +138,10 @@ impl Profiles {
     pub(crate) fn write(&self) -> Result<(), Failed> {
         let path = Self::path()?;
         let text = toml::to_string_pretty(self).map_err(|error| Failed::Other(error.to_string()))?;
-        if text.len() > FileKind::CONFIG.max_bytes {
-            let (path, limit) = (path.display(), ByteSize(FileKind::CONFIG.max_bytes as u64));
+        if text.len() > FileKind::CONFIG.max_bytes || check_toml(&text).is_err() {
             return Err(Failed::Usage(format!(
-                "{path} would exceed the limit of {limit}; remove unused profiles"
+                "{} would become too large to read; remove unused profiles",
+                path.display()
             )));
         }
         if let Some(directory) = path.parent() {
@@ -209,6 +210,7 @@ mod tests {
             ("\"0,1\"", "line 3: \"0,1\" is not a number"),
             ("\u{201c}0.1\u{201d}", "use an ASCII quote"),
             (&format!("'{}'", "x".repeat(100_000)), "bytes omitted"),
+            (&"{a.".repeat(10_000), "exceeds the limit of 20000 delimiters"),
             (&" ".repeat(1 << 20), "exceeds the limit of 1MiB at line 3"),
         ] {
             let error = read(text(ratio).as_bytes()).unwrap_err();

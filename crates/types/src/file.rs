@@ -66,6 +66,20 @@ impl FileKind {
     }
 }
 
+/// Maximum number of characters in a TOML file that can start a table or a value.
+const TOML_DELIMITERS_MAX: usize = 20_000;
+
+/// Limits the memory needed to parse `text` as TOML, where two bytes can create a table of a kilobyte.
+pub fn check_toml(text: &str) -> Result<(), String> {
+    let Some((at, _)) = text.match_indices(['=', ',', '.', '[', '{']).nth(TOML_DELIMITERS_MAX) else {
+        return Ok(());
+    };
+    let (line, content) = (text[..at].split('\n').count(), FileKind::CONFIG.content);
+    Err(format!(
+        "exceeds the limit of {TOML_DELIMITERS_MAX} delimiters (= , . [ {{) at line {line}; check that it is {content}"
+    ))
+}
+
 /// The path and the inode. A path such as `/dev/fd/63` can be reused for another pipe.
 type PipeId = (PathBuf, u64);
 

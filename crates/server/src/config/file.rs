@@ -1,6 +1,6 @@
 //! The configuration file, each setting with its line.
 
-use flotilla_types::file::FileKind;
+use flotilla_types::file::{FileKind, check_toml};
 use flotilla_types::text::lookalike_hint;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -33,11 +33,12 @@ impl Given {
 pub(super) fn read(file: &Path, known: &BTreeSet<String>) -> Result<Vec<Given>, String> {
     let name = file.display();
     let text = FileKind::CONFIG.read_text(file).map_err(|why| format!("{name}: {why}"))?;
+    check_toml(&text).map_err(|why| format!("{name}: {why}"))?;
     let lines = Lines::of(&text);
     let table = text.parse::<Table>().map_err(|error| format!("{name}{}", not_toml(&lines, &error)))?;
     let mut places = BTreeMap::new();
     if let Ok(document) = DeTable::parse(&text) {
-        locate("", document.get_ref(), &lines, &mut places);
+        locate("", document.get_ref(), known, &lines, &mut places);
     }
     let mut found = Vec::new();
     flatten("", table, known, &mut found);
@@ -54,11 +55,19 @@ fn not_toml(lines: &Lines<'_>, error: &toml::de::Error) -> String {
 }
 
 /// Puts in the line of each key.
-fn locate(prefix: &str, table: &DeTable<'_>, lines: &Lines<'_>, places: &mut BTreeMap<String, usize>) {
+fn locate(
+    prefix: &str,
+    table: &DeTable<'_>,
+    known: &BTreeSet<String>,
+    lines: &Lines<'_>,
+    places: &mut BTreeMap<String, usize>,
+) {
     for (name, value) in table {
         let key = format!("{prefix}{}", name.get_ref());
-        if let DeValue::Table(inner) = value.get_ref() {
-            locate(&format!("{key}."), inner, lines, places);
+        if let DeValue::Table(inner) = value.get_ref()
+            && is_table(&key, known)
+        {
+            locate(&format!("{key}."), inner, known, lines, places);
         }
         places.insert(key, lines.number(name.span().start));
     }
@@ -68,14 +77,18 @@ fn locate(prefix: &str, table: &DeTable<'_>, lines: &Lines<'_>, places: &mut BTr
 fn flatten(prefix: &str, table: Table, known: &BTreeSet<String>, found: &mut Vec<(String, Value)>) {
     for (name, value) in table {
         let key = format!("{prefix}{name}");
-        let inside = format!("{key}.");
         match value {
-            Value::Table(inner) if known.iter().any(|known| known.starts_with(&inside)) => {
-                flatten(&inside, inner, known, found);
+            Value::Table(inner) if is_table(&key, known) => {
+                flatten(&format!("{key}."), inner, known, found);
             }
             value => found.push((key, value)),
         }
     }
+}
+
+/// Whether `key` is a table that contains settings.
+fn is_table(key: &str, known: &BTreeSet<String>) -> bool {
+    known.iter().any(|setting| setting.strip_prefix(key).is_some_and(|rest| rest.starts_with('.')))
 }
 
 /// Where the lines of a text end.
