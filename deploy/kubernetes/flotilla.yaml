@@ -108,6 +108,8 @@ spec:
       # Time to finish requests in flight, transfer leadership and close the store.
       terminationGracePeriodSeconds: 40
       automountServiceAccountToken: false
+      # A Service such as flotilla-bootstrap would add FLOTILLA_* variables, which the node reads as settings.
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 7400
@@ -167,6 +169,7 @@ spec:
           livenessProbe:
             httpGet: { path: /healthz, port: http }
             periodSeconds: 5
+            timeoutSeconds: 3
             failureThreshold: 6
           readinessProbe:
             httpGet: { path: /readyz, port: http }

@@ -256,6 +256,34 @@ fn the_image_passes_init_whenever_it_is_requested() {
 }
 
 #[test]
+fn supervisors_keep_restarting_a_node_and_wait_for_its_shutdown() {
+    const UNIT: &str = "deploy/systemd/flotilla.service";
+    let numbers = |path: &str, prefix: &str| -> Vec<u64> {
+        let text = std::fs::read_to_string(repository::root().join(path)).expect("the file exists");
+        let number = |rest: &str| rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
+        let found: Vec<u64> = text.split(prefix).skip(1).filter_map(number).collect();
+        assert!(!found.is_empty(), "{path} has no {prefix}");
+        found
+    };
+    let default = |prefix| numbers("deploy/config/node.toml", prefix).iter().sum::<u64>();
+    let draining = default("drain_timeout = \"") + default("handover_timeout_ms = ") / 1000;
+    // The other half is for flushing telemetry and closing the store.
+    let stop = 2 * draining..=u64::MAX;
+    let usage = numbers("crates/server/src/exit.rs", "USAGE: u8 = ")[0];
+    for (path, prefix, expected) in [
+        (UNIT, "StartLimitIntervalSec=", 0..=0),
+        (UNIT, "RestartPreventExitStatus=", usage..=usage),
+        (UNIT, "TimeoutStopSec=", stop.clone()),
+        (COMPOSE, "stop_grace_period: ", stop.clone()),
+        (KUBERNETES, "terminationGracePeriodSeconds: ", stop.clone()),
+        ("scripts/cluster", "did not stop within ", stop.clone()),
+        ("docs/operating/deploying.md", "--stop-timeout ", stop),
+    ] {
+        assert!(numbers(path, prefix).iter().all(|found| expected.contains(found)), "{path}: {prefix}");
+    }
+}
+
+#[test]
 fn programs_in_the_image_can_be_started() {
     use std::os::unix::fs::PermissionsExt;
     for script in ["deploy/docker/start", "deploy/docker/healthy"] {
