@@ -3,15 +3,17 @@
 //! Requests are rare, such as for a trace from Jaeger, so there are no proxies, cookies or persistent
 //! connections, and the caller decides whether to follow a redirect.
 
+mod mask;
 mod url;
 
 pub use flotilla_tls::ClientFiles;
 pub use hyper::StatusCode;
+pub use mask::{MASK, mask_url};
 pub use url::Url;
 
 use bytes::Bytes;
+use flotilla_tls::probe::describe;
 use flotilla_tls::{ClientTls, Stream, Unusable};
-use flotilla_types::error::with_causes;
 use http_body_util::{BodyExt, Empty, LengthLimitError, Limited};
 use hyper::Request;
 use hyper::header::{ACCEPT, ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, HOST, LOCATION, USER_AGENT};
@@ -122,7 +124,7 @@ impl WebServer {
 }
 
 fn away(error: &dyn Error) -> NoAnswer {
-    NoAnswer::Away(with_causes(error))
+    NoAnswer::Away(describe(error))
 }
 
 #[cfg(test)]

@@ -6,8 +6,8 @@ use crate::failure::{Failure, quote};
 use crate::grpc;
 use crate::tasks::Tasks;
 use bytes::Bytes;
+use flotilla_tls::probe::{Protocol, describe};
 use flotilla_tls::{ClientTls, ConnectError, Connector, Stream};
-use flotilla_types::error::with_causes;
 use http::header::{CONTENT_TYPE, TE, USER_AGENT};
 use http::{Request, Response, Uri};
 use http_body_util::{BodyExt as _, Collected, Full, LengthLimitError, Limited};
@@ -18,13 +18,10 @@ use hyper_util::rt::TokioIo;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use prost::Message as _;
 use std::error::Error;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::Code;
 use tower::Service as _;
 
 const RESPONSE_MAX_BYTES: usize = 4 << 20;
-/// The HTTP/2 client preface with an empty SETTINGS frame.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const AGENT: &str = concat!("flotilla/", env!("CARGO_PKG_VERSION"), " OTel-OTLP-Exporter-Rust");
 
 /// Sends one request at a time, and connects on demand.
@@ -146,15 +143,10 @@ impl Channel {
 
     /// Finds out why a new connection failed. HTTP/2 reports any other protocol as a frame error or a broken pipe.
     async fn probe(&mut self) -> Option<Failure> {
-        let mut stream = self.connect().await.ok()?;
-        // Even after an I/O error, the server's first bytes or its TLS alert may be available.
-        stream.write_all(PREFACE).await.ok();
-        stream.flush().await.ok();
-        let mut response = Vec::new();
-        stream.take(4).read_to_end(&mut response).await.ok();
+        let protocol = Protocol::of(self.connect().await.ok()?).await;
         match self.connector.as_ref().and_then(|connector| connector.ended().why()) {
             Some(error) => Some(Failure::from_tls(&error)),
-            None => Failure::from_preface(&response, self.endpoint.is_tls),
+            None => Failure::from_preface(protocol, self.endpoint.is_tls),
         }
     }
 
@@ -206,5 +198,5 @@ impl Connection {
 }
 
 fn cannot_connect(error: &dyn Error) -> Failure {
-    Failure::connection(format!("cannot connect: {}", with_causes(error)))
+    Failure::connection(format!("cannot connect: {}", describe(error)))
 }

@@ -2,6 +2,7 @@
 
 use crate::grpc::code_name;
 use crate::headers::Headers;
+use flotilla_tls::probe::Protocol;
 use flotilla_tls::{Cause, TlsError};
 use http::StatusCode;
 use std::time::Duration;
@@ -100,13 +101,11 @@ impl Failure {
     }
 
     /// Identifies a server by the first bytes of its response to the HTTP/2 preface. `None` if it speaks HTTP/2.
-    pub fn from_preface(response: &[u8], is_tls: bool) -> Option<Self> {
-        const SETTINGS_FRAME: u8 = 4;
-        const TLS_ALERT: u8 = 0x15;
-        Some(match response {
-            [0, _, _, SETTINGS_FRAME, ..] => return None,
-            [TLS_ALERT, 3, ..] => Self::connection("the collector requires TLS: use https://"),
-            [] => {
+    pub fn from_preface(protocol: Protocol, is_tls: bool) -> Option<Self> {
+        Some(match protocol {
+            Protocol::Http2 => return None,
+            Protocol::Tls => Self::connection("the collector requires TLS: use https://"),
+            Protocol::Closed => {
                 let hint =
                     if is_tls { "check the client certificate" } else { "use https:// if it requires TLS" };
                 Self::connection(format!(
@@ -114,7 +113,7 @@ impl Failure {
                      collector's gRPC port (usually 4317), not the port for OTLP/HTTP"
                 ))
             }
-            _ => Self::connection(NOT_GRPC),
+            Protocol::Http1 | Protocol::Other => Self::connection(NOT_GRPC),
         })
     }
 }

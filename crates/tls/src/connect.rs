@@ -157,7 +157,8 @@ impl Connector {
             let target = self.target();
             // A node that identifies itself would also have responded to the handshake.
             let is_node = probe::node_port(&target).await.is_some();
-            if is_node || matches!(Protocol::at(&target).await, None | Some(Protocol::Closed | Protocol::Tls)) {
+            if is_node || matches!(Protocol::at(&target).await, None | Some(Protocol::Closed | Protocol::Tls))
+            {
                 return Err(ConnectError::Tcp(io::Error::other(probe::CLOSED)));
             }
             (connected, diagnosis) = self.attempt().await?;
