@@ -48,7 +48,7 @@ async fn a_job_outlasts_its_retention_and_its_leader() {
     flotilla(&cluster, "queue create t -g g", "").succeeded();
     flotilla(&cluster, "produce t --deliver-after 2s", "job\n").succeeded();
     until_stats(&cluster, "past_retention", 1).await;
-    until_prints(&cluster, "cluster health", "group g keeps 1 records of t").await;
+    until_prints(&cluster, "cluster health", "group g keeps 1 record of t").await;
 
     let leader = cluster.leader("t", 0).await;
     cluster.node(leader).kill();

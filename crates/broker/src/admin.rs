@@ -240,9 +240,8 @@ impl Admin {
 
     async fn trim_one(&self, trim: &Trim) -> Result<Offset, Error> {
         self.serving().map_err(Error::quarantined)?;
-        let find_shard = || match self.routes().find(&trim.topic, trim.partition, None) {
-            Ok((_, placed)) => Ok(placed.shard),
-            Err(error) => Err(Error::NotFound { what: "partition", name: error.to_string() }),
+        let find_shard = || {
+            partitions::find_partition(&self.routes(), &trim.topic, trim.partition).map(|placed| placed.shard)
         };
         match self.call(TrimPartition { shard: find_shard()?, before: trim.before }).await {
             Ok(trimmed) => Ok(trimmed.log_start),

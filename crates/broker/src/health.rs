@@ -1,6 +1,7 @@
 //! Whether the cluster is well, check by check, as this node sees it.
 
 mod access;
+mod addresses;
 mod clock;
 mod damage;
 mod heal_request;
@@ -24,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Most shards that the detail of a check names.
 const LISTED_MAX: usize = 20;
+const NO_PARTITIONS: &str = "there are no partitions";
 
 /// How well.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
@@ -39,8 +41,8 @@ pub enum Status {
 /// One check.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
-    /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `fsync_latency`, `raft_backlog`,
-    /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`.
+    /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `raft_backlog`,
+    /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`, `addresses`.
     pub name: &'static str,
     /// How well.
     pub status: Status,
@@ -88,24 +90,43 @@ pub(crate) async fn health(admin: &Admin) -> Health {
         tokio::join!(admin.gather(online, None), admin.peers.out_of_service(offline));
     let states = admin.states(&routes, routes.partitions().collect()).await;
     let voters = admin.shard(ShardId::CONTROLLER).map(|shard| shard.leadership().voters).unwrap_or_default();
+    let unchecked: Vec<NodeId> =
+        routes.nodes.keys().copied().filter(|id| !reports.contains_key(id)).collect();
+    let partial = |check| note_unchecked(check, &unchecked);
+    let advertised = routes.nodes.iter().map(|(id, node)| (*id, node.client.as_str()));
     Health::of(vec![
         check_nodes(&routes.nodes.keys().copied().collect::<Vec<_>>(), &voters, &reports, &out_of_service),
         check_controller(admin),
         check_coordinators(admin, &reports),
         check_leaders(&states),
         check_replicas(&states),
-        check_disks(&reports, &admin.config.disk),
-        check_backlog(&reports, admin.config.produce_in_flight_bytes.0),
-        check_broken(&reports),
-        check_orphans(&reports),
-        check_quarantine(&reports, &out_of_service),
+        partial(check_disks(&reports, &admin.config.disk)),
+        partial(check_backlog(&reports, admin.config.produce_in_flight_bytes.0)),
+        partial(check_broken(&reports)),
+        partial(check_orphans(&reports)),
+        partial(check_quarantine(&reports, &out_of_service)),
         healing::check_healing(&routes),
         moves::check_moves(admin, &reports),
-        access::check_access(&reports),
+        partial(access::check_access(&reports)),
         check_upgrade(admin),
-        clock::check_clocks(&routes, &reports),
-        queues::check_queues(&routes, &reports),
+        partial(clock::check_clocks(&routes, &reports)),
+        partial(queues::check_queues(&routes, &reports)),
+        addresses::check_addresses(advertised, &reports),
     ])
+}
+
+/// A check that is based on reports has passed only on the nodes that have sent one.
+fn note_unchecked(mut check: Check, unchecked: &[NodeId]) -> Check {
+    if check.status == Status::Healthy && !unchecked.is_empty() {
+        check.detail += &format!("; not checked on {}", node_list(unchecked));
+    }
+    check
+}
+
+/// `node 1` or `nodes 1, 2`.
+fn node_list(nodes: &[NodeId]) -> String {
+    let ids: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, listed(&ids, ", "))
 }
 
 /// The first of them, and how many more there are: a disk that fails may have thousands of shards.
@@ -138,7 +159,11 @@ fn check_nodes(
     })
     .collect();
     if problems.is_empty() {
-        return check("nodes", Status::Healthy, format!("all {} respond", members.len()));
+        let detail = match members.len() {
+            1 => "the only node responds; there is no redundancy".to_owned(),
+            count => format!("all {count} respond"),
+        };
+        return check("nodes", Status::Healthy, detail);
     }
     let status = if is_majority_lost { Status::Unhealthy } else { Status::Degraded };
     check("nodes", status, format!("of {} nodes, {}", members.len(), problems.join("; ")))
@@ -230,14 +255,27 @@ fn check_leaders(states: &[PartitionState]) -> Check {
         "leaders",
         bad,
         Status::Unhealthy,
-        ("every partition has a leader", "have no reachable leader"),
+        (
+            if states.is_empty() { NO_PARTITIONS } else { "every partition has a leader" },
+            "have no reachable leader",
+        ),
     )
 }
 
 fn check_replicas(states: &[PartitionState]) -> Check {
     let bad = states.iter().filter(|state| state.is_under_replicated());
-    let words =
-        ("all replicas are online and in sync", "have a replica that is missing, offline or out of sync");
+    let count = |matches: fn(&PartitionState) -> bool| states.iter().filter(|state| matches(state)).count();
+    let (all, single, unknown) =
+        (states.len(), count(|state| state.replication_factor == 1), count(|state| !state.known));
+    let mut well = match (all, unknown) {
+        (0, _) => NO_PARTITIONS.to_owned(),
+        (_, 0) => "all replicas are online and in sync".to_owned(),
+        _ => format!("all replicas are online; lag not checked for {unknown} of {all} partitions"),
+    };
+    if single > 0 {
+        well += &format!("; replication factor 1 for {single} of {all} partitions");
+    }
+    let words = (well.as_str(), "have a replica that is missing, offline or out of sync");
     check_partitions("under_replicated", bad, Status::Degraded, words)
 }
 
@@ -281,7 +319,11 @@ fn check_backlog(reports: &BTreeMap<NodeId, NodeReport>, limit: u64) -> Check {
         .map(|report| format!("node {}: {} bytes in flight", report.node, report.in_flight_bytes))
         .collect();
     match busy.is_empty() {
-        true => check("raft_backlog", Status::Healthy, "no node is at its limit".to_owned()),
+        true => check(
+            "raft_backlog",
+            Status::Healthy,
+            "no node is near broker.produce_in_flight_bytes".to_owned(),
+        ),
         false => check("raft_backlog", Status::Degraded, busy.join(", ")),
     }
 }
@@ -298,7 +340,9 @@ fn check_broken(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
         }
     }
     match lines.is_empty() {
-        true => check("broken_shards", Status::Healthy, "none".to_owned()),
+        true => {
+            check("broken_shards", Status::Healthy, "no shard is stopped or known to be damaged".to_owned())
+        }
         false => check("broken_shards", Status::Degraded, listed(&lines, "; ")),
     }
 }
@@ -313,7 +357,7 @@ fn check_orphans(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
         })
         .collect();
     match lines.is_empty() {
-        true => check("orphans", Status::Healthy, "none".to_owned()),
+        true => check("orphans", Status::Healthy, "no shard without a topic is on disk".to_owned()),
         false => check("orphans", Status::Degraded, lines.join("; ")),
     }
 }
@@ -326,7 +370,7 @@ fn check_quarantine(
     let with = with.chain(out_of_service.iter().map(|(node, why)| (*node, why)));
     let lines: Vec<String> = with.map(|(node, why)| format!("node {node}: {why}")).collect();
     match lines.is_empty() {
-        true => check("quarantine", Status::Healthy, "none".to_owned()),
+        true => check("quarantine", Status::Healthy, "no node is quarantined".to_owned()),
         false => check("quarantine", Status::Degraded, lines.join("; ")),
     }
 }
@@ -363,6 +407,8 @@ mod tests {
             is_exposed: false,
             allows_anonymous: false,
             auth_error: None,
+            security: None,
+            address_error: None,
             non_members: Vec::new(),
             clock: None,
             logs_ahead: Vec::new(),
@@ -414,6 +460,41 @@ mod tests {
         let nodes = check_nodes(&[NodeId(2)], &[NodeId(2)].into(), &reports, &BTreeMap::new());
         assert_eq!(nodes.status, Status::Degraded);
         assert!(nodes.detail.ends_with("not a member (start it with `join`): 4"), "{nodes:?}");
+    }
+
+    #[test]
+    fn a_status_states_what_was_checked() {
+        use Status::{Degraded, Healthy};
+        let reports = report(DiskState::Normal, 0);
+        let mut mixed = reports.clone();
+        let security = Some("authentication is off; TLS is off".to_owned());
+        mixed.insert(NodeId(1), NodeReport { node: NodeId(1), security, ..reports[&NodeId(2)].clone() });
+        let advertised =
+            |all: &[&str]| addresses::check_addresses((1..).map(NodeId).zip(all.iter().copied()), &reports);
+        for (check, status, expected) in [
+            (
+                check_nodes(&[NodeId(2)], &[NodeId(2)].into(), &reports, &BTreeMap::new()),
+                Healthy,
+                "no redundancy",
+            ),
+            (check_leaders(&[]), Healthy, NO_PARTITIONS),
+            (check_replicas(&[]), Healthy, NO_PARTITIONS),
+            (
+                note_unchecked(check_backlog(&reports, 1), &[1, 3].map(NodeId)),
+                Healthy,
+                "not checked on nodes 1, 3",
+            ),
+            (
+                access::check_access(&mixed),
+                Healthy,
+                "node 1: authentication is off, TLS is off; node 2: settings not",
+            ),
+            (advertised(&["a:1", "b:1"]), Healthy, "reachability from clients is not checked"),
+            (advertised(&["lb:1", "b:1", "LB:1"]), Degraded, "nodes 1, 3 advertise lb:1"),
+            (advertised(&["0.0.0.0:1"]), Healthy, "node 1: 0.0.0.0:1 works only on the same host"),
+        ] {
+            assert!(check.status == status && check.detail.contains(expected), "{check:?}");
+        }
     }
 
     #[test]

@@ -22,4 +22,8 @@ pub(crate) struct Notices {
     pub reverted: Mutex<BTreeMap<(ShardId, NodeId), String>>,
     /// Why valid credentials may be rejected on this node. Written by the server.
     pub auth_error: Mutex<Option<String>>,
+    /// The authentication and TLS settings in words. Written by the server.
+    pub security: Mutex<Option<String>>,
+    /// Why the advertised client address does not lead to this node. Written by the server.
+    pub address_error: Mutex<Option<String>>,
 }

@@ -85,7 +85,9 @@ impl Admin {
 
         for (other, known) in members().filter(|(id, _)| **id != node) {
             let addresses = [(&known.peer, &request.peer), (&known.client, &request.client)];
-            if let Some((address, _)) = addresses.into_iter().find(|(known, requested)| known == requested) {
+            if let Some((address, _)) =
+                addresses.into_iter().find(|(known, requested)| known.eq_ignore_ascii_case(requested))
+            {
                 let why = format!(
                     "address {address} belongs to node {other}: advertise another address, set node_id = {other} to \
                      replace that node, or run `flotilla node remove {other}` first"

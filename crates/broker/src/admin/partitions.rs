@@ -213,9 +213,8 @@ impl Admin {
         to: Option<NodeId>,
     ) -> Result<PartitionState, Error> {
         self.serving().map_err(Error::quarantined)?;
-        let unknown = |name: String| Error::NotFound { what: "partition", name };
         let routes = self.routes();
-        let (_, placed) = routes.find(topic, partition, None).map_err(|e| unknown(e.to_string()))?;
+        let placed = find_partition(&routes, topic, partition)?;
         let Some((leader, _)) = placed.leader else {
             return Err(Error::NoLeader(format!("{topic} partition {partition}")));
         };
@@ -283,6 +282,21 @@ impl Admin {
     /// Whether it has no leader that can be reached.
     pub(crate) fn is_leaderless(&self, placed: &PartitionRoute) -> bool {
         !placed.leader.is_some_and(|(node, _)| self.is_online(node))
+    }
+}
+
+/// The error names the topic or the partition, whichever is missing.
+pub(super) fn find_partition<'a>(
+    routes: &'a Routes,
+    topic: &TopicName,
+    partition: PartitionId,
+) -> Result<&'a PartitionRoute, Error> {
+    match routes.find(topic, partition, None) {
+        Ok((_, placed)) => Ok(placed),
+        Err(_) if routes.topics.contains_key(topic) => {
+            Err(Error::NotFound { what: "partition", name: format!("{topic}/{partition}") })
+        }
+        Err(_) => Err(Error::NotFound { what: "topic", name: topic.to_string() }),
     }
 }
 

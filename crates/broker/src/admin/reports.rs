@@ -50,6 +50,12 @@ pub(crate) struct NodeReport {
     /// Why it may reject valid credentials. Absent from older nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth_error: Option<String>,
+    /// Its authentication and TLS settings in words. Absent from older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub security: Option<String>,
+    /// Why its advertised client address does not lead to it. Absent from older nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address_error: Option<String>,
     /// Nodes in its `initial_nodes` that are not members of the cluster. Absent from older nodes.
     #[serde(default)]
     pub non_members: Vec<NodeId>,
@@ -118,6 +124,8 @@ impl Admin {
             is_exposed: self.is_exposed,
             allows_anonymous: !self.requires_auth,
             auth_error: self.notices.auth_error.lock().clone(),
+            security: self.notices.security.lock().clone(),
+            address_error: self.notices.address_error.lock().clone(),
             non_members,
             clock: self.serving.is_ok().then(|| self.cluster_clock.state()),
             logs_ahead: if shards.is_none() { self.logs_ahead() } else { Vec::new() },

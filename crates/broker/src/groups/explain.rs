@@ -5,6 +5,7 @@ use super::describe::{Timed, by_id, stands, subscribed};
 use super::lead::look;
 use super::routing::Coordinator;
 use super::{Error, Finding, GroupCoordinator};
+use crate::clock::approximately;
 use crate::context::Context;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use flotilla_machine::groups::{MemberState, PendingTransaction};
@@ -83,7 +84,7 @@ impl GroupCoordinator {
                     looked.findings.push(Finding { partition, cause: cause.to_owned(), detail, since });
                 };
             if let Some(until) = group.paused_until().filter(|until| *until > now) {
-                find(None, cause::PAUSED, format!("paused until Unix time {until} ms"), None);
+                find(None, cause::PAUSED, format!("paused for another {}", approximately(until - now)), None);
             }
             if group.members().is_empty() {
                 find(None, cause::NO_MEMBERS, "the group has no members".to_owned(), group.empty_since());

@@ -12,7 +12,7 @@ use super::{
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::groups::{self as rules, Answer as Decided, Command};
-use flotilla_types::{Failure, Offset, PartitionId, Reason, ShardId, TopicId, TopicName, limits};
+use flotilla_types::{Failure, Offset, PartitionId, Reason, ShardId, TopicId, TopicName, limits, shell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -172,8 +172,9 @@ impl GroupCoordinator {
             let key = TopicName::new(topic).ok().map(|name| (name, target.partition));
             let Some(((name, _), position)) = key.and_then(|key| positions.get_key_value(&key)) else {
                 let message = format!(
-                    "queue group {0} does not receive from topic {topic}; add it with `flotilla queue update {topic} -g {0}`",
-                    seek.group
+                    "queue group {} does not receive from topic {topic}; add it with `{}`",
+                    seek.group,
+                    shell::command("queue update", &[topic], &[("-g", Some(seek.group.as_str()))])
                 );
                 return Err(Failure::new(Reason::InvalidArgument, message).with("field", "partitions"));
             };

@@ -1,6 +1,6 @@
 //! The health check `access`: nodes that do not require authentication, or cannot perform it.
 
-use super::{Check, Status, check};
+use super::{Check, Status, check, node_list};
 use crate::admin::reports::NodeReport;
 use flotilla_types::NodeId;
 use std::collections::BTreeMap;
@@ -15,13 +15,21 @@ pub(super) fn check_access(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let mut details: Vec<String> = reports.values().filter_map(error).collect();
     let status = if details.is_empty() { Status::Healthy } else { Status::Degraded };
     let (exposed, anonymous) = (nodes(|report| report.is_exposed), nodes(|report| report.allows_anonymous));
-    details.push(match exposed.is_empty() {
-        true => "all clients on other hosts must authenticate".to_owned(),
-        false => format!(
+    let mut by_settings = BTreeMap::<&str, Vec<NodeId>>::new();
+    for report in reports.values() {
+        let settings = report.security.as_deref().unwrap_or("settings not reported");
+        by_settings.entry(settings).or_default().push(report.node);
+    }
+    details.extend(by_settings.iter().map(|(settings, nodes)| match by_settings.len() {
+        1 => (*settings).to_owned(),
+        _ => format!("{}: {}", node_list(nodes), settings.replace(';', ",")),
+    }));
+    if !exposed.is_empty() {
+        details.push(format!(
             "these nodes allow full access without authentication: {exposed}; set auth.mode = \"required\" and \
              enable TLS"
-        ),
-    });
+        ));
+    }
     if !anonymous.is_empty() {
         // The CLI searches for this clause after a revocation.
         details.push(format!("nodes that accept anonymous clients: {anonymous}"));

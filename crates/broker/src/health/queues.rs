@@ -18,10 +18,11 @@ pub(super) fn check_queues(routes: &Routes, reports: &BTreeMap<NodeId, NodeRepor
         return check("queues", Status::Healthy, "no queue group delays retention".to_owned());
     }
     let lines = held.iter().map(|((topic, group), records)| {
+        let unit = if *records == 1 { "record" } else { "records" };
         if group.as_str() == LETTERS_GROUP {
-            format!("dead letters keep {records} records of {topic}")
+            format!("dead letters keep {records} {unit} of {topic}")
         } else {
-            format!("group {group} keeps {records} records of {topic}")
+            format!("group {group} keeps {records} {unit} of {topic}")
         }
     });
     let detail = format!(

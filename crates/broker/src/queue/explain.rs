@@ -2,6 +2,7 @@
 
 use super::groups::QueueGroup;
 use super::stats::{PartitionStats, QueueSummary};
+use crate::clock::approximately;
 use crate::groups::{Finding, cause};
 use flotilla_types::TimestampMs;
 
@@ -10,7 +11,10 @@ type Reason = (&'static str, String, Option<TimestampMs>);
 
 impl QueueGroup {
     /// The findings about the whole group, followed by those of each partition.
-    pub(crate) fn findings(&self) -> Vec<Finding> {
+    pub(crate) fn findings(&self, now: TimestampMs) -> Vec<Finding> {
+        let paused = |until: TimestampMs| {
+            (cause::PAUSED, format!("paused for another {}", approximately((until - now).max(0))), None)
+        };
         let summaries = || self.partitions.iter().filter_map(|stats| stats.summary.as_ref().ok());
         let has_workers = summaries().any(has_worker);
         let is_all_paused = summaries().all(|summary| !summary.is_there || summary.paused_until.is_some());
@@ -93,10 +97,6 @@ fn of_records(summary: &QueueSummary) -> Vec<Reason> {
 
 fn has_worker(summary: &QueueSummary) -> bool {
     summary.workers > 0 || summary.is_polled || summary.depth.acquired > 0
-}
-
-fn paused(until: TimestampMs) -> Reason {
-    (cause::PAUSED, format!("paused until Unix time {until} ms"), None)
 }
 
 fn finding(stats: Option<&PartitionStats>, (cause, detail, since): Reason) -> Finding {

@@ -336,7 +336,7 @@ async fn an_entry_without_an_intact_copy_is_reported_until_one_returns() {
 
     fixture.cluster.store(NodeId(3)).set_damaged(fixture.shard, fixture.entry(2), false);
     fixture.assert_repaired("a copy has returned").await;
-    assert_eq!(fixture.broken_check().await, "none");
+    assert_eq!(fixture.broken_check().await, "no shard is stopped or known to be damaged");
 }
 
 #[tokio::test(start_paused = true)]

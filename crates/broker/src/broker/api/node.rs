@@ -75,6 +75,16 @@ impl Broker {
         *self.core.notices.auth_error.lock() = error;
     }
 
+    /// Sets how the `access` health check describes this node's authentication and TLS settings.
+    pub fn set_security_summary(&self, summary: String) {
+        *self.core.notices.security.lock() = Some(summary);
+    }
+
+    /// Sets or clears the problem that the `addresses` health check reports for this node.
+    pub fn set_address_error(&self, error: Option<String>) {
+        *self.core.notices.address_error.lock() = error;
+    }
+
     /// Describes the unavailable coordinators, based on this node's state alone. `None` if all are available.
     pub fn coordinator_error(&self) -> Option<String> {
         health::groups_away(&self.core)

@@ -143,7 +143,7 @@ async fn retention_by_time_waits_for_an_unsettled_record_in_every_state() {
         assert_eq!(summary(&node).await.past_retention, 1, "{state}");
         let (status, detail) = queues_check(&node).await;
         assert!(
-            status == Status::Degraded && detail.contains("group workers keeps 1 records of orders"),
+            status == Status::Degraded && detail.contains("group workers keeps 1 record of orders"),
             "{detail}"
         );
         let labels =
@@ -333,7 +333,7 @@ async fn a_topic_that_the_user_created_keeps_dead_letters_and_is_not_trimmed_by_
     take_and(&node, Outcome::Reject).await;
     sleep(LONGER).await;
     assert_eq!(log_start(&node, &dead(), 0), 1, "only the ordinary record expires");
-    assert!(queues_check(&node).await.1.contains("dead letters keep 1 records of dead"));
+    assert!(queues_check(&node).await.1.contains("dead letters keep 1 record of dead"));
     assert_eq!(replay(&node, ReplayTo::Group).await.0, 1);
 
     take_and(&node, Outcome::Reject).await;

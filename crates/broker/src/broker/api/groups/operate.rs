@@ -20,7 +20,7 @@ impl Broker {
             result => return result,
         };
         let found = self.queues.get_queue_group(context, &id).await.map_err(from_queue)?;
-        found.map(|found| found.findings()).ok_or(not_found)
+        found.map(|found| found.findings(self.core.clock.wall())).ok_or(not_found)
     }
 
     /// Pauses or resumes a group, and returns the updated group.
