@@ -76,6 +76,7 @@ pub fn run(arguments: Arguments) -> u8 {
         for warning in config
             .tls_warnings()
             .into_iter()
+            .chain(config.address_problems())
             .chain(config.telemetry.warnings())
             .chain(crate::auth::warnings(&config.auth))
         {
@@ -136,6 +137,7 @@ fn settings(arguments: &Arguments) -> Result<(Config, Option<PathBuf>), LoadErro
             temporary = Some(directory.clone());
         }
         config = config.dev(directory);
+        config.advertise_loopback();
         config.cluster_id = dev_cluster_id(&config.data_dir, config.cluster_id);
     }
     config.check()?;
@@ -198,7 +200,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
                 Ok(node) => node,
                 Err(error) => {
                     tracing::error!("{error}");
-                    let is_setting = matches!(error, StartError::Exposed { .. } | StartError::Join(_));
+                    let is_setting = matches!(error, StartError::Exposed { .. } | StartError::Address(_) | StartError::Join(_));
                     return refused(&error.to_string(), if is_setting { exit::USAGE } else { exit::FAILED });
                 }
             },
@@ -255,7 +257,11 @@ fn refused(why: &str, code: u8) -> u8 {
 
 /// Prints one line to stderr, outside the log. The message may contain text from a peer or a certificate.
 fn report(message: &str) {
-    eprintln!("flotilla-server: {}", escape(message, usize::MAX));
+    const MAX_BYTES: usize = 4096;
+    eprintln!(
+        "flotilla-server: {}",
+        escape(&flotilla_types::text::abbreviate(message, MAX_BYTES), usize::MAX)
+    );
 }
 
 #[cfg(test)]

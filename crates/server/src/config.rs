@@ -3,6 +3,7 @@
 //! Each crate owns its own table; this file composes them and adds what is the process's own. Every key is
 //! shown with its default and reason in `deploy/config/node.toml`.
 
+mod addresses;
 mod check;
 mod file;
 mod layers;

@@ -90,7 +90,7 @@ pub fn routes(
 ) -> Result<Routes, tonic_reflection::server::Error> {
     let decode = api.limits.decode_bytes();
     let broker = Arc::clone(&api.broker);
-    let cluster: Arc<str> = api.broker.cluster().to_string().into();
+    let ids = (Arc::<str>::from(api.broker.cluster().to_string()), api.broker.node());
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
@@ -118,7 +118,7 @@ pub fn routes(
             routes.into_axum_router().layer(layer)
         }
     };
-    Ok(router.layer(axum::middleware::from_fn_with_state(cluster, cluster_id::check)).into())
+    Ok(router.layer(axum::middleware::from_fn_with_state(ids, cluster_id::check)).into())
 }
 
 /// Converts a signed field of the contract to an unsigned number, and refuses a negative one.

@@ -12,6 +12,7 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 use flotilla_tls::Acceptor;
+use flotilla_tls::probe::NodePort;
 use flotilla_types::Clock;
 use parking_lot::RwLock;
 use prometheus_client::registry::Registry;
@@ -89,6 +90,7 @@ impl Pages {
 /// Serves the pages on at most `connections` connections until the node closes.
 pub async fn serve(
     socket: TcpListener,
+    identity: NodePort,
     tls: Option<Acceptor>,
     connections: u32,
     pages: Pages,
@@ -110,7 +112,13 @@ pub async fn serve(
     };
     // Not registered: the node's connection metrics exclude probes and scrapers.
     let unregistered = Metrics::default();
-    listener::serve(socket, Http1(pages.router()), settings, phases, unregistered, clock).await;
+    let not_found = (
+        StatusCode::NOT_FOUND,
+        [(NodePort::HEADER, identity.to_string())],
+        "this port serves /healthz, /readyz and /metrics\n",
+    );
+    let router = pages.router().fallback(move || std::future::ready(not_found.clone()));
+    listener::serve(socket, Http1 { router, identity }, settings, phases, unregistered, clock).await;
 }
 
 async fn readyz(State(pages): State<Pages>) -> impl IntoResponse {

@@ -1,6 +1,7 @@
 //! One node: its parts, in the order they start and, reversed, stop.
 
 mod admission;
+mod advertised;
 mod blocking;
 mod context;
 mod error;

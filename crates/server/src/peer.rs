@@ -7,6 +7,7 @@
 
 mod connection_log;
 pub(crate) mod discovery;
+pub(crate) mod failure;
 mod frames;
 mod link;
 mod queue;

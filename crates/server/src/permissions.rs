@@ -1,5 +1,6 @@
 //! Whether files that only the node should use are closed to everybody else on the machine.
 
+use flotilla_types::shell;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
@@ -11,9 +12,9 @@ const CHANGE: u32 = 0o002;
 /// Warns if everybody on the machine can use a file or directory, and says what mends it.
 pub fn check(path: &Path) {
     if let Some(mode) = open_to_others(path, USE) {
-        let path = path.display();
+        let (argument, path) = (argument(path), path.display());
         tracing::warn!(
-            "{path} has mode {mode:o} and is accessible to all users on this host: chmod o-rwx {path}"
+            "{path} has mode {mode:o} and is accessible to all users on this host: chmod o-rwx {argument}"
         );
     }
 }
@@ -21,11 +22,17 @@ pub fn check(path: &Path) {
 /// The same for files that everybody may read. Whoever changes what the node trusts can let anybody in.
 pub fn check_trusted(path: &Path) {
     if let Some(mode) = open_to_others(path, CHANGE) {
-        let path = path.display();
+        let (argument, path) = (argument(path), path.display());
         tracing::warn!(
-            "{path} has mode {mode:o} and is writable by all users on this host: chmod o-w {path}"
+            "{path} has mode {mode:o} and is writable by all users on this host: chmod o-w {argument}"
         );
     }
+}
+
+/// The path as an argument of a shell command.
+fn argument(path: &Path) -> String {
+    let path = path.to_string_lossy();
+    shell::word(&format!("{}{path}", if path.starts_with('-') { "./" } else { "" }))
 }
 
 /// The mode of a path, if it gives others any of these permissions. `None` also if nothing is there.
@@ -37,6 +44,13 @@ fn open_to_others(path: &Path, permissions: u32) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_suggested_command_can_be_pasted() {
+        for (path, expected) in [("/a/b", "/a/b"), ("my data", "'my data'"), ("-data", "./-data")] {
+            assert_eq!(argument(Path::new(path)), expected);
+        }
+    }
 
     #[test]
     fn what_others_can_use_is_found() {

@@ -1,9 +1,8 @@
 //! Explains why a bearer token is not in an accepted format, without repeating any of it.
 
 use flotilla_types::TokenId;
+use flotilla_types::token::JWT_START;
 
-/// `{"` in base64, with which JWTs usually start.
-pub(super) const JWT_START: &str = "eyJ";
 /// `flotilla_` and [`JWT_START`] in base64, as `kubectl get secret` prints them.
 const ENCODED_STARTS: [&str; 2] = ["ZmxvdGlsbGFf", "ZXlK"];
 

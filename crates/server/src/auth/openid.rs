@@ -38,6 +38,8 @@ const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a request waits for newer keys: the refresh in progress, the minimum interval and the next refresh.
 const REFRESH_WAIT: Duration =
     Duration::from_secs(2 * source::RESPONSE_TIMEOUT.as_secs() + MIN_REFRESH_INTERVAL.as_secs() + 1);
+/// While keys are cached, health is degraded only after this many consecutive failed refreshes.
+const DEGRADED_AFTER_FAILURES: u32 = 3;
 /// Tolerated clock skew between the provider and this node.
 const SKEW_MS: TimestampMs = 60_000;
 
@@ -229,8 +231,8 @@ impl Provider {
     }
 
     /// Refreshes the keys until the node closes. A failed refresh keeps the previous keys. `report` receives the
-    /// number of usable keys and the current problem, initially and after each refresh.
-    pub async fn run_refresh(self: Arc<Self>, phases: Phases, report: impl Fn(usize, Option<String>)) {
+    /// number of usable keys, the current problem, and whether that degrades health, initially and after each refresh.
+    pub async fn run_refresh(self: Arc<Self>, phases: Phases, report: impl Fn(usize, Option<String>, bool)) {
         tokio::select! {
             () = phases.reached(Phase::Closing) => {}
             () = self.refresh_loop(report) => {}
@@ -239,10 +241,11 @@ impl Provider {
         self.refreshes.send_modify(|all| (all.has_ended, all.has_succeeded) = (true, false));
     }
 
-    async fn refresh_loop(&self, report: impl Fn(usize, Option<String>)) {
+    async fn refresh_loop(&self, report: impl Fn(usize, Option<String>, bool)) {
         let mut last_error: Option<String> = None;
         let count = self.keys.load().usable.len();
-        report(count, (count == 0).then(|| "the OpenID provider's keys are not loaded yet".to_owned()));
+        report(count, (count == 0).then(|| "the OpenID provider's keys are not loaded yet".to_owned()), true);
+        let mut failures = 0_u32;
         let mut interval = if count == 0 { Duration::ZERO } else { POLL_INTERVAL };
         loop {
             tokio::select! {
@@ -274,7 +277,8 @@ impl Provider {
                 tracing::error!(setting = "auth.openid.keys", "{message}");
             }
             last_error.clone_from(&error);
-            report(keys.usable.len(), error);
+            failures = if error.is_some() { failures.saturating_add(1) } else { 0 };
+            report(keys.usable.len(), error, keys.usable.is_empty() || failures >= DEGRADED_AFTER_FAILURES);
             tokio::time::sleep(MIN_REFRESH_INTERVAL).await;
         }
     }

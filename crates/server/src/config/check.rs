@@ -48,14 +48,14 @@ fn invalid_in(table: &str, error: flotilla_otlp::InvalidSetting) -> InvalidConfi
 }
 
 /// Whether an address stands for all of a machine's: `0.0.0.0:7401`, `[::]:7401`.
-fn listens_everywhere(address: &str) -> bool {
+pub(super) fn listens_everywhere(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
 /// The port of `host:port`. `*` and `https://node-1` are not hosts.
-fn port_of(address: &str) -> Option<u16> {
+pub(super) fn port_of(address: &str) -> Option<u16> {
     let (host, port) = address.rsplit_once(':')?;
     port.parse().ok().filter(|_| !host.is_empty() && !host.contains(['*', '/']))
 }
@@ -140,12 +140,8 @@ impl Config {
         Ok(())
     }
 
-    fn check_addresses(&self) -> Result<(), InvalidConfig> {
-        let listen = [
-            ("listen.client", &self.listen.client),
-            ("listen.peer", &self.listen.peer),
-            ("listen.http", &self.listen.http),
-        ];
+    /// The settings with addresses to connect to.
+    pub(super) fn remote_addresses(&self) -> impl Iterator<Item = (&'static str, &String)> {
         let nodes = self
             .initial_nodes
             .iter()
@@ -154,7 +150,16 @@ impl Config {
             [("advertise.client", &self.advertise.client), ("advertise.peer", &self.advertise.peer)];
         let advertised = advertised.into_iter().filter(|(_, address)| !address.is_empty());
         let join = self.join.iter().map(|address| ("join", address));
-        for (key, address) in listen.into_iter().chain(nodes).chain(advertised).chain(join) {
+        nodes.chain(advertised).chain(join)
+    }
+
+    fn check_addresses(&self) -> Result<(), InvalidConfig> {
+        let listen = [
+            ("listen.client", &self.listen.client),
+            ("listen.peer", &self.listen.peer),
+            ("listen.http", &self.listen.http),
+        ];
+        for (key, address) in listen.into_iter().chain(self.remote_addresses()) {
             let is_told = !key.starts_with("listen.");
             if port_of(address).is_none() {
                 let expected =

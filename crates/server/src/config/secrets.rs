@@ -1,23 +1,27 @@
 //! Masks credentials in printed settings. They are recognized by their form, so new settings are covered too.
 
+use flotilla_http_client::{MASK, mask_url};
 use flotilla_types::Token;
 use toml::Value;
 
-const MASK: &str = "***";
+/// Each credential costs several passes over the text.
+const SECRETS_MAX: usize = 100;
 
 /// Masks the credentials of the strings in `settings` wherever `text` quotes them, verbatim or escaped.
 pub(super) fn mask(mut text: String, settings: &Value) -> String {
     let mut values = strings(settings);
+    values.retain(|value| mask_value(value) != *value);
+    if values.len() > SECRETS_MAX {
+        return format!("{MASK} (hidden, because more than {SECRETS_MAX} values look like credentials)");
+    }
     // One value may be a prefix of another.
     values.sort_by_key(|value| std::cmp::Reverse(value.len()));
     for value in values {
         let masked = mask_value(value);
-        if masked != value {
-            text = text
-                .replace(&Value::from(value).to_string(), &Value::from(masked.as_str()).to_string())
-                .replace(&format!("{value:?}"), &format!("{masked:?}"))
-                .replace(value, &masked);
-        }
+        text = text
+            .replace(&Value::from(value).to_string(), &Value::from(masked.as_str()).to_string())
+            .replace(&format!("{value:?}"), &format!("{masked:?}"))
+            .replace(value, &masked);
     }
     text
 }
@@ -42,24 +46,7 @@ pub(crate) fn mask_value(value: &str) -> String {
     {
         return MASK.to_owned();
     }
-    let (scheme, rest) = value.split_at(value.find("://").map_or(0, |start| start + "://".len()));
-    let authority = rest.split(['/', '?']).next().unwrap_or_default();
-    if scheme.is_empty() && !authority.contains(':') {
-        return value.to_owned();
-    }
-    // A password may contain an unescaped `/` or `?`, but an `@` after a valid host belongs to the path.
-    let is_host = !authority.contains('@')
-        && authority.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_ok());
-    let (user, rest) = match rest.rsplit_once('@') {
-        // Either a password with a `?` or a query with an `@`.
-        Some((user, _)) if !is_host && user.contains('?') => return format!("{scheme}{MASK}"),
-        Some((_, rest)) if !is_host => (format!("{MASK}@"), rest),
-        _ => (String::new(), rest),
-    };
-    match rest.split_once('?') {
-        Some((path, _)) => format!("{scheme}{user}{path}?{MASK}"),
-        None => format!("{scheme}{user}{rest}"),
-    }
+    mask_url(value)
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use flotilla_proto::cluster_id::{HEADER, mismatch};
+use flotilla_types::NodeId;
+use flotilla_types::endpoint::NODE_HEADER;
 use http::HeaderValue;
 use std::sync::Arc;
 
@@ -12,7 +14,11 @@ use std::sync::Arc;
 const SHOWN_MAX: usize = 64;
 
 /// `own` is this node's cluster id. A call without the header passes.
-pub(super) async fn check(State(own): State<Arc<str>>, request: Request, next: Next) -> Response {
+pub(super) async fn check(
+    State((own, node)): State<(Arc<str>, NodeId)>,
+    request: Request,
+    next: Next,
+) -> Response {
     let expected = request.headers().get(HEADER).map(HeaderValue::as_bytes);
     let other = expected.filter(|expected| !expected.eq_ignore_ascii_case(own.as_bytes()));
     let other = other.map(|id| String::from_utf8_lossy(&id[..id.len().min(SHOWN_MAX)]).into_owned());
@@ -21,5 +27,6 @@ pub(super) async fn check(State(own): State<Arc<str>>, request: Request, next: N
     let failure = mismatch(address, &expected, &own);
     let mut refused = status::from_failure(&failure).into_http::<tonic::body::Body>();
     refused.headers_mut().insert(HEADER, HeaderValue::from_str(&own).expect("a UUID is ASCII"));
+    refused.headers_mut().insert(NODE_HEADER, node.get().into());
     refused.map(axum::body::Body::new).into_response()
 }

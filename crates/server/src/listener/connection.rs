@@ -40,7 +40,7 @@ impl<P: Protocol> Handler<P> {
         stream.set_nodelay(true).ok();
         let handshake = handshake::run(stream, &self.protocol, settings);
         let handshake = timeout(settings.handshake_timeout, handshake).await.unwrap_or(Handshake::Incomplete);
-        if !matches!(handshake, Handshake::Admitted(..)) {
+        if !matches!(handshake, Handshake::Admitted(..) | Handshake::Probe) {
             self.metrics.handshakes_failed.get_or_create(&label).inc();
         }
         match handshake {
@@ -61,7 +61,7 @@ impl<P: Protocol> Handler<P> {
                 timeout(settings.handshake_timeout, self.protocol.reject(io, error)).await.ok();
             }
             Handshake::Failed(why) => handshake::log_refusal(settings, remote, &why),
-            Handshake::Incomplete => {}
+            Handshake::Incomplete | Handshake::Probe => {}
         }
         // Released first, so that the gauge never shows capacity that is not available yet.
         drop(permit);

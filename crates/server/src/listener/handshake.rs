@@ -18,6 +18,8 @@ pub(super) enum Handshake<Io> {
     Failed(String),
     /// The client disconnected, timed out or used another protocol.
     Incomplete,
+    /// The client only requested the identity of the port.
+    Probe,
 }
 
 /// The TLS properties of a connection.
@@ -59,6 +61,7 @@ pub(super) async fn run<P: Protocol>(
     match (protocol.handshake(stream).await, refusal) {
         (Ok(io), None) => Handshake::Admitted(io, security),
         (Ok(io), Some(error)) => Handshake::Refused(io, error),
+        (Err(error), _) if error.kind() == std::io::ErrorKind::Unsupported => Handshake::Probe,
         (Err(_), _) => Handshake::Incomplete,
     }
 }

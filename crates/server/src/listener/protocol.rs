@@ -17,7 +17,7 @@ pub trait Protocol: Send + Sync + 'static {
     type Io: Send;
 
     /// Reads what a client must send before its first request, if anything. An error or a timeout closes the
-    /// connection and counts as a failed handshake.
+    /// connection and counts as a failed handshake, except for `Unsupported`, which marks a diagnostic probe.
     fn handshake(&self, stream: Stream) -> impl Future<Output = io::Result<Self::Io>> + Send;
 
     /// Serves requests. The connection counts against the listener's limits until this returns.

@@ -14,11 +14,13 @@ use crate::identity::{
 };
 use crate::peer::PeerTransport;
 use crate::peer::discovery::{DiscoveryService, NodeState, Prober};
+use crate::peer::failure;
 use crate::peer::seeds::discover;
 use decision::{Decision, Directory, MAJORITY_AFTER, Reply, decide};
 use flotilla_broker::store::{Expected, NodeLevel};
 use flotilla_proto::peer::v1 as wire;
 use flotilla_tls::NodeTls;
+use flotilla_tls::probe::Server;
 use flotilla_types::{Clock, FeatureLevel, LevelRange, LogIndex, Mutant, NodeId, StoreId, planted};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -151,7 +153,9 @@ impl<'a> Admission<'a> {
         self.members.write().merge(&members);
         let opening = discovered.seeds.iter().find(|seed| seed.state == wire::NodeState::Opening);
         let older = discovered.older_build().map(|address| format!("{address} (it runs an older build)"));
-        Ok(older.or_else(|| opening.map(|seed| format!("{} (it is starting)", seed.address))))
+        let other_port = discovered.wrong_ports.iter().find(|(server, _)| matches!(server, Server::Node(_)));
+        let other_port = other_port.map(|(_, why)| format!("a node in `join` ({why})"));
+        Ok(older.or(other_port).or_else(|| opening.map(|seed| format!("{} (it is starting)", seed.address))))
     }
 
     /// Probes until there is a decision, and returns the last replies.
@@ -266,7 +270,7 @@ async fn probe_any(
     let mut last = Reply::Unreachable("it has no address".to_owned());
     while let Some(reply) = probes.next().await {
         last = reply;
-        if !matches!(last, Reply::Unreachable(_)) {
+        if !matches!(last, Reply::Unreachable(_) | Reply::WrongPort(_)) {
             break;
         }
     }
@@ -277,13 +281,19 @@ async fn probe(prober: Prober<'_>, node: NodeId, address: &str, directory: Direc
     let limit = prober.settings.connect_timeout;
     let is_empty = matches!(directory, Directory::Empty | Directory::EmptyWithMajority);
     let reply = async {
-        match prober.probe(node, address, false).await {
+        let response = prober.probe(node, address, false).await;
+        if response.is_err()
+            && let Some(why) = failure::wrong_port(address).await
+        {
+            return Reply::WrongPort(why);
+        }
+        match response {
             Ok(response) => {
                 prober.registry.members().write().merge(&Members::from_wire(response.membership.as_ref()));
                 interpret(prober.registry, node, &response, is_empty)
             }
             Err(status) if status.code() != Code::Unimplemented => {
-                Reply::Unreachable(status.message().to_owned())
+                Reply::Unreachable(failure::describe(&status))
             }
             // An older build, which listens only while it has a store.
             Err(_) if is_empty => interpret_handshake(node, prober.handshake(node, address).await),

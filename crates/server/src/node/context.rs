@@ -8,6 +8,7 @@ use crate::metrics::{Metrics, Process};
 use crate::shutdown::Phases;
 use crate::telemetry::traces::Collected;
 use flotilla_otlp::Outgoing;
+use flotilla_tls::probe::NodePort;
 use flotilla_tls::{Acceptor, NodeTls, Port};
 use flotilla_types::random::Seeded;
 use flotilla_types::time::SystemClock;
@@ -31,6 +32,8 @@ pub(super) struct Context {
     pub tracer: Tracer,
     pub tls: Option<Arc<NodeTls>>,
     pub members: KnownMembers,
+    /// The numbers of the client port and the peer port, once they are bound.
+    pub grpc_ports: (u16, u16),
 }
 
 impl Context {
@@ -57,6 +60,7 @@ impl Context {
                 tracer,
                 tls,
                 members,
+                grpc_ports: (0, 0),
             },
             queue,
         ))
@@ -73,6 +77,12 @@ impl Context {
     /// The addresses of the other nodes.
     pub fn peers(&self) -> BTreeMap<NodeId, Vec<String>> {
         self.members.read().peers(self.config.node_id, &self.config.initial_nodes)
+    }
+
+    /// How `port` identifies itself to a client that has the wrong address.
+    pub fn identity(&self, port: Port) -> NodePort {
+        let (client, peer) = self.grpc_ports;
+        NodePort { port, client, peer, node: self.config.node_id }
     }
 
     pub fn acceptor(&self, port: Port) -> Option<Acceptor> {

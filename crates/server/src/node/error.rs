@@ -22,6 +22,9 @@ pub enum StartError {
         /// The exposed port and the remedy.
         why: &'static str,
     },
+    /// A new node has an address that cannot work.
+    #[error("cannot initialize the node: {0}")]
+    Address(String),
     /// The settings do not match the cluster or the data directory.
     #[error("cannot join the cluster: {0}")]
     Join(String),

@@ -38,6 +38,7 @@ impl Peers {
             Routes::new(service.clone().into_server()).add_service(DiscoveryServer::new(discovery.clone()));
         let mut settings = grpc::transport::Settings::peer(&config.peer, &config.limits);
         settings.listener.tls = context.acceptor(Port::Peer);
+        settings.identity = Some(context.identity(Port::Peer));
         let (phases, metrics, clock) =
             (context.phases.clone(), context.metrics.clone(), Arc::clone(&context.clock));
         runtime.spawn(async move {

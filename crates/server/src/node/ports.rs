@@ -59,9 +59,33 @@ pub(super) fn authenticates_clients(config: &Config) -> bool {
     config.auth.mode == AuthMode::Required || config.tls.require == Require::Certificate
 }
 
+/// How the node is protected, for the health check `access`.
+pub(super) fn security_summary(config: &Config, at: &Addresses) -> String {
+    let authentication = match config.auth.mode {
+        AuthMode::Required => "authentication is required",
+        _ if authenticates_clients(config) => "a client certificate is required",
+        AuthMode::Optional => "authentication is optional",
+        AuthMode::Off => "authentication is off",
+    };
+    let scope = match [at.client, at.peer, at.http].map(is_loopback) {
+        [true, true, true] => "; listening on loopback only",
+        [true, ..] => "; the client port is on loopback only",
+        _ => "",
+    };
+    let tls = match config.tls.require {
+        _ if !config.tls.is_on() => "off",
+        Require::None => "optional",
+        Require::Tls | Require::Certificate => "required",
+    };
+    format!("{authentication}{scope}; TLS is {tls}")
+}
+
+fn is_loopback(address: SocketAddr) -> bool {
+    address.ip().to_canonical().is_loopback()
+}
+
 /// Describes how other hosts get full access without authentication, and the remedy. `None` if they do not.
 fn why_exposed(config: &Config, at: &Addresses) -> Option<&'static str> {
-    let is_loopback = |address: SocketAddr| address.ip().to_canonical().is_loopback();
     if !authenticates_clients(config) && !is_loopback(at.client) {
         return Some(
             "authentication is not required and other hosts can reach the client port; set auth.mode = \

@@ -55,11 +55,14 @@ impl AuthSources {
         }
         if let Some(provider) = &self.provider {
             let (broker, metrics) = (Arc::clone(broker), metrics.clone());
-            tasks.spawn(Arc::clone(provider).run_refresh(context.phases.clone(), move |keys, error| {
-                metrics.openid_keys.set(keys as i64);
-                metrics.openid_refresh_failed.set(i64::from(error.is_some()));
-                broker.set_auth_error(error);
-            }));
+            tasks.spawn(Arc::clone(provider).run_refresh(
+                context.phases.clone(),
+                move |keys, error, is_degraded| {
+                    metrics.openid_keys.set(keys as i64);
+                    metrics.openid_refresh_failed.set(i64::from(error.is_some()));
+                    broker.set_auth_error(error.filter(|_| is_degraded));
+                },
+            ));
         }
         Some(Authenticator::new(Arc::clone(broker), mode, self.admin_tokens, self.provider, metrics))
     }
@@ -74,7 +77,7 @@ pub(super) fn serve_probes(
     let (tls, limit) = (context.acceptor(Port::Http), context.http_connections);
     let (pages, phases, clock) = (context.pages.clone(), context.phases.clone(), Arc::clone(&context.clock));
     let mut probes = JoinSet::new();
-    probes.spawn(http::serve(socket, tls, limit, pages, phases, clock));
+    probes.spawn(http::serve(socket, context.identity(Port::Http), tls, limit, pages, phases, clock));
     Ok(probes)
 }
 
@@ -109,6 +112,7 @@ pub(super) async fn serve_clients(
     let routes = grpc::routes(api, authenticator, health.clone()).map_err(StartError::system)?;
     let mut settings = grpc::transport::Settings::client(&config.limits);
     settings.listener.tls = context.acceptor(Port::Client);
+    settings.identity = Some(context.identity(Port::Client));
     settings.listener.ends_with_certificate = ports::authenticates_clients(config);
     settings.listener.on_closed = OnClosed::call({
         let broker = Arc::clone(broker);

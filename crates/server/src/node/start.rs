@@ -10,8 +10,8 @@ use super::ports::{self, Addresses};
 use super::quarantine::Loss;
 use super::services::{self, AuthSources};
 use super::storage::{self, Startup, Storage};
-use super::{heal, join, records, scrub, watch};
-use crate::config::{AuthMode, Config, InitialNode, is_advertisable};
+use super::{advertised, heal, join, records, scrub, watch};
+use crate::config::{AuthMode, Config, InitialNode};
 use crate::http::Readiness;
 use crate::peer::PeerTransport;
 use crate::peer::discovery::NodeState;
@@ -29,14 +29,18 @@ use tokio::task::JoinSet;
 pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<Node, StartError> {
     join::read_ids(&mut config);
     let (mut context, spans) = Context::new(config)?;
-    let (config, mut registry) = (&context.config, context.registry());
+    let mut registry = context.registry();
     let auth = AuthSources::load(&context)?;
     // An address that is in use is reported before the store is read.
-    let (sockets, addresses) = ports::bind_all(config)?;
+    let (sockets, addresses) = ports::bind_all(&context.config)?;
+    context.grpc_ports = (addresses.client.port(), addresses.peer.port());
+    let config = &context.config;
     // With `join`, an empty directory gets a store without --init.
     let expected =
         if config.join.is_empty() { startup.expected(config) } else { Startup::InitAll.expected(config) };
     let is_exposed = ports::check_exposure(config, &addresses, &expected)?;
+    advertised::check(config, &own_spec(config, &addresses), addresses.client, expected.makes_store())
+        .await?;
     // Probes come first, so that a supervisor does not restart a node that is replaying a long log.
     let probes = services::serve_probes(&context, sockets.http)?;
     let peers = Peers::start(&context, sockets.peer)?;
@@ -67,6 +71,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     let (registry, own) = (Arc::new(registry), info.own.clone());
     context.pages.show(Arc::clone(&registry));
     let broker = start_broker(&context, raft, &peers, &transport, info, is_exposed).await?;
+    broker.set_security_summary(ports::security_summary(config, &addresses));
 
     let mut tasks = JoinSet::new();
     if let Some(damage) = damage {
@@ -84,6 +89,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     tasks.spawn(cleanup::run(data_dir, store, Arc::clone(&broker), metrics, phases));
     let authenticator = auth.start(&context, &broker, &mut tasks);
     services::export_telemetry(&context, spans, registry, &mut tasks);
+    tasks.spawn(advertised::run(own.clone(), addresses.client, Arc::clone(&broker), context.phases.clone()));
     services::reload_certificates(&context, own, &mut tasks);
     services::serve_clients(
         &context,
@@ -218,13 +224,6 @@ fn report_started(context: &Context, at: &Addresses, storage: &Storage) {
 /// Describes this node and the initial nodes. A node that is not listed is its own only initial node.
 fn node_info(config: &Config, addresses: &Addresses, registration: Registration) -> NodeInfo {
     let own = own_spec(config, addresses);
-    if !is_advertisable(&own.client) && addresses.client.ip().is_unspecified() {
-        tracing::warn!(
-            client = own.client,
-            "the advertised client address is reachable only from this host: set an address that other \
-             hosts can reach in initial_nodes or advertise.client"
-        );
-    }
     let entry = |node: &InitialNode| if node.node_id == own.id { own.clone() } else { spec(node) };
     let initial = match config.listed() {
         Some(_) => config.initial_nodes.iter().map(entry).collect(),

@@ -18,6 +18,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic_types::StatusExt;
 
 mod access;
+mod addresses;
 mod cluster_id;
 mod exposed;
 mod groups;

@@ -65,9 +65,11 @@ fn why_not_ready(broker: &Broker) -> String {
         return "rebuilding the replica of the controller".to_owned();
     }
     match broker.rebuilding_replicas() {
-        count if count == 0 || broker.routes().controller.is_none() => {
+        _ if broker.routes().controller.is_none() => {
             "the cluster's controller has no leader that is reachable from this node".to_owned()
         }
+        0 if broker.routes().cluster.is_none() => "waiting for the cluster's metadata".to_owned(),
+        0 => "waiting to compare this node's clock with the other nodes".to_owned(),
         1 => "rebuilding 1 replica".to_owned(),
         count => format!("rebuilding {count} replicas"),
     }

@@ -2,7 +2,7 @@
 //! from the start of the process, in every state.
 
 use super::link::{PACKET_MAX_BYTES, endpoint};
-use super::{PeerTransport, Settings, register};
+use super::{PeerTransport, Settings, failure, register};
 use crate::grpc::cluster::health_to_wire;
 use crate::identity::PeerRegistry;
 use flotilla_broker::Broker;
@@ -11,8 +11,7 @@ use flotilla_proto::peer::v1::discovery_client::DiscoveryClient;
 use flotilla_proto::peer::v1::discovery_server::Discovery;
 use flotilla_proto::peer::v1::peer_client::PeerClient;
 use flotilla_proto::v1;
-use flotilla_tls::{ConnectError, NodeTls};
-use flotilla_types::error::with_causes;
+use flotilla_tls::{NodeTls, probe};
 use flotilla_types::{ClusterId, NodeId, StoreId};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -276,10 +275,7 @@ pub(super) async fn connect(
         None => endpoint.connect().await,
         Some(tls) => endpoint.connect_with_connector(tls.connector(address).with_socket(socket)).await,
     };
-    connected.map_err(|error| {
-        let why = ConnectError::tls_error(&error).map_or_else(|| with_causes(&error), ToString::to_string);
-        Status::unavailable(why)
-    })
+    connected.map_err(|error| Status::unavailable(probe::describe(&error)))
 }
 
 impl PeerTransport {
@@ -390,7 +386,9 @@ impl PeerTransport {
             match prober.client(&address).await {
                 Ok(client) => match call(client).await {
                     Ok(response) => return Ok(response.into_inner()),
-                    Err(status) => failed = failed.or(Some(status)),
+                    Err(status) => {
+                        failed.get_or_insert_with(|| failure::simplify(status));
+                    }
                 },
                 Err(status) => unreachable = unreachable.or(Some(status)),
             }

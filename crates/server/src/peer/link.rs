@@ -4,14 +4,13 @@ use crate::identity::Refused;
 use crate::metrics::LinkLabels;
 use crate::peer::connection_log::ConnectionLog;
 use crate::peer::queue::Queue;
-use crate::peer::{REMOVED_AT, Settings, Shared, lane_name, wire_lane};
+use crate::peer::{REMOVED_AT, Settings, Shared, failure, lane_name, wire_lane};
 use bytes::Bytes;
 use flotilla_broker::ForwardError;
 use flotilla_proto::peer::v1 as wire;
 use flotilla_proto::peer::v1::peer_client::PeerClient;
 use flotilla_raft::{Lane, PeerState};
-use flotilla_tls::ConnectError;
-use flotilla_types::error::with_causes;
+use flotilla_tls::{ConnectError, probe};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, NodeId};
 use futures::StreamExt;
@@ -233,10 +232,10 @@ impl Link {
                     tonic::Code::FailedPrecondition | tonic::Code::Unauthenticated
                 ) =>
             {
-                Err(unreachable(status.message().to_owned()))
+                Err(unreachable(failure::describe(&status)))
             }
-            Err(status) if is_connect_error(&status) => Err(unreachable(status.message().to_owned())),
-            Err(status) => Err(ForwardError::NoAnswer { node, why: status.message().to_owned() }),
+            Err(status) if is_connect_error(&status) => Err(unreachable(failure::describe(&status))),
+            Err(status) => Err(ForwardError::NoAnswer { node, why: failure::describe(&status) }),
         }
     }
 
@@ -382,7 +381,7 @@ impl Keeper {
                 match receipts.message().await {
                     Ok(Some(_)) => {}
                     Ok(None) => break "the peer ended the stream".to_owned(),
-                    Err(status) => break status.message().to_owned(),
+                    Err(status) => break failure::describe(&status),
                 }
             }
         };
@@ -413,7 +412,7 @@ impl Keeper {
         // What ends a call may be that the peer ended the connection, and only TLS knows why.
         let told = |status: tonic::Status| {
             let why = tls.as_ref().and_then(|tls| tls.ended().why());
-            why.map_or_else(|| status.message().to_owned(), |why| why.to_string())
+            why.map_or_else(|| failure::describe(&status), |why| why.to_string())
         };
         let connect = async {
             let endpoint = endpoint(address, settings)?;
@@ -425,7 +424,7 @@ impl Keeper {
                 if likeliest {
                     link.tried(&self.shared, address, is_refused(&error));
                 }
-                ConnectError::tls_error(&error).map_or_else(|| with_causes(&error), ToString::to_string)
+                format!("{address}: {}", probe::describe(&error))
             })?;
             if likeliest {
                 link.tried(&self.shared, address, false);
@@ -441,6 +440,14 @@ impl Keeper {
             let expected = |node: NodeId| node == self.peer;
             self.shared.registry.check(&hello, expected).map_err(|refused| refused.to_string())?;
             Ok::<_, String>((receipts, LogIndex(hello.store_epoch)))
+        };
+        let is_unproven = link.greeted.lock().as_deref() != Some(address);
+        let connect = async {
+            let why = match connect.await {
+                Err(why) if is_unproven => why,
+                connected => return connected,
+            };
+            Err(failure::wrong_port(address).await.unwrap_or(why))
         };
         let (receipts, epoch) =
             tokio::time::timeout(settings.connect_timeout, connect).await.unwrap_or_else(|_| {

@@ -6,7 +6,8 @@ use super::link::PACKET_MAX_BYTES;
 use crate::identity::Members;
 use flotilla_proto::peer::v1 as wire;
 use flotilla_proto::peer::v1::discovery_client::DiscoveryClient;
-use flotilla_tls::NodeTls;
+use flotilla_tls::probe::{self, Server};
+use flotilla_tls::{NodeTls, Port};
 use flotilla_types::{ClusterId, NodeId};
 use futures::future::join_all;
 use std::net::SocketAddr;
@@ -37,6 +38,8 @@ pub(crate) struct Discovered {
     pub(crate) seeds: Vec<Seed>,
     /// By address. `UNIMPLEMENTED` indicates an older build.
     pub(crate) failures: Vec<(String, Status)>,
+    /// What listens at the addresses that are not peer ports, with an explanation.
+    pub(crate) wrong_ports: Vec<(Server, String)>,
 }
 
 impl Discovered {
@@ -85,7 +88,8 @@ pub(crate) async fn discover(
     for (address, result) in join_all(requests).await {
         match result {
             Ok(seed) => discovered.seeds.push(seed),
-            Err(status) => discovered.failures.push((address.to_owned(), status)),
+            Err(Failed::WrongPort(server, why)) => discovered.wrong_ports.push((server, why)),
+            Err(Failed::Call(status)) => discovered.failures.push((address.to_owned(), status)),
         }
     }
     discovered
@@ -95,10 +99,15 @@ async fn resolve<'a>(address: &'a str, settings: &Settings) -> (&'a str, Result<
     let lookup = tokio::net::lookup_host(address.to_owned());
     let sockets = match tokio::time::timeout(settings.connect_timeout, lookup).await {
         Ok(Ok(sockets)) => Ok(sockets.collect()),
-        Ok(Err(error)) => Err(error.to_string()),
+        Ok(Err(error)) => Err(probe::describe(&error)),
         Err(_) => Err("the name lookup timed out".to_owned()),
     };
     (address, sockets)
+}
+
+enum Failed {
+    Call(Status),
+    WrongPort(Server, String),
 }
 
 async fn contact<'a>(
@@ -106,7 +115,7 @@ async fn contact<'a>(
     socket: SocketAddr,
     settings: &Settings,
     tls: Option<&Arc<NodeTls>>,
-) -> (&'a str, Result<Seed, Status>) {
+) -> (&'a str, Result<Seed, Failed>) {
     let request = async {
         let channel = connect(address, Some(socket), settings, tls).await?;
         let mut client = DiscoveryClient::new(channel).max_decoding_message_size(PACKET_MAX_BYTES);
@@ -124,6 +133,19 @@ async fn contact<'a>(
             client,
         })
     };
-    let result = tokio::time::timeout(settings.connect_timeout, request).await;
-    (address, result.unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out"))))
+    let status = match tokio::time::timeout(settings.connect_timeout, request).await {
+        Ok(Ok(seed)) => return (address, Ok(seed)),
+        Ok(Err(status)) => super::failure::simplify(status),
+        Err(_) => return (address, Err(Failed::Call(Status::deadline_exceeded("the request timed out")))),
+    };
+    let identify = async {
+        match tls {
+            Some(tls) => tls.connector(address).with_socket(Some(socket)).identify().await,
+            None => Server::at(&socket.to_string()).await,
+        }
+    };
+    let server = tokio::time::timeout(settings.connect_timeout, identify).await.ok().flatten();
+    let wrong =
+        server.and_then(|server| Some(Failed::WrongPort(server, server.mismatch(address, Port::Peer)?)));
+    (address, Err(wrong.unwrap_or(Failed::Call(status))))
 }

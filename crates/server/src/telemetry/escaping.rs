@@ -1,13 +1,8 @@
 //! Escaping of untrusted text in log lines, error messages and HTTP responses.
 
+pub(super) use flotilla_types::text::is_unsafe;
 use serde_json::Value;
 use std::fmt;
-
-/// Whether a character can control a terminal, break a line or reorder the text around it.
-pub(super) fn is_unsafe(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
 
 /// The first `limit` characters of `text` as one line, with unsafe characters escaped.
 pub fn escape(text: &str, limit: usize) -> String {

@@ -1,12 +1,13 @@
 //! Fetches a key set from a URL, following redirects and a discovery document.
 
 use super::sanitize::sanitize;
-use crate::auth::file::{self, MAX_BYTES};
-use crate::auth::malformed::JWT_START;
+use crate::auth::file;
 use crate::config::Openid;
 use crate::config::secrets::mask_value;
 use flotilla_http_client::{ClientFiles, Headers, StatusCode, Url, WebServer};
 use flotilla_types::endpoint;
+use flotilla_types::file::FileKind;
+use flotilla_types::token::{is_token_instead_of_path, parse_bearer};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
@@ -50,7 +51,7 @@ impl Remote {
             .map_err(|error| ("auth.openid.ca", error.to_string()))?;
         let token_file = optional(&settings.token_file);
         if let Some(path) = &token_file {
-            token(path, file::read_blocking(path)).map_err(|why| ("auth.openid.token_file", why))?;
+            token(path, FileKind::TOKEN.read_text(path)).map_err(|why| ("auth.openid.token_file", why))?;
         }
         Ok(Self { url, server, trust, token_file, issuer: settings.issuer.clone() })
     }
@@ -59,7 +60,7 @@ impl Remote {
         let mut bearer = None;
         if let Some(path) = &self.token_file {
             bearer = Some(
-                token(path, file::read(path).await)
+                token(path, file::reload(FileKind::TOKEN, path).await)
                     .map_err(|why| format!("auth.openid.token_file: {why}"))?,
             );
         }
@@ -84,7 +85,8 @@ impl Remote {
             true => self.server.clone(),
             false => WebServer::new(url.clone(), self.trust.clone()).map_err(|error| error.to_string())?,
         };
-        let response = server.get_with("", Headers { accept: ACCEPT, bearer }, MAX_BYTES).await;
+        let response =
+            server.get_with("", Headers { accept: ACCEPT, bearer }, FileKind::KEY_SET.max_bytes).await;
         let response = response.map_err(|error| error.to_string())?;
         if let Some(location) = &response.redirect {
             return follow(url, location).map(Fetched::Next);
@@ -129,15 +131,10 @@ pub(super) fn follow(from: &Url, reference: &str) -> Result<Url, String> {
 
 /// Validates the content of the token file. Errors never contain a token.
 fn token(path: &Path, content: Result<String, String>) -> Result<String, String> {
-    let content = content.map_err(|why| match path.to_string_lossy() {
-        path if path.starts_with(JWT_START) => {
-            "contains a token, expected the path of a token file".to_owned()
-        }
-        path => format!("{path}: {why}"),
-    })?;
-    let token = content.trim();
-    if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return Err(format!("{}: expected a single line with only the token", path.display()));
+    if content.is_err() && is_token_instead_of_path(path) {
+        return Err("contains a token, expected the path of a token file".to_owned());
     }
-    Ok(token.to_owned())
+    content
+        .and_then(|content| parse_bearer(&content, &[]).map(str::to_owned))
+        .map_err(|why| format!("{}: {why}", path.display()))
 }

@@ -3,6 +3,7 @@
 use super::remote::Remote;
 use crate::auth::file;
 use crate::config::Openid;
+use flotilla_types::file::FileKind;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -42,14 +43,14 @@ impl Source {
     /// Reads a file synchronously. Returns `None` for a URL, because fetching it could delay the start.
     pub fn read_if_local(&self) -> Option<Result<String, String>> {
         match self {
-            Self::File(path) => Some(file::read_blocking(path)),
+            Self::File(path) => Some(FileKind::KEY_SET.read_text(path)),
             Self::Address(_) => None,
         }
     }
 
     pub async fn read(&self) -> Result<String, String> {
         match self {
-            Self::File(path) => file::read(path).await,
+            Self::File(path) => file::reload(FileKind::KEY_SET, path).await,
             Self::Address(remote) => timeout(RESPONSE_TIMEOUT, remote.fetch())
                 .await
                 .map_err(|_| format!("did not respond within {RESPONSE_TIMEOUT:?}"))?,

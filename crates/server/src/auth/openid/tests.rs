@@ -181,7 +181,7 @@ async fn keys_at_an_address_are_asked_for_when_a_token_needs_them() {
     assert_eq!(refused.denied.cause(), None, "the token may be right: clients try again");
 
     // The first request waits for the first fetch.
-    tasks.spawn(Arc::clone(&provider).run_refresh(Phases::default(), |_, _| {}));
+    tasks.spawn(Arc::clone(&provider).run_refresh(Phases::default(), |_, _, _| {}));
     assert!(refreshed(&provider, &refused).await);
     assert_eq!(cause(&provider, &old.token(&good())), None);
 
@@ -215,7 +215,7 @@ async fn a_node_that_stops_does_not_wait_for_keys() {
         let (_asked, _) = silent.accept().await.unwrap();
         phases.reach(Phase::Closing);
     };
-    let refresh = Arc::clone(&provider).run_refresh(phases.clone(), |_, _| {});
+    let refresh = Arc::clone(&provider).run_refresh(phases.clone(), |_, _, _| {});
     let (waited, (), ()) = tokio::join!(provider.refresh_for(&refused), refresh, stop);
     assert_eq!(waited.unwrap_err().denied.cause(), None);
 }
@@ -260,20 +260,22 @@ fn common_mistakes_are_named_to_the_client() {
 #[tokio::test(start_paused = true)]
 async fn missing_and_stale_keys_are_reported_until_a_refresh_succeeds() {
     let (provider, _, file) = provider(&[json!({ "kty": "RSA", "n": base64([0xff; 128]), "e": "AQAB" })]);
-    let (sender, mut status) = watch::channel((0, None));
+    let (sender, mut status) = watch::channel((0, None, false));
     let mut tasks = JoinSet::new();
-    tasks.spawn(
-        provider.run_refresh(Phases::default(), move |keys, error| drop(sender.send_replace((keys, error)))),
-    );
+    tasks.spawn(provider.run_refresh(Phases::default(), move |keys, error, degrades| {
+        drop(sender.send_replace((keys, error, degrades)))
+    }));
     let valid = Issuer::new("first").key().to_string();
-    for (count, expected, next) in [
-        (0, "all of its tokens are rejected", valid.as_str()),
-        (1, "healthy", "<html>"),
-        (1, "the previous keys stay in use", valid.as_str()),
-        (1, "healthy", ""),
+    for (count, expected, is_degraded, next) in [
+        (0, "all of its tokens are rejected", true, valid.as_str()),
+        (1, "healthy", false, "<html>"),
+        (1, "the previous keys stay in use", false, "<html>"),
+        (1, "the previous keys stay in use", true, valid.as_str()),
+        (1, "healthy", false, ""),
     ] {
-        let reached = status.wait_for(|(keys, error)| {
-            *keys == count && error.as_deref().unwrap_or("healthy").contains(expected)
+        let reached = status.wait_for(|(keys, error, degrades)| {
+            (*keys, *degrades) == (count, is_degraded)
+                && error.as_deref().unwrap_or("healthy").contains(expected)
         });
         drop(timeout(crate::testing::PROGRESS, reached).await.expect(expected).unwrap());
         std::fs::write(file.path(), next).unwrap();

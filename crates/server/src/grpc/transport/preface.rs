@@ -1,13 +1,17 @@
 //! Reads the HTTP/2 preface during the handshake, and replays it to the HTTP/2 library.
 
 use flotilla_tls::Stream;
+use flotilla_tls::probe::{self, NodePort, Server};
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 /// The first bytes that an HTTP/2 client sends (RFC 9113, 3.4).
 pub(super) const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
+/// How much of a request in another protocol is discarded.
+const DISCARD_MAX_BYTES: u64 = 16 << 10;
 
 /// A stream whose preface has been verified. Reads return the preface again before the rest.
 #[derive(Debug)]
@@ -18,14 +22,37 @@ pub(super) struct Prefaced {
 
 impl Prefaced {
     /// Fails if the client sends anything else or disconnects first.
-    pub(super) async fn read(mut stream: Stream) -> io::Result<Self> {
+    pub(super) async fn read(mut stream: Stream, identity: Option<NodePort>) -> io::Result<Self> {
         let mut received = [0u8; PREFACE.len()];
         stream.read_exact(&mut received).await?;
         if received != *PREFACE {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "not an HTTP/2 preface"));
+            if let Some(identity) = identity {
+                identify(stream, identity).await.ok();
+            }
+            let kind = if probe::REQUEST.starts_with(&received) {
+                io::ErrorKind::Unsupported
+            } else {
+                io::ErrorKind::InvalidData
+            };
+            return Err(io::Error::new(kind, "not an HTTP/2 preface"));
         }
         Ok(Self { stream, replayed: 0 })
     }
+}
+
+/// Responds in HTTP/1, which a browser displays and a TLS client recognizes as plaintext.
+async fn identify(mut stream: Stream, identity: NodePort) -> io::Result<()> {
+    let body = format!("Flotilla: this is {}, which serves only gRPC\n", Server::Node(identity));
+    let response = format!(
+        "HTTP/1.1 400 Bad Request\r\n{}: {identity}\r\nConnection: close\r\nContent-Type: text/plain\r\n\
+         Content-Length: {}\r\n\r\n{body}",
+        NodePort::HEADER,
+        body.len()
+    );
+    stream.write_all(response.as_bytes()).await?;
+    stream.shutdown().await?;
+    // Closing a socket with unread data resets the connection, which can discard the response.
+    tokio::io::copy(&mut stream.take(DISCARD_MAX_BYTES), &mut tokio::io::sink()).await.map(drop)
 }
 
 impl AsyncRead for Prefaced {

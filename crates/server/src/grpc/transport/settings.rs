@@ -2,6 +2,7 @@
 
 use crate::config::{Limits, Peer};
 use crate::listener;
+use flotilla_tls::probe::NodePort;
 use std::time::Duration;
 
 /// Maximum concurrent streams from one node. It exceeds the number of heartbeats that a node may hold for group members
@@ -13,6 +14,8 @@ const PEER_STREAMS: u32 = 65_536;
 pub struct Settings {
     /// Connection limits and TLS.
     pub listener: listener::Settings,
+    /// Sent to a client that does not speak HTTP/2.
+    pub identity: Option<NodePort>,
     /// A connection without an in-flight request for this long is closed.
     pub idle_timeout: Duration,
     /// Interval between pings on a connection without traffic.
@@ -36,6 +39,7 @@ impl Settings {
     pub fn client(limits: &Limits) -> Self {
         Self {
             listener: listener::Settings::client(limits),
+            identity: None,
             idle_timeout: limits.idle_timeout,
             keepalive_interval: limits.keepalive_interval,
             keepalive_timeout: limits.keepalive_timeout,

@@ -30,6 +30,8 @@ pub(super) enum Directory {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     Unreachable(String),
+    /// Its address is another port of a running node, which may hold an existing cluster.
+    WrongPort(String),
     Opening,
     /// It waits to create the cluster with this node, and will have this store.
     Empty(StoreId),
@@ -91,7 +93,7 @@ pub(super) fn decide(directory: Directory, replies: &[(NodeId, Reply)], waited: 
 
 fn describe(reply: &Reply) -> &str {
     match reply {
-        Reply::Unreachable(why) => why,
+        Reply::Unreachable(why) | Reply::WrongPort(why) => why,
         Reply::Unusable(why) => why,
         Reply::Empty(_) => "it has no store",
         Reply::Opening | Reply::Accepts | Reply::NoRecord | Reply::Excludes(_) => "it is starting",
@@ -122,6 +124,7 @@ mod tests {
             (EmptyWithMajority, vec![empty(), empty()], 0, "proceed"),
             (EmptyWithMajority, vec![empty(), down()], 29, "wait"),
             (EmptyWithMajority, vec![empty(), down()], 30, "warn"),
+            (EmptyWithMajority, vec![empty(), Reply::WrongPort(String::new())], 3600, "wait"),
             (EmptyWithMajority, vec![down(), down()], 3600, "wait"),
             (EmptyWithMajority, vec![down()], 3600, "wait"),
             (EmptyWithMajority, vec![empty(), down(), down()], 3600, "wait"),

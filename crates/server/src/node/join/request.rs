@@ -3,6 +3,7 @@
 use crate::config::Config;
 use crate::identity::{KnownMembers, Members};
 use crate::node::heal::request::{REGISTER_TIMEOUT, Records, Registered, accept};
+use crate::peer::failure::describe;
 use crate::peer::seeds::{Discovered, Seed, discover};
 use flotilla_broker::NodeSpec;
 use flotilla_proto::peer::v1 as wire;
@@ -43,6 +44,11 @@ impl Joiner {
     pub async fn attempt(&mut self) -> Response {
         let addresses = addresses(&self.config, &self.members);
         let discovered = discover(&addresses, &self.config.peer, self.tls.as_ref()).await;
+        if let ([], [], [(_, why), ..]) =
+            (&*discovered.seeds, &*discovered.failures, &*discovered.wrong_ports)
+        {
+            return Response::Invalid(format!("{why}: correct `join`"));
+        }
         match select_cluster(self.config.cluster_id, &discovered) {
             Ok(Some(cluster)) => self.config.cluster_id = cluster,
             Ok(None) => return Response::Blocked(describe_wait(&discovered)),
@@ -89,7 +95,9 @@ impl Joiner {
                 Code::PermissionDenied | Code::FailedPrecondition => {
                     Response::Blocked(status.message().to_owned())
                 }
-                _ => Response::Blocked(format!("node {peer} cannot add this node yet: {}", status.message())),
+                _ => {
+                    Response::Blocked(format!("node {peer} cannot add this node yet: {}", describe(&status)))
+                }
             },
             Err(_) => Response::Blocked(format!("the request to node {peer} timed out")),
         }
@@ -153,13 +161,17 @@ fn select_cluster(configured: ClusterId, discovered: &Discovered) -> Result<Opti
 fn describe_wait(discovered: &Discovered) -> String {
     if let Some(address) = discovered.older_build() {
         return format!(
-            "{address} runs an older build; upgrade all nodes and run `flotilla cluster upgrade finalize`"
+            "{address} runs an older build or another gRPC service; upgrade all nodes and run \
+             `flotilla cluster upgrade finalize`, or correct `join`"
         );
     }
     let idle = discovered.seeds.iter().map(|seed| format!("{} (not serving)", seed.address));
     let failed =
         discovered.failures.iter().map(|(address, status)| format!("{address} ({})", status.message()));
-    let mut addresses: Vec<String> = idle.chain(failed).collect();
+    let mut addresses: Vec<String> = idle
+        .chain(failed)
+        .chain(discovered.wrong_ports.iter().map(|(_, why)| format!("a wrong address ({why})")))
+        .collect();
     addresses.sort();
     addresses.dedup();
     format!("no member has responded at {}; start the cluster, or correct `join`", addresses.join(", "))

@@ -110,7 +110,10 @@ async fn wrong_ids_and_addresses_fail_the_start() {
         (taken, "belongs to node 1"),
     ] {
         let error = Node::start(config, Startup::Existing).await.unwrap_err();
-        assert!(matches!(error, StartError::Join(_)) && error.to_string().contains(text), "{error}");
+        assert!(
+            matches!(error, StartError::Join(_) | StartError::Address(_)) && error.to_string().contains(text),
+            "{error}"
+        );
     }
     assert_eq!(dev.node.broker.routes().nodes.len(), 1);
     dev.node.stop().await;
