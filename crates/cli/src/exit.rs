@@ -2,11 +2,16 @@
 
 use crate::escape;
 use clap::ValueEnum;
-use flotilla_client::Error;
+use flotilla_client::{Class, Error};
 use flotilla_types::Reason;
+use flotilla_types::text::abbreviate;
 use flotilla_types::trace::{TRACE_ID, TraceId};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::process::ExitCode;
+
+/// A message may quote input of any size.
+const MESSAGE_MAX_BYTES: usize = 4096;
 
 /// The exit codes. Their doc comments are the descriptions in `flotilla --help`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -31,7 +36,7 @@ enum Code {
     Throttled = 8,
     /// Unhealthy cluster, unsafe stop, or remaining damage
     Unhealthy = 10,
-    /// Interrupted by SIGINT or SIGTERM
+    /// Interrupted by SIGINT, SIGTERM or SIGHUP
     Interrupted = 130,
 }
 
@@ -57,6 +62,9 @@ pub enum Failed {
     /// No access rule allows it.
     #[error("{0}")]
     NotAllowed(String),
+    /// The current state does not allow the request.
+    #[error("{0}")]
+    Conflict(String),
     /// It took too long.
     #[error("{0}")]
     Timeout(String),
@@ -101,11 +109,13 @@ impl Failed {
     /// The exit code.
     pub fn code(&self) -> u8 {
         let code = match self {
+            Self::Cluster(error) if error.is_wrong_port() && error.class() == Class::Fatal => Code::Usage,
             Self::Cluster(error) => error.reason().map_or(Code::Error, code_of),
             Self::HelpPrinted => Code::Success,
             Self::Usage(_) => Code::Usage,
             Self::NotFound(_) => Code::NotFound,
             Self::NotAllowed(_) => Code::Denied,
+            Self::Conflict(_) => Code::Conflict,
             Self::Timeout(_) => Code::Timeout,
             Self::Unavailable(_) => Code::Unavailable,
             Self::Hinted { failed, .. } => return failed.code(),
@@ -128,7 +138,7 @@ impl Failed {
         if as_json {
             eprintln!("{}", escape::json(&self.to_json().to_string()));
         } else {
-            eprintln!("error: {self}");
+            eprintln!("error: {}", abbreviate(&self.to_string(), MESSAGE_MAX_BYTES));
             if let Some(hint) = self.hint() {
                 eprintln!("hint: {hint}");
             }
@@ -154,68 +164,7 @@ impl Failed {
         if error.is_outcome_unknown() {
             return Some("the outcome is unknown; check whether the operation took effect before you retry");
         }
-        if let Some(cause) = error.metadata().get("tls") {
-            return of_tls(cause);
-        }
-        if error.metadata().contains_key("token_source") {
-            return Some(of_openid_token(error.metadata().get("token").map(String::as_str)));
-        }
-        if let Some(cause) = error.metadata().get("token") {
-            return Some(of_token(cause));
-        }
-        let is_about = |what: &str| error.metadata().get("resource").is_some_and(|found| found == what);
-        match error.reason()? {
-            Reason::PermissionDenied if error.metadata().contains_key("principal") => {
-                Some("an administrator can grant access with `flotilla access grant`")
-            }
-            Reason::PermissionDenied => Some(
-                "authenticate with --token-file, FLOTILLA_TOKEN or a profile; a node with auth.mode = \"off\" ignores tokens",
-            ),
-            Reason::NotFound | Reason::LeaderNotAvailable if is_about("node") => {
-                Some("`flotilla cluster nodes` lists the nodes")
-            }
-            Reason::LeaderNotAvailable => Some(
-                "check that a node is running at that address; set the address with --endpoints, FLOTILLA_ENDPOINTS or a profile",
-            ),
-            Reason::OffsetOutOfRange => Some("`flotilla topic offsets TOPIC` shows the available offsets"),
-            Reason::NotFound if is_about("drain") => {
-                Some("`flotilla cluster nodes` shows the state of each node")
-            }
-            Reason::NotFound if is_about("group") => Some("`flotilla group list` lists the groups"),
-            Reason::NotFound if is_about("transaction") => {
-                Some("`flotilla txn list` lists the transactional ids")
-            }
-            Reason::NotFound if is_about("token") => Some(
-                "`flotilla token list` lists the tokens; a bootstrap token stays valid until it is removed from auth.admin_token_file and the nodes are restarted",
-            ),
-            Reason::NotFound if is_about("access rule") => Some("`flotilla access list` lists the ACLs"),
-            Reason::NotFound if is_about("dead letter") => {
-                Some("`flotilla dead-letter list TOPIC -g GROUP` lists the dead letters")
-            }
-            Reason::NotFound if is_about("queue group") => {
-                Some("create the queue group with `flotilla queue create`, or start its first worker")
-            }
-            Reason::AlreadyExists if is_about("queue group") => {
-                Some("use `flotilla queue update` to change an existing queue group")
-            }
-            Reason::GroupTypeMismatch => Some(
-                "consumer groups and queue groups share one namespace; `flotilla group list` shows each group's type",
-            ),
-            Reason::TransactionTimedOut => {
-                Some("raise --transaction-timeout, or commit more often with --commit-every")
-            }
-            Reason::ProducerFenced => Some("another producer has started with the same transactional id"),
-            Reason::NonEmptyGroup if is_about("queue group") => Some(
-                "stop the group's workers first, because a running worker recreates the group, or use --force",
-            ),
-            Reason::NonEmptyGroup => {
-                Some("stop the members that `flotilla group describe GROUP --members` lists, or use --force")
-            }
-            Reason::UnknownTopicOrPartition | Reason::NotFound => {
-                Some("`flotilla topic list` lists the topics")
-            }
-            _ => None,
-        }
+        of_cause(error.reason()?, error.metadata())
     }
 
     /// The trace of the call that failed, where this command has sampled or a node has recorded it.
@@ -230,7 +179,8 @@ impl Failed {
     }
 
     fn to_json(&self) -> Value {
-        let mut error = json!({ "message": self.to_string(), "exit_code": self.code() });
+        let mut error =
+            json!({ "message": abbreviate(&self.to_string(), MESSAGE_MAX_BYTES), "exit_code": self.code() });
         if let Self::Hinted { hint, .. } = self {
             error["hint"] = json!(hint);
         }
@@ -238,7 +188,7 @@ impl Failed {
             error["trace_id"] = json!(trace.to_string());
         }
         if let Self::Cluster(told) = self {
-            error["message"] = json!(told.message());
+            error["message"] = json!(abbreviate(told.message(), MESSAGE_MAX_BYTES));
             error["reason"] = json!(told.reason_name());
             error["action"] = json!(told.action_name());
             error["class"] = json!(told.class().name());
@@ -249,6 +199,88 @@ impl Failed {
             }
         }
         json!({ "error": error })
+    }
+}
+
+/// The remedy for an error. One reason has many causes, which the metadata distinguishes.
+fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'static str> {
+    if let Some(cause) = metadata.get("tls") {
+        return of_tls(cause);
+    }
+    if metadata.contains_key("token_source") {
+        return Some(of_openid_token(metadata.get("token").map(String::as_str)));
+    }
+    if let Some(cause) = metadata.get("token") {
+        return Some(of_token(cause));
+    }
+    let is_about = |what: &str| metadata.get("resource").is_some_and(|found| found == what);
+    match reason {
+        _ if metadata.contains_key("advertised_by") => Some(
+            "clients connect to each node at its advertised address, not only to --endpoints; `flotilla cluster nodes` shows the addresses and which nodes are online",
+        ),
+        _ if metadata.contains_key("wrong_port") => Some(
+            "correct the address in --endpoints, FLOTILLA_ENDPOINTS or the profile; a proxy that terminates TLS requires https://",
+        ),
+        Reason::PermissionDenied if metadata.contains_key("principal") => {
+            Some("an administrator can grant access with `flotilla access grant`")
+        }
+        Reason::PermissionDenied => Some(
+            "authenticate with --token-file, FLOTILLA_TOKEN or a profile; a node with auth.mode = \"off\" ignores tokens",
+        ),
+        Reason::NotFound | Reason::LeaderNotAvailable if is_about("node") => {
+            Some("`flotilla cluster nodes` lists the nodes")
+        }
+        Reason::LeaderNotAvailable if metadata.contains_key("unreachable") => Some(
+            "check that a node is running at that address; set the address with --endpoints, FLOTILLA_ENDPOINTS or a profile",
+        ),
+        Reason::LeaderNotAvailable
+            if ["address", "blocked_by", "lag_entries"].iter().any(|key| metadata.contains_key(*key)) =>
+        {
+            None
+        }
+        Reason::LeaderNotAvailable => Some(
+            "a leader requires a majority of its replicas; `flotilla cluster health` shows the unavailable nodes",
+        ),
+        Reason::OffsetOutOfRange => Some("`flotilla topic offsets TOPIC` shows the available offsets"),
+        Reason::NotFound if is_about("drain") => {
+            Some("`flotilla cluster nodes` shows the state of each node")
+        }
+        Reason::NotFound if is_about("group") => Some("`flotilla group list` lists the groups"),
+        Reason::NotFound if is_about("transaction") => {
+            Some("`flotilla txn list` lists the transactional ids")
+        }
+        Reason::NotFound if is_about("token") => Some(
+            "`flotilla token list` lists the tokens; a bootstrap token stays valid until it is removed from auth.admin_token_file and the nodes are restarted",
+        ),
+        Reason::NotFound if is_about("access rule") => Some("`flotilla access list` lists the ACLs"),
+        Reason::NotFound if is_about("dead letter") => {
+            Some("`flotilla dead-letter list TOPIC -g GROUP` lists the dead letters")
+        }
+        Reason::NotFound if is_about("queue group") => {
+            Some("create the queue group with `flotilla queue create`, or start its first worker")
+        }
+        Reason::AlreadyExists if is_about("queue group") => {
+            Some("use `flotilla queue update` to change an existing queue group")
+        }
+        Reason::GroupTypeMismatch => Some(
+            "consumer groups and queue groups share one namespace; `flotilla group list` shows each group's type",
+        ),
+        Reason::TransactionTimedOut => {
+            Some("raise --transaction-timeout, or commit more often with --commit-every")
+        }
+        Reason::ProducerFenced => Some("another producer has started with the same transactional id"),
+        Reason::NonEmptyGroup if is_about("queue group") => Some(
+            "stop the group's workers first, because a running worker recreates the group, or use --force",
+        ),
+        Reason::NonEmptyGroup => {
+            Some("stop the members that `flotilla group describe GROUP --members` lists, or use --force")
+        }
+        Reason::NotFound if is_about("partition") => {
+            Some("`flotilla cluster partitions` lists the partitions")
+        }
+        Reason::NotFound if !is_about("topic") => None,
+        Reason::UnknownTopicOrPartition | Reason::NotFound => Some("`flotilla topic list` lists the topics"),
+        _ => None,
     }
 }
 
@@ -347,6 +379,26 @@ fn code_of(reason: Reason) -> Code {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_hint_depends_on_the_cause() {
+        for (reason, key, value, expected) in [
+            (Reason::LeaderNotAvailable, "unreachable", "true", "check that a node is running"),
+            (Reason::LeaderNotAvailable, "advertised_by", "2", "advertised address"),
+            (Reason::RequestTimedOut, "advertised_by", "2", "advertised address"),
+            (Reason::LeaderNotAvailable, "topic", "t", "majority of its replicas"),
+            (Reason::LeaderNotAvailable, "lag_entries", "9", "no hint"),
+            (Reason::LeaderNotAvailable, "token_source", "openid", "auth.openid.keys"),
+            (Reason::InvalidArgument, "wrong_port", "http", "correct the address"),
+            (Reason::NotFound, "resource", "topic", "topic list"),
+            (Reason::NotFound, "resource", "partition", "cluster partitions"),
+            (Reason::NotFound, "resource", "group", "group list"),
+            (Reason::NotFound, "resource", "shard", "no hint"),
+        ] {
+            let hint = of_cause(reason, &[(key.to_owned(), value.to_owned())].into()).unwrap_or("no hint");
+            assert!(hint.contains(expected), "{key}={value}: {hint}");
+        }
+    }
 
     #[test]
     fn a_hint_changes_nothing_but_what_is_hinted() {

@@ -5,7 +5,8 @@
 
 use crate::exit::Failed;
 use flotilla_client::admin::{TraceEvent, TraceSpan};
-use flotilla_http_client::{ClientFiles, NoAnswer, StatusCode, Url, WebServer};
+use flotilla_http_client::{ClientFiles, NoAnswer, StatusCode, Url, WebServer, mask_url};
+use flotilla_tls::probe::{Server, node_port};
 use flotilla_types::SpanKind;
 use flotilla_types::trace::{SpanId, TraceId};
 use serde::Deserialize;
@@ -17,6 +18,7 @@ use std::time::Duration;
 const ANSWER_MAX_BYTES: usize = 64 << 20;
 /// Characters of an answer that an error repeats.
 const SHOWN: usize = 200;
+const EXPECTED: &str = "expected http://host:port of Jaeger's query API, such as http://127.0.0.1:16686";
 
 /// Where Jaeger's query API is: `http://host:port`, and perhaps a path that the API is below.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,15 +35,26 @@ impl Jaeger {
     pub fn parse(text: &str) -> Result<Self, Failed> {
         let url = Url::parse(text).and_then(|url| if url.has_query() { Err("has a query") } else { Ok(url) });
         url.map(|url| Self(url.as_base())).map_err(|why| {
-            let form = "expected http://host:port of Jaeger's query API, such as http://127.0.0.1:16686";
-            // The user information or the query may contain a credential.
-            let shown = if text.contains(['@', '?']) { "***" } else { text };
-            Failed::Usage(format!("jaeger url {shown:?} {why}, {form}"))
+            // Without a scheme, `token@host` would not be recognized as a URL.
+            let scheme = if text.contains("://") { "" } else { "http://" };
+            let masked = mask_url(&format!("{scheme}{text}"));
+            let shown = &masked[scheme.len()..];
+            Failed::Usage(format!("jaeger url {shown:?} {why}, {EXPECTED}"))
         })
     }
 
     /// The spans that it has of a trace, each once; none if it does not know it.
     pub async fn trace(&self, trace: TraceId, timeout: Duration) -> Result<Vec<TraceSpan>, Failed> {
+        let spans = self.query(trace, timeout).await;
+        if matches!(spans, Err(Failed::Other(_) | Failed::Unavailable(_)))
+            && let Some(port) = node_port(self.0.address()).await
+        {
+            return Err(Failed::Usage(format!("jaeger url {self} is {}, {EXPECTED}", Server::Node(port))));
+        }
+        spans
+    }
+
+    async fn query(&self, trace: TraceId, timeout: Duration) -> Result<Vec<TraceSpan>, Failed> {
         let asked = tokio::time::timeout(timeout, self.get(trace)).await;
         let (status, body) = asked.map_err(|_| {
             Failed::Timeout(format!("Jaeger at {self} did not respond within {timeout:.0?}"))
@@ -71,7 +84,9 @@ impl Jaeger {
             .map_err(|error| Failed::Other(format!("cannot query Jaeger at {self}: {error}")))?;
         let answer = server.get(&format!("/api/traces/{trace}?raw=true"), ANSWER_MAX_BYTES).await;
         answer.map(|(status, body)| (status, body.into())).map_err(|error| match error {
-            NoAnswer::Away(why) => Failed::Unavailable(format!("cannot query Jaeger at {self}: {why}")),
+            NoAnswer::Away(why) => {
+                Failed::Unavailable(format!("cannot query Jaeger at {self}: {why}; {EXPECTED}"))
+            }
             NoAnswer::TooLarge(limit) => Failed::Other(format!(
                 "the response from Jaeger at {self} exceeds the limit of {limit} bytes"
             )),

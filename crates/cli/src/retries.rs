@@ -3,10 +3,12 @@
 //! The client library tells `tracing` of each new try. A try that succeeds soon, such as after a change of leader, is not
 //! worth a line.
 
+use crate::warnings::warn;
+use flotilla_client::{ADDRESS_WARNINGS, RETRIES};
 use flotilla_types::{Clock, Monotonic};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, Once, PoisonError};
 use std::time::Duration;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
@@ -21,8 +23,9 @@ const ENDED_AFTER: Duration = Duration::from_secs(8);
 
 /// From now on the reasons are shown.
 pub(crate) fn show(clock: Arc<dyn Clock>) {
-    let ours = tracing_subscriber::filter::filter_fn(|about| about.target() == flotilla_client::RETRIES);
-    let retries = Retries { clock, reasons: Mutex::default() };
+    let ours =
+        tracing_subscriber::filter::filter_fn(|about| [RETRIES, ADDRESS_WARNINGS].contains(&about.target()));
+    let retries = Retries { clock, reasons: Mutex::default(), address_warning: Once::new() };
     // A program that embeds this crate may have a subscriber of its own.
     let _ = tracing::subscriber::set_global_default(
         tracing_subscriber::registry().with(retries.with_filter(ours)),
@@ -33,6 +36,8 @@ struct Retries {
     clock: Arc<dyn Clock>,
     /// By the name of the reason: its message may differ from try to try.
     reasons: Mutex<BTreeMap<String, FailureStreak>>,
+    /// A command may create several clients.
+    address_warning: Once,
 }
 
 /// Tries in a row that failed for one reason.
@@ -63,6 +68,10 @@ impl<S: Subscriber> Layer<S> for Retries {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut retry = RetryEvent::default();
         event.record(&mut retry);
+        if event.metadata().target() == ADDRESS_WARNINGS {
+            self.address_warning.call_once(|| warn(&retry.message));
+            return;
+        }
         let now = self.clock.monotonic();
         let reason = retry.error.split(':').next().unwrap_or_default().to_owned();
         let mut reasons = self.reasons.lock().unwrap_or_else(PoisonError::into_inner);
@@ -76,14 +85,17 @@ impl<S: Subscriber> Layer<S> for Retries {
 /// What an event says.
 #[derive(Debug, Default)]
 struct RetryEvent {
+    message: String,
     error: String,
     pause_ms: u64,
 }
 
 impl Visit for RetryEvent {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        if field.name() == "error" {
-            self.error = format!("{value:?}");
+        match field.name() {
+            "error" => self.error = format!("{value:?}"),
+            "message" => self.message = format!("{value:?}"),
+            _ => {}
         }
     }
 

@@ -85,7 +85,7 @@ where
     let mut backoff = Backoff::default();
     let mut may_be_applied = false;
     loop {
-        let mut failed = Error::invalid("no endpoints were given");
+        let mut failed: Option<Error> = None;
         let endpoints = client.metadata.endpoints();
         let mut too_old = 0;
         for endpoint in &endpoints {
@@ -113,13 +113,15 @@ where
                     }
                     // Long calls run while most nodes are down. Only a node's own error has a retry delay, and a
                     // connection error must not hide it.
-                    if !repeat.is_long() || error.retry_after().is_some() || failed.retry_after().is_none() {
-                        failed = error;
-                    }
+                    let rank = |error: &Error| {
+                        (error.relevance(), repeat.is_long() && error.retry_after().is_some())
+                    };
+                    failed = failed.into_iter().chain([error]).max_by_key(rank);
                 }
                 Err(error) => return Err(final_error(error, may_be_applied)),
             }
         }
+        let mut failed = failed.unwrap_or_else(|| Error::invalid("no endpoints were given"));
         let pause = backoff.pause(&*client.options.random, failed.retry_after());
         if deadline.since(clock.monotonic()) <= pause {
             if too_old > 0 {
@@ -191,10 +193,7 @@ where
     let mut may_reconnect = true;
     let (connection, error) = loop {
         let connection = tokio::time::timeout(timeout, client.pool.connect(endpoint, lane)).await;
-        let connection = connection.map_err(|_| {
-            let message = format!("cannot connect to node at {endpoint}: no response within {timeout:.1?}");
-            Error::retriable(Reason::LeaderNotAvailable, message)
-        })??;
+        let connection = connection.map_err(|_| client.pool.timed_out(endpoint, timeout))??;
         let channel = TracedChannel { channel: connection.channel.clone(), stamp: stamp.cloned() };
         let error = match tokio::time::timeout(timeout, call(channel)).await {
             Ok(Ok(answer)) => return Ok(answer.into_inner()),

@@ -49,8 +49,9 @@ impl Inner {
 impl Client {
     /// Connects to a cluster through any of the given bootstrap endpoints (`host:port`, or
     /// `https://host:port` for TLS). Returns once one of them has provided the cluster metadata. Fails
-    /// immediately if an endpoint is malformed or if the token, the TLS handshake or a certificate is
-    /// rejected. Other errors are retried until [`Options::call_timeout`] expires.
+    /// immediately if an endpoint is malformed, if no endpoint is a client port ([`Error::is_wrong_port`]), or
+    /// if the token, the TLS handshake or a certificate is rejected.
+    /// Other errors are retried until [`Options::call_timeout`] expires.
     ///
     /// The client follows the cluster as nodes join and leave. It keeps the bootstrap endpoints, and resolves
     /// their names again for each new connection.
@@ -90,12 +91,15 @@ impl Client {
             Some(token) => Some(Authorization::open(token).await?),
             None => None,
         };
-        let pool = Arc::new(Pool::new(options.clone(), tls, authorization));
+        let pool = Arc::new(Pool::new(seeds.clone(), options.clone(), tls, authorization));
         let metadata = Arc::new(Metadata::new(seeds.clone(), Arc::clone(&pool), options.clone()));
         let mut backoff = Backoff::default();
-        let mut last = Error::retriable(Reason::LeaderNotAvailable, "no node has responded yet");
+        let mut last = pool.timed_out(&seeds[0], options.call_timeout);
         let asked = async {
             while let Err(error) = metadata.ask().await {
+                if error.is_wrong_port() {
+                    return Err(error.into_invalid());
+                }
                 if error.is_about_access() || error.is_about_tls() || error.is_wrong_cluster() {
                     return Err(error);
                 }
@@ -108,12 +112,14 @@ impl Client {
         };
         match tokio::time::timeout(options.call_timeout, asked).await {
             Ok(asked) => asked?,
-            // The node is reachable, but cannot verify the token.
-            Err(_) if last.metadata().contains_key("token_source") => return Err(last),
-            Err(_) => {
-                let message = format!("cannot reach any of {}: {}", seeds.join(", "), last.message());
-                return Err(Error::retriable(Reason::LeaderNotAvailable, message));
+            Err(_) if last.is_unreachable() => {
+                return Err(last.context(format!("cannot reach any of {}", seeds.join(", "))));
             }
+            // Reading metadata has no effect, so its outcome is never unknown.
+            Err(_) if last.is_outcome_unknown() => {
+                return Err(Error::retriable(Reason::LeaderNotAvailable, last.message()));
+            }
+            Err(_) => return Err(last),
         }
         metadata.check_endpoints().await?;
         let keeper = Owned::spawn(Arc::clone(&metadata).keep());

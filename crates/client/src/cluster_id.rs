@@ -4,13 +4,15 @@
 //! another one. Every call also carries the id, for nodes behind a proxy that has its own connections.
 
 use crate::connection::DECODE_MAX_BYTES;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, http_status};
 use crate::token::AuthorizedChannel;
 use flotilla_proto::cluster_id::{HEADER, QUERY, mismatch};
 use flotilla_proto::convert::errors::to_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::cluster_client::ClusterClient;
-use flotilla_types::Reason;
+use flotilla_tls::probe::{self, Server};
+use flotilla_types::endpoint::NODE_HEADER;
+use flotilla_types::{NodeId, Reason};
 use futures::future::BoxFuture;
 use http::{HeaderValue, Uri};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,36 +40,51 @@ impl ClusterPin {
         Err(Error::from_wire(to_wire(&mismatch(endpoint, expected, found))))
     }
 
-    /// Checks the cluster of a new connection, and returns a channel whose calls carry the id.
+    /// Checks the cluster of a new connection, and returns a channel whose calls carry the id, and the node if it is known.
     pub(crate) async fn handshake(
         &self,
         endpoint: &str,
         channel: AuthorizedChannel,
-    ) -> Result<AuthorizedChannel> {
+    ) -> Result<(AuthorizedChannel, Option<NodeId>)> {
         let query = channel.clone().for_cluster(HeaderValue::from_static(QUERY));
         let mut client = ClusterClient::new(query).max_decoding_message_size(DECODE_MAX_BYTES);
-        let unavailable = |why: &str| {
-            Error::retriable(Reason::LeaderNotAvailable, format!("metadata from {endpoint}: {why}"))
-        };
-        let found = match client.get_metadata(v1::GetMetadataRequest::default()).await {
+        let (found, node) = match client.get_metadata(v1::GetMetadataRequest::default()).await {
             // Older nodes ignore the header.
-            Ok(metadata) => metadata.into_inner().cluster_id,
-            Err(status) => match status.metadata().get(HEADER).and_then(|id| id.to_str().ok()) {
-                Some(id) => id.to_owned(),
-                None => {
-                    let error = Error::from_status(&status);
-                    return Err(match error.is_outcome_unknown() {
-                        true => unavailable(error.message()),
-                        false => error.context(format!("metadata from {endpoint}")),
-                    });
-                }
-            },
+            Ok(metadata) => (metadata.into_inner().cluster_id, None),
+            Err(status) => {
+                let header = |name: &str| status.metadata().get(name).and_then(|value| value.to_str().ok());
+                let id = header(HEADER).ok_or_else(|| handshake_error(endpoint, &status))?;
+                (id.to_owned(), header(NODE_HEADER).and_then(|node| node.parse().ok()).map(NodeId))
+            }
         };
         let header = HeaderValue::from_str(&found).ok().filter(|id| !id.is_empty());
-        let header = header.ok_or_else(|| unavailable("the node has no cluster id yet"))?;
+        let header = header.ok_or_else(|| unavailable(endpoint, "the node has no cluster id yet"))?;
         self.check(endpoint, &found)?;
-        Ok(channel.for_cluster(header))
+        Ok((channel.for_cluster(header), node))
     }
+}
+
+fn handshake_error(endpoint: &str, status: &tonic::Status) -> Error {
+    let error = Error::from_status(status);
+    let server = match http_status(status) {
+        Some(401 | 403 | 431) => None,
+        Some(code) => (!probe::is_transient(code)).then_some(Server::Http),
+        // Every version of a node implements the call.
+        None => error.is_unknown_call().then_some(Server::Grpc),
+    };
+    if let Some(error) = server.and_then(|server| Error::wrong_port(endpoint, server)) {
+        error
+    } else if std::error::Error::source(status).is_some() && !error.is_about_access() {
+        Error::unreachable(endpoint, error.message())
+    } else if error.is_outcome_unknown() {
+        unavailable(endpoint, error.message())
+    } else {
+        error.context(format!("metadata from {endpoint}"))
+    }
+}
+
+fn unavailable(endpoint: &str, why: &str) -> Error {
+    Error::retriable(Reason::LeaderNotAvailable, format!("metadata from {endpoint}: {why}"))
 }
 
 /// The connection had ended before the request was sent.

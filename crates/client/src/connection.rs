@@ -1,14 +1,16 @@
 //! Connections to nodes, made when needed and kept: one per node and lane, so that bulk reads cannot
 //! delay the answers to appends, nor either of them a metadata request.
 
+use crate::addresses::Addresses;
 use crate::cluster_id::{ClusterPin, ConnectOnce};
 use crate::config::Options;
 use crate::error::{Error, Result};
 use crate::resolver::Resolver;
 use crate::retry::Backoff;
 use crate::token::{Authorization, AuthorizedChannel};
+use flotilla_tls::probe::{self, Server};
 use flotilla_tls::{ClientTls, ConnectError, Ended, TlsError};
-use flotilla_types::{Clock, Monotonic, Reason};
+use flotilla_types::{Clock, Monotonic};
 use hyper_util::client::legacy::connect::HttpConnector;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -64,6 +66,7 @@ impl Connection {
 #[derive(Debug)]
 pub(crate) struct Pool {
     pub(crate) cluster: ClusterPin,
+    pub(crate) addresses: Addresses,
     options: Options,
     tls: Option<Arc<ClientTls>>,
     authorization: Option<Arc<Authorization>>,
@@ -81,17 +84,20 @@ struct Slot {
     connection: Option<Connection>,
     made: u64,
     backoff: Backoff,
-    not_before: Option<Monotonic>,
+    /// With the error of the last attempt, which those calls return.
+    not_before: Option<(Monotonic, Error)>,
 }
 
 impl Pool {
     pub(crate) fn new(
+        seeds: Vec<String>,
         options: Options,
         tls: Option<Arc<ClientTls>>,
         authorization: Option<Arc<Authorization>>,
     ) -> Self {
         Self {
             cluster: ClusterPin::default(),
+            addresses: Addresses::new(seeds),
             options,
             tls,
             authorization,
@@ -125,16 +131,21 @@ impl Pool {
             return Ok(connection.clone());
         }
         let now = self.options.clock.monotonic();
-        if let Some(wait) = slot.not_before.map(|at| at.since(now)).filter(|wait| !wait.is_zero()) {
-            let message = format!("node at {endpoint} is not accepting connections; retrying in {wait:.0?}");
-            return Err(Error::retriable(Reason::LeaderNotAvailable, message));
+        if let Some((_, error)) = slot.not_before.as_ref().filter(|(at, _)| now < *at) {
+            return Err(error.clone());
         }
         let limit = self.options.connect_timeout;
         let opened = tokio::time::timeout(limit, Box::pin(self.open(endpoint, lane, slot.made + 1))).await;
-        let opened = opened.unwrap_or_else(|_| {
-            let message = format!("cannot connect to node at {endpoint}: no response within {limit:?}");
-            Err(Error::retriable(Reason::LeaderNotAvailable, message))
-        });
+        let opened = match opened {
+            Ok(Ok(connection)) => Ok(connection),
+            Ok(Err(error)) if error.is_about_access() => Err(error),
+            Ok(Err(error)) => {
+                let left = now.plus(limit).since(self.options.clock.monotonic());
+                let diagnosis = tokio::time::timeout(left, Box::pin(self.diagnose(endpoint, &error))).await;
+                Err(self.addresses.explain_failure(endpoint, diagnosis.ok().flatten().unwrap_or(error)))
+            }
+            Err(_) => Err(self.timed_out(endpoint, limit)),
+        };
         match &opened {
             Ok(connection) => {
                 *slot =
@@ -142,13 +153,34 @@ impl Pool {
             }
             // The node is reachable, and the next caller must get the same error instead of a retriable one.
             Err(error) if error.is_wrong_cluster() || error.is_about_access() => {}
-            Err(_) => {
+            Err(error) => {
                 self.rotate(endpoint);
                 let backoff = slot.backoff.pause(&*self.options.random, None);
-                slot.not_before = Some(self.options.clock.monotonic().plus(backoff));
+                slot.not_before = Some((self.options.clock.monotonic().plus(backoff), error.clone()));
             }
         }
         opened
+    }
+
+    /// The error for a connection that was not established within `limit`.
+    pub(crate) fn timed_out(&self, endpoint: &str, limit: Duration) -> Error {
+        let error = Error::unreachable(endpoint, &format!("no response within {limit:.1?}"));
+        self.addresses.explain_failure(endpoint, error)
+    }
+
+    /// A more specific error if `endpoint` is not a client port. An address that has worked before is not probed.
+    async fn diagnose(&self, endpoint: &str, error: &Error) -> Option<Error> {
+        let was_accepted =
+            [probe::CLOSED, probe::NOT_GRPC].iter().any(|cause| error.message().contains(cause));
+        let is_suspect = error.is_wrong_port() || error.is_about_tls() || was_accepted;
+        if !is_suspect || self.addresses.was_reached(endpoint) {
+            return None;
+        }
+        let server = match &self.tls {
+            Some(tls) => tls.connector(endpoint).identify().await,
+            None => Server::at(endpoint).await,
+        };
+        Error::wrong_port(endpoint, server?)
     }
 
     /// Connects, and checks that the node belongs to the client's cluster.
@@ -169,7 +201,7 @@ impl Pool {
         let what = format!("cannot connect to node at {endpoint}");
         let channel = connected.map_err(|error| match ConnectError::tls_error(&error) {
             Some(trouble) => Error::of_tls(trouble, &what),
-            None => Error::retriable(Reason::LeaderNotAvailable, format!("{what}: {}", source_of(&error))),
+            None => Error::unreachable(endpoint, &probe::describe(&error)),
         })?;
         if let Some(authorization) = self.authorization.as_ref().filter(|_| tls.is_none()) {
             authorization.goes_in_plain_text(endpoint);
@@ -177,7 +209,10 @@ impl Pool {
         let ended = tls.map(|tls| tls.ended().clone());
         let channel = AuthorizedChannel::new(channel, self.authorization.clone());
         match self.cluster.handshake(endpoint, channel).await {
-            Ok(channel) => Ok(Connection { channel, number, ended, is_closed }),
+            Ok((channel, node)) => {
+                self.addresses.set_reached(endpoint, node);
+                Ok(Connection { channel, number, ended, is_closed })
+            }
             Err(error) => Err(match ended.as_ref().and_then(Ended::why) {
                 Some(trouble) => {
                     Error::of_tls(&trouble, format!("metadata from {endpoint}: connection ended"))
@@ -199,6 +234,7 @@ impl Pool {
     pub(crate) fn remove(&self, endpoint: &str) {
         self.slots.lock().retain(|(known, _), _| known != endpoint);
         self.rotations.lock().remove(endpoint);
+        self.addresses.remove(endpoint);
     }
 
     /// Drops all connections to an endpoint, and starts the next one with another address of its host.
@@ -245,13 +281,4 @@ impl Pool {
             .keep_alive_timeout(self.options.keepalive_timeout.min(most))
             .keep_alive_while_idle(true))
     }
-}
-
-/// The innermost cause of a failed connection: the others only say that it failed.
-fn source_of(error: &dyn std::error::Error) -> String {
-    let mut inner = error;
-    while let Some(source) = inner.source() {
-        inner = source;
-    }
-    inner.to_string()
 }

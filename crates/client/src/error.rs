@@ -3,13 +3,16 @@
 use crate::cluster_id::Closed;
 use flotilla_proto::convert::errors::{self as wire, RemoteError};
 use flotilla_proto::v1;
-use flotilla_tls::{Cause, TlsError};
+use flotilla_tls::{Cause, TlsError, probe};
 use flotilla_types::trace::TraceId;
 use flotilla_types::{Action, LeaderHint, Reason};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 use tonic_types::StatusExt;
+
+const WRONG_PORT: &str = "wrong_port";
+const UNREACHABLE: &str = "unreachable";
 
 /// Whether a failed call can be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -117,6 +120,25 @@ impl Error {
         self.remote.metadata.contains_key(flotilla_proto::cluster_id::EXPECTED)
     }
 
+    /// Returns whether an address is not the client port of a node. The metadata contains `address`, and in
+    /// `wrong_port` what listens there: `http`, `peer`, `grpc` or `other`.
+    pub fn is_wrong_port(&self) -> bool {
+        self.remote.metadata.contains_key(WRONG_PORT)
+    }
+
+    /// Returns whether no connection could be established, as opposed to a node responding with an error. If
+    /// the address comes from the cluster, the metadata entry `advertised_by` contains its node.
+    pub fn is_unreachable(&self) -> bool {
+        self.remote.metadata.contains_key(UNREACHABLE)
+    }
+
+    /// Ranks the errors of several endpoints. A node's response explains the most, and an endpoint that may
+    /// recover outranks a misconfigured one, so that the call is retried.
+    pub(crate) fn relevance(&self) -> usize {
+        let ranks = [self.is_wrong_port(), self.is_about_tls(), self.is_unreachable()];
+        ranks.iter().take_while(|applies| !**applies).count()
+    }
+
     /// Returns the trace ID of the failed request, if it was sampled. Use it to find the trace in the
     /// collector or with `Cluster.GetTrace`.
     pub fn trace_id(&self) -> Option<TraceId> {
@@ -155,9 +177,13 @@ impl Error {
                 (default 16KiB) or the limit of a proxy";
             return Self::fatal(Reason::Unauthenticated, message).with("token", "too_large");
         }
-        let message = match status.message() {
-            "" => format!("{:?}", status.code()),
-            text => format!("{:?}: {text}", status.code()),
+        let message = match (std::error::Error::source(status), http_status(status), status.message()) {
+            (Some(source), ..) => probe::describe(source),
+            (_, Some(code), _) => {
+                format!("the server or a proxy returned HTTP {code} instead of a gRPC response")
+            }
+            (.., "") => status.code().description().to_lowercase(),
+            (.., text) => text.to_owned(),
         };
         match status.code() {
             tonic::Code::Unimplemented => Self::fatal(Reason::UnsupportedVersion, message),
@@ -202,7 +228,8 @@ impl Error {
     }
 
     /// Nothing was done, and trying again will not help.
-    pub(crate) fn fatal(reason: Reason, message: impl Into<String>) -> Self {
+    #[doc(hidden)]
+    pub fn fatal(reason: Reason, message: impl Into<String>) -> Self {
         Self::own(Class::Fatal, reason, Action::Fail, message)
     }
 
@@ -216,6 +243,44 @@ impl Error {
     pub(crate) fn of_tls(trouble: &TlsError, before: impl fmt::Display) -> Self {
         Self::retriable(Reason::Unauthenticated, format!("{before}: {trouble}"))
             .with(Cause::KEY, trouble.cause.name())
+    }
+
+    /// No node has responded at `address`, and nothing was sent.
+    pub(crate) fn unreachable(address: &str, why: &str) -> Self {
+        let causes = match why {
+            probe::CLOSED => {
+                " without a response (the node is starting or at its limits.connections or \
+                 limits.connections_per_address, or this is not its client port)"
+            }
+            _ => "",
+        };
+        let message = format!("cannot connect to node at {address}: {why}{causes}");
+        Self::retriable(Reason::LeaderNotAvailable, message).with(UNREACHABLE, true)
+    }
+
+    /// The error for `server` at `address`, unless it is a client port. Retriable, because other addresses may work.
+    pub(crate) fn wrong_port(address: &str, server: probe::Server) -> Option<Self> {
+        if server == probe::Server::Tls {
+            return Some(Self::of_tls(
+                &TlsError::tls_wanted(),
+                format!("cannot connect to node at {address}"),
+            ));
+        }
+        let message = server.mismatch(address, flotilla_tls::Port::Client)?;
+        Some(Self::retriable(Reason::LeaderNotAvailable, message).with(WRONG_PORT, server.name()))
+    }
+
+    /// The same message and metadata, as a mistake of the caller.
+    pub(crate) fn into_invalid(self) -> Self {
+        let mut invalid = Self::invalid(self.message());
+        invalid.remote.metadata = self.remote.metadata;
+        invalid
+    }
+
+    /// Appends an explanation to the message.
+    pub(crate) fn note(mut self, after: impl fmt::Display) -> Self {
+        self.remote.message = format!("{}; {after}", self.remote.message);
+        self
     }
 
     /// The caller passed an invalid argument.
@@ -247,6 +312,12 @@ impl Error {
         self.remote.metadata.insert(key.to_owned(), value.to_string());
         self
     }
+}
+
+/// The HTTP status of a response that is not gRPC. tonic exposes it only as text.
+pub(crate) fn http_status(status: &tonic::Status) -> Option<u16> {
+    let prefixes = ["mapped from HTTP status code ", "while receiving response with status: "];
+    prefixes.iter().find_map(|prefix| status.message().split_once(prefix)?.1.get(..3)?.parse().ok())
 }
 
 /// A node responds to oversized headers with status 431, and to those far above its limit with a GOAWAY frame. tonic

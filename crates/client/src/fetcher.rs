@@ -314,6 +314,7 @@ impl Fetcher {
 
     /// Waits before the next try, but not for one at a newer leader than the one that was asked.
     async fn pause(&self, order: Order, error: Error, backoff: &mut Backoff, asked: Term) {
+        let error = self.client.pool.addresses.explain_redirect(error);
         let metadata = &self.client.metadata;
         let went_elsewhere = metadata.hint(self.topic.as_str(), self.partition, error.leader());
         let pause = backoff.pause(&*self.client.options.random, error.retry_after());

@@ -44,6 +44,7 @@
 //! # Ok(()) }
 //! ```
 
+mod addresses;
 pub mod admin;
 mod batch_reader;
 mod batcher;
@@ -74,6 +75,7 @@ mod token;
 pub mod traces;
 pub mod transactions;
 
+pub use addresses::ADDRESS_WARNINGS;
 pub use admin::{Admin, NewTopic, PartitionFilter, TopicUpdate};
 pub use client::Client;
 pub use config::{ConsumerOptions, Isolation, Options, OutOfRange, ProducerOptions, Tls};

@@ -7,6 +7,7 @@
 //!
 //! The node list follows the newest metadata. The seeds are kept, in case all known nodes are replaced.
 
+use crate::addresses::ADDRESS_WARNINGS;
 use crate::config::Options;
 use crate::connection::{Lane, Pool};
 use crate::error::{Error, Result};
@@ -111,6 +112,7 @@ impl Metadata {
         self.routes.send_if_modified(|routes| {
             removed.extend(routes.nodes.values().cloned());
             let has_changed = Arc::make_mut(routes).merge(news, whole);
+            self.pool.addresses.set_advertised(&routes.nodes);
             removed.retain(|endpoint: &String| !routes.has_endpoint(endpoint));
             has_changed
         });
@@ -165,20 +167,33 @@ impl Metadata {
     }
 
     /// Fails if a seed or an advertised address leads to another cluster, whichever node later calls would use.
+    /// Warns of the first advertised address that does not lead to its node.
     pub(crate) async fn check_endpoints(&self) -> Result<()> {
-        let endpoints = self.endpoints();
+        let mut endpoints = self.endpoints();
         if endpoints.len() < 2 {
             return Ok(());
         }
-        let checks = endpoints.into_iter().map(|endpoint| self.check_endpoint(endpoint));
-        let checks = futures::future::try_join_all(checks);
-        tokio::time::timeout(CHECK_TIMEOUT, checks).await.map_or(Ok(()), |checked| checked.map(drop))
+        endpoints.sort();
+        let checks = endpoints.clone().into_iter().map(|endpoint| self.check_endpoint(endpoint));
+        let errors = futures::future::try_join_all(checks).await?;
+        let (addresses, routes) = (&self.pool.addresses, self.routes());
+        let warning = endpoints.iter().zip(errors).find_map(|(endpoint, error)| {
+            // Otherwise the node may just be down.
+            let is_wrong = |error: &Error| error.is_wrong_port() || addresses.responds_elsewhere(endpoint);
+            let error = error.filter(|error| routes.has_endpoint(endpoint) && is_wrong(error));
+            error.map(|error| error.message().to_owned()).or_else(|| addresses.misdirection(endpoint))
+        });
+        if let Some(warning) = warning {
+            tracing::warn!(target: ADDRESS_WARNINGS, "producing and consuming may fail: {warning}");
+        }
+        Ok(())
     }
 
-    async fn check_endpoint(&self, endpoint: String) -> Result<()> {
-        match self.pool.connect(&endpoint, Lane::Control).await {
-            Err(error) if error.is_wrong_cluster() => Err(error),
-            _ => Ok(()),
+    /// Returns the error of a connection that fails soon.
+    async fn check_endpoint(&self, endpoint: String) -> Result<Option<Error>> {
+        match tokio::time::timeout(CHECK_TIMEOUT, self.pool.connect(&endpoint, Lane::Control)).await {
+            Ok(Err(error)) if error.is_wrong_cluster() => Err(error),
+            connected => Ok(connected.ok().and_then(Result::err)),
         }
     }
 
@@ -201,34 +216,28 @@ impl Metadata {
             let is_last = next.is_none();
             asked.extend(next.map(|endpoint| self.ask_in_time(endpoint)));
             tokio::select! {
-                answer = asked.next() => match answer {
-                    Some(Ok(news)) => {
-                        let is_current = self.is_up_to_date(&news);
-                        self.merge(news, true);
-                        if is_current {
-                            return Ok(());
+                            answer = asked.next() => match answer {
+                                Some(Ok(news)) => {
+                                    let is_current = self.is_up_to_date(&news);
+                                    self.merge(news, true);
+                                    if is_current {
+                                        return Ok(());
+                                    }
+                                    has_response = true;
+                                }
+            Some(Err(error)) => failed = failed.into_iter().chain([error]).max_by_key(Error::relevance),
+                                None if has_response => return Ok(()),
+                                None => return Err(failed.unwrap_or_else(|| Error::invalid("no endpoints were given"))),
+                            },
+                            () = tokio::time::sleep(NEXT_AFTER), if !is_last => {}
                         }
-                        has_response = true;
-                    }
-                    // A node that is away may come back, which is worth more than that another one speaks no TLS.
-                    Some(Err(error)) => {
-                        if !error.is_about_tls() || failed.as_ref().is_none_or(Error::is_about_tls) {
-                            failed = Some(error);
-                        }
-                    }
-                    None if has_response => return Ok(()),
-                    None => return Err(failed.unwrap_or_else(|| Error::invalid("no endpoints were given"))),
-                },
-                () = tokio::time::sleep(NEXT_AFTER), if !is_last => {}
-            }
         }
     }
 
     async fn ask_in_time(&self, endpoint: String) -> Result<v1::Metadata> {
-        tokio::time::timeout(ASK_TIMEOUT, self.ask_at(&endpoint)).await.unwrap_or_else(|_| {
-            let message = format!("node at {endpoint} returned no metadata within {ASK_TIMEOUT:?}");
-            Err(Error::retriable(Reason::LeaderNotAvailable, message))
-        })
+        tokio::time::timeout(ASK_TIMEOUT, self.ask_at(&endpoint))
+            .await
+            .unwrap_or_else(|_| Err(self.pool.timed_out(&endpoint, ASK_TIMEOUT)))
     }
 
     async fn ask_at(&self, endpoint: &str) -> Result<v1::Metadata> {

@@ -58,7 +58,7 @@ async fn follow(
     loop {
         let error = match once(client, topic, partition, query, isolation, around.as_deref()).await {
             Ok(found) => return Ok(found),
-            Err(error) => error,
+            Err(error) => client.pool.addresses.explain_redirect(error),
         };
         let went_elsewhere = client.metadata.hint(topic, partition, error.leader());
         let pause = backoff.pause(&*client.options.random, error.retry_after());

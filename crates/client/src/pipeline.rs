@@ -465,6 +465,7 @@ impl Pipeline {
 
     /// Notes a failure and sets the pause before the next attempt.
     fn schedule_retry(&mut self, error: Error) {
+        let error = self.shared.client.pool.addresses.explain_redirect(error);
         let random = &*self.shared.client.options.random;
         let went_elsewhere =
             self.shared.client.metadata.hint(self.topic.as_str(), self.partition, error.leader());

@@ -6,6 +6,7 @@
     reason = "tests have clocks, tasks and answers of their own"
 )]
 
+mod addresses;
 mod admin_retries;
 mod batch_boundaries;
 mod cluster_id;

@@ -138,7 +138,7 @@ fn urls_are_of_one_kind() {
         ("/api", "does not begin with http:// or https://"),
     ] {
         let refused = Jaeger::parse(url).unwrap_err();
-        let shown = if url.contains("secret") || url.contains("x=1") { "***" } else { url };
+        let shown = url.replace("me:secret", "***").replace("x=1", "***");
         assert_eq!(refused.to_string(), format!("jaeger url {shown:?} {why}, {FORM}"));
         assert_eq!(refused.code(), 2);
     }

@@ -2,6 +2,7 @@
 
 use super::remainder::{Division, exceeded_limit};
 use super::{Pipeline, Sent, State, unanswered};
+use crate::addresses::ADVERTISED_BY;
 use crate::batcher::Stored;
 use crate::error::Error;
 use crate::produce_stream::Refused;
@@ -318,6 +319,10 @@ impl Pipeline {
         };
         let exists = self.routes.borrow().leadership(self.topic.as_str(), self.partition).is_some();
         let reason = if exists { Reason::RequestTimedOut } else { Reason::UnknownTopicOrPartition };
-        Error::retriable(reason, format!("partition {}: {why}{quota}{last}", self.name()))
+        let error = Error::retriable(reason, format!("partition {}: {why}{quota}{last}", self.name()));
+        match self.last_error.as_ref().and_then(|last| last.metadata().get(ADVERTISED_BY)) {
+            Some(node) => error.with(ADVERTISED_BY, node),
+            None => error,
+        }
     }
 }

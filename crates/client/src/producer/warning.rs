@@ -1,7 +1,7 @@
 //! Warnings about record fields that the cluster accepts although they do not have their usual effect.
 
 use crate::record::{Encodable, RecordTimes};
-use flotilla_types::{Clock, TopicName};
+use flotilla_types::{Clock, TopicName, shell};
 use parking_lot::Mutex;
 use std::fmt;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -37,7 +37,8 @@ impl fmt::Display for Warning {
             WarningKind::NoDedupWindow => write!(
                 f,
                 "message ids are not deduplicated, because topic {topic} has no deduplication window; set one \
-                 with `flotilla topic update {topic} --dedup-window 10m`"
+                 with `{}`",
+                shell::command("topic update", &[topic.as_str()], &[("--dedup-window", Some("10m"))])
             ),
             WarningKind::DedupPerPartition => write!(
                 f,

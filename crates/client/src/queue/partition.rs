@@ -90,6 +90,7 @@ async fn end(shared: &Shared, key: &Key) -> Result<()> {
 
 /// Waits before the next try, but not for one at a newer leader than the one that was asked.
 async fn pause(shared: &Shared, key: &Key, error: Error, asked: Term, backoff: &mut Backoff) {
+    let error = shared.client.pool.addresses.explain_redirect(error);
     let metadata = &shared.client.metadata;
     let went_elsewhere = metadata.hint(key.0.as_str(), key.1, error.leader());
     let pause = backoff.pause(&*shared.client.options.random, error.retry_after());

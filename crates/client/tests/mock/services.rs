@@ -1,6 +1,7 @@
 //! The mock's gRPC side: only what the client's promises need; everything else is unimplemented.
 
 use super::{Cluster, Handled, TOPIC};
+use flotilla_proto::cluster_id::{HEADER, QUERY};
 use flotilla_proto::v1;
 use flotilla_proto::v1::admin_server::{Admin, AdminServer};
 use flotilla_proto::v1::cluster_server::{Cluster as ClusterService, ClusterServer};
@@ -174,7 +175,15 @@ impl ClusterService for Node {
     type WatchMovesStream = Stream<v1::MoveProgress>;
     type WatchEventsStream = Stream<v1::Event>;
 
-    async fn get_metadata(&self, _: Request<v1::GetMetadataRequest>) -> Answer<v1::Metadata> {
+    async fn get_metadata(&self, request: Request<v1::GetMetadataRequest>) -> Answer<v1::Metadata> {
+        if self.cluster.reports_node_id.load(Ordering::Relaxed)
+            && request.metadata().get(HEADER).is_some_and(|id| id == QUERY)
+        {
+            let mut status = Status::invalid_argument("another cluster");
+            status.metadata_mut().insert(HEADER, self.cluster.id.lock().parse().unwrap());
+            status.metadata_mut().insert(flotilla_types::endpoint::NODE_HEADER, (self.node + 1).into());
+            return Err(status);
+        }
         self.cluster.metadata_requests.lock().push(self.node);
         Ok(Response::new(self.cluster.metadata(self.node)))
     }
