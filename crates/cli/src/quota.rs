@@ -66,7 +66,7 @@ impl Limits {
 }
 
 fn size(text: &str) -> Result<ByteSize, String> {
-    let size: ByteSize = text.parse()?;
+    let size = crate::args::size(text)?;
     if size.0 == 0 {
         Err("expected a size greater than 0; use `flotilla quota remove` to remove a quota".to_owned())
     } else {

@@ -1,7 +1,7 @@
 //! `flotilla token`: what programs show to say who calls.
 
 use crate::access::{checks, remaining};
-use crate::args::{OutputArgument, duration};
+use crate::args::{OutputArgument, duration, positive_duration};
 use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::output::{Column, Output, Printer, Shape, timestamp};
@@ -26,7 +26,7 @@ pub enum Command {
         /// Principal that the token authenticates, such as billing
         principal: String,
         /// Lifetime of the token, such as 90d [default: valid until revoked]
-        #[arg(long, value_parser = duration, value_name = "TIME")]
+        #[arg(long, value_parser = positive_duration, value_name = "TIME")]
         lifetime: Option<Duration>,
         #[command(flatten)]
         output: OutputArgument,
@@ -49,7 +49,7 @@ pub enum Command {
         #[arg(long, value_parser = duration, value_name = "TIME", default_value = "1d")]
         overlap: Duration,
         /// Lifetime of the new token, such as 90d [default: the lifetime of the old token]
-        #[arg(long, value_parser = duration, value_name = "TIME")]
+        #[arg(long, value_parser = positive_duration, value_name = "TIME")]
         lifetime: Option<Duration>,
         #[command(flatten)]
         output: OutputArgument,

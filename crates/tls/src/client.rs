@@ -51,11 +51,11 @@ impl ClientTls {
         Ok(Arc::new(Self { files, current }))
     }
 
-    /// The warnings that [`Self::open`] logs, for programs without a log. Pipes are left unread.
+    /// The warnings that [`Self::open`] logs, for programs without a log.
     pub fn warnings(files: &ClientFiles) -> Vec<Unusable> {
         let [ca, certificate] = [(Part::Authorities, &files.ca), (Part::Certificate, &files.certificate)]
             .map(|(part, file)| {
-                let pem = Pem::read(part, file.as_deref().filter(|file| file.is_file())?).ok()?;
+                let pem = Pem::read(part, file.as_deref()?).ok()?;
                 pem.certificates().is_ok().then_some(pem)
             });
         warnings(ca.as_ref(), certificate.as_ref())

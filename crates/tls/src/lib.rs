@@ -15,7 +15,6 @@
 
 mod acceptor;
 mod algorithm;
-mod inspection;
 mod certificate;
 mod client;
 mod config;
@@ -24,10 +23,12 @@ mod diagnosis;
 mod error;
 mod files;
 mod info;
+mod inspection;
 #[cfg(any(test, feature = "issue"))]
 pub mod issue;
 mod node;
 mod pem;
+pub mod probe;
 mod public_key;
 mod settings;
 mod stream;
@@ -40,7 +41,7 @@ pub use client::{ClientFiles, ClientTls};
 pub use config::{Config, Require};
 pub use connect::{ConnectError, Connector};
 pub use error::{Cause, TlsError};
-pub use files::{Part, Unusable};
+pub use files::{Part, Unusable, reload_file};
 pub use info::CertificateInfo;
 pub use node::NodeTls;
 pub use public_key::PublicKey;
