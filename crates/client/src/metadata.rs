@@ -216,21 +216,21 @@ impl Metadata {
             let is_last = next.is_none();
             asked.extend(next.map(|endpoint| self.ask_in_time(endpoint)));
             tokio::select! {
-                            answer = asked.next() => match answer {
-                                Some(Ok(news)) => {
-                                    let is_current = self.is_up_to_date(&news);
-                                    self.merge(news, true);
-                                    if is_current {
-                                        return Ok(());
-                                    }
-                                    has_response = true;
-                                }
-            Some(Err(error)) => failed = failed.into_iter().chain([error]).max_by_key(Error::relevance),
-                                None if has_response => return Ok(()),
-                                None => return Err(failed.unwrap_or_else(|| Error::invalid("no endpoints were given"))),
-                            },
-                            () = tokio::time::sleep(NEXT_AFTER), if !is_last => {}
+                answer = asked.next() => match answer {
+                    Some(Ok(news)) => {
+                        let is_current = self.is_up_to_date(&news);
+                        self.merge(news, true);
+                        if is_current {
+                            return Ok(());
                         }
+                        has_response = true;
+                    }
+                    Some(Err(error)) => failed = failed.into_iter().chain([error]).max_by_key(Error::relevance),
+                    None if has_response => return Ok(()),
+                    None => return Err(failed.unwrap_or_else(|| Error::invalid("no endpoints were given"))),
+                },
+                () = tokio::time::sleep(NEXT_AFTER), if !is_last => {}
+            }
         }
     }
 

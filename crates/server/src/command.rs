@@ -76,7 +76,7 @@ pub fn run(arguments: Arguments) -> u8 {
         for warning in config
             .tls_warnings()
             .into_iter()
-            .chain(config.address_problems())
+            .chain(config.address_problems().into_iter().map(|problem| problem.message))
             .chain(config.telemetry.warnings())
             .chain(crate::auth::warnings(&config.auth))
         {
@@ -137,7 +137,6 @@ fn settings(arguments: &Arguments) -> Result<(Config, Option<PathBuf>), LoadErro
             temporary = Some(directory.clone());
         }
         config = config.dev(directory);
-        config.advertise_loopback();
         config.cluster_id = dev_cluster_id(&config.data_dir, config.cluster_id);
     }
     config.check()?;

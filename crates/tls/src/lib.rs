@@ -4,7 +4,7 @@
 //! create a [`Connector`] for outgoing connections; an [`Acceptor`] handles incoming ones. `issue` creates a CA and
 //! certificates.
 //!
-//! This crate does not know what is said over a connection.
+//! [`probe`] diagnoses failed connections. Nothing else here depends on the application protocol.
 //!
 //! # Invariants
 //!

@@ -26,16 +26,18 @@ pub(super) async fn check(
     bound: SocketAddr,
     is_new: bool,
 ) -> Result<(), StartError> {
-    let mut problems = config.address_problems();
+    for problem in config.address_problems() {
+        if is_new && problem.is_error {
+            return Err(StartError::Address(problem.message));
+        }
+        tracing::warn!("{}", problem.message);
+    }
     // Only a joining node has peers that serve clients already.
-    if is_new && problems.is_empty() && !config.join.is_empty() {
-        problems.extend(misdirection(own, bound).await);
-    }
-    if is_new && !problems.is_empty() {
-        return Err(StartError::Address(problems.join("; ")));
-    }
-    for problem in problems {
-        tracing::warn!("{problem}");
+    if is_new
+        && !config.join.is_empty()
+        && let Some(why) = misdirection(own, bound).await
+    {
+        return Err(StartError::Address(why));
     }
     Ok(())
 }

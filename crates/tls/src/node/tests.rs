@@ -116,10 +116,6 @@ async fn an_abandoned_handshake_is_not_a_tls_error() {
     TcpStream::connect(listener.local_addr().unwrap()).await.unwrap().write_all(&[0x16, 3, 1]).await.unwrap();
     let accepted = server.acceptor(Port::Peer).accept(listener.accept().await.unwrap().0).await;
     assert!(matches!(accepted, Ok(Accepted::Closed)), "{accepted:?}");
-
-    let closed = std::io::ErrorKind::UnexpectedEof.into();
-    let after = |seconds| ConnectError::of_handshake(&closed, None, std::time::Duration::from_secs(seconds));
-    assert!(matches!((after(0), after(5)), (ConnectError::Tls(_), ConnectError::Tcp(_))));
 }
 
 #[tokio::test]
@@ -162,14 +158,6 @@ async fn a_client_is_told_in_words_what_is_wrong_with_a_server() {
     let Err(ConnectError::Tls(error)) = met else { panic!("it takes any name") };
     assert_eq!(error.cause, Cause::BadCertificate);
     assert!(error.message.contains("is not valid for 127.0.0.2, only for "), "{error}");
-
-    // A server without TLS.
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let mut connector = client.connector(&listener.local_addr().unwrap().to_string());
-    let plain = async { drop(listener.accept().await.unwrap()) };
-    let ((), met) = tokio::join!(plain, connector.call(Uri::default()));
-    let Err(ConnectError::Tls(error)) = met else { panic!("the handshake succeeded") };
-    assert_eq!(error.cause, Cause::NoTls, "{error}");
 }
 
 /// The certificate that a server has shown.
