@@ -137,9 +137,11 @@ impl<'a> Check<'a> {
     /// The server accepts the connection and never responds.
     async fn signals_while_connecting(&self) {
         for signal in SIGNALS {
-            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-            listener.set_nonblocking(true).unwrap();
-            let mut run = self.with(&format!("--endpoints {}", listener.local_addr().unwrap())).await;
+            let listener = TcpListener::bind("127.0.0.1:0").expect("a loopback socket");
+            listener.set_nonblocking(true).expect("a loopback socket");
+            let mut run = self
+                .with(&format!("--endpoints {}", listener.local_addr().expect("a loopback socket")))
+                .await;
             let process = run.start();
             let _connection = until(self.path, async || listener.accept()).await;
             process.signal(signal);

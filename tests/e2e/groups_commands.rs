@@ -167,11 +167,11 @@ async fn a_group_is_described_explained_moved_paused_and_deleted_while_it_reads(
     run(&cluster, &["group", "update", GROUP, "--resume", "-o", "json"], "").json();
     until(&cluster, &lag, "it has caught up", no_lag).await;
 
-    // A member reports that it is waiting for a topic that matches its pattern.
-    let typo = Going::start(&cluster, "typo", &["consume", "ordres", "-g", "typo", "--regex"]);
+    // A topic that does not exist is waited for, and that is said.
+    let typo = Going::start(&cluster, "typo", &["consume", "ordres", "-g", "typo"]);
     flotilla_tests::wait::until("the reason of a wait", async || {
         let errors = typo.errors();
-        if errors.contains("no topic matches the pattern") { Ok(()) } else { Err(errors) }
+        if errors.contains("topic ordres does not exist") { Ok(()) } else { Err(errors) }
     })
     .await;
     assert_eq!(typo.terminate(), Some(130));

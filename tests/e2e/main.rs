@@ -36,6 +36,7 @@ mod healing;
 mod healing_time;
 mod identity;
 mod input;
+mod input_limits;
 mod interop;
 mod jaeger;
 mod jaeger_ui;

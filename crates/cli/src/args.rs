@@ -123,9 +123,8 @@ pub(crate) fn partition_number() -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(0..=i64::from(i32::MAX))
 }
 
-/// Parses a replication factor of at least `min`.
-pub(crate) fn replication_factor(min: i64) -> clap::builder::RangedI64ValueParser<u32> {
-    clap::value_parser!(u32).range(min..=i64::from(limits::REPLICATION_MAX))
+pub(crate) fn replication_factor() -> clap::builder::RangedI64ValueParser<u32> {
+    clap::value_parser!(u32).range(1..=i64::from(limits::REPLICATION_MAX))
 }
 
 /// Rejects a blank value, which is usually an unset shell variable.

@@ -4,14 +4,9 @@ pub(crate) mod csv;
 pub(crate) mod yaml;
 
 pub(crate) use flotilla_types::shell;
+pub(crate) use flotilla_types::text::is_unsafe;
 
 use std::io::Write;
-
-/// Whether a character can control a terminal, break a line or reorder the text around it.
-pub(crate) fn is_unsafe(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
 
 /// One line for a person to read, with U+FFFD in place of each unsafe character.
 pub(crate) fn printable(text: &str) -> String {

@@ -66,6 +66,9 @@ pub mod record_writer;
 #[cfg(test)]
 mod reference;
 mod retries;
+mod runtime;
+#[cfg(test)]
+mod saved_files;
 mod send_target;
 pub mod session;
 mod signals;
@@ -97,7 +100,7 @@ pub fn main() -> ExitCode {
     commands::complete();
     let (cli, output) = help::parse(std::env::args_os())
         .unwrap_or_else(|error| commands::with_printable_arguments(commands::with_number_tip(error)).exit());
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let runtime = match runtime::build() {
         Ok(runtime) => runtime,
         Err(error) => return Failed::from(error).report(output.is_json()),
     };

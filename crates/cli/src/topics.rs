@@ -96,8 +96,8 @@ pub struct CreateArguments {
     /// Number of partitions [default: the cluster's default]
     #[arg(short = 'p', long, value_parser = partition_count())]
     partitions: Option<u32>,
-    /// Number of replicas per partition; 0 selects the default [default: the cluster's default]
-    #[arg(short = 'r', long, value_parser = replication_factor(0))]
+    /// Number of replicas per partition [default: the cluster's default]
+    #[arg(short = 'r', long, value_parser = replication_factor())]
     replication_factor: Option<u32>,
     #[command(flatten)]
     settings: Settings,
@@ -124,7 +124,7 @@ pub struct UpdateArguments {
     #[arg(short = 'p', long, value_parser = partition_count())]
     partitions: Option<u32>,
     /// New number of replicas per partition. The command waits until the replicas have been added or removed
-    #[arg(short = 'r', long, value_parser = replication_factor(1), value_name = "N")]
+    #[arg(short = 'r', long, value_parser = replication_factor(), value_name = "N")]
     pub(crate) replication_factor: Option<u32>,
     /// Return when the change of the replication factor has started
     #[arg(long, requires = "replication_factor")]

@@ -59,13 +59,11 @@ pub(crate) fn of_topic_counts(topic: &Topic, partitions: Option<u32>, factor: Op
         ("--partitions", partitions, topic.partition_count),
         ("--replication-factor", factor, topic.replication_factor),
     ] {
-        match requested.filter(|requested| *requested != actual) {
-            Some(0) => warn(&format!("{flag} 0 selects the default; topic {} has {actual}", topic.topic)),
-            Some(requested) => warn(&format!(
+        if let Some(requested) = requested.filter(|requested| *requested != actual) {
+            warn(&format!(
                 "{flag} {requested} has no effect: topic {} already exists with {actual}",
                 topic.topic
-            )),
-            None => {}
+            ));
         }
     }
 }

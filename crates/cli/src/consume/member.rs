@@ -85,8 +85,9 @@ pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Resul
     }
     let client = session.client().await?;
     let admin = client.admin();
-    if !membership.regex {
-        require_topics(&admin, &arguments.topics).await?;
+    // A service may start before its topic is created.
+    if let Err(missing) = require_topics(&admin, named_topics(arguments)).await {
+        warn(&format!("{missing}; it will be consumed once it is created"));
     }
     let mut builder = client.group(group).options(options);
     builder = match (membership.regex, arguments.topics.as_slice()) {
@@ -128,6 +129,10 @@ pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Resul
     check_count(received, arguments.num, arguments.idle_timeout)
 }
 
+fn named_topics(arguments: &Arguments) -> &[String] {
+    if arguments.membership.regex { &[] } else { &arguments.topics }
+}
+
 async fn follow(
     session: &Session,
     consumer: &mut GroupConsumer,
@@ -156,12 +161,12 @@ async fn follow(
                 last_record = now;
             }
             if arguments.idle_timeout.is_some_and(|idle| now.since(last_record) >= idle) {
+                require_topics(admin, named_topics(arguments)).await?;
                 check_readable(&consumer.trouble())?;
                 return consumer.heartbeat_error().map_or(Ok(()), |error| Err(error.into()));
             }
             if hints.is_due(session) {
-                let by_name: &[String] = if arguments.membership.regex { &[] } else { &arguments.topics };
-                hints.print_if_changed(idle_hints(session, consumer, admin, by_name).await);
+                hints.print_if_changed(idle_hints(session, consumer, admin, named_topics(arguments)).await);
             }
             continue;
         }

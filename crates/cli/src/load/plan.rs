@@ -29,7 +29,7 @@ pub struct ProduceArguments {
         long,
         value_name = "COUNT",
         requires = "partitions",
-        value_parser = replication_factor(0))]
+        value_parser = replication_factor())]
     pub replication_factor: Option<u32>,
     /// Target rate in records per second across all producers; 0 is unlimited
     #[arg(short = 'r', long, default_value_t = 1_000.0, value_parser = rate)]
