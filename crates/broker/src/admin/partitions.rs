@@ -235,6 +235,7 @@ impl Admin {
             tracing::warn!(%topic, %partition, %leader, %error, "leadership moved and may move back");
         }
         let routes = self.routes();
+        let unknown = |name: String| Error::NotFound { what: "partition", name };
         let (route, placed) = routes.find(topic, partition, None).map_err(|e| unknown(e.to_string()))?;
         let states = self.states(&routes, vec![(route, partition, placed)]).await;
         states.into_iter().next().ok_or_else(|| unknown(topic.to_string()))
