@@ -9,7 +9,7 @@ mod line_endings;
 mod scanner;
 #[cfg(test)]
 mod tests;
-mod utf16;
+mod transcode;
 
 pub use format::InputFormat;
 
@@ -24,7 +24,7 @@ use format::Shape;
 use line_endings::LineEndings;
 use memchr::{memchr, memchr_iter};
 use scanner::{Frame, Scanner};
-use utf16::Utf16;
+use transcode::Utf16;
 
 /// Maximum size of a record before decoding. The largest record fits even if all of its bytes are escaped in JSON.
 const ENCODED_MAX_BYTES: usize = 8 << 20;

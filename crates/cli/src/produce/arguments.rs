@@ -8,7 +8,7 @@ use flotilla_types::bytesize::ByteSize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What `-h` says at its end.
+/// The end of the help text.
 const FORMATS: &str = "Input format placeholders:
   %k  key           %i  message id    %h{json}  headers
   %v  value         %d  timestamp     %D  delivery time    %E  expiry time
