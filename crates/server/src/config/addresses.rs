@@ -1,7 +1,7 @@
 //! Finds wrong and doubtful addresses. None of them prevents an existing node from starting.
 
 use super::Config;
-use super::check::{listens_everywhere, port_of};
+use super::check::{is_advertisable, listens_everywhere, port_of};
 use flotilla_types::endpoint;
 
 const PROBLEMS_MAX: usize = 10;
@@ -28,7 +28,8 @@ impl Config {
         let own = self.advertised(listen.peer.clone(), listen.client.clone());
         let has_peers = self.initial_nodes.len() > 1 || !self.join.is_empty();
         let mut problems = Vec::new();
-        for (key, address) in self.remote_addresses() {
+        // `Config::check` rejects the addresses that cannot be advertised, for every node.
+        for (key, address) in self.remote_addresses().filter(|(_, address)| is_advertisable(address)) {
             if let Err(why) = endpoint::check(address) {
                 let is_needed = *address == own.client || (has_peers && *address == own.peer);
                 problems.push((is_needed, format!("{key}: {why}")));
@@ -47,6 +48,7 @@ impl Config {
             [("client", &own.client, &self.advertise.client), ("peer", &own.peer, &self.advertise.peer)]
         {
             let table = match (set.is_empty(), self.listed()) {
+                _ if !is_advertisable(address) => continue,
                 (false, _) => "advertise",
                 (true, Some(_)) => "initial_nodes",
                 (true, None) => continue,

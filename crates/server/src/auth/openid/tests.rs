@@ -263,7 +263,7 @@ async fn missing_and_stale_keys_are_reported_until_a_refresh_succeeds() {
     let (sender, mut status) = watch::channel((0, None, false));
     let mut tasks = JoinSet::new();
     tasks.spawn(provider.run_refresh(Phases::default(), move |keys, error, degrades| {
-        drop(sender.send_replace((keys, error, degrades)))
+        drop(sender.send_replace((keys, error, degrades)));
     }));
     let valid = Issuer::new("first").key().to_string();
     for (count, expected, is_degraded, next) in [
