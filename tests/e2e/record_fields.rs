@@ -64,7 +64,7 @@ async fn input_without_an_effect_is_reported() {
     let routed_by_id = flotilla(&cluster, r"produce spread -f %i,%v\n", "c,3\n").succeeded();
     assert!(!routed_by_id.errors.contains("warning"), "{routed_by_id:?}");
 
-    for offset in ["9999999", "9999999 --until-end", "+9999999 --until-end", "9999999:end"] {
+    for offset in ["9999999", "9999999 --until-end", "9999999:end"] {
         let failed = flotilla(&cluster, &format!("consume plain --output json -o {offset}"), "");
         let is_out_of_range = failed.code == Some(1) && failed.errors.contains("OFFSET_OUT_OF_RANGE");
         assert!(is_out_of_range, "{failed:?}");

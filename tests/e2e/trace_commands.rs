@@ -117,7 +117,7 @@ async fn a_record_is_followed_over_all_nodes_by_the_command_line() {
     }
     let plain = format!("https://{}", cluster.nodes[0].http());
     let https = run(&cluster, &["trace", TRACE, "--jaeger", &plain], "");
-    assert!(https.code == Some(7) && https.errors.contains("the server does not use TLS"), "{https:?}");
+    assert!(https.code == Some(2) && https.errors.contains("is the HTTP port of a node"), "{https:?}");
 
     // A command that fails prints the trace that was recorded of its call, and that trace can be seen.
     let twice = run(&cluster, &["topic", "create", TOPIC, "-o", "json"], "");

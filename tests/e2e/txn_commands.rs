@@ -52,6 +52,7 @@ async fn an_open_transaction_is_seen_and_can_be_ended_by_an_operator() {
     assert!(matches!(coordinator, Some(1..=3)), "{open:?}");
     assert!(list(&cluster, &["--age", ">1h"]).is_empty());
     assert_eq!(list(&cluster, &["--topic", TOPIC]).len(), 1);
+    run(&cluster, &["topic", "create", "payments"], "").succeeded();
     assert!(list(&cluster, &["--topic", "payments"]).is_empty());
     until_shown(&cluster, "flotilla_transactions_open", "", 1.0).await;
     until_shown(&cluster, "flotilla_stable_offset_distance_records", "", 1.0).await;

@@ -1,7 +1,7 @@
 //! Checks that a named resource exists, where a misspelled name would cause an empty result or an endless wait.
 
 use crate::exit::{Failed, is_not_found};
-use flotilla_client::Admin;
+use flotilla_client::{Admin, Isolation, OffsetQuery};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -28,11 +28,22 @@ where
     }
 }
 
-/// Applies [`require`] to each topic.
+/// Like [`require`] for each topic, with the error that a read or write of the topic would return.
 pub(crate) async fn require_topics(
     admin: &Admin,
     topics: impl IntoIterator<Item = &String>,
 ) -> Result<(), Failed> {
-    let lookups = topics.into_iter().map(|topic| require(move || admin.topic(topic)));
+    let lookups = topics.into_iter().map(|topic| require_topic(admin, topic));
     futures::future::try_join_all(lookups).await.map(drop)
+}
+
+async fn require_topic(admin: &Admin, topic: &str) -> Result<(), Failed> {
+    if !matches!(timeout(TIMEOUT, admin.topic(topic)).await, Ok(Err(error)) if is_not_found(&error)) {
+        return Ok(());
+    }
+    // Like a producer, this request waits briefly for a topic that is being created.
+    match admin.offsets(topic, OffsetQuery::Earliest, Isolation::ReadUncommitted).await {
+        Err(error) if is_not_found(&error) => Err(error.into()),
+        _ => Ok(()),
+    }
 }

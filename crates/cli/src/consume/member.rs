@@ -5,7 +5,7 @@
 
 use super::printed::Printed;
 use super::{Arguments, idle};
-use crate::existence::require_topics;
+use crate::existence::{require, require_topics};
 use crate::exit::Failed;
 use crate::hints::{Hints, partition_hints};
 use crate::record_writer::Writer;
@@ -86,8 +86,10 @@ pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Resul
     let client = session.client().await?;
     let admin = client.admin();
     // A service may start before its topic is created.
-    if let Err(missing) = require_topics(&admin, named_topics(arguments)).await {
-        warn(&format!("{missing}; it will be consumed once it is created"));
+    for topic in named_topics(arguments) {
+        if require(|| admin.topic(topic)).await.is_err() {
+            warn(&format!("topic {topic} does not exist; it will be consumed once it is created"));
+        }
     }
     let mut builder = client.group(group).options(options);
     builder = match (membership.regex, arguments.topics.as_slice()) {
