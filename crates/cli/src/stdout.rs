@@ -30,13 +30,22 @@ pub(crate) fn print_result(text: &str) -> Result<(), Failed> {
 /// This function blocks, so that `select!` cannot cancel it within a record. Only a write that stalls after a stop signal
 /// is abandoned, with [`Failed::Interrupted`].
 pub(crate) fn print_records(bytes: &[u8]) -> Result<(), Failed> {
-    let (bytes, (sender, receiver)) = (bytes.to_vec(), sync_channel(1));
+    drain_records(&mut bytes.to_vec())
+}
+
+/// Like [`print_records`] without a copy. Leaves `buffer` empty, with its capacity.
+pub(crate) fn drain_records(buffer: &mut Vec<u8>) -> Result<(), Failed> {
+    let (bytes, (sender, receiver)) = (std::mem::take(buffer), sync_channel(1));
     #[expect(clippy::disallowed_methods, reason = "a write to a full pipe cannot be interrupted")]
-    let _writer = tokio::task::spawn_blocking(move || sender.send(write(&bytes)));
+    let _writer = tokio::task::spawn_blocking(move || sender.send(write(&bytes).map(|()| bytes)));
     loop {
         let is_stopping = signals::is_stopping();
         match receiver.recv_timeout(STALL_TIMEOUT) {
-            Ok(written) => return Ok(written?),
+            Ok(written) => {
+                *buffer = written?;
+                buffer.clear();
+                return Ok(());
+            }
             Err(RecvTimeoutError::Timeout) if !is_stopping => {}
             Err(_) => return Err(Failed::Interrupted),
         }

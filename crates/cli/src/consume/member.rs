@@ -11,7 +11,7 @@ use crate::hints::{Hints, partition_hints};
 use crate::record_writer::Writer;
 use crate::session::Session;
 use crate::signals::Signals;
-use crate::stdout::print_records;
+use crate::stdout::drain_records;
 use crate::stop::{check_count, check_readable, requested};
 use crate::warnings::warn;
 use flotilla_client::groups::{Event, OffsetReset, State};
@@ -175,9 +175,8 @@ async fn follow(
         last_record = now;
         let processing: Vec<_> = records.iter().map(|record| record.process()).collect();
         records.iter().for_each(|record| writer.write(record, &mut out));
-        print_records(&out).inspect_err(|_| printed.is_incomplete = true)?;
+        drain_records(&mut out).inspect_err(|_| printed.is_incomplete = true)?;
         printed.add(&records);
-        out.clear();
         drop(processing); // what is shown is processed
         if let Some(left) = &mut left {
             *left -= records.len() as u64;

@@ -12,7 +12,7 @@ use crate::output::Output;
 use crate::record_writer::{Printing, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
-use crate::stdout::print_records;
+use crate::stdout::drain_records;
 use crate::stop::{check_count, check_readable, requested};
 use crate::warnings::warn;
 use clap::{Args, ValueEnum};
@@ -291,8 +291,7 @@ async fn follow(
         finish_partitions(consumer, stop);
         // What has come is shown before waiting for more.
         if !out.is_empty() {
-            print_records(&out)?;
-            out.clear();
+            drain_records(&mut out)?;
         }
         processing.clear(); // what is shown is processed
         if stop.ends.is_some() {
