@@ -241,6 +241,9 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
         Reason::LeaderNotAvailable => Some(
             "a leader requires a majority of its replicas; `flotilla cluster health` shows the unavailable nodes",
         ),
+        Reason::BatchTooLarge if metadata.contains_key("limit") => Some(
+            "send smaller records, or raise the topic's limit with `flotilla topic update TOPIC --max-batch-bytes SIZE`",
+        ),
         Reason::OffsetOutOfRange => Some("`flotilla topic offsets TOPIC` shows the available offsets"),
         Reason::NotFound if is_about("drain") => {
             Some("`flotilla cluster nodes` shows the state of each node")
@@ -390,6 +393,7 @@ mod tests {
             (Reason::LeaderNotAvailable, "lag_entries", "9", "no hint"),
             (Reason::LeaderNotAvailable, "token_source", "openid", "auth.openid.keys"),
             (Reason::InvalidArgument, "wrong_port", "http", "correct the address"),
+            (Reason::BatchTooLarge, "limit", "1024", "--max-batch-bytes"),
             (Reason::NotFound, "resource", "topic", "topic list"),
             (Reason::NotFound, "resource", "partition", "cluster partitions"),
             (Reason::NotFound, "resource", "group", "group list"),
