@@ -19,7 +19,7 @@ use std::time::Duration;
 /// The size of one read from the log.
 const READ_BYTES: usize = 256 << 10;
 /// The backoff after a failed read.
-const READ_BACKOFF: Duration = Duration::from_secs(30);
+const READ_BACKOFF: Duration = Duration::from_secs(2);
 /// Lease tables are filled without a worker only while all tables of the node have fewer records than this.
 const TABLE_RECORDS_MAX: usize = 250_000;
 /// How long a request for statistics may read, and how many reads it may use per partition.
