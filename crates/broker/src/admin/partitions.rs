@@ -235,10 +235,10 @@ impl Admin {
             tracing::warn!(%topic, %partition, %leader, %error, "leadership moved and may move back");
         }
         let routes = self.routes();
-        let unknown = |name: String| Error::NotFound { what: "partition", name };
-        let (route, placed) = routes.find(topic, partition, None).map_err(|e| unknown(e.to_string()))?;
+        let unknown = || Error::NotFound { what: "partition", name: format!("{topic}/{partition}") };
+        let (route, placed) = routes.find(topic, partition, None).map_err(|_| unknown())?;
         let states = self.states(&routes, vec![(route, partition, placed)]).await;
-        states.into_iter().next().ok_or_else(|| unknown(topic.to_string()))
+        states.into_iter().next().ok_or_else(unknown)
     }
 
     /// How these stand, in their order, as their leaders say, or else as far as this node knows.
