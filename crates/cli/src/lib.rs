@@ -98,8 +98,14 @@ fn end_on_panic() {
 pub fn main() -> ExitCode {
     end_on_panic();
     commands::complete();
-    let (cli, output) = help::parse(std::env::args_os())
-        .unwrap_or_else(|error| commands::with_printable_arguments(commands::with_number_tip(error)).exit());
+    let (cli, output) = match help::parse(std::env::args_os()) {
+        Ok(parsed) => parsed,
+        // `exit` would ignore a failure to write the help or the version.
+        Err(help) if !help.use_stderr() => {
+            return help.print().map_or_else(|error| Failed::Io(error).report(false), |()| ExitCode::SUCCESS);
+        }
+        Err(error) => commands::with_printable_arguments(commands::with_number_tip(error)).exit(),
+    };
     let runtime = match runtime::build() {
         Ok(runtime) => runtime,
         Err(error) => return Failed::from(error).report(output.is_json()),

@@ -395,6 +395,23 @@ async fn trims(
     Ok(found.into_iter().filter(|(p, _)| only.is_empty() || only.contains(&p.get())).collect())
 }
 
+/// Returns the errors that the leaders would report for offsets beyond the end of their partitions.
+async fn validate_trims(
+    admin: &Admin,
+    topic: &str,
+    trims: &[(PartitionId, Offset)],
+) -> Result<Vec<(PartitionId, flotilla_client::Error)>, Failed> {
+    let ends = admin.offsets(topic, OffsetQuery::Latest, Isolation::ReadUncommitted).await?;
+    let errors = trims.iter().filter_map(|(partition, before)| {
+        let end = ends.get(partition.get() as usize)?.offset;
+        let message = format!("offset {before} is beyond the end of {topic}/{partition}, which is {end}");
+        (*before > end).then(|| {
+            (*partition, flotilla_client::Error::fatal(flotilla_types::Reason::OffsetOutOfRange, message))
+        })
+    });
+    Ok(errors.collect())
+}
+
 async fn trim(
     admin: &Admin,
     printer: Printer,
@@ -402,7 +419,8 @@ async fn trim(
     trims: &[(PartitionId, Offset)],
     dry_run: bool,
 ) -> Result<(), Failed> {
-    let failed = if dry_run { Vec::new() } else { admin.trim(topic, trims).await? };
+    let failed =
+        if dry_run { validate_trims(admin, topic, trims).await? } else { admin.trim(topic, trims).await? };
     let rows = trims.iter().map(|(partition, before)| {
         let error = failed.iter().find(|(p, _)| p == partition).map(|(_, error)| error.to_string());
         json!({ "topic": topic, "partition": partition, "before_offset": before, "error": error })
