@@ -25,8 +25,10 @@ impl FeatureLevel {
     pub const NODES: Self = Self(4);
     /// Queue groups can be paused and moved to another offset.
     pub const QUEUE_CONTROL: Self = Self(5);
+    /// Consumer groups and queue groups can have a filter.
+    pub const FILTERS: Self = Self(6);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::QUEUE_CONTROL;
+    pub const LATEST: Self = Self::FILTERS;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }
