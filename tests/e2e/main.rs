@@ -24,6 +24,7 @@ mod getting_started;
 mod groups_commands;
 mod groups_coordinator;
 mod groups_cost;
+mod groups_filters;
 mod groups_input;
 mod groups_join;
 mod groups_killed;

@@ -126,6 +126,7 @@ impl Member {
             call: None,
             number: 0,
             start_at_end: false,
+            filter: None,
         };
         let asked = self.caller.ask_any(|broker| async move {
             broker.heartbeat(&context(), beat).await.map_err(|error| error.describe())

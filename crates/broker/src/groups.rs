@@ -13,6 +13,7 @@ pub(crate) mod describe;
 pub(crate) mod ends;
 mod error;
 pub(crate) mod explain;
+pub(crate) mod filter;
 pub(crate) mod heartbeat;
 mod housekeeping;
 pub(crate) mod lag;
@@ -37,9 +38,9 @@ mod watch;
 pub use error::Error;
 pub use explain::cause;
 pub use request::{
-    Assigned, Assignment, CommitOffsets, DeleteOffsets, FetchOffsets, FetchedOffsets, Finding, Group,
-    GroupPage, GroupState, Heartbeat, HeartbeatAnswer, Holder, Leave, ListGroups, Member, MemberState, Move,
-    OffsetCommit, PartitionFailure, Position, Seek, SeekTo, Seeked, Subscription, UpdateGroup,
+    Assigned, Assignment, CommitOffsets, DeleteOffsets, FetchOffsets, FetchedOffsets, FilterRequest, Finding,
+    Group, GroupPage, GroupState, Heartbeat, HeartbeatAnswer, Holder, Leave, ListGroups, Member, MemberState,
+    Move, OffsetCommit, PartitionFailure, Position, Seek, SeekTo, Seeked, Subscription, UpdateGroup,
 };
 
 pub(crate) use error::instead;
@@ -77,6 +78,7 @@ pub(crate) const HANDLERS: &[Handler<GroupCoordinator>] = &[
     Handler::of::<DeleteOffsets>(),
     Handler::of::<Seek>(),
     Handler::of::<UpdateGroup>(),
+    Handler::of::<filter::SetFilter>(),
     Handler::of::<commit::EndTransaction>(),
     Handler::of::<delete::DeleteGroup>(),
     Handler::of::<describe::GetGroup>(),

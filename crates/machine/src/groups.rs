@@ -10,6 +10,7 @@
 
 mod assign;
 mod command;
+mod filter;
 mod group;
 mod limits;
 mod member;
@@ -201,6 +202,10 @@ impl Groups {
             }
             Command::Seek { group, offsets, now: _ } => self.seek(step, group, offsets),
             Command::Configure { group, paused_until, now: _ } => self.configure(step, group, *paused_until),
+            Command::SetFilter { group, filter, create, now: _ } => {
+                self.set_filter(step, group, filter.as_deref(), *create)
+            }
+            Command::InitFilter { group, filter, now: _ } => self.init_filter(step, group, filter),
             Command::Delete { group, force, now: _ } => self.delete(step, group, *force),
             Command::TopicsChanged { metadata, now: _ } => {
                 limits::check_topic_metadata(metadata)?;
@@ -246,6 +251,8 @@ impl Groups {
         self.topics.rows(out);
         self.pending.rows(out);
         self.unsubscribed_rows(out);
+        let filters = self.all.iter().filter_map(|(group, of)| Some((group, of.filter.as_ref()?)));
+        out.extend(filters.map(|(group, filter)| row::row(RowKind::GroupFilter, &id(group), filter)));
     }
 
     /// Rows come in key order: groups before their members, members before their partitions.
@@ -270,6 +277,10 @@ impl Groups {
                 let (group, place) = offset_place(&row)?;
                 let group = self.all.get_mut(&group).ok_or_else(|| unknown("group"))?;
                 group.offsets.insert(place, row.value()?);
+            }
+            RowKind::GroupFilter => {
+                let group = self.all.get_mut(&group_id(&row)?).ok_or_else(|| unknown("group"))?;
+                group.filter = Some(row.value()?);
             }
             RowKind::GroupTransaction => self.pending.load_head(&row)?,
             RowKind::PendingOffset => self.pending.load_offset(&row)?,

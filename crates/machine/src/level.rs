@@ -18,6 +18,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 50..=52, ..] => FeatureLevel::GENERATIONS,
         [1, 53..=59, ..] => FeatureLevel::NODES,
         [1, 115..=118, ..] => FeatureLevel::QUEUE_CONTROL,
+        [1, 79..=80 | 119..=121, ..] => FeatureLevel::FILTERS,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -38,6 +39,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(42..=43)) => FeatureLevel::GENERATIONS,
         ([1, ..], Some(44..=45)) => FeatureLevel::NODES,
         ([1, ..], Some(30)) => FeatureLevel::QUEUE_CONTROL,
+        ([1, ..], Some(31 | 74)) => FeatureLevel::FILTERS,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

@@ -21,6 +21,7 @@
 //! | 28 dropped records | group | number of records deleted before the group settled them | by `Discard` |
 //! | 29 time resets | | end offset and time of each reset of the log time | by `ResetTime` |
 //! | 30 queue pause | group | when the pause ends | by `Pause` and `CreatePaused`, until the group is resumed |
+//! | 31 queue settings | group | filter | when set |
 //! | 32 controller | | cluster, counters, version | by every command |
 //! | 33 node | node id | endpoints, rack, store | by that node's changes |
 //! | 34 topic | topic id | name, configuration, labels | by that topic's changes |
@@ -45,6 +46,7 @@
 //! | 71 transaction in a group | group, 0, producer id | transactional id, epoch, whether it is open, when last touched | by its offsets and its marker |
 //! | 72 pending offset | group, 0, producer id, topic id, partition | offset commit, and the command that brought it | by each, until its marker |
 //! | 73 unsubscribed topic | group, 0, topic id | since when no member subscribes to it, though the group has offsets of it | when offsets are expired |
+//! | 74 group filter | name | the text of the filter | by `SetFilter` and `InitFilter`, until it is removed |
 //! | 96 transaction | transactional id | producer, epochs, state, times | by its changes |
 //! | 97 transaction's partition | transactional id, 0, shard | topic id, partition | when it joins, until it has its marker |
 //! | 98 transaction's group | transactional id, 0, group | | when it joins, until it has its marker |
@@ -75,6 +77,7 @@ pub enum RowKind {
     QueueDropped = 28,
     TimeResets = 29,
     QueuePause = 30,
+    QueueSettings = 31,
     Controller = 32,
     Node = 33,
     Topic = 34,
@@ -99,13 +102,14 @@ pub enum RowKind {
     GroupTransaction = 71,
     PendingOffset = 72,
     UnsubscribedTopic = 73,
+    GroupFilter = 74,
     Transaction = 96,
     TransactionPartition = 97,
     TransactionGroup = 98,
 }
 
 impl RowKind {
-    const ALL: [Self; 44] = [
+    const ALL: [Self; 46] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -123,6 +127,7 @@ impl RowKind {
         Self::QueueDropped,
         Self::TimeResets,
         Self::QueuePause,
+        Self::QueueSettings,
         Self::Controller,
         Self::Node,
         Self::Topic,
@@ -147,6 +152,7 @@ impl RowKind {
         Self::GroupTransaction,
         Self::PendingOffset,
         Self::UnsubscribedTopic,
+        Self::GroupFilter,
         Self::Transaction,
         Self::TransactionPartition,
         Self::TransactionGroup,

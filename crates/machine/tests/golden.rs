@@ -413,6 +413,14 @@ fn membership_commands() -> Vec<(&'static str, Command)> {
     commands.map(|(name, command)| (name, Command::Controller(command))).into()
 }
 
+fn filter_commands() -> Vec<(&'static str, Command)> {
+    let (group, filter, now) = (GroupId::new("h").unwrap(), "h".to_owned(), 1_700_000_000_000);
+    let set =
+        groups::Command::SetFilter { group: group.clone(), filter: Some(filter.clone()), create: true, now };
+    let init = groups::Command::InitFilter { group, filter, now };
+    vec![("group-set-filter", Command::Group(set)), ("group-init-filter", Command::Group(init))]
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut out, byte| {
         write!(out, "{byte:02x}").unwrap();
@@ -443,7 +451,7 @@ fn commands_have_the_bytes_they_always_had() {
     let mut lines = String::new();
     let all = commands().into_iter().chain(group_commands()).chain(transactional_appends());
     let all = all.chain(transaction_commands()).chain(unsubscribed_commands()).chain(access_commands());
-    for (name, command) in all.chain(membership_commands()) {
+    for (name, command) in all.chain(membership_commands()).chain(filter_commands()) {
         let bytes = command.encode();
         assert_eq!(Command::decode(&bytes), Ok(command), "{name}");
         writeln!(lines, "{name} {}", hex(&bytes)).unwrap();

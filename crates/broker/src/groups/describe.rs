@@ -57,7 +57,8 @@ impl GroupCoordinator {
                 .map(|(name, member)| self.member(groups, group, name, member))
                 .collect();
             let stands = stands(groups, group, (&routes, &by_id(&routes)));
-            Some((self.summary(groups, id, group), members, stands))
+            let filter = group.filter().map(str::to_owned);
+            Some((Group { filter, ..self.summary(groups, id, group) }, members, stands))
         })?;
         let (mut group, mut members, stands) = looked.ok_or_else(|| Error::NotFound(id.clone()))?;
         for member in &mut members {
@@ -88,6 +89,7 @@ impl GroupCoordinator {
             lag: None,
             topics: subscribed(groups, group).into_iter().collect(),
             paused_until: group.paused_until(),
+            filter: None,
         }
     }
 

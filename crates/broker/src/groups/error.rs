@@ -52,6 +52,7 @@ pub(crate) mod instead {
     pub const OF_FETCH: &str = "`flotilla group lag` shows its first unsettled offsets";
     pub const OF_DELETE: &str =
         "move it with `flotilla group seek`, or delete it with `flotilla group delete`";
+    pub const OF_CREATE: &str = "set its filter without creating it, or use another group id";
     pub const OF_SEEK: &str = "repeat `flotilla group seek` when its partitions have leaders";
 }
 

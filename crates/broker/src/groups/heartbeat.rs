@@ -44,7 +44,7 @@ impl GroupCoordinator {
         mut heartbeat: Heartbeat,
     ) -> Result<HeartbeatAnswer, Error> {
         let client = self.watch_client(context, &mut heartbeat);
-        let response = match check::check(&heartbeat) {
+        let response = match check::check(&heartbeat).and_then(|()| self.check_filter_level(&heartbeat)) {
             Ok(()) => self.call_for(context, heartbeat).await,
             Err(error) => Err(error),
         };
@@ -59,7 +59,7 @@ impl GroupCoordinator {
         if let Some(leave) = heartbeat.leave {
             return self.leave(&shard, &key, &heartbeat, leave).await;
         }
-        let start_at_end = heartbeat.start_at_end;
+        let (start_at_end, supports_filter) = (heartbeat.start_at_end, heartbeat.filter.is_some());
         let mut response = if heartbeat.member_epoch == 0 {
             self.join(&shard, &key, &heartbeat).await?
         } else {
@@ -67,6 +67,9 @@ impl GroupCoordinator {
             self.confirm(&key.group, &shard).await?;
             response
         };
+        if !supports_filter && let Some(Assignment { filter: Some(filter), .. }) = &response.assignment {
+            return Err(Box::pin(self.evict_unfiltered(&shard, &key, filter)).await);
+        }
         if start_at_end {
             // Boxed, so that held heartbeats stay small.
             Box::pin(self.store_first_offsets(&shard, &key, &mut response)).await?;
@@ -87,6 +90,7 @@ impl GroupCoordinator {
         let subscription = self.subscription(wanted)?;
         let metadata = self.topic_metadata(&subscription)?;
         self.check_name(shard, &key.group, super::instead::OF_JOIN).await?;
+        Box::pin(self.check_join_filter(shard, &key.group, heartbeat.filter.as_ref())).await?;
         if heartbeat.start_at_end {
             Box::pin(self.store_end_offsets(shard, &key.group, &metadata)).await?;
         }
@@ -275,6 +279,7 @@ impl GroupCoordinator {
         if self.local.memory.heard(key, (heartbeat.call, &heartbeat.peer), now, session) {
             self.local.nudge();
         }
+        self.local.memory.note_filter_support(key, heartbeat.filter.is_some());
     }
 
     /// The answer that brings an assignment, remembered as told.
@@ -284,10 +289,11 @@ impl GroupCoordinator {
         key: &MemberKey,
         assignment: rules::Assignment,
     ) -> Result<HeartbeatAnswer, Error> {
-        let (paused, time) = look(shard, |groups| {
+        let (paused, time, filter) = look(shard, |groups| {
             let group = groups.get(&key.group);
             let member = group.and_then(|group| group.members().get(&key.member));
-            (group.is_some_and(|group| self.is_paused(group)), member.map(rebalance_timeout))
+            let filter = group.and_then(rules::Group::filter).map(str::to_owned);
+            (group.is_some_and(|group| self.is_paused(group)), member.map(rebalance_timeout), filter)
         })?;
         self.local.memory.note_sent(key, LastSent { revision: assignment.revision, paused });
         if !assignment.must_acknowledge {
@@ -303,7 +309,8 @@ impl GroupCoordinator {
             committed: p.committed.map(flotilla_types::Offset::get),
             leader_epoch: p.leader_epoch.map(flotilla_types::Term::get),
         });
-        let told = Assignment { group_epoch: assignment.group_epoch.get(), entries: entries.collect() };
+        let told =
+            Assignment { group_epoch: assignment.group_epoch.get(), entries: entries.collect(), filter };
         Ok(self.answer(assignment.member_epoch, time, Some(told)))
     }
 

@@ -197,6 +197,15 @@ impl Memory {
         }
     }
 
+    pub fn note_filter_support(&self, key: &MemberKey, is_supported: bool) {
+        self.with(key, |seen| seen.supports_filter = Some(is_supported));
+    }
+
+    /// Whether the member's client applies filters. `None` until its first heartbeat in this term.
+    pub fn supports_filter(&self, key: &MemberKey) -> Option<bool> {
+        self.with(key, |seen| seen.supports_filter).flatten()
+    }
+
     /// What the member was sent last.
     pub fn last_sent(&self, key: &MemberKey) -> Option<LastSent> {
         self.with(key, |seen| seen.last_sent).flatten()

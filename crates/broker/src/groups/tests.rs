@@ -1,6 +1,7 @@
 //! Groups on a whole node, and on several: members, refusals, held heartbeats, sessions.
 
 mod connections;
+mod filters;
 mod lag;
 mod members;
 mod moves;
@@ -46,6 +47,7 @@ fn beat(id: &str, epoch: u64, wait: Duration) -> Heartbeat {
         call: None,
         number: 0,
         start_at_end: false,
+        filter: None,
     }
 }
 

@@ -60,12 +60,18 @@ impl GroupCoordinator {
 
 fn check(update: &UpdateGroup) -> Result<(), Error> {
     if update.fields.is_empty() {
-        return Err(Error::invalid("update_mask", "", "expected paused_until"));
+        return Err(Error::invalid("update_mask", "", "expected paused_until or filter"));
     }
     for field in &update.fields {
         match field.as_str() {
             "paused_until" => {}
-            unknown => return Err(Error::invalid("update_mask", unknown, "expected paused_until")),
+            unknown => {
+                return Err(Error::invalid(
+                    "update_mask",
+                    unknown,
+                    "expected paused_until or filter, but not both",
+                ));
+            }
         }
     }
     match update.paused_until.filter(|until| !(0..=LATEST).contains(until)) {

@@ -16,6 +16,7 @@ use crate::stop::{check_count, check_readable, requested};
 use crate::warnings::warn;
 use flotilla_client::groups::{Event, OffsetReset, State};
 use flotilla_client::{Admin, GroupConsumer, GroupOptions};
+use flotilla_types::Offset;
 use futures::StreamExt;
 use std::time::Duration;
 
@@ -71,6 +72,7 @@ pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Resul
         let message = "--until-end and --partition cannot be used with --group, because the group assigns the partitions";
         return Err(Failed::Usage(message.to_owned()));
     }
+    let filter = arguments.reading.filter.filter()?;
     let membership = &arguments.membership;
     let options = GroupOptions {
         consumer: arguments.reading.options(),
@@ -97,6 +99,9 @@ pub async fn run(session: &Session, group: &str, arguments: &Arguments) -> Resul
         (true, [pattern]) => builder.pattern(pattern),
         (true, _) => return Err(Failed::Usage("--regex requires exactly one pattern".to_owned())),
     };
+    if let Some(filter) = filter {
+        builder = builder.filter(filter);
+    }
     if let Some(rack) = &membership.rack {
         builder = builder.rack_id(rack);
     }
@@ -145,6 +150,7 @@ async fn follow(
 ) -> Result<(), Failed> {
     let mut left = arguments.num;
     let mut last_record = session.clock.monotonic();
+    let mut positions = Vec::new();
     let mut hints = Hints::new(session);
     let mut out = Vec::with_capacity(1 << 16);
     while left != Some(0) {
@@ -160,6 +166,10 @@ async fn follow(
             printed.prune(consumer);
             // The time that it takes to join is not idle time.
             if consumer.state() == State::Joining && consumer.heartbeat_error().is_none() {
+                last_record = now;
+            }
+            // Neither is the time in which the filter skips records.
+            if consumer.filter().is_some() && update_positions(consumer, &mut positions) {
                 last_record = now;
             }
             if arguments.idle_timeout.is_some_and(|idle| now.since(last_record) >= idle) {
@@ -185,6 +195,13 @@ async fn follow(
         tokio::task::yield_now().await;
     }
     Ok(())
+}
+
+/// Stores the member's current positions, and returns whether they have changed.
+fn update_positions(consumer: &GroupConsumer, positions: &mut Vec<Option<Offset>>) -> bool {
+    let current =
+        consumer.assignment().iter().map(|at| consumer.position(at.topic.as_str(), at.partition)).collect();
+    std::mem::replace(positions, current) != *positions
 }
 
 /// Records written between two asks.

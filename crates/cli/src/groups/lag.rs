@@ -130,7 +130,7 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     let mut rows = Vec::new();
     let looks = names.into_iter().map(|name| {
         let admin = &admin;
-        async move { admin.group(&name).await }
+        async move { admin.describe_group(&name).await }
     });
     // In the order of their names, not of the answers.
     let mut groups = futures::stream::iter(looks).buffered(LOOKS_MAX);
@@ -140,7 +140,8 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
             Err(error) if arguments.groups.is_empty() && is_not_found(&error) => continue,
             group => group?,
         };
-        let lines = lines(&group, by).into_iter().filter(|line| {
+        super::report_filter(session, &group);
+        let lines = lines(&group.group, by).into_iter().filter(|line| {
             arguments.lag.is_none_or(|CountCondition(sign, bound)| sign.may_hold(line.lag.as_ref(), &bound))
                 && arguments.time_lag.is_none_or(|DurationCondition(sign, bound)| {
                     sign.may_hold(line.time_lag.as_ref(), &bound)

@@ -3,21 +3,23 @@
 pub(crate) mod lag;
 mod offsets_file;
 pub(crate) mod seek;
+mod update;
 
-use crate::args::{OutputArgument, partition_number, positive_duration};
+use crate::args::{OutputArgument, partition_number};
 use crate::confirm::confirm;
+use crate::escape::printable;
 use crate::existence::require_topics;
 use crate::exit::{Failed, is_not_found};
 use crate::filter::{self, CountCondition};
-use crate::output::{Column, Shape, timestamp};
+use crate::output::{Column, Output, Printer, Shape, timestamp};
 use crate::plural::counted;
 use crate::session::Session;
+use crate::stdout::print_result;
 use clap::{Subcommand, ValueEnum};
 use flotilla_client::groups::TopicPartition;
-use flotilla_client::groups::admin::{Finding, Group, GroupType, Member};
-use flotilla_types::{PartitionId, Reason, TimestampMs, duration as durations};
+use flotilla_client::groups::admin::{Finding, Group, GroupDescription, GroupType, Member};
+use flotilla_types::{PartitionId, Reason, duration as durations};
 use serde_json::{Value, json};
-use std::time::Duration;
 
 /// `flotilla group`.
 #[derive(Debug, Subcommand)]
@@ -57,20 +59,11 @@ pub enum Command {
     /// A queue group skips all unsettled records before the new position. Unless the position is end or +N, it also
     /// receives all records from there on again, including those that it has settled.
     Seek(seek::Arguments),
-    /// Pause or resume a group
-    Update {
-        /// Group id
-        #[arg(add = crate::completion::groups())]
-        group: String,
-        /// Pause delivery to the group's members or workers for this duration, such as 10m
-        #[arg(long, value_parser = positive_duration, value_name = "TIME", required_unless_present = "resume")]
-        pause: Option<Duration>,
-        /// Resume a paused group
-        #[arg(long, conflicts_with = "pause")]
-        resume: bool,
-        #[command(flatten)]
-        output: OutputArgument,
-    },
+    /// Pause or resume a group, or change its filter
+    ///
+    /// --route and --where replace the whole filter. The change applies from the group's current position. Use
+    /// `flotilla group seek` to receive records that were skipped.
+    Update(update::Arguments),
     /// Delete a group and its committed offsets or queue state
     Delete {
         /// Group id
@@ -146,6 +139,7 @@ pub(crate) const GROUP: Shape = Shape {
         Column::wide("topic_regex", "regular expression that the members subscribe to"),
         Column::new("coordinator_node_id", "node id of the group coordinator"),
         Column::wide("paused_until", "time when the paused group resumes"),
+        Column::wide("filter", "filter expression; not reported by `group list`"),
     ],
 };
 
@@ -194,7 +188,8 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         }
         Command::Describe { group, members, output } => {
             let printer = output.printer(if members { &MEMBER } else { &GROUP })?;
-            let group = session.client().await?.admin().group(&group).await?;
+            let described = session.client().await?.admin().describe_group(&group).await?;
+            let group = &described.group;
             if members {
                 if group.group_type == GroupType::Queue && session.shows_progress() {
                     eprintln!(
@@ -203,20 +198,15 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
                 }
                 return printer.list(group.members.iter().map(member_row).collect());
             }
-            let mut row = group_row(&group);
+            let mut row = group_row(group);
             row["members"] = group.members.iter().map(member_row).collect();
             row["positions"] =
                 group.positions.iter().map(|p| lag::position_row(&group.group_id, p)).collect();
-            printer.one(row)
+            print_group(printer, row, &described)
         }
         Command::Lag(arguments) => lag::run(session, &arguments).await,
         Command::Seek(arguments) => seek::run(session, &arguments).await,
-        Command::Update { group, pause, output, .. } => {
-            let printer = output.printer(&GROUP)?;
-            let until = pause.map(|pause| session.clock.wall() + pause.as_millis() as TimestampMs);
-            let group = session.client().await?.admin().pause_group(&group, until).await?;
-            printer.one(group_row(&group))
-        }
+        Command::Update(arguments) => update::run(session, &arguments).await,
         Command::Delete { group, force, yes, if_exists } => {
             confirm(&format!("delete group {group} and all of its committed offsets or queue state"), yes)?;
             match session.client().await?.admin().delete_group(&group, force).await {
@@ -238,13 +228,41 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         }
         Command::Explain { group, output } => {
             let printer = output.printer(&FINDING)?;
-            let findings = session.client().await?.admin().explain_group(&group).await?;
+            let admin = session.client().await?.admin();
+            let (findings, described) =
+                tokio::join!(admin.explain_group(&group), admin.describe_group(&group));
+            let findings = findings?;
+            if let Ok(described) = &described {
+                report_filter(session, described);
+            }
             if findings.is_empty() && session.shows_progress() {
                 eprintln!("group {group}: no problems found");
             }
             printer.list(findings.iter().map(finding_row).collect())
         }
     }
+}
+
+/// Prints a group's row with its settings. The default table has no room for the filter, so it is printed below.
+fn print_group(printer: Printer, mut row: Value, described: &GroupDescription) -> Result<(), Failed> {
+    row["filter"] = json!(described.filter);
+    printer.one(row)?;
+    match filter_note(described) {
+        Some(note) if printer.format == Output::Table => print_result(&format!("\n{note}\n")),
+        _ => Ok(()),
+    }
+}
+
+/// Reports a group's filter on stderr.
+fn report_filter(session: &Session, described: &GroupDescription) {
+    if let Some(note) = filter_note(described).filter(|_| session.shows_progress()) {
+        eprintln!("{note}");
+    }
+}
+
+fn filter_note(described: &GroupDescription) -> Option<String> {
+    let (group, filter) = (&described.group.group_id, printable(described.filter.as_ref()?));
+    Some(format!("group {group} has the filter `{filter}`, so its lag is an upper bound"))
 }
 
 /// Offsets that members use are not deleted, and there is no way to force it.
@@ -281,6 +299,7 @@ fn group_row(group: &Group) -> Value {
         "assignor": group.assignor,
         "coordinator_node_id": group.coordinator,
         "paused_until": timestamp(group.paused_until),
+        "filter": null,
     })
 }
 

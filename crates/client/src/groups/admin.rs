@@ -9,13 +9,15 @@ use super::handle::CommitOffset;
 use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
 use crate::error::{Error, Result};
+use flotilla_filter::Filter;
 use flotilla_proto::v1;
 use flotilla_types::{Offset, PartitionId, TimestampMs, TopicName};
 
 mod view;
 
 pub use view::{
-    Finding, Group, GroupOffset, GroupState, GroupType, Member, MemberState, Move, Plan, Position,
+    Finding, Group, GroupDescription, GroupOffset, GroupState, GroupType, Member, MemberState, Move, Plan,
+    Position,
 };
 
 /// Items per page of a list; the lists here are gathered whole.
@@ -75,12 +77,17 @@ impl Admin {
 
     /// Returns a group with its members and positions.
     pub async fn group(&self, group: &str) -> Result<Group> {
+        Ok(self.describe_group(group).await?.group)
+    }
+
+    /// Like [`Self::group`], but also returns the group's settings.
+    pub async fn describe_group(&self, group: &str) -> Result<GroupDescription> {
         let request = v1::GetGroupRequest { group_id: group.to_owned() };
         let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
             let request = request.clone();
             async move { groups(channel).get_group(request).await }
         });
-        Ok(Group::from_wire(answer.await?))
+        Ok(GroupDescription::from_wire(answer.await?))
     }
 
     /// Pauses a group until the given time (milliseconds since the Unix epoch), or resumes it if `until` is
@@ -90,15 +97,42 @@ impl Admin {
             seconds: ms.div_euclid(1_000),
             nanos: (ms.rem_euclid(1_000) * 1_000_000) as i32,
         });
+        let group = v1::Group { group_id: group.to_owned(), paused_until, ..Default::default() };
+        Ok(self.update_group_field(group, "paused_until").await?.group)
+    }
+
+    /// Sets the filter of an existing consumer group or queue group, or removes it if `filter` is `None`. The change
+    /// applies from the group's current positions. Use [`Self::seek_group`] to receive records that were skipped.
+    pub async fn set_group_filter(&self, group: &str, filter: Option<&Filter>) -> Result<GroupDescription> {
+        let filter = filter.map(super::filter::to_wire);
+        self.update_group_field(
+            v1::Group { group_id: group.to_owned(), filter, ..Default::default() },
+            "filter",
+        )
+        .await
+    }
+
+    /// Sets the filter of a consumer group, and creates the group if it does not exist.
+    pub async fn upsert_group_filter(&self, group: &str, filter: &Filter) -> Result<GroupDescription> {
+        let group = v1::Group {
+            group_id: group.to_owned(),
+            group_type: v1::GroupType::Consumer as i32,
+            filter: Some(super::filter::to_wire(filter)),
+            ..Default::default()
+        };
+        self.update_group_field(group, "filter").await
+    }
+
+    async fn update_group_field(&self, group: v1::Group, field: &str) -> Result<GroupDescription> {
         let request = v1::UpdateGroupRequest {
-            group: Some(v1::Group { group_id: group.to_owned(), paused_until, ..Default::default() }),
-            update_mask: Some(prost_types::FieldMask { paths: vec!["paused_until".to_owned()] }),
+            group: Some(group),
+            update_mask: Some(prost_types::FieldMask { paths: vec![field.to_owned()] }),
         };
         let answer = anywhere(self.inner(), Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { groups(channel).update_group(request).await }
         });
-        Ok(Group::from_wire(answer.await?))
+        Ok(GroupDescription::from_wire(answer.await?))
     }
 
     /// Deletes a group and its offsets. A group that has members is deleted only with `force`.

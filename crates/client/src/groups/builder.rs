@@ -6,6 +6,7 @@ use super::event::{Listener, NoListener};
 use super::member::Subscription;
 use crate::client::Inner;
 use crate::error::{Error, Result};
+use flotilla_filter::Filter;
 use flotilla_types::limits::TOPIC_PATTERN_MAX_LEN;
 use flotilla_types::{TopicName, name};
 use std::fmt;
@@ -20,6 +21,7 @@ pub struct GroupBuilder {
     client: Arc<Inner>,
     group: String,
     subscription: Subscription,
+    filter: Option<Filter>,
     options: GroupOptions,
     listener: Arc<dyn Listener>,
 }
@@ -29,6 +31,7 @@ impl fmt::Debug for GroupBuilder {
         f.debug_struct("GroupBuilder")
             .field("group", &self.group)
             .field("subscription", &self.subscription)
+            .field("filter", &self.filter)
             .field("options", &self.options)
             .finish_non_exhaustive()
     }
@@ -37,7 +40,7 @@ impl fmt::Debug for GroupBuilder {
 impl GroupBuilder {
     pub(crate) fn new(client: Arc<Inner>, group: String) -> Self {
         let (subscription, options) = (Subscription::default(), GroupOptions::default());
-        Self { client, group, subscription, options, listener: Arc::new(NoListener) }
+        Self { client, group, subscription, filter: None, options, listener: Arc::new(NoListener) }
     }
 
     /// Subscribes to these topics. A topic that does not exist yet is consumed once it is created.
@@ -49,6 +52,16 @@ impl GroupBuilder {
     /// Subscribes to all current and future topics whose entire name matches this regular expression.
     pub fn pattern(mut self, pattern: impl Into<String>) -> Self {
         self.subscription.pattern = pattern.into();
+        self
+    }
+
+    /// Requires the group to have this filter. It becomes the filter of a new group. If an existing group has a
+    /// different filter or none, `poll` fails with `INVALID_ARGUMENT`.
+    ///
+    /// Without this call, the member uses the group's filter. In both cases it follows later changes by
+    /// [`crate::Admin::set_group_filter`].
+    pub fn filter(mut self, filter: Filter) -> Self {
+        self.filter = Some(filter);
         self
     }
 
@@ -129,7 +142,14 @@ impl GroupBuilder {
                 format!("assignor, rack id or client id has {} bytes, limit {TEXT_MAX}", text.len());
             return Err(Error::invalid(message));
         }
-        Ok(GroupConsumer::start(self.client, self.group, self.subscription, self.options, self.listener))
+        Ok(GroupConsumer::start(
+            self.client,
+            self.group,
+            self.subscription,
+            self.filter,
+            self.options,
+            self.listener,
+        ))
     }
 }
 

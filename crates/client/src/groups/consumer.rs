@@ -13,6 +13,7 @@ use crate::consumer::{Consumer, PollStep, Position, Truncation};
 use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
 use crate::task::Owned;
+use flotilla_filter::Filter;
 use flotilla_types::{PartitionId, Reason, TopicName};
 use futures::Stream;
 use std::collections::{BTreeMap, HashSet};
@@ -35,6 +36,8 @@ const START_LOOK: Duration = Duration::from_millis(100);
 pub struct GroupConsumer {
     handle: GroupHandle,
     reader: Consumer,
+    /// The filter that the reader applies.
+    applied_filter: Option<Filter>,
     /// What the reader is reading.
     reading: BTreeMap<Key, Reading>,
     /// The version of the subscription state that the reader follows.
@@ -92,10 +95,12 @@ impl GroupConsumer {
         client: Arc<Inner>,
         group: String,
         subscription: Subscription,
+        filter: Option<Filter>,
         options: GroupOptions,
         listener: Arc<dyn Listener>,
     ) -> Self {
-        let shared = Arc::new(Shared::new(Arc::clone(&client), group, subscription, options, listener));
+        let shared =
+            Arc::new(Shared::new(Arc::clone(&client), group, subscription, filter, options, listener));
         let busy = Arc::new(tokio::sync::Mutex::new(()));
         let mut tasks = vec![
             Owned::spawn(heartbeat::run(Arc::clone(&shared))),
@@ -109,6 +114,7 @@ impl GroupConsumer {
         Self {
             handle: GroupHandle { shared },
             reader,
+            applied_filter: None,
             reading: BTreeMap::new(),
             version: None,
             reported: HashSet::new(),
@@ -262,11 +268,11 @@ impl GroupConsumer {
     /// Makes the reader follow the subscription state.
     fn follow(&mut self, shared: &Shared) -> Result<()> {
         let seen = self.version;
-        let (fatal, wanted) = shared.look(|inside| {
+        let (fatal, wanted, filter) = shared.look(|inside| {
             let version = inside.subscriptions.version();
             let wanted = (seen != Some(version)).then(|| inside.subscriptions.readable());
             self.version = Some(version);
-            (inside.member.fatal().cloned(), wanted)
+            (inside.member.fatal().cloned(), wanted, inside.filter.current.clone())
         });
         if let Some(fatal) = fatal {
             return Err(fatal);
@@ -274,6 +280,10 @@ impl GroupConsumer {
         // The others are woken only if it joins again: this poll would wake itself without end.
         if shared.look(|inside| inside.member.polled()) {
             shared.change(|_| ());
+        }
+        if filter != self.applied_filter {
+            self.reader.set_filter(filter.clone());
+            self.applied_filter = filter;
         }
         if let Some(wanted) = wanted {
             self.read(wanted)?;

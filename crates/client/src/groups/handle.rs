@@ -8,6 +8,7 @@ use super::shared::{Shared, named};
 use super::subscription_state::{Key, Pending};
 use crate::consumer::Position;
 use crate::error::{Error, Result};
+use flotilla_filter::Filter;
 use flotilla_types::{Offset, PartitionId, TopicName};
 use std::sync::Arc;
 
@@ -46,6 +47,11 @@ impl GroupHandle {
     /// Returns the member ID.
     pub fn member_id(&self) -> &str {
         &self.shared.member_id
+    }
+
+    /// Returns the group's filter as of the last assignment, or the requested filter before the first one.
+    pub fn filter(&self) -> Option<Filter> {
+        self.shared.look(|inside| inside.filter.current.clone())
     }
 
     /// Returns the membership state.
@@ -90,7 +96,7 @@ impl GroupHandle {
     }
 
     /// Marks all records returned so far as processed, commits their offsets and waits for the commit to
-    /// complete.
+    /// complete. The offsets include records that the group's filter has skipped, so call it after an empty poll too.
     pub async fn commit(&self) -> Result<()> {
         let within = self.shared.options.commit_timeout;
         let pick = super::subscription_state::SubscriptionState::handed;

@@ -41,6 +41,10 @@ pub(crate) async fn run(shared: Arc<Shared>) {
                 continue;
             }
         };
+        let answer = match answer {
+            Ok(response) => adopt_filter(&shared, wire, &response).await.map(|()| response),
+            Err(error) => Err(error),
+        };
         match answer.and_then(|answer| read(&shared, answer)) {
             Ok(answer) => {
                 interval = answer.interval.unwrap_or(interval).clamp(INTERVAL_MIN, INTERVAL_MAX);
@@ -81,6 +85,29 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             }
         }
     }
+}
+
+/// Stores the filter of a new assignment before its partitions are read. If the filter cannot be applied, leaves the
+/// group, so that the partitions are reassigned without waiting for the session timeout.
+async fn adopt_filter(
+    shared: &Shared,
+    sent: v1::HeartbeatRequest,
+    response: &v1::HeartbeatResponse,
+) -> Result<()> {
+    let Some(assignment) = &response.assignment else { return Ok(()) };
+    let adopted = shared.look(|inside| inside.filter.assign(&shared.group, assignment.filter.as_ref()));
+    if adopted.is_err() {
+        shared.change(|inside| inside.subscriptions.drain(|_| true));
+        let leave = v1::HeartbeatRequest {
+            member_epoch: response.member_epoch,
+            leave: Some(v1::heartbeat_request::Leave::Forever as i32),
+            filter: None,
+            max_wait_ms: 0,
+            ..sent
+        };
+        let _ = shared.coordinator.heartbeat(&leave, ANSWER_SLACK).await;
+    }
+    adopted
 }
 
 /// Another member with this one's instance id. The process before this one may need a moment to go, so joining is tried

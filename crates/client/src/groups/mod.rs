@@ -63,6 +63,7 @@ mod config;
 mod consumer;
 pub(crate) mod coordinator;
 mod event;
+mod filter;
 mod handle;
 mod heartbeat;
 mod member;

@@ -5,11 +5,13 @@ use super::commits::Commits;
 use super::config::{GroupOptions, OffsetReset, REBALANCE_TIMEOUT};
 use super::coordinator::Coordinator;
 use super::event::{Event, Listener, TopicPartition};
+use super::filter::{self, GroupFilter};
 use super::member::{Leave, Member, Request, Subscription};
 use super::subscription_state::{Key, Pending, SubscriptionState};
 use crate::client::Inner;
 use crate::error::Error;
 use crate::traces::Trail;
+use flotilla_filter::Filter;
 use flotilla_proto::v1;
 use flotilla_types::{Clock, Monotonic};
 use parking_lot::Mutex;
@@ -25,6 +27,7 @@ const EVENTS_MAX: usize = 256;
 pub(crate) struct Inside {
     pub(crate) member: Member,
     pub(crate) subscriptions: SubscriptionState,
+    pub(crate) filter: GroupFilter,
     /// The application is inside `poll` now.
     pub(crate) polling: bool,
     /// When it last was.
@@ -100,6 +103,7 @@ impl Shared {
         client: Arc<Inner>,
         group: String,
         subscription: Subscription,
+        filter: Option<Filter>,
         options: GroupOptions,
         listener: Arc<dyn Listener>,
     ) -> Self {
@@ -112,6 +116,7 @@ impl Shared {
         let inside = Inside {
             member,
             subscriptions: SubscriptionState::default(),
+            filter: GroupFilter::requested(filter),
             polling: false,
             polled_at,
             session_ends: None,
@@ -232,6 +237,13 @@ impl Shared {
             rebalance_timeout: prost_types::Duration::try_from(options.rebalance_timeout).ok(),
             client_id: options.client_id.clone(),
         };
+        let is_join = request.epoch == 0 && request.leave.is_none();
+        let (filter, is_assigned) = self.look(|inside| {
+            (
+                inside.filter.current.as_ref().filter(|_| is_join).map(filter::to_wire),
+                inside.filter.is_assigned,
+            )
+        });
         v1::HeartbeatRequest {
             group_id: self.group.clone(),
             group_type: v1::GroupType::Consumer as i32,
@@ -247,6 +259,9 @@ impl Shared {
             max_wait_ms: if request.leave.is_some() { 0 } else { max_wait.as_millis() as i32 },
             heartbeat_number: number,
             start_at_end: options.offset_reset == OffsetReset::Latest,
+            supports_filter: true,
+            restore_filter: is_assigned && filter.is_some(),
+            filter,
         }
     }
 }

@@ -335,8 +335,11 @@ impl Group {
             committed_leader_epoch: self.leader_epochs.get(partition).copied().flatten(),
             topic_id: TOPIC_ID.to_owned(),
         };
-        let assignment =
-            v1::Assignment { group_epoch: self.epoch, entries: member.assigned.iter().map(entry).collect() };
+        let assignment = v1::Assignment {
+            group_epoch: self.epoch,
+            entries: member.assigned.iter().map(entry).collect(),
+            filter: None,
+        };
         Some(v1::HeartbeatResponse {
             member_epoch: member.epoch,
             assignment: news.then_some(assignment),

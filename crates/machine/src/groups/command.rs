@@ -106,6 +106,17 @@ pub enum Command {
         paused_until: Option<TimestampMs>,
         now: TimestampMs,
     },
+    /// Sets or removes the group's filter. Every member receives its assignment again.
+    SetFilter {
+        group: GroupId,
+        /// The canonical text, which the state machine does not parse.
+        filter: Option<String>,
+        /// Create the group if it does not exist.
+        create: bool,
+        now: TimestampMs,
+    },
+    /// Sets the filter that a first member requests. Has no effect on a group with members, offsets or a filter.
+    InitFilter { group: GroupId, filter: String, now: TimestampMs },
     /// Removes a group with its offsets.
     Delete {
         group: GroupId,
@@ -310,6 +321,8 @@ mod kind {
     pub const END_TRANSACTION: u8 = 76;
     pub const EXPIRE_TOPICS: u8 = 77;
     pub const DELETE_OFFSETS: u8 = 78;
+    pub const SET_FILTER: u8 = 79;
+    pub const INIT_FILTER: u8 = 80;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -341,6 +354,8 @@ impl Command {
             | Self::EndTransaction { now, .. }
             | Self::Seek { now, .. }
             | Self::Configure { now, .. }
+            | Self::SetFilter { now, .. }
+            | Self::InitFilter { now, .. }
             | Self::Delete { now, .. }
             | Self::TopicsChanged { now, .. }
             | Self::ExpireOffsets { now, .. }
@@ -396,6 +411,10 @@ impl Command {
             Self::Configure { group, paused_until, now } => {
                 put!(out, kind::CONFIGURE, group, paused_until, now);
             }
+            Self::SetFilter { group, filter, create, now } => {
+                put!(out, kind::SET_FILTER, group, filter, create, now);
+            }
+            Self::InitFilter { group, filter, now } => put!(out, kind::INIT_FILTER, group, filter, now),
             Self::Delete { group, force, now } => put!(out, kind::DELETE, group, force, now),
             Self::TopicsChanged { metadata, now } => put!(out, kind::TOPICS_CHANGED, metadata, now),
             Self::ExpireOffsets { retention_ms, now } => put!(out, kind::EXPIRE_OFFSETS, retention_ms, now),
@@ -422,6 +441,8 @@ impl Command {
             kind::END_TRANSACTION => take!(r, EndTransaction { group, producer, epoch, commit, now }),
             kind::SEEK => take!(r, Seek { group, offsets, now }),
             kind::CONFIGURE => take!(r, Configure { group, paused_until, now }),
+            kind::SET_FILTER => take!(r, SetFilter { group, filter, create, now }),
+            kind::INIT_FILTER => take!(r, InitFilter { group, filter, now }),
             kind::DELETE => take!(r, Delete { group, force, now }),
             kind::TOPICS_CHANGED => take!(r, TopicsChanged { metadata, now }),
             kind::EXPIRE_OFFSETS => take!(r, ExpireOffsets { retention_ms, now }),

@@ -18,6 +18,8 @@ pub struct Group {
     pub(super) offsets: BTreeMap<TopicPartition, Committed>,
     /// Topics with offsets that no member subscribes to, and since when, in log time.
     pub(super) unsubscribed: BTreeMap<TopicId, TimestampMs>,
+    /// The canonical text of the filter that all members apply. It has its own row.
+    pub(super) filter: Option<String>,
     /// The member with each instance id. Derived from the members.
     pub(super) instances: BTreeMap<InstanceId, MemberId>,
     /// The owner of each partition, also while it is being revoked. Derived from the members.
@@ -32,7 +34,7 @@ pub(super) struct Head {
     pub epoch: GroupEpoch,
     pub paused_until: Option<TimestampMs>,
     /// Log time when the last member left, or when an administrator last committed; absent if there are
-    /// members.
+    /// members, or if the group consists only of its filter.
     pub empty_since: Option<TimestampMs>,
 }
 
@@ -70,6 +72,7 @@ impl Group {
             members: BTreeMap::new(),
             offsets: BTreeMap::new(),
             unsubscribed: BTreeMap::new(),
+            filter: None,
             instances: BTreeMap::new(),
             owners: BTreeMap::new(),
             targets: BTreeMap::new(),

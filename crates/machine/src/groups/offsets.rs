@@ -202,7 +202,12 @@ impl Groups {
             offsets = offsets.saturating_add(group.offsets.len());
         }
         for id in &gone {
-            if let Some(group) = self.all.remove(id) {
+            if let Some(group) = self.all.get_mut(id).filter(|group| group.filter.is_some()) {
+                // The filter does not expire: members that return would silently receive all records.
+                delete_offset_rows(step, id, group);
+                *group = Group { filter: group.filter.take(), ..Group::after(group.epoch()) };
+                row::put(step.changes, RowKind::Group, id.as_str().as_bytes(), &group.head);
+            } else if let Some(group) = self.all.remove(id) {
                 *step.last_epoch = group.epoch().max(*step.last_epoch);
                 forget(step, id, &group);
             }
@@ -281,6 +286,13 @@ impl Groups {
 /// Deletes the rows of a group and of its offsets.
 fn forget(step: &mut Step<'_>, id: &GroupId, group: &Group) {
     row::delete(step.changes, RowKind::Group, id.as_str().as_bytes());
+    if group.filter.is_some() {
+        row::delete(step.changes, RowKind::GroupFilter, id.as_str().as_bytes());
+    }
+    delete_offset_rows(step, id, group);
+}
+
+fn delete_offset_rows(step: &mut Step<'_>, id: &GroupId, group: &Group) {
     group.clear_notes(id, step.changes);
     for place in group.offsets.keys() {
         row::delete(step.changes, RowKind::GroupOffset, &offset_key(id, *place));

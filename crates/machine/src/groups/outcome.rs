@@ -150,6 +150,7 @@ pub enum Cause {
     Expired(MemberId, Overdue),
     /// Offsets were moved.
     Sought,
+    FilterChanged,
     TopicsChanged,
     /// The group was deleted with its members.
     Deleted,
@@ -201,6 +202,7 @@ impl Cause {
             Self::Expired(_, Overdue::Revocation) => "revocation_expired",
             Self::Expired(_, Overdue::Poll) => "poll_expired",
             Self::Sought => "sought",
+            Self::FilterChanged => "filter_changed",
             Self::TopicsChanged => "topics_changed",
             Self::Deleted => "deleted",
         }
@@ -217,7 +219,7 @@ impl Cause {
             | Self::Left(member)
             | Self::Away(member)
             | Self::Expired(member, _) => Some(member),
-            Self::Sought | Self::TopicsChanged | Self::Deleted => None,
+            Self::Sought | Self::FilterChanged | Self::TopicsChanged | Self::Deleted => None,
         }
     }
 }

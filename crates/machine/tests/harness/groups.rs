@@ -215,6 +215,11 @@ impl World {
             "configure" => {
                 Command::Configure { group, paused_until: words.number("paused").map(|t| t as i64), now }
             }
+            "filter" => {
+                let filter = words.text("to").map(str::to_owned);
+                Command::SetFilter { group, filter, create: words.has("create"), now }
+            }
+            "init-filter" => Command::InitFilter { group, filter: words.bare[0].to_owned(), now },
             "delete" => Command::Delete { group, force: words.has("force"), now },
             "tell" => Command::TopicsChanged { metadata: self.news(), now },
             "forget" => Command::ExpireOffsets { retention_ms: words.number("after").unwrap(), now },

@@ -4,6 +4,7 @@ pub(super) mod wire;
 
 use crate::grpc::Api;
 use crate::grpc::call::Changes;
+use crate::grpc::filter;
 use crate::grpc::queue;
 use crate::grpc::size;
 use flotilla_broker::groups::{self, HeartbeatAnswer};
@@ -22,7 +23,8 @@ impl Groups for Api {
         let wait = Duration::from_millis(request.get_ref().max_wait_ms.max(0) as u64);
         // A long poll may take as long as it says, on top of what any call may take.
         let context = self.calls.context_with(&request, wait);
-        let heartbeat = wire::heartbeat(request.into_inner(), &context.client);
+        let filter = self.calls.checked("Heartbeat", &context, wire::filter_request(request.get_ref()))?;
+        let heartbeat = wire::heartbeat(request.into_inner(), filter, &context.client);
         let heartbeat = self.calls.checked("Heartbeat", &context, heartbeat)?;
         let work = async {
             let HeartbeatAnswer {
@@ -100,6 +102,15 @@ impl Groups for Api {
         &self,
         request: Request<v1::UpdateGroupRequest>,
     ) -> Result<Response<v1::Group>, Status> {
+        if wire::sets_filter(request.get_ref()) {
+            let (context, (group, filter, create)) =
+                self.calls.accept("UpdateGroup", request, wire::filter_update)?;
+            let filter = self.calls.checked("UpdateGroup", &context, filter::from_wire(filter))?;
+            let work = async {
+                self.broker.set_group_filter(&context, group, filter, create).await.map(any_group_to_wire)
+            };
+            return self.calls.unary("UpdateGroup", &context, Changes::State, work).await;
+        }
         if queue::groups::sets_policy(request.get_ref()) {
             let (context, update) = self.calls.accept("UpdateGroup", request, queue::groups::update)?;
             let work = async {

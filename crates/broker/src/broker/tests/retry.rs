@@ -210,6 +210,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(groups, groups::Seek { validate_only: true, ..sample() }, &GROUP_IDEMPOTENT).await;
     table.row(groups, groups::Seek { validate_only: false, ..sample() }, &COORDINATOR_ONCE).await;
     table.row(groups, sample::<groups::CommitOffsets>(), &COORDINATOR_ONCE).await;
+    table.row(groups, sample::<groups::filter::SetFilter>(), &COORDINATOR_ONCE).await;
     table.row(groups, sample::<groups::UpdateGroup>(), &COORDINATOR_ONCE).await;
     table.row(groups, sample::<groups::delete::DeleteGroup>(), &COORDINATOR_ONCE).await;
     table.row(groups, sample::<groups::DeleteOffsets>(), &COORDINATOR_ONCE).await;

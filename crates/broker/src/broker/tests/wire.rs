@@ -263,6 +263,10 @@ impl Samples {
         self.add("Group.Get", groups::describe::GetGroup { group: of("g") }, group());
         let update = json!({"group": "g", "fields": ["paused_until"], "paused_until": 1001});
         self.add("Group.Update", of::<groups::UpdateGroup>(update), group());
+        let set = json!({"group": "g", "filter": "timestamp > 5", "create": true});
+        let mut filtered = group();
+        filtered["filter"] = json!("timestamp > 5");
+        self.add("Group.SetFilter", of::<groups::filter::SetFilter>(set), filtered);
         self.add("Group.Delete", groups::delete::DeleteGroup { group: of("g"), force: true }, ());
         let delete = json!({"group": "g", "topic": "orders", "partitions": [1]});
         self.add("Group.DeleteOffsets", of::<groups::DeleteOffsets>(delete), 4);

@@ -49,6 +49,7 @@ fn open() -> Open {
         member: None,
         partitions: vec![(topic(), PartitionId(0))],
         held: Vec::new(),
+        filter: None,
         options: StreamOptions::default(),
     }
 }
@@ -73,6 +74,7 @@ fn heartbeat(name: &str, member_epoch: u64) -> Heartbeat {
         call: None,
         number: 0,
         start_at_end: false,
+        filter: None,
     }
 }
 

@@ -24,6 +24,8 @@ pub struct Seen {
     pub disconnected: Option<Monotonic>,
     /// Heartbeats of it that are held.
     pub held: u32,
+    /// Whether its client applies filters. Unknown until its first heartbeat in this term.
+    pub supports_filter: Option<bool>,
 }
 
 impl Default for Seen {
@@ -38,6 +40,7 @@ impl Default for Seen {
             number: 0,
             disconnected: None,
             held: 0,
+            supports_filter: None,
         }
     }
 }

@@ -35,6 +35,20 @@ pub struct Heartbeat {
     /// record of partitions that are added later.
     #[serde(default)]
     pub start_at_end: bool,
+    /// `None` if the client cannot apply filters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter: Option<FilterRequest>,
+}
+
+/// The filter that a member expects when it joins, as canonical text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FilterRequest {
+    /// The member accepts the group's filter.
+    Any,
+    /// The group must have this filter, or be unused.
+    Require(String),
+    /// The member accepts the group's filter. A group that does not exist is created with this one.
+    Restore(String),
 }
 
 /// What a member wants.
@@ -86,6 +100,9 @@ pub struct Assignment {
     pub group_epoch: u64,
     /// By topic and partition.
     pub entries: Vec<Assigned>,
+    /// The canonical text of the group's filter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter: Option<String>,
 }
 
 /// One partition of an assignment.

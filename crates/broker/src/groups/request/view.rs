@@ -73,6 +73,9 @@ pub struct Group {
     pub topics: Vec<TopicName>,
     /// Its members have nothing to read until then.
     pub paused_until: Option<TimestampMs>,
+    /// The canonical text of its filter. Not set in a list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub filter: Option<String>,
 }
 
 /// A member as people see it.

@@ -44,6 +44,7 @@ fn heartbeat(member_epoch: u64) -> Heartbeat {
         call: None,
         number: 0,
         start_at_end: false,
+        filter: None,
     }
 }
 

@@ -20,6 +20,7 @@ fn beat(member: &str, epoch: u64) -> Heartbeat {
         call: None,
         number: 0,
         start_at_end: false,
+        filter: None,
     }
 }
 

@@ -79,6 +79,16 @@ pub struct Group {
     pub paused_until: Option<TimestampMs>,
 }
 
+/// A group and its settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupDescription {
+    /// The group, with its members and positions.
+    pub group: Group,
+    /// The group's filter expression. With a filter, lag is an upper bound.
+    pub filter: Option<String>,
+}
+
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
@@ -269,6 +279,12 @@ impl Group {
             positions: wire.positions.into_iter().map(Position::from_wire).collect(),
             paused_until: time(wire.paused_until),
         }
+    }
+}
+
+impl GroupDescription {
+    pub(super) fn from_wire(mut wire: v1::Group) -> Self {
+        Self { filter: wire.filter.take().map(|filter| filter.expression), group: Group::from_wire(wire) }
     }
 }
 

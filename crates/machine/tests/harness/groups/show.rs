@@ -99,6 +99,9 @@ pub fn group(groups: &Groups, id: &GroupId) -> String {
     if let Some(since) = group.empty_since() {
         write!(out, ", empty since {since}").unwrap();
     }
+    if let Some(filter) = group.filter() {
+        write!(out, ", filter {filter}").unwrap();
+    }
     if let Some(until) = group.paused_until() {
         write!(out, ", paused until {until}").unwrap();
     }

@@ -8,5 +8,6 @@ pub(in crate::grpc) use answers::{
     state_to_wire,
 };
 pub(in crate::grpc) use requests::{
-    commit, delete_offsets, fetch, group_id, heartbeat, list, named, seek, update,
+    commit, delete_offsets, fetch, filter_request, filter_update, group_id, heartbeat, list, named, seek,
+    sets_filter, update,
 };

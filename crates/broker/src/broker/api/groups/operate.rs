@@ -1,4 +1,4 @@
-//! The requests with which an operator explains, pauses and moves a group of either type.
+//! The requests with which an operator explains, pauses, filters and moves a group of either type.
 
 use super::{AnyGroup, is_not_found};
 use crate::broker::Broker;
@@ -6,8 +6,10 @@ use crate::broker::audit::Entry;
 use crate::broker::needs::{group, of_seek};
 use crate::context::Context;
 use crate::forward::RequestError;
+use crate::groups::filter::SetFilter;
 use crate::groups::{Error, Finding, Seek, SeekTo, Seeked, UpdateGroup};
 use crate::queue;
+use flotilla_filter::Filter;
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, Operation, Reason};
 
@@ -33,6 +35,24 @@ impl Broker {
         result
     }
 
+    /// Sets or removes a group's filter, and returns the updated group. With `create`, a missing group is created as a
+    /// consumer group.
+    pub async fn set_group_filter(
+        &self,
+        context: &Context,
+        id: GroupId,
+        filter: Option<Filter>,
+        create: bool,
+    ) -> Result<AnyGroup, Error> {
+        let entry = Entry::new(context, "update_group", [group(Operation::Alter, &id)]);
+        let result = self.try_set_group_filter(context, &id, filter.clone(), create).await;
+        if let Some(entry) = entry {
+            let change = filter.map_or_else(|| "no filter".to_owned(), |filter| format!("filter {filter}"));
+            entry.about(change).log(context, result.as_ref().err());
+        }
+        result
+    }
+
     /// Moves a consumer group's committed offsets, or a queue group's first unsettled offsets.
     pub async fn seek_group(&self, context: &Context, seek: Seek) -> Result<Seeked, Error> {
         let entry = Entry::new(context, "seek_group", of_seek(&seek));
@@ -52,6 +72,24 @@ impl Broker {
             result => return result.map(AnyGroup::Consumer),
         };
         let found = self.queues.pause_queue_group(context, &id, until).await.map_err(from_queue)?;
+        found.map(AnyGroup::Queue).ok_or(not_found)
+    }
+
+    async fn try_set_group_filter(
+        &self,
+        context: &Context,
+        id: &GroupId,
+        filter: Option<Filter>,
+        create: bool,
+    ) -> Result<AnyGroup, Error> {
+        self.core.permit(context, [group(Operation::Alter, id)])?;
+        let text = filter.as_ref().map(|filter| filter.as_str().to_owned());
+        let request = SetFilter { group: id.clone(), filter: text, create };
+        let not_found = match self.groups.set_filter(context, request).await {
+            Err(error) if is_not_found(&error) => error,
+            result => return result.map(AnyGroup::Consumer),
+        };
+        let found = self.queues.set_queue_filter(context, id, filter).await.map_err(from_queue)?;
         found.map(AnyGroup::Queue).ok_or(not_found)
     }
 

@@ -28,6 +28,7 @@ pub fn assignment_to_wire(routes: &Routes, assignment: Assignment) -> v1::Assign
     v1::Assignment {
         group_epoch: assignment.group_epoch as i64,
         entries: assignment.entries.into_iter().map(entry).collect(),
+        filter: assignment.filter.map(filter_to_wire),
     }
 }
 
@@ -80,8 +81,13 @@ pub fn group_to_wire(group: Group) -> v1::Group {
         positions: group.positions.into_iter().map(position_to_wire).collect(),
         queue_policy: None,
         warnings: Vec::new(),
+        filter: group.filter.map(filter_to_wire),
         paused_until: group.paused_until.map(timestamp_to_wire),
     }
+}
+
+fn filter_to_wire(expression: String) -> v1::Filter {
+    v1::Filter { expression, ..v1::Filter::default() }
 }
 
 fn names(topics: &[TopicName]) -> Vec<String> {

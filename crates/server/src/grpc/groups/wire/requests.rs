@@ -1,10 +1,10 @@
 //! What is asked about groups.
 
-use crate::grpc::count;
+use crate::grpc::{count, filter};
 use flotilla_broker::GroupType;
 use flotilla_broker::groups::{
-    CommitOffsets, DeleteOffsets, FetchOffsets, Heartbeat, Leave, ListGroups, OffsetCommit, Seek, SeekTo,
-    Subscription, UpdateGroup,
+    CommitOffsets, DeleteOffsets, FetchOffsets, FilterRequest, Heartbeat, Leave, ListGroups, OffsetCommit,
+    Seek, SeekTo, Subscription, UpdateGroup,
 };
 use flotilla_proto::convert::{self, Invalid, duration_from_wire, timestamp_from_wire};
 use flotilla_proto::v1;
@@ -34,7 +34,28 @@ fn group_type(number: i32) -> Result<(), Invalid> {
     }
 }
 
-pub fn heartbeat(wire: v1::HeartbeatRequest, peer: &str) -> Result<Heartbeat, Invalid> {
+/// The filter that a heartbeat requests, or `None` if the client does not support filters.
+pub fn filter_request(wire: &v1::HeartbeatRequest) -> Result<Option<FilterRequest>, flotilla_filter::Error> {
+    Ok(match filter::from_wire(wire.filter.clone())?.map(|filter| filter.as_str().to_owned()) {
+        None => wire.supports_filter.then_some(FilterRequest::Any),
+        Some(text) if wire.restore_filter => Some(FilterRequest::Restore(text)),
+        Some(text) => Some(FilterRequest::Require(text)),
+    })
+}
+
+pub fn heartbeat(
+    wire: v1::HeartbeatRequest,
+    filter: Option<FilterRequest>,
+    peer: &str,
+) -> Result<Heartbeat, Invalid> {
+    if filter.as_ref().is_some_and(|filter| *filter != FilterRequest::Any) {
+        if !wire.supports_filter {
+            return Err(Invalid::new("filter", "requires supports_filter"));
+        }
+        if wire.member_epoch != 0 {
+            return Err(Invalid::new("filter", "is only allowed when joining; change it with UpdateGroup"));
+        }
+    }
     group_type(wire.group_type)?;
     let leave = match wire.leave {
         None => None,
@@ -60,6 +81,7 @@ pub fn heartbeat(wire: v1::HeartbeatRequest, peer: &str) -> Result<Heartbeat, In
         call: None,
         number: count("heartbeat_number", wire.heartbeat_number)?,
         start_at_end: wire.start_at_end,
+        filter,
     })
 }
 
@@ -177,6 +199,20 @@ pub fn seek(wire: v1::SeekGroupRequest) -> Result<Seek, Invalid> {
         to,
         validate_only: wire.validate_only,
     })
+}
+
+/// Whether an update's mask contains only the filter.
+pub fn sets_filter(wire: &v1::UpdateGroupRequest) -> bool {
+    wire.update_mask.as_ref().is_some_and(|mask| mask.paths == ["filter"])
+}
+
+/// The group, its new filter, and whether to create a missing consumer group.
+pub fn filter_update(wire: v1::UpdateGroupRequest) -> Result<(GroupId, Option<v1::Filter>, bool), Invalid> {
+    let group = wire.group.ok_or_else(|| Invalid::missing("group"))?;
+    let group_type = v1::GroupType::try_from(group.group_type)
+        .map_err(|_| Invalid::unknown("group.group_type", group.group_type))?;
+    let id = named("group.group_id", GroupId::new(&group.group_id))?;
+    Ok((id, group.filter, group_type == v1::GroupType::Consumer))
 }
 
 pub fn update(wire: v1::UpdateGroupRequest) -> Result<UpdateGroup, Invalid> {

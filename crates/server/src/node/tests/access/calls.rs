@@ -276,6 +276,12 @@ fn groups() -> Vec<Row> {
         row("Groups/SeekGroup", seek, &[("alter", "group:no")], Code::NotFound),
         row(
             "Groups/UpdateGroup",
+            v1::UpdateGroupRequest { group: group.clone(), update_mask: mask("filter") },
+            &[("alter", "group:no")],
+            Code::NotFound,
+        ),
+        row(
+            "Groups/UpdateGroup",
             v1::UpdateGroupRequest { group, update_mask: mask("paused_until") },
             &[("alter", "group:no")],
             Code::NotFound,

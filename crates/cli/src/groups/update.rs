@@ -1,0 +1,69 @@
+//! `flotilla group update`: pauses or resumes a group, and changes its filter.
+
+use super::{GROUP, group_row, print_group};
+use crate::args::{OutputArgument, positive_duration};
+use crate::exit::{Failed, is_not_found};
+use crate::record_filter::FilterArgs;
+use crate::session::Session;
+use clap::{ArgGroup, Args};
+use flotilla_client::{Admin, Filter};
+use flotilla_types::TimestampMs;
+use std::time::Duration;
+
+/// `flotilla group update`.
+#[derive(Debug, Args)]
+#[command(group(
+    ArgGroup::new("change").required(true).multiple(true).args(["pause", "resume", "routes", "expression", "no_filter"])
+))]
+#[command(group(ArgGroup::new("new_filter").multiple(true).args(["routes", "expression"])))]
+pub struct Arguments {
+    /// Group id
+    #[arg(add = crate::completion::groups())]
+    group: String,
+    /// Pause delivery to the group's members or workers for this duration, such as 10m
+    #[arg(long, value_parser = positive_duration, value_name = "TIME")]
+    pause: Option<Duration>,
+    /// Resume a paused group
+    #[arg(long, conflicts_with = "pause")]
+    resume: bool,
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// Remove the group's filter
+    #[arg(long, conflicts_with_all = ["routes", "expression", "create"])]
+    no_filter: bool,
+    /// Create a consumer group with this filter if the group does not exist
+    #[arg(long, requires = "new_filter")]
+    create: bool,
+    #[command(flatten)]
+    output: OutputArgument,
+}
+
+pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
+    let printer = arguments.output.printer(&GROUP)?;
+    let filter = arguments.filter.filter()?;
+    let (admin, group) = (session.client().await?.admin(), &arguments.group);
+    // The filter is set first, so that a group never resumes with its previous filter.
+    if filter.is_some() || arguments.no_filter {
+        set_filter(&admin, group, filter.as_ref(), arguments.create).await?;
+    }
+    if arguments.pause.is_some() || arguments.resume {
+        let until = arguments.pause.map(|pause| session.clock.wall() + pause.as_millis() as TimestampMs);
+        admin.pause_group(group, until).await?;
+    }
+    let described = admin.describe_group(group).await?;
+    print_group(printer, group_row(&described.group), &described)
+}
+
+async fn set_filter(admin: &Admin, group: &str, filter: Option<&Filter>, create: bool) -> Result<(), Failed> {
+    match (admin.set_group_filter(group, filter).await, filter) {
+        (Err(error), Some(filter)) if is_not_found(&error) && create => {
+            Ok(admin.upsert_group_filter(group, filter).await.map(drop)?)
+        }
+        (Err(error), Some(_)) if is_not_found(&error) => Err(Failed::from(error).hinted(
+            "add --create to create a consumer group with this filter, or create a queue group with \
+             `flotilla queue create`"
+                .to_owned(),
+        )),
+        (result, _) => Ok(result.map(drop)?),
+    }
+}
