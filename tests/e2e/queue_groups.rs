@@ -106,3 +106,37 @@ async fn every_group_command_and_call_handles_a_queue_group() {
         assert!(is_expected, "{call} {command}: {result:?}, expected {expected:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_filter_belongs_to_the_group_and_a_worker_restores_it() {
+    let cluster = Cluster::start(1, "").await;
+    let run = |command: &str| flotilla(&cluster, command, "");
+    let until_output = async |command: &str, text: &str| {
+        until(command, async || {
+            let ended = run(command);
+            if ended.out.contains(text) { Ok(()) } else { Err(ended.errors) }
+        })
+        .await;
+    };
+    run("topic create t").succeeded();
+    for region in ["us", "eu"] {
+        flotilla(&cluster, &format!("produce t --routing-key {region}"), region).succeeded();
+    }
+    until_output("queue create t -g g --route eu -o jsonl", "route(").await;
+    let refused = run("queue receive t -g g --route us --ack -n 1").errors;
+    assert!(refused.contains(r#"route("eu")"#) && refused.contains(r#"route("us")"#), "{refused}");
+    assert_eq!(run("queue receive t -g g --ack -n 1").succeeded().out, "eu\n");
+    assert_eq!(run("queue receive t -g preview --route eu -n 1").succeeded().out, "eu\n");
+
+    let client = flotilla_tests::workload::client(&cluster).await;
+    for (group, setting) in [("default", "--unset order"), ("custom", "--order key")] {
+        run(&format!("queue create t -g {group} --route eu")).succeeded();
+        run(&format!("queue update -g {group} {setting}")).succeeded();
+        let mut worker = client.queue(group).topics(["t"]).start().unwrap();
+        worker.receive().await.unwrap().ack().await.unwrap();
+        run(&format!("group delete {group} --force --yes")).succeeded();
+        until_output(&format!("queue describe -g {group} -o jsonl"), "route(").await;
+        worker.close().await.unwrap();
+    }
+    assert!(run("queue update -g g --unset filter -o jsonl").succeeded().out.contains(r#""filter":null"#));
+}

@@ -35,8 +35,11 @@ const COMMANDS: [(&str, &str, &[&str]); 2] = [
 ];
 
 /// Opposite flags that are a usage error.
-const CONFLICTS: [&str; 2] =
-    ["group update g --pause 1m --resume", "bench produce t --transactional-id x --no-idempotence"];
+const CONFLICTS: [&str; 3] = [
+    "group update g --pause 1m --resume",
+    "queue update -g g --route a --unset filter",
+    "bench produce t --transactional-id x --no-idempotence",
+];
 
 /// The commands for which the generated reference lists `--unset`.
 fn commands_with_unset() -> Vec<&'static str> {

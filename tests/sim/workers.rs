@@ -62,7 +62,8 @@ pub async fn make_group(admin: &Caller, group: &GroupId, topic: &TopicName) {
         backoff: Backoff { initial_ms: 200, max_ms: 1000, ..Backoff::default() },
         ..Policy::default()
     };
-    let update = UpdateQueue { group: group.clone(), topics: vec![topic.clone()], policy };
+    let update =
+        UpdateQueue { group: group.clone(), topics: vec![topic.clone()], changes: Vec::new(), policy };
     loop {
         let update = update.clone();
         let made = admin.ask_any(|broker| async move {
@@ -149,6 +150,7 @@ impl Worker {
                         .iter()
                         .map(|place| self.deliveries.lock()[*place].id.clone())
                         .collect(),
+                    filter: None,
                     options: queue::StreamOptions::default(),
                 };
                 self.state.stream.next(&self.caller, (&self.topic, partition), open).await

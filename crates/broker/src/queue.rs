@@ -16,7 +16,9 @@ mod delivery;
 mod delivery_id;
 mod depth;
 mod error;
+mod excluded;
 mod explain;
+mod filter;
 pub(crate) mod groups;
 mod history;
 mod inherit;
@@ -39,6 +41,7 @@ mod retention;
 mod routing;
 mod scan;
 pub(crate) mod seek;
+pub(crate) mod settings;
 pub(crate) mod settle;
 pub(crate) mod stats;
 mod survey;
@@ -53,7 +56,7 @@ pub use dead_letters::list::{LetterPage, ListLetters};
 pub use dead_letters::replay::{LetterRun, LetterSelection, Progress, ReplayTo};
 pub use depth::Depth;
 pub use error::Error;
-pub use flotilla_machine::queue::{Backoff, Cause, Policy};
+pub use flotilla_machine::queue::{Backoff, Cause, Policy, Setting, Settings};
 pub use groups::{QueueGroup, UpdateQueue};
 pub use list::{ListedQueue, QueuePage};
 pub use pull::SETTLEMENTS_MAX;
@@ -78,6 +81,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<policy::GetPolicy>(),
     Handler::of::<groups::DeleteQueue>(),
     Handler::of::<pause::Pause>(),
+    Handler::of::<settings::UpdateSettings>(),
     Handler::of::<seek::SeekPartition>(),
     Handler::of::<append_once::AppendOnce>(),
     Handler::of::<read::ReadRecords>(),

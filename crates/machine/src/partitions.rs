@@ -483,6 +483,7 @@ impl Partition {
         self.queues.rows(out);
         self.time_resets.rows(out);
         self.queues.pause_rows(out);
+        self.queues.settings_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -502,7 +503,8 @@ impl Partition {
             | RowKind::QueueSettled
             | RowKind::QueueRecord
             | RowKind::QueueDropped
-            | RowKind::QueuePause => self.queues.load(row),
+            | RowKind::QueuePause
+            | RowKind::QueueSettings => self.queues.load(row),
             RowKind::TimeResets => self.time_resets.load(row),
             _ => Err(row.misplaced()),
         }

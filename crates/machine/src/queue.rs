@@ -14,6 +14,7 @@ mod outcome;
 mod policy;
 mod ranges;
 mod record;
+mod settings;
 
 pub use command::{Command, End, Settlement};
 pub use group::{DEAD_MAX, Queue, RANGES_MAX, RETURNED_MAX};
@@ -22,6 +23,7 @@ pub use policy::{
     Backoff, DELAY_MAX_MS, DELIVERIES_MAX, IN_FLIGHT_MAX, InvalidPolicy, LEASE_MAX_MS, LEASE_MIN_MS, Policy,
 };
 pub use record::{Cause, Death, Record};
+pub use settings::{Setting, Settings};
 
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
@@ -76,7 +78,16 @@ impl Queues {
             Command::Delete { group, .. } => Ok(self.delete(step, group)),
             Command::Pause { group, until, .. } => self.pause(step, group, *until),
             Command::CreatePaused { group, policy, until, .. } => {
-                self.create_paused(step, group, policy, *until)
+                self.create(step, group, (policy, &Settings::default()), Some(*until))
+            }
+            Command::Create { group, settings, policy, paused_until, .. } => {
+                self.create(step, group, (policy, settings), *paused_until)
+            }
+            Command::Update { group, changes, .. } => self.change_settings(step, group, changes),
+            Command::Skip { group, filter_hash, ranges, .. } => {
+                self.update(step, group, |queue, step, touched| {
+                    queue.skip(step, *filter_hash, ranges, touched)
+                })
             }
             Command::Seek { group, to, rewind, .. } => {
                 self.update(step, group, |queue, step, touched| queue.seek(step, *to, *rewind, touched))
@@ -133,18 +144,39 @@ impl Queues {
         Ok(Outcome::Configured { created: queue.head.created })
     }
 
-    fn create_paused(
+    fn create(
         &mut self,
         step: &mut Step<'_>,
         group: &GroupId,
-        policy: &Policy,
-        until: TimestampMs,
+        (policy, settings): (&Policy, &Settings),
+        paused_until: Option<TimestampMs>,
     ) -> Result<Outcome, Refusal> {
         if let Some(queue) = self.0.get(group) {
             return Ok(Outcome::Configured { created: queue.head.created });
         }
         self.configure(step, group, Some(policy))?;
-        self.pause(step, group, Some(until))
+        self.change_settings(step, group, &settings.entries())?;
+        self.pause(step, group, paused_until)
+    }
+
+    fn change_settings(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &GroupId,
+        changes: &[Setting],
+    ) -> Result<Outcome, Refusal> {
+        let queue = self.0.get_mut(group).ok_or_else(|| Refusal::UnknownGroup(group.clone()))?;
+        let settings = queue.settings.clone().with(changes);
+        if settings != queue.settings {
+            let name = group.as_str().as_bytes();
+            if settings.is_empty() {
+                row::delete(step.changes, RowKind::QueueSettings, name);
+            } else {
+                row::put(step.changes, RowKind::QueueSettings, name, &settings);
+            }
+            queue.settings = settings;
+        }
+        Ok(Outcome::Configured { created: queue.head.created })
     }
 
     fn configure(
@@ -187,6 +219,9 @@ impl Queues {
         }
         if queue.paused_until.is_some() {
             row::delete(step.changes, RowKind::QueuePause, group.as_str().as_bytes());
+        }
+        if !queue.settings.is_empty() {
+            row::delete(step.changes, RowKind::QueueSettings, group.as_str().as_bytes());
         }
         row::delete(step.changes, RowKind::Queue, group.as_str().as_bytes());
         Outcome::Deleted { existed: true }
@@ -246,6 +281,12 @@ impl Queues {
         }
     }
 
+    pub(crate) fn settings_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        for (group, queue) in self.0.iter().filter(|(_, queue)| !queue.settings.is_empty()) {
+            out.push(row::row(RowKind::QueueSettings, group.as_str().as_bytes(), &queue.settings));
+        }
+    }
+
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
         match row.kind {
             RowKind::Queue => {
@@ -262,6 +303,10 @@ impl Queues {
             RowKind::QueuePause => {
                 let group = group_id(&row, row.id)?;
                 self.loaded(&group)?.paused_until = Some(row.value()?);
+            }
+            RowKind::QueueSettings => {
+                let group = group_id(&row, row.id)?;
+                self.loaded(&group)?.settings = row.value()?;
             }
             RowKind::QueueSettled => {
                 let (group, from) = record_id(&row)?;

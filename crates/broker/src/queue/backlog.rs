@@ -8,7 +8,6 @@ use super::names::LETTERS_GROUP;
 use super::partition::read_queue;
 use super::survey::Survey;
 use crate::fetch::Isolation;
-use flotilla_machine::queue::Queue;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, ShardId};
 use parking_lot::Mutex;
@@ -36,7 +35,9 @@ impl QueueManager {
         if group.as_str() == LETTERS_GROUP {
             return None;
         }
-        let epoch = (shard.leadership().term, read_queue(shard, group, Queue::created)?);
+        let term = shard.leadership().term;
+        let epoch =
+            read_queue(shard, group, |queue| (term, queue.created(), queue.settings().filter_hash()))?;
         let survey = Arc::clone(self.local.surveys.lock().entry((shard.id(), group.clone())).or_default());
         let mut current = survey.lock();
         if current.epoch != epoch {
@@ -96,19 +97,23 @@ impl QueueManager {
         let position = |survey: &Survey| (survey.epoch, survey.cursor);
         let before = position(&survey.lock());
         let bound = Isolation::ReadCommitted.bound(&shard.progress());
-        let Some(from) = read_queue(shard, group, |queue| queue.next_open(before.1)) else {
+        let found = read_queue(shard, group, |queue| (queue.next_open(before.1), queue.settings().clone()));
+        let Some((from, settings)) = found else {
             return Ok(false);
         };
         let (batches, end) =
             if from < bound { self.read_records(shard, from, READ_BYTES).await? } else { (Vec::new(), from) };
+        let excluded = self.find_excluded(settings, from, &batches).await?;
         let mut survey = survey.lock();
-        if position(&survey) != before {
-            // Another task has read this part.
+        if position(&survey) != before || survey.epoch.2 != excluded.filter_hash {
+            // Another task has read this part, or the filter has changed.
             return Ok(true);
         }
         if end > from {
             let now = self.clock.wall();
-            if read_queue(shard, group, |state| survey.add(state, (from, end), &batches, now)).is_none() {
+            if read_queue(shard, group, |state| survey.add(state, (from, end), &batches, &excluded, now))
+                .is_none()
+            {
                 return Ok(false);
             }
             if end < bound {

@@ -3,6 +3,7 @@
 use super::request::as_text;
 use crate::fetch::FetchedBatch;
 use bytes::Bytes;
+use flotilla_filter::Filter;
 use flotilla_types::{Compression, Offset, TimestampMs, compression, record};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -67,6 +68,12 @@ impl DecodedBatch {
         let record = self.record(offset)?;
         let delta = record::Parts::read(&record).map_or(0, |parts| parts.timestamp_delta);
         Some(LogRecord { timestamp: self.base_timestamp.saturating_add(delta), record })
+    }
+
+    /// Whether a record matches a filter. An unreadable record does, so that it is dead-lettered.
+    pub fn matches(&self, filter: &Filter, offset: Offset) -> bool {
+        self.find(offset)
+            .is_none_or(|found| filter.matches(&self.body[found.bytes.clone()], self.base_timestamp))
     }
 
     fn find(&self, offset: Offset) -> Option<&record::Located> {

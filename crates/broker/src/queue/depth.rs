@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | unsettled offsets, backoffs, pending dead letters | the replicated state |
 //! | leased and key-blocked records | the lease table |
-//! | aborted, expired and producer-delayed records | the survey |
+//! | aborted, filtered, expired and producer-delayed records | the survey |
 //! | aborted records behind an open transaction | the partition's index |
 
 use super::QueueManager;
@@ -41,8 +41,8 @@ pub struct Depth {
     /// Part of an open transaction, or after its first record.
     #[serde(default, skip_serializing_if = "is_default")]
     pub in_transaction: u64,
-    /// Not a state: how many of the counted records the leader has not examined, so that they may be in another state
-    /// or aborted. The counts are exact if this is 0.
+    /// Not a state: how many of the counted records the leader has not examined, so that they may be in another state,
+    /// aborted or excluded by the filter. The counts are exact if this is 0.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unscanned: u64,
 }
@@ -164,7 +164,8 @@ fn count(queue: &Queue, survey: &Survey, inputs: &Inputs) -> (Depth, Offset) {
     let Inputs { undecided: (stable, end), now, log_time, .. } = *inputs;
     let (table, aborted) = (&inputs.table, &inputs.aborted);
     let open = |(from, to): Run| queue.open_between(from, to);
-    let gaps: u64 = survey.gaps().map(|(from, to)| open((from, to.min(stable)))).sum();
+    let gaps = survey.gaps().flat_map(|(from, to)| queue.skippable((from, to.min(stable)), &table.leased));
+    let gaps: u64 = gaps.map(open).sum();
     let in_transaction = open((stable, end)).saturating_sub(aborted.runs.iter().copied().map(open).sum());
 
     // The sources are not read atomically, so each state takes at most what the earlier ones have left.

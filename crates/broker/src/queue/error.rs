@@ -47,6 +47,20 @@ pub enum Error {
     /// It is the name of a consumer group.
     #[error("group {0} is a consumer group, not a queue group")]
     OtherType(GroupId),
+    /// A worker requested a filter that is not the group's.
+    #[error(
+        "queue group {group} has {}, but the worker requested `{requested}`; omit the filter to use the group's, or \
+         change it with `flotilla group update {group}`",
+        describe_filter(.current.as_deref())
+    )]
+    FilterMismatch {
+        /// The group.
+        group: GroupId,
+        /// The group's filter.
+        current: Option<String>,
+        /// The worker's filter.
+        requested: String,
+    },
     /// The group is in use.
     #[error(
         "queue group {group} is in use: {workers} workers are connected, {records} records are in flight"
@@ -59,6 +73,10 @@ pub enum Error {
         /// How many records workers have.
         records: u64,
     },
+}
+
+fn describe_filter(filter: Option<&str>) -> String {
+    filter.map_or_else(|| "no filter".to_owned(), |filter| format!("the filter `{filter}`"))
 }
 
 impl Error {
@@ -117,6 +135,9 @@ impl Describe for Error {
                 .retry_after(Duration::from_millis(500)),
             Self::OtherType(group) => {
                 Failure::new(Reason::GroupTypeMismatch, message).with("group_id", group)
+            }
+            Self::FilterMismatch { group, .. } => {
+                Failure::new(Reason::InvalidArgument, message).with("field", "filter").with("group_id", group)
             }
             Self::InUse { group, .. } => Failure::new(Reason::NonEmptyGroup, message)
                 .with("resource", "queue group")

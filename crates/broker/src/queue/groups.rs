@@ -4,13 +4,13 @@ use super::QueueManager;
 use super::error::Error;
 use super::names::check_group;
 use super::partition::QueuePartition;
-use super::policy::PolicyDto;
+use super::policy::{PolicyDto, to_dtos};
 use super::routing::PartitionLeader;
 use super::stats::PartitionStats;
-use super::warnings::{Warning, warnings};
+use super::warnings::{Warning, of_divergence, warnings};
 use crate::context::Context;
 use crate::forward::{Component, LeaderRequest, Retry, Wire, declare_request};
-use flotilla_machine::queue::{Command, Policy, Refusal};
+use flotilla_machine::queue::{Command, Policy, Refusal, Setting, Settings};
 use flotilla_types::{GroupId, Operation, Resource, ShardId, TimestampMs, TopicName};
 use futures::future::join_all;
 use std::collections::BTreeSet;
@@ -26,6 +26,8 @@ pub struct QueueGroup {
     pub group: GroupId,
     /// What it asks for. Its partitions have the same.
     pub policy: Policy,
+    /// Its optional settings.
+    pub settings: Settings,
     /// How it stands in the partitions of its topics.
     pub partitions: Vec<PartitionStats>,
     /// Its settings and those of its topics that contradict each other.
@@ -52,6 +54,8 @@ pub struct UpdateQueue {
     pub topics: Vec<TopicName>,
     /// From now on.
     pub policy: Policy,
+    /// The settings to change. The others keep their values.
+    pub changes: Vec<Setting>,
 }
 
 declare_request! {
@@ -85,11 +89,12 @@ impl QueueManager {
         let known =
             partitions.iter().find_map(|p| p.summary.as_ref().ok().filter(|summary| summary.is_there));
         let Some(shard) = known.map(|summary| summary.shard) else { return Ok(None) };
-        let policy = self.policy_of(group, shard).await?.unwrap_or_default();
+        let (policy, settings) = self.definition_of(group, shard).await?.unwrap_or_default();
         let topics: BTreeSet<&TopicName> = partitions.iter().map(|partition| &partition.topic).collect();
         let mut warnings = warnings(&self.routes(), group, &policy, topics);
+        warnings.extend(of_divergence(group, &partitions));
         warnings.retain(|of| self.may(context, Operation::Describe, &Resource::topic(of.topic.as_str())));
-        Ok(Some(QueueGroup { group: group.clone(), policy, partitions, warnings }))
+        Ok(Some(QueueGroup { group: group.clone(), policy, settings, partitions, warnings }))
     }
 
     pub async fn update_queue_group(
@@ -99,6 +104,7 @@ impl QueueManager {
     ) -> Result<QueueGroup, Error> {
         check_group(&update.group)?;
         update.policy.check().map_err(Refusal::from)?;
+        self.check_settings(&update.changes)?;
         // An unavailable partition of another topic must not prevent the creation of a group.
         let (known, _) = self.collect_stats(&update.group, None).await?;
         if known.is_empty() {
@@ -106,6 +112,8 @@ impl QueueManager {
         }
         let mut policy = PolicyDto::from(&update.policy);
         policy.paused_until = paused_until(&known);
+        let settings = self.settings_among(&update.group, &known).await?.with(&update.changes);
+        policy.settings = to_dtos(&settings.entries());
         let topics = known.into_iter().map(|partition| partition.topic).chain(update.topics);
         let topics: BTreeSet<TopicName> = topics.collect();
         if update.policy.dead_letter_topic.is_some() {
@@ -120,9 +128,20 @@ impl QueueManager {
         }
         let call = |shard| Configure { group: update.group.clone(), shard, policy: policy.clone() };
         self.call_all(&shards, call).await?;
+        self.send_settings(&update.group, &shards, &update.changes).await?;
         tracing::info!(group = %update.group, client = %context.client, "queue group policy set");
         let found = self.get_queue_group(context, &update.group).await?;
         found.ok_or_else(|| Refusal::UnknownGroup(update.group.clone()).into())
+    }
+
+    /// The group's settings, from the first of these partitions that has the group.
+    async fn settings_among(&self, group: &GroupId, known: &[PartitionStats]) -> Result<Settings, Error> {
+        let first =
+            known.iter().filter_map(|stats| stats.summary.as_ref().ok()).find(|summary| summary.is_there);
+        match first.filter(|summary| summary.settings_digest.is_some()) {
+            Some(summary) => Ok(self.definition_of(group, summary.shard).await?.unwrap_or_default().1),
+            None => Ok(Settings::default()),
+        }
     }
 
     pub async fn delete_queue_group(
@@ -195,11 +214,10 @@ impl QueueManager {
         policy: PolicyDto,
     ) -> Result<(), Error> {
         let (_, shard) = self.led_place(id)?;
-        let (until, policy) = (policy.paused_until, Policy::from(policy));
+        let (creation, policy) = (policy.creation(&group, self.clock.wall()), Policy::from(policy));
         self.forget_deleted(&(id, group.clone())).await;
-        if let Some(until) = until {
-            let (group, policy, now) = (group.clone(), policy.clone(), self.clock.wall());
-            self.configure_queue(&shard, Command::CreatePaused { group, policy, until, now }).await?;
+        if let Some(creation) = creation {
+            self.configure_queue(&shard, creation).await?;
         }
         let command =
             Command::Configure { group: group.clone(), policy: Some(policy.clone()), now: self.clock.wall() };

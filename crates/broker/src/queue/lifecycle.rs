@@ -1,11 +1,14 @@
 //! Creates a queue group in a partition, and starts and stops serving it on the partition's leader.
 
 use super::error::Error;
+use super::filter::check_requested;
 use super::manager::{Key, QueueManager};
 use super::names::LETTERS_GROUP;
 use super::partition::{Environment, QueuePartition, await_applied, read_queue};
+use super::policy::{PolicyDto, to_dtos};
 use crate::forward::RequestError;
-use flotilla_machine::queue::{Command, Outcome, Policy, Refusal};
+use flotilla_filter::Filter;
+use flotilla_machine::queue::{Command, Outcome, Policy, Refusal, Setting};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, ShardId};
@@ -61,13 +64,24 @@ impl QueueManager {
         group: &GroupId,
         must_exist: bool,
     ) -> Result<bool, Error> {
+        self.ensure_filtered_group(shard, group, must_exist, None).await
+    }
+
+    /// Like `ensure_group`, but a new group gets `filter`, and a group with another filter is not added.
+    pub(super) async fn ensure_filtered_group(
+        &self,
+        shard: ShardId,
+        group: &GroupId,
+        must_exist: bool,
+        filter: Option<&Filter>,
+    ) -> Result<bool, Error> {
         let (place, led) = self.led_place(shard)?;
         let is_there = || read_queue(&led, group, |_| ()).is_some();
         if is_there() {
             return Ok(false);
         }
         let is_own = group.as_str() == LETTERS_GROUP;
-        let policy = if is_own { None } else { self.policy_elsewhere(group).await? };
+        let mut policy = if is_own { None } else { self.policy_elsewhere(group).await? };
         // If a policy was set here in the meantime, it is newer than the one just read.
         if is_there() {
             return Ok(false);
@@ -77,13 +91,21 @@ impl QueueManager {
             self.confirmed_place(shard).await?;
             return Err(Refusal::UnknownGroup(group.clone()).into());
         }
+        if let Some(existing) = &policy {
+            check_requested(group, &existing.settings(), filter)?;
+        } else if let Some(filter) = filter {
+            let settings = [Setting::Filter(Some(filter.as_str().to_owned()))];
+            self.check_settings(&settings)?;
+            policy.insert(PolicyDto::from(&Policy::default())).settings = to_dtos(&settings);
+        }
         self.forget_deleted(&(shard, group.clone())).await;
-        let (until, policy) = (policy.as_ref().and_then(|dto| dto.paused_until), policy.map(Policy::from));
         let now = self.clock.wall();
-        let command = match (policy, until) {
-            (Some(policy), Some(until)) => Command::CreatePaused { group: group.clone(), policy, until, now },
-            (policy, _) => Command::Configure { group: group.clone(), policy, now },
-        };
+        let creation = policy.as_ref().and_then(|dto| dto.creation(group, now));
+        let command = creation.unwrap_or_else(|| Command::Configure {
+            group: group.clone(),
+            policy: policy.map(Policy::from),
+            now,
+        });
         self.configure_queue(&led, command).await?;
         tracing::info!(%group, topic = %place.topic, partition = %place.partition, "queue group created");
         Ok(is_new)

@@ -1,6 +1,7 @@
 //! The queue component of a node: the groups that it serves, and the checks that it still leads their partitions.
 
 use super::error::Error;
+use super::excluded::FilterCache;
 use super::partition::{QueuePartition, TopicPartition, refused};
 use super::survey::Survey;
 use crate::admin::Admin;
@@ -55,6 +56,7 @@ pub(crate) struct Local {
     pub(super) dead_lettering: Mutex<BTreeSet<Key>>,
     /// The surveys of the groups that have a backlog. A survey is locked before a lease table.
     pub(super) surveys: Mutex<BTreeMap<Key, Arc<Mutex<Survey>>>>,
+    pub(super) filters: Arc<FilterCache>,
     /// The number of streams and pull requests so far.
     numbers: AtomicU64,
     /// Wakes the maintenance task.

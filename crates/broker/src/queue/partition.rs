@@ -126,10 +126,18 @@ impl QueuePartition {
             let at = state.applied().map_or(LogIndex(0), |last| last.index);
             let queue = state.partition()?.queues().get(&group)?;
             let reach = queue.reach().min(state.partition()?.next_offset());
-            Some((at, reach, queue.reach(), queue.created(), queue.start(), queue.policy().clone()))
+            Some((
+                at,
+                reach,
+                queue.reach(),
+                queue.created(),
+                queue.start(),
+                queue.policy().clone(),
+                queue.settings().clone(),
+            ))
         });
         let found = found.ok_or_else(|| Refusal::UnknownGroup(group.clone()))?;
-        let (at, reach, reached, created, start, policy) = found;
+        let (at, reach, reached, created, start, policy, settings) = found;
         let takeover = Takeover { at, reach, grace_until: env.clock.monotonic().plus(env.grace) };
         Ok(Arc::new(Self {
             group,
@@ -138,7 +146,7 @@ impl QueuePartition {
             env,
             term,
             created,
-            table: Mutex::new(Table::new(policy, takeover, start)),
+            table: Mutex::new(Table::new(policy, takeover, start).with_settings(settings)),
             delivery_lock: tokio::sync::Mutex::default(),
             outbox: Mutex::default(),
             history: Mutex::default(),
@@ -392,9 +400,25 @@ impl QueuePartition {
     /// Rebuilds the table with the current replicated policy. Workers keep their leases.
     pub(super) async fn adopt(&self) -> Result<(), Error> {
         let _delivering = self.delivery_lock.lock().await;
+        self.rebuild_table()
+    }
+
+    /// Like `adopt`, but only if the replicated settings have changed.
+    pub(super) async fn adopt_settings(&self) -> Result<(), Error> {
+        if self.has_stale_settings() { self.adopt().await } else { Ok(()) }
+    }
+
+    pub(super) fn has_stale_settings(&self) -> bool {
+        let table = self.table.lock();
+        self.read_state(|state| state.settings() != table.settings()).unwrap_or(false)
+    }
+
+    /// Like `adopt`, for a caller that holds the delivery lock.
+    pub(super) fn rebuild_table(&self) -> Result<(), Error> {
         let mut table = self.table.lock();
-        let (policy, start) = self.read_state(|state| (state.policy().clone(), state.start()))?;
-        *table = table.with_policy(policy, start);
+        let (policy, settings, start) =
+            self.read_state(|state| (state.policy().clone(), state.settings().clone(), state.start()))?;
+        *table = table.with_policy(policy, start).with_settings(settings);
         drop(table);
         self.notify();
         Ok(())

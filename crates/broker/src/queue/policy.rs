@@ -7,7 +7,7 @@ use super::routing::PartitionLeader;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::groups::NAME_CHECK_MAX;
 use crate::groups::describe::GetGroup;
-use flotilla_machine::queue::{Backoff, Policy, Queue};
+use flotilla_machine::queue::{Backoff, Command, Policy, Queue, Setting, Settings};
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, Reason, ShardId, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
@@ -28,11 +28,34 @@ pub(crate) struct PolicyDto {
     /// The end of the group's pause, which a partition inherits if it does not have the group yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_until: Option<TimestampMs>,
+    /// The group's settings, which are inherited in the same way.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<SettingDto>,
 }
 
 impl PolicyDto {
     fn of(queue: &Queue, now: TimestampMs) -> Self {
-        Self { paused_until: queue.paused_until(now), ..Self::from(queue.policy()) }
+        let settings = to_dtos(&queue.settings().entries());
+        Self { paused_until: queue.paused_until(now), settings, ..Self::from(queue.policy()) }
+    }
+
+    pub(super) fn settings(&self) -> Settings {
+        Settings::default().with(&from_dtos(&self.settings))
+    }
+
+    /// The command that creates the group with its pause and settings. `None` if it has neither.
+    pub(super) fn creation(&self, group: &GroupId, now: TimestampMs) -> Option<Command> {
+        let (group, policy) = (group.clone(), Policy::from(self.clone()));
+        if self.settings.is_empty() {
+            return self.paused_until.map(|until| Command::CreatePaused { group, policy, until, now });
+        }
+        Some(Command::Create {
+            group,
+            settings: self.settings(),
+            policy,
+            paused_until: self.paused_until,
+            now,
+        })
     }
 }
 
@@ -51,6 +74,7 @@ impl From<&Policy> for PolicyDto {
             dead_letter_topic: policy.dead_letter_topic.clone(),
             copy_value: policy.copy_value,
             paused_until: None,
+            settings: Vec::new(),
         }
     }
 }
@@ -70,6 +94,26 @@ impl From<PolicyDto> for Policy {
     }
 }
 
+/// The wire format of a setting. A node rejects one that it does not know.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum SettingDto {
+    Filter(Option<String>),
+}
+
+pub(super) fn to_dtos(settings: &[Setting]) -> Vec<SettingDto> {
+    let convert = |setting| match setting {
+        Setting::Filter(filter) => SettingDto::Filter(filter),
+    };
+    settings.iter().cloned().map(convert).collect()
+}
+
+pub(super) fn from_dtos(dtos: &[SettingDto]) -> Vec<Setting> {
+    let convert = |dto| match dto {
+        SettingDto::Filter(filter) => Setting::Filter(filter),
+    };
+    dtos.iter().cloned().map(convert).collect()
+}
+
 declare_request! {
     /// Returns `None` if the partition has no such group.
     struct GetPolicy { group: GroupId, shard: ShardId }
@@ -84,8 +128,17 @@ declare_request! {
 impl QueueManager {
     /// Requests a group's policy from a partition's leader. Returns `None` if the partition has no such group.
     pub(super) async fn policy_of(&self, group: &GroupId, shard: ShardId) -> Result<Option<Policy>, Error> {
+        Ok(self.definition_of(group, shard).await?.map(|(policy, _)| policy))
+    }
+
+    /// Like `policy_of`, with the group's settings.
+    pub(super) async fn definition_of(
+        &self,
+        group: &GroupId,
+        shard: ShardId,
+    ) -> Result<Option<(Policy, Settings)>, Error> {
         match self.call(GetPolicy { group: group.clone(), shard }).await {
-            Ok(policy) => Ok(policy.map(Policy::from)),
+            Ok(found) => Ok(found.map(|dto| (Policy::from(dto.clone()), dto.settings()))),
             Err(error) if error.describe().reason == Reason::NotFound => Ok(None),
             Err(error) => Err(error),
         }

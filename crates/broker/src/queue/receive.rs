@@ -4,6 +4,7 @@ use super::QueueManager;
 use super::delivery::AcquireRequest;
 use super::delivery_id::DeliveryId;
 use super::error::Error;
+use super::filter::check_requested;
 use super::names::check_group;
 use super::partition::QueuePartition;
 use super::pull::{RECORDS_MAX, record_budget};
@@ -13,7 +14,7 @@ use super::watch::Watch;
 use crate::context::Context;
 use crate::routes::RouteError;
 use bytes::Bytes;
-use flotilla_machine::queue::{Policy, Settlement};
+use flotilla_machine::queue::{Policy, Settings, Settlement};
 use flotilla_types::{GroupId, Offset, Operation, Resource, limits};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +52,8 @@ pub enum Event {
         created: bool,
         /// Its current policy.
         policy: Policy,
+        /// Its current settings.
+        settings: Settings,
     },
 }
 
@@ -72,8 +75,8 @@ pub struct Receiver {
     lost: Mutex<Vec<Bytes>>,
     /// Opening this stream created the group.
     created_group: bool,
-    /// The policy that was last reported to the worker.
-    reported: Mutex<Option<Policy>>,
+    /// The policy and settings that were last reported to the worker.
+    reported: Mutex<Option<(Policy, Settings)>>,
 }
 
 impl QueueManager {
@@ -89,8 +92,18 @@ impl QueueManager {
             let routes = self.routes();
             let located = self.locate_soon(&routes, topic, *partition, None).await?;
             let shard = located.shard.id();
-            created_group |= self.ensure_group(shard, &open.group, open.options.require_group).await?;
-            queues.push(self.queue_partition(shard, &open.group, false).await?);
+            let (must_exist, filter) = (open.options.require_group, open.filter.as_ref());
+            created_group |= self.ensure_filtered_group(shard, &open.group, must_exist, filter).await?;
+            let queue = self.queue_partition(shard, &open.group, false).await?;
+            if let Err(mismatch) = queue
+                .read_state(|state| check_requested(&open.group, state.settings(), filter))
+                .unwrap_or(Ok(()))
+            {
+                // The worker does not retry, so a stale leader must not refuse it.
+                self.confirm_led(&queue).await?;
+                return Err(mismatch);
+            }
+            queues.push(queue);
         }
         let number = self.local.next_number();
         let receiver = Receiver {
@@ -254,12 +267,15 @@ impl Receiver {
         let queue = self.queues.first().filter(|_| self.options.report_group)?;
         let mut reported = self.reported.lock();
         let table = queue.table.lock();
-        if reported.as_ref() == Some(table.policy()) {
+        if reported
+            .as_ref()
+            .is_some_and(|(policy, settings)| policy == table.policy() && settings == table.settings())
+        {
             return None;
         }
-        let policy = table.policy().clone();
-        let is_first = reported.replace(policy.clone()).is_none();
-        Some(Event::Group { created: is_first && self.created_group, policy })
+        let (policy, settings) = (table.policy().clone(), table.settings().clone());
+        let is_first = reported.replace((policy.clone(), settings.clone())).is_none();
+        Some(Event::Group { created: is_first && self.created_group, policy, settings })
     }
 
     /// As many lost leases as fit in one response.

@@ -1,6 +1,7 @@
 //! What workers ask of queue groups, and what they get.
 
 use bytes::Bytes;
+use flotilla_filter::Filter;
 use flotilla_types::{GroupId, MemberId, Offset, PartitionId, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -32,6 +33,8 @@ pub struct Open {
     /// Delivery ids of records that the worker has not settled yet. Other records of these partitions that were handed
     /// to it go to other workers at once.
     pub held: Vec<Bytes>,
+    /// The filter that the group must have, and that a new group gets. `None` accepts any.
+    pub filter: Option<Filter>,
     /// Optional behaviour that the worker requests.
     pub options: StreamOptions,
 }

@@ -27,6 +27,9 @@ impl SaveDeadLetters for QueueManager {
             if let Err(error) = self.settle_aborted_below(shard, end).await {
                 tracing::debug!(shard = %shard.id(), %error, "cannot settle aborted records before a trim");
             }
+            if let Err(error) = self.skip_excluded_below(shard, end).await {
+                tracing::debug!(shard = %shard.id(), %error, "cannot skip filtered records before a trim");
+            }
             if let Err(error) = self.store_letters_below(shard, end, cause).await {
                 tracing::warn!(shard = %shard.id(), %error, "cannot save dead letters before a trim");
             }

@@ -3,6 +3,7 @@
 use super::QueueManager;
 use super::batch::{BatchCache, DecodedBatch};
 use super::error::Error;
+use super::excluded::Excluded;
 use super::partition::{QueuePartition, in_cluster_time};
 use super::table::RecordFields;
 use crate::fetch::Isolation;
@@ -28,6 +29,10 @@ impl QueueManager {
         cache: &mut BatchCache,
         wanted: usize,
     ) -> Result<(), Error> {
+        // An update may have been applied after its request timed out.
+        if queue.has_stale_settings() {
+            queue.rebuild_table()?;
+        }
         for _ in 0..ROUNDS_MAX {
             let cursor = queue.table.lock().scan_from(wanted);
             let Some(cursor) = cursor else { return Ok(()) };
@@ -46,8 +51,11 @@ impl QueueManager {
             if end <= from {
                 return Ok(());
             }
+            let settings = queue.table.lock().settings().clone();
+            let excluded = self.find_excluded(settings, from, &batches).await?;
             // Settle undeliverable records first: once the cursor has passed them, they are not scanned again.
-            let (records, left_over) = queue.read_fields((from, end), &batches)?;
+            self.skip_excluded(queue, &excluded).await?;
+            let (records, left_over) = queue.read_fields((from, end), &batches, &excluded)?;
             queue.settle_all(left_over).await?;
             queue.learn(records, end)?;
             batches.into_iter().for_each(|batch| cache.insert(batch));
@@ -65,6 +73,7 @@ impl QueuePartition {
         &self,
         (from, end): (Offset, Offset),
         batches: &[Arc<DecodedBatch>],
+        excluded: &Excluded,
     ) -> Result<(Vec<Found>, Vec<Settlement>), Error> {
         let by_key = self.table.lock().policy().order_by_key;
         let mut left_over = Vec::new();
@@ -89,7 +98,10 @@ impl QueuePartition {
         let mut found = Vec::with_capacity(open.len());
         for (offset, fields, record) in open {
             match fields {
-                Some(fields) => found.push((offset, fields, record)),
+                Some(fields) => {
+                    let is_excluded = excluded.contains(offset);
+                    found.push((offset, RecordFields { is_excluded, ..fields }, record));
+                }
                 None => left_over.push(dead((offset, record.since), Cause::InvalidRecord)),
             }
         }
@@ -107,7 +119,7 @@ impl QueuePartition {
         let ahead = self.log_time_ahead(now);
         for (offset, mut fields, record) in records {
             if record.is_replayed {
-                (fields.deliver_at, fields.expire_at) = (None, None);
+                (fields.deliver_at, fields.expire_at, fields.is_excluded) = (None, None, false);
             }
             table.learn(offset, fields, &in_cluster_time(record, ahead), now);
         }
@@ -136,5 +148,6 @@ fn fields(record: &[u8], by_key: bool) -> Option<RecordFields> {
         deliver_at: parts.deliver_at_ms,
         expire_at: parts.expire_at_ms,
         trace: trace.filter(|context| context.sampled),
+        is_excluded: false,
     })
 }

@@ -64,6 +64,9 @@ pub struct QueueSummary {
     /// Whether a worker has requested records recently, on a stream or with a pull.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_polled: bool,
+    /// A hash of the group's settings in this partition, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings_digest: Option<u64>,
 }
 
 /// A transaction that keeps records from being delivered.
@@ -186,6 +189,7 @@ impl QueueManager {
                 dropped,
                 transaction: oldest_transaction(shard).filter(|_| is_there && depth.in_transaction > 0),
                 paused_until: read_queue(shard, group, |queue| queue.paused_until(now)).flatten(),
+                settings_digest: read_queue(shard, group, |queue| queue.settings().digest()).flatten(),
                 is_polled: served.is_some_and(|queue| queue.is_polled()),
             });
         }

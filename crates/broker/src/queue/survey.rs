@@ -6,6 +6,7 @@
 //! replicated state.
 
 use super::batch::DecodedBatch;
+use super::excluded::Excluded;
 use super::timeline::{PAST, Run, Timeline};
 use flotilla_machine::queue::{DEAD_MAX, Queue, Record, Settlement};
 use flotilla_types::{LogIndex, Monotonic, Offset, Term, TimestampMs, record};
@@ -21,8 +22,8 @@ const DUE_MAX: usize = 1_000;
 /// The minimum time between the starts of two passes, per read of the first one.
 const RESCAN_INTERVAL_PER_READ: Duration = Duration::from_millis(100);
 
-/// The leader's term and the group's incarnation. A survey is valid while neither changes.
-pub(super) type Epoch = (Term, LogIndex);
+/// The leader's term, the group's incarnation and the hash of its filter. A survey is valid while none changes.
+pub(super) type Epoch = (Term, LogIndex, Option<u64>);
 
 #[derive(Debug, Default)]
 pub(super) struct Survey {
@@ -33,7 +34,7 @@ pub(super) struct Survey {
     pub retry_at: Monotonic,
     /// The earliest start of the next pass.
     rescan_at: Monotonic,
-    /// Offsets without a deliverable record, such as those of aborted transactions.
+    /// Offsets without a deliverable record, such as aborted records and those that the filter excludes.
     gaps: Timeline,
     delays: Timeline,
     expiries: Timeline,
@@ -44,6 +45,8 @@ pub(super) struct Survey {
 pub(super) struct Due {
     /// Settlements of gaps.
     pub gaps: Vec<Settlement>,
+    /// Replaces `gaps` in a group with a filter.
+    pub excluded: Excluded,
     /// Expired records, with the log index of their delivery id.
     pub expired: Vec<(Offset, LogIndex)>,
 }
@@ -55,10 +58,20 @@ impl Survey {
 
     /// Adds the committed batches of the range that was read at the cursor. Offsets that need no more work are left out,
     /// so that another pass reaches the runs that the previous one has evicted.
-    pub fn add(&mut self, state: &Queue, (from, end): Run, batches: &[Arc<DecodedBatch>], now: TimestampMs) {
+    pub fn add(
+        &mut self,
+        state: &Queue,
+        (from, end): Run,
+        batches: &[Arc<DecodedBatch>],
+        excluded: &Excluded,
+        now: TimestampMs,
+    ) {
         let mut next = from;
         for batch in batches {
             for offset in batch.offsets(from) {
+                if excluded.contains(offset) && !state.bypasses_filter(offset) {
+                    continue;
+                }
                 self.add_gap(state, (next, offset));
                 next = offset.next();
                 if let Some(bytes) = batch.record(offset) {
@@ -111,7 +124,7 @@ impl Survey {
     /// Removes the runs that need no more work. Returns whether any gap or expired record is left.
     pub fn prune(&mut self, state: &Queue, now: TimestampMs) -> bool {
         self.delays.prune(now, |_| true);
-        self.gaps.prune(PAST, |(from, to)| state.next_open(from) >= to);
+        self.gaps.prune(PAST, |run| state.skippable(run, &BTreeSet::new()).is_empty());
         self.expiries.prune(now, |run| expirable(state, run).next().is_none());
         self.gaps().next().is_some() || self.expiries.due(now).next().is_some()
     }
@@ -121,11 +134,13 @@ impl Survey {
         let has_pieces = state.pieces() < AHEAD_PIECES_MAX;
         let is_allowed =
             |run: &Run| has_pieces || run.0 < state.reach() || state.next_open(run.0) == state.start();
-        let gaps = self.gaps().filter(is_allowed).take(DUE_MAX);
+        let (mut gaps, filter_hash) = (self.gaps().filter(is_allowed), self.epoch.2);
+        let runs = if filter_hash.is_some() { gaps.by_ref().collect() } else { Vec::new() };
         let expired = self.expiries.due(now).filter(is_allowed).flat_map(|run| expirable(state, run));
         let room = DEAD_MAX.saturating_sub(state.dead().count()).min(DUE_MAX);
         Due {
-            gaps: gaps.map(|(from, to)| Settlement::Finish { from, to }).collect(),
+            excluded: Excluded { filter_hash, runs },
+            gaps: gaps.take(DUE_MAX).map(|(from, to)| Settlement::Finish { from, to }).collect(),
             expired: expired.filter(|(offset, _)| !may_be_held(*offset)).take(room).collect(),
         }
     }

@@ -1,5 +1,5 @@
 //! Keeps the states of records correct while no worker requests any: surveys the backlog of each group, dead-letters
-//! expired records and settles aborted ones.
+//! expired records and settles those that are aborted or excluded by the filter.
 //!
 //! A group without a backlog costs nothing beyond a check of its start offset. A surveyed backlog causes no reads and no
 //! proposals until a record is due, so idle shards stay quiescent.
@@ -38,6 +38,7 @@ impl QueueManager {
         loop {
             tokio::time::sleep(wait).await;
             let started = self.clock.monotonic();
+            self.local.filters.evict_idle(started);
             let mut pending = self.backlogs_with_work();
             // Each pass takes one step per group, so that a large backlog does not delay the others.
             while !pending.is_empty() && self.clock.monotonic().since(started) < SWEEP_INTERVAL {
@@ -99,7 +100,7 @@ impl QueueManager {
     }
 
     /// Returns whether any record was settled or dead-lettered.
-    async fn settle_due(&self, shard: &Shard, group: &GroupId) -> Result<bool, Error> {
+    pub(super) async fn settle_due(&self, shard: &Shard, group: &GroupId) -> Result<bool, Error> {
         let Some(survey) = self.survey_of(shard, group) else { return Ok(false) };
         let has_due = {
             let (mut survey, now) = (survey.lock(), self.clock.wall());
@@ -109,7 +110,8 @@ impl QueueManager {
             return Ok(false);
         }
         let queue = self.serve(shard.id(), group, false).await?;
-        let Due { gaps: mut settlements, expired } = queue.due(&survey)?;
+        queue.adopt_settings().await?;
+        let Due { gaps: mut settlements, excluded, expired } = queue.due(&survey)?;
         // A settlement would advance the reach, and a new leader releases every record below it.
         let has_command = self.require_level(FeatureLevel::QUEUE_CONTROL).is_ok();
         let reach = queue.read_state(Queue::reach)?;
@@ -123,7 +125,8 @@ impl QueueManager {
         }
         let has_expired = !undelivered.is_empty() && self.expire_undelivered(&queue, undelivered).await?;
         let results = queue.settle(settlements).await;
-        Ok(has_expired || results.iter().any(Result::is_ok))
+        let has_skipped = self.skip_excluded(&queue, &excluded).await?;
+        Ok(has_expired || has_skipped || results.iter().any(Result::is_ok))
     }
 
     async fn expire_undelivered(&self, queue: &QueuePartition, offsets: Vec<Offset>) -> Result<bool, Error> {

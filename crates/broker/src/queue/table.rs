@@ -11,7 +11,7 @@ mod pick;
 
 pub(super) use pick::{Acquire, Assignment, PROBE_WINDOW};
 
-use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record};
+use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record, Settings};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +39,8 @@ pub(super) struct RecordFields {
     pub expire_at: Option<TimestampMs>,
     /// The span in which it was produced, if that is sampled.
     pub trace: Option<TraceContext>,
+    /// The group's filter excludes it.
+    pub is_excluded: bool,
 }
 
 /// A worker's exclusive, time-limited hold on a record.
@@ -71,7 +73,7 @@ struct Entry {
     returns: u32,
     ready_at: TimestampMs,
     fields: RecordFields,
-    /// Whether the record has been scanned. If not, `fields` is empty.
+    /// Whether the record has been scanned and matches the filter. If not, it is removed when its lease ends.
     is_seen: bool,
     state: State,
 }
@@ -116,6 +118,7 @@ struct Evicted {
 #[derive(Debug)]
 pub(super) struct Table {
     policy: Policy,
+    settings: Settings,
     takeover: Takeover,
     /// All records below this offset have been scanned.
     cursor: Offset,
@@ -150,6 +153,7 @@ impl Table {
     pub fn new(policy: Policy, takeover: Takeover, start: Offset) -> Self {
         Self {
             policy,
+            settings: Settings::default(),
             takeover,
             cursor: start,
             reopened: None,
@@ -174,6 +178,15 @@ impl Table {
 
     pub fn policy(&self) -> &Policy {
         &self.policy
+    }
+
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// Sets the settings of a table that has not scanned any record.
+    pub fn with_settings(self, settings: Settings) -> Self {
+        Self { settings, ..self }
     }
 
     /// A new table with another policy. Workers keep their leases, and all other records are rescanned.
@@ -244,12 +257,16 @@ impl Table {
 
     /// Adds an unsettled record, with its replicated state.
     pub fn learn(&mut self, offset: Offset, fields: RecordFields, record: &Record, now: TimestampMs) {
+        // An excluded record that is still leased blocks its key until the lease ends.
+        if fields.is_excluded && self.lease(offset).is_none() {
+            return;
+        }
         if let Some(key) = fields.key {
             self.keys.entry(key).or_default().insert(offset);
         }
         if let Some(entry) = self.entries.get_mut(&offset) {
             // The entry may stem from a worker's claim that preceded the scan.
-            (entry.fields, entry.is_seen) = (fields, true);
+            (entry.fields, entry.is_seen) = (fields, !fields.is_excluded);
             if let (State::Leased(_), Some(key)) = (entry.state, fields.key) {
                 self.out.insert(key, offset);
             }

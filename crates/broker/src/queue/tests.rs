@@ -7,6 +7,7 @@ mod creation;
 mod dead_letters;
 mod deposed;
 mod depth;
+mod filters;
 mod gaps;
 mod input;
 mod leaders;
@@ -61,7 +62,7 @@ async fn append(node: &Node, records: &[Vec<u8>]) {
 }
 
 async fn configure(broker: &Broker, policy: Policy) {
-    let update = UpdateQueue { group: group(), topics: vec![topic()], policy };
+    let update = UpdateQueue { group: group(), topics: vec![topic()], changes: Vec::new(), policy };
     broker.update_queue_group(&context(), update).await.unwrap();
 }
 
@@ -77,6 +78,7 @@ fn open(member: &str, held: Vec<bytes::Bytes>) -> Open {
         member,
         partitions: vec![(topic(), PartitionId(0))],
         held,
+        filter: None,
         options: StreamOptions::default(),
     }
 }

@@ -2,6 +2,7 @@
 //! changed on its own, and reported with the group.
 
 use super::names::topic_of;
+use super::stats::PartitionStats;
 use crate::routes::{Routes, TopicRoute};
 use flotilla_machine::queue::Policy;
 use flotilla_types::bytesize::ByteSize;
@@ -34,6 +35,22 @@ pub(super) fn warnings<'a>(
     warnings.sort();
     warnings.dedup();
     warnings
+}
+
+/// Reports a partition whose settings differ from those of the group's first partition. An interrupted update causes
+/// this, and so do workers that create the group at the same time with different filters.
+pub(super) fn of_divergence(group: &GroupId, partitions: &[PartitionStats]) -> Option<Warning> {
+    let mut digests = partitions.iter().filter_map(|stats| {
+        let summary = stats.summary.as_ref().ok().filter(|summary| summary.is_there)?;
+        Some((stats, summary.settings_digest))
+    });
+    let (_, first) = digests.next()?;
+    let (PartitionStats { topic, partition, .. }, _) = digests.find(|(_, digest)| *digest != first)?;
+    let message = format!(
+        "group {group} has a different filter in partition {topic}/{partition}; set it again with \
+         `flotilla group update {group}`"
+    );
+    Some(Warning { topic: topic.clone(), message })
 }
 
 fn of_source(group: &GroupId, policy: &Policy, source: &TopicRoute) -> Vec<String> {

@@ -45,7 +45,7 @@ pub(super) async fn run(
         ..QueueOptions::default()
     };
     let (mut consumer, admin) = tokio::select! {
-        started = start(session, &arguments.group, &arguments.topics, options) => started?,
+        started = start(session, &arguments.membership, &arguments.topics, options) => started?,
         () = signals.any() => return Err(Failed::Interrupted),
     };
     let signals = RunnerSignals::new(signals)?;
@@ -71,7 +71,7 @@ pub(super) async fn run(
     // After a timeout, the pending settlements are counted as unknown.
     let closed = tokio::time::timeout(CLOSE_TIMEOUT, consumer.close()).await;
     print_notices(&handle);
-    crate::warnings::of_dropped(&admin, &arguments.group, &arguments.topics).await;
+    crate::warnings::of_dropped(&admin, &arguments.membership.group, &arguments.topics).await;
     let state = runner.state();
     if session.shows_progress() && (state.started > 0 || !has_failed(&ended)) {
         eprintln!("{}", summary(&handle.settlements()));

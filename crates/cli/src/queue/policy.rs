@@ -3,10 +3,11 @@
 use crate::args::{OutputArgument, duration};
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
+use crate::record_filter::FilterArgs;
 use crate::session::Session;
 use crate::warnings;
 use clap::{Args, ValueEnum};
-use flotilla_client::queue::admin::{QueueGroup, QueuePolicy};
+use flotilla_client::queue::admin::{QueueChanges, QueueGroup, QueuePolicy, QueueSettings};
 use flotilla_types::{Reason, duration as durations, limits};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -24,7 +25,9 @@ pub struct DescribeArguments {
 /// `flotilla queue create`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  flotilla queue create orders -g billing --max-deliveries 10 --backoff-max 1h --order key")]
+  flotilla queue create orders -g billing --max-deliveries 10 --backoff-max 1h --order key
+  # Deliver only records whose routing key starts with eu
+  flotilla queue create orders -g billing-eu --route 'eu.#'")]
 pub struct CreateArguments {
     /// Topics that the group receives records from
     #[arg(required = true, add = crate::completion::topics())]
@@ -34,6 +37,8 @@ pub struct CreateArguments {
     group: String,
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    filter: FilterArgs,
     /// Do not fail if the group already exists, and leave it unchanged
     #[arg(long)]
     if_not_exists: bool,
@@ -56,6 +61,8 @@ pub struct UpdateArguments {
     group: String,
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    filter: FilterArgs,
     /// Reset these settings to their defaults (comma-separated)
     #[arg(long, value_enum, ignore_case = true, value_delimiter = ',', value_name = "SETTING")]
     unset: Vec<Setting>,
@@ -119,6 +126,7 @@ enum Setting {
     BackoffJitter,
     DeadLetterTopic,
     DeadLetterCopyValue,
+    Filter,
 }
 
 pub(crate) const POLICY: Shape = Shape {
@@ -142,6 +150,7 @@ pub(crate) const POLICY: Shape = Shape {
             "topic that stores the dead letters; empty for the default, TOPIC.GROUP.dlq",
         ),
         Column::wide("dead_letter_copy_value", "whether dead letters contain a copy of the record"),
+        Column::new("filter", "filter that selects the records to deliver; empty if the group has none"),
     ],
 };
 
@@ -220,7 +229,19 @@ impl Setting {
             Self::BackoffJitter => policy.backoff_jitter = None,
             Self::DeadLetterTopic => policy.dead_letter_topic = None,
             Self::DeadLetterCopyValue => policy.dead_letter_copy_value = None,
+            Self::Filter => {}
         }
+    }
+}
+
+/// The changes to the settings that are not part of the policy.
+fn changes(filter: &FilterArgs, unset: &[Setting]) -> Result<QueueChanges, Failed> {
+    match (filter.filter()?, unset.contains(&Setting::Filter)) {
+        (Some(_), true) => {
+            Err(Failed::Usage("--unset filter cannot be used with --route or --where".to_owned()))
+        }
+        (None, false) => Ok(QueueChanges::default()),
+        (filter, _) => Ok(QueueChanges::default().filter(filter.as_ref())),
     }
 }
 
@@ -228,24 +249,26 @@ impl Setting {
 pub(super) async fn describe(session: &Session, arguments: &DescribeArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&POLICY)?;
     let admin = session.client().await?.admin();
-    let group = admin.queue_group(&arguments.group).await?;
+    let (group, settings) = admin.queue_group_with_settings(&arguments.group).await?;
     warnings::of_queue_group(&admin, &group.group_id).await;
-    printer.one(row(&group))
+    printer.one(row(&group, &settings))
 }
 
 /// Makes a group.
 pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&POLICY)?;
     let policy = arguments.settings.over(QueuePolicy::default())?;
+    let changes = changes(&arguments.filter, &[])?;
     let admin = session.client().await?.admin();
-    let made = match admin.create_queue_group(&arguments.group, &arguments.topics, &policy).await {
+    let created = admin.create_queue_group_with(&arguments.group, &arguments.topics, &policy, &changes).await;
+    let (made, settings) = match created {
         Err(error) if arguments.if_not_exists && error.reason() == Some(Reason::AlreadyExists) => {
-            admin.queue_group(&arguments.group).await?
+            admin.queue_group_with_settings(&arguments.group).await?
         }
         made => made?,
     };
     warnings::of_queue_group(&admin, &made.group_id).await;
-    printer.one(row(&made))
+    printer.one(row(&made, &settings))
 }
 
 /// Changes a group's policy, or gives it more topics.
@@ -253,7 +276,8 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     let printer = arguments.output.printer(&POLICY)?;
     let UpdateArguments { topics, group, settings, unset, .. } = arguments;
     let specified = settings.over(QueuePolicy::default())?;
-    if specified == QueuePolicy::default() && unset.is_empty() && topics.is_empty() {
+    let changes = changes(&arguments.filter, unset)?;
+    if specified == QueuePolicy::default() && changes.is_empty() && unset.is_empty() && topics.is_empty() {
         return Err(Failed::Usage(
             "nothing to update: specify a setting, --unset or a topic to add".to_owned(),
         ));
@@ -261,7 +285,8 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     let admin = session.client().await?.admin();
     let mut policy = admin.queue_group(group).await?.policy;
     unset.iter().for_each(|setting| setting.unset(&mut policy));
-    let updated = admin.update_queue_group(group, topics, &settings.over(policy)?).await?;
+    let (updated, settings) =
+        admin.update_queue_group_with(group, topics, &settings.over(policy)?, &changes).await?;
     let overridden = Setting::value_variants()
         .iter()
         .filter(|&setting| unset.contains(setting) && setting.is_set(&specified));
@@ -269,10 +294,10 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
         warnings::of_ignored_unset(value.get_name());
     }
     warnings::of_queue_group(&admin, group).await;
-    printer.one(row(&updated))
+    printer.one(row(&updated, &settings))
 }
 
-fn row(group: &QueueGroup) -> Value {
+fn row(group: &QueueGroup, settings: &QueueSettings) -> Value {
     let policy = &group.policy;
     json!({
         "group_id": group.group_id,
@@ -289,6 +314,7 @@ fn row(group: &QueueGroup) -> Value {
         },
         "dead_letter_topic": policy.dead_letter_topic,
         "dead_letter_copy_value": policy.dead_letter_copy_value,
+        "filter": settings.filter,
     })
 }
 
@@ -332,7 +358,10 @@ mod tests {
     #[test]
     fn every_column_is_there() {
         let topics = vec!["orders".to_owned()];
-        let row = row(&QueueGroup { group_id: "g".to_owned(), topics, policy: QueuePolicy::default() });
+        let row = row(
+            &QueueGroup { group_id: "g".to_owned(), topics, policy: QueuePolicy::default() },
+            &QueueSettings::default(),
+        );
         for column in POLICY.columns {
             let field = column.field.split('.').try_fold(&row, |value, name| value.get(name));
             assert!(field.is_some(), "{} is missing", column.field);

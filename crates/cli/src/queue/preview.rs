@@ -1,12 +1,12 @@
 //! `flotilla queue receive` without a settlement flag, for topics that the group does not exist in. A worker would create
 //! the group there, so the records are read as a consumer reads them.
 
-use super::worker::write_record;
+use super::worker::{Membership, write_record};
 use crate::exit::Failed;
 use crate::record_writer::Writer;
 use crate::session::Session;
 use crate::stdout::print_records;
-use flotilla_client::{Admin, ConsumerOptions, Position};
+use flotilla_client::{Admin, ConsumerOptions, Filter, Position};
 use flotilla_types::Reason;
 use std::time::Duration;
 
@@ -14,13 +14,28 @@ use std::time::Duration;
 /// topics.
 pub(super) async fn run(
     session: &Session,
-    group: &str,
+    membership: &Membership,
     topics: &[String],
     writer: &Writer,
     (most, idle): (u64, Duration),
 ) -> Result<(u64, Vec<String>), Failed> {
+    let (group, mut filter) = (&membership.group, membership.filter.filter()?);
     let client = session.client().await?;
-    let (known, unknown) = split_topics(&client.admin(), group, topics).await?;
+    let existing = match client.admin().queue_group_with_settings(group).await {
+        Ok((found, settings)) => {
+            let current = settings.filter.as_deref();
+            if filter.is_some_and(|requested| Some(requested.as_str()) != current) {
+                // The leaders refuse the worker, without adding the group to a topic.
+                return Ok((0, topics.to_vec()));
+            }
+            let unsupported = |error| Failed::Usage(format!("cannot apply the group's filter: {error}"));
+            filter = current.map(Filter::parse).transpose().map_err(unsupported)?;
+            found.topics
+        }
+        Err(error) if error.reason() == Some(Reason::NotFound) => Vec::new(),
+        Err(error) => return Err(error.into()),
+    };
+    let (known, unknown) = split_topics(&client.admin(), group, topics, &existing).await?;
     if unknown.is_empty() {
         return Ok((0, known));
     }
@@ -31,6 +46,7 @@ pub(super) async fn run(
         );
     }
     let mut consumer = client.consumer(ConsumerOptions::default());
+    consumer.set_filter(filter);
     for topic in &unknown {
         consumer.assign_topic(topic, Position::Start).await?;
     }
@@ -53,12 +69,8 @@ async fn split_topics(
     admin: &Admin,
     group: &str,
     topics: &[String],
+    existing: &[String],
 ) -> Result<(Vec<String>, Vec<String>), Failed> {
-    let existing = match admin.queue_group(group).await {
-        Ok(found) => found.topics,
-        Err(error) if error.reason() == Some(Reason::NotFound) => Vec::new(),
-        Err(error) => return Err(error.into()),
-    };
     let (known, mut unknown): (Vec<String>, Vec<String>) =
         topics.iter().cloned().partition(|topic| existing.contains(topic));
     unknown.sort();

@@ -11,7 +11,8 @@
 
 use super::exec::options::{JobOptions, duration_in};
 use super::worker::{
-    CLOSE_TIMEOUT, POLL_INTERVAL, has_failed, print_hints, print_notices, start, unconfirmed, write,
+    CLOSE_TIMEOUT, Membership, POLL_INTERVAL, has_failed, print_hints, print_notices, start, unconfirmed,
+    write,
 };
 use super::{exec, preview};
 use crate::exit::Failed;
@@ -30,6 +31,9 @@ use std::time::Duration;
 
 const EXAMPLES: &str = "Without --ack, --reject or --exec, the command previews records: it prints them and \
 releases them to the queue.
+
+A filter belongs to the group. --route and --where set it if the worker creates the group, and must otherwise be \
+the same as the group's. Without them, the worker uses the group's filter.
 
 With --exec, the shell command receives the value on stdin, or the record as formatted by --format or \
 --output json. Its environment contains RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT and \
@@ -64,9 +68,8 @@ pub struct Arguments {
     /// Topics to receive records from
     #[arg(required = true, add = crate::completion::topics())]
     pub(super) topics: Vec<String>,
-    /// Queue group to join. Its workers share the records
-    #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
-    pub(super) group: String,
+    #[command(flatten)]
+    pub(super) membership: Membership,
     /// Acknowledge each record after printing it
     #[arg(long, group = "ending")]
     ack: bool,
@@ -156,7 +159,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         (Ending::GiveBack, Some(most)) => {
             let idle = arguments.idle_timeout.unwrap_or(LOOK_IDLE);
             tokio::select! {
-                previewed = preview::run(session, &arguments.group, &arguments.topics, &writer, (most, idle)) => previewed?,
+                previewed = preview::run(session, &arguments.membership, &arguments.topics, &writer, (most, idle)) => previewed?,
                 stopped = requested(&mut signals) => return Err(stopped),
             }
         }
@@ -177,7 +180,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         close_timeout: CLOSE_TIMEOUT,
         ..QueueOptions::default()
     };
-    let started = start(session, &arguments.group, &topics, options);
+    let started = start(session, &arguments.membership, &topics, options);
     let (mut consumer, admin) = tokio::select! {
         started = started => started?,
         () = signals.any() => return Err(Failed::Interrupted),
@@ -198,7 +201,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         let how = if matches!(ended, Err(Failed::Interrupted)) { ", then interrupted" } else { "" };
         eprintln!("{what}{}{how}", unconfirmed(&worker.settlements()));
     }
-    crate::warnings::of_dropped(&admin, &arguments.group, &arguments.topics).await;
+    crate::warnings::of_dropped(&admin, &arguments.membership.group, &arguments.topics).await;
     ended.and(worker.settlement_error().map_or(closed, Err).map_err(Failed::from))?;
     check_count(count, arguments.num, arguments.idle_timeout)
 }

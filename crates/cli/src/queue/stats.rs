@@ -164,7 +164,7 @@ impl Total {
         });
         let unscanned = (self.unscanned > 0).then(|| {
             format!(
-                "the counts are approximate: {} not been scanned and may be delayed, blocked, expired or aborted",
+                "the counts are approximate: {} not been scanned and may be delayed, blocked, expired, aborted or filtered out",
                 counted_as(self.unscanned, "record has", "records have")
             )
         });

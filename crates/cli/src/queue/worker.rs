@@ -4,8 +4,10 @@ use super::stats;
 use crate::existence::require_topics;
 use crate::exit::Failed;
 use crate::hints::{Hints, partition_hints};
+use crate::record_filter::FilterArgs;
 use crate::record_writer::Writer;
 use crate::session::Session;
+use clap::Args;
 use flotilla_client::queue::{LeasedRecord, QueueConsumer, QueueHandle, SettlementCounts};
 use flotilla_client::{Admin, ConsumedRecord, QueueOptions};
 use serde_json::{Value, json};
@@ -15,6 +17,16 @@ use std::time::Duration;
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Time limit for sending the last settlements when the worker closes.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The group that a worker joins, and the records that it expects.
+#[derive(Debug, Args)]
+pub(super) struct Membership {
+    /// Queue group to join. Its workers share the records
+    #[arg(short = 'g', long, value_name = "GROUP", add = crate::completion::queue_groups())]
+    pub(super) group: String,
+    #[command(flatten)]
+    pub(super) filter: FilterArgs,
+}
 
 /// The part of a summary about settlements that the cluster did not confirm; empty if there are none.
 pub(super) fn unconfirmed(counts: &SettlementCounts) -> String {
@@ -37,14 +49,18 @@ pub(super) fn has_failed(ended: &Result<(), Failed>) -> bool {
 /// Connects and starts a worker in the group.
 pub(super) async fn start(
     session: &Session,
-    group: &str,
+    membership: &Membership,
     topics: &[String],
     options: QueueOptions,
 ) -> Result<(QueueConsumer, Admin), Failed> {
+    let filter = membership.filter.filter()?;
     let client = session.client().await?;
     require_topics(&client.admin(), topics).await?;
-    let consumer = client.queue(group).topics(topics).options(options).start()?;
-    Ok((consumer, client.admin()))
+    let mut builder = client.queue(&membership.group).topics(topics).options(options);
+    if let Some(filter) = filter {
+        builder = builder.filter(filter);
+    }
+    Ok((builder.start()?, client.admin()))
 }
 
 /// Prints the worker's new notices to stderr. They are warnings, so `--no-progress` does not hide them.

@@ -4,8 +4,10 @@
 
 mod dead_letters;
 mod policy;
+mod settings;
 mod stats;
 
 pub use dead_letters::{Cause, Chosen, DeadLetter, DeadLetterRun, DeadLetters, Progress, ReplayTo};
 pub use policy::{QueueGroup, QueuePolicy, QueueWarning};
+pub use settings::{QueueChanges, QueueSettings};
 pub use stats::{Depth, QueueDetails, QueueRetention, QueueStats};

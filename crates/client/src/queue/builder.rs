@@ -3,8 +3,10 @@
 use super::breaker::BreakerOptions;
 use super::config::QueueOptions;
 use super::consumer::QueueConsumer;
+use super::group::GroupView;
 use crate::client::Inner;
 use crate::error::{Error, Result};
+use flotilla_filter::Filter;
 use flotilla_types::{TopicName, duration, name};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +19,21 @@ pub struct QueueBuilder {
     topics: Vec<String>,
     options: QueueOptions,
     handler_timeout: Option<Duration>,
+    view: GroupView,
 }
 
 impl QueueBuilder {
     /// Sets the topics to consume.
     pub fn topics<T: Into<String>>(mut self, topics: impl IntoIterator<Item = T>) -> Self {
         self.topics = topics.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Sets the filter that the group gets if this worker creates it. If the group exists with a different filter or
+    /// without one, the worker fails with `INVALID_ARGUMENT`. By default, and once it is running, the worker uses the
+    /// group's current filter.
+    pub fn filter(mut self, filter: Filter) -> Self {
+        self.view.request_filter(&filter);
         self
     }
 
@@ -91,7 +102,14 @@ impl QueueBuilder {
             let [timeout, min, max] = [timeout, *range.start(), *range.end()].map(duration::format);
             return Err(Error::invalid(format!("handler_timeout is {timeout}, expected {min} to {max}")));
         }
-        Ok(QueueConsumer::start(self.client, self.group, topics, self.options, self.handler_timeout))
+        Ok(QueueConsumer::start(
+            self.client,
+            self.group,
+            topics,
+            self.options,
+            self.handler_timeout,
+            self.view,
+        ))
     }
 }
 
@@ -114,6 +132,13 @@ impl crate::Client {
     /// ```
     pub fn queue(&self, group: impl Into<String>) -> QueueBuilder {
         let (topics, options) = (Vec::new(), QueueOptions::default());
-        QueueBuilder { client: self.inner(), group: group.into(), topics, options, handler_timeout: None }
+        QueueBuilder {
+            client: self.inner(),
+            group: group.into(),
+            topics,
+            options,
+            handler_timeout: None,
+            view: GroupView::default(),
+        }
     }
 }

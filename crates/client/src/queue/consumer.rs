@@ -1,6 +1,7 @@
 //! The application's side of a queue: records one by one, or handlers that are given them.
 
 use super::config::QueueOptions;
+use super::group::GroupView;
 use super::handle::QueueHandle;
 use super::record::LeasedRecord;
 use super::shared::Shared;
@@ -49,8 +50,9 @@ impl QueueConsumer {
         topics: Vec<TopicName>,
         options: QueueOptions,
         handler_timeout: Option<Duration>,
+        view: GroupView,
     ) -> Self {
-        let shared = Arc::new(Shared::new(client, group, options));
+        let shared = Arc::new(Shared::new(client, group, options, view));
         let mut tasks = vec![Owned::spawn(keep(Arc::clone(&shared)))];
         tasks.extend(topics.into_iter().map(|topic| Owned::spawn(topic::run(Arc::clone(&shared), topic))));
         Self { handle: QueueHandle { shared }, handler_timeout, tasks }

@@ -2,11 +2,13 @@
 //! so the worker keeps a copy, and restores it instead of continuing with the defaults.
 
 use super::Key;
-use super::admin::QueuePolicy;
+use super::admin::{QueueChanges, QueuePolicy, QueueSettings};
 use super::notice::Notice;
 use super::shared::Shared;
 use crate::admin::Admin;
 use crate::error::Error;
+use flotilla_filter::Filter;
+use flotilla_proto::v1;
 use flotilla_proto::v1::receive_response::GroupState;
 use flotilla_types::{Reason, TopicName};
 use std::collections::BTreeSet;
@@ -15,15 +17,30 @@ use std::sync::Arc;
 /// `max_deliveries` of the default policy, which leaders do not send.
 const MAX_DELIVERIES_DEFAULT: u32 = 5;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct GroupView {
     /// The policy that a leader last reported, unless it is the default.
     pub(crate) custom_policy: Option<QueuePolicy>,
+    /// The settings that a leader last reported.
+    settings: Option<QueueSettings>,
+    /// Sent until a leader accepts it, so that a later change of the group's filter does not fail the worker.
+    pub(crate) requested_filter: Option<v1::Filter>,
     /// Topics for which a creation was reported. The streams of several partitions can create the group at once.
     pub(crate) reported: BTreeSet<TopicName>,
 }
 
 impl GroupView {
+    pub(crate) fn request_filter(&mut self, filter: &Filter) {
+        self.requested_filter =
+            Some(v1::Filter { expression: filter.as_str().to_owned(), ..v1::Filter::default() });
+    }
+
+    /// Whether a stream that created the group would lose its policy or settings.
+    pub(crate) fn must_exist(&self) -> bool {
+        let has_filter = self.settings.as_ref().is_some_and(|settings| settings.filter.is_some());
+        self.custom_policy.is_some() || (has_filter && self.requested_filter.is_none())
+    }
+
     /// The number of failed attempts after which a record is dead-lettered.
     pub(crate) fn max_deliveries(&self) -> u32 {
         self.custom_policy.as_ref().and_then(|policy| policy.max_deliveries).unwrap_or(MAX_DELIVERIES_DEFAULT)
@@ -32,6 +49,14 @@ impl GroupView {
 
 /// Records what a leader reports about the group.
 pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
+    let settings = QueueSettings { filter: state.filter.map(|filter| filter.expression) };
+    let previous = shared.look(|inside| {
+        inside.group.requested_filter = None;
+        inside.group.settings.replace(settings.clone())
+    });
+    if previous.is_some_and(|previous| previous.filter != settings.filter) {
+        shared.notify(Notice::FilterChanged { filter: settings.filter });
+    }
     let is_new = shared.look(|inside| {
         inside.group.custom_policy = state.custom_policy.map(QueuePolicy::from_wire);
         let lease = inside.group.custom_policy.as_ref().and_then(|policy| policy.lease_duration);
@@ -46,13 +71,22 @@ pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
 /// Recreates the group if `error` ended a stream because the group is gone. Returns the error to continue with, which
 /// is retriable if the group exists again.
 pub(super) async fn restore(shared: &Shared, (topic, _): &Key, error: Error) -> Error {
-    let policy = shared.look(|inside| inside.group.custom_policy.clone());
-    let Some(policy) = policy.filter(|_| error.reason() == Some(Reason::NotFound)) else {
+    let (policy, settings) = shared.look(|inside| {
+        (inside.group.custom_policy.clone(), inside.group.settings.clone().unwrap_or_default())
+    });
+    if error.reason() != Some(Reason::NotFound) || (policy.is_none() && settings == QueueSettings::default())
+    {
         shared.look(|inside| inside.group.reported.remove(topic));
         return error;
+    }
+    let Some(policy) = policy else {
+        // The next stream creates the group with its filter, which requires no permission to alter the group.
+        shared.look(|inside| inside.group.requested_filter = settings.filter_to_wire());
+        return Error::retriable(Reason::NotFound, format!("queue group {} was deleted", shared.group));
     };
+    let changes = QueueChanges::restoring(settings);
     let (admin, group) = (Admin::new(Arc::clone(&shared.client)), &shared.group);
-    match admin.create_queue_group(group, &[topic.to_string()], &policy).await {
+    match admin.create_queue_group_with(group, &[topic.to_string()], &policy, &changes).await {
         Ok(_) => {
             if shared.look(|inside| inside.group.reported.insert(topic.clone())) {
                 shared.notify(Notice::GroupRestored { topic: topic.clone() });

@@ -18,6 +18,11 @@ pub enum Notice {
         /// The topic that it was recreated in.
         topic: TopicName,
     },
+    /// The group's filter was changed, and the worker now receives the records that match the new one.
+    FilterChanged {
+        /// The new filter, or `None` if it was removed.
+        filter: Option<String>,
+    },
     /// The circuit breaker opened. No handler starts until the pause ends.
     Paused {
         /// Consecutive failures.
@@ -41,6 +46,8 @@ impl fmt::Display for Notice {
             Self::Paused { failures, pause, reason } => {
                 write!(f, "pausing for {pause:?} after {failures} consecutive failures (last: {reason})")
             }
+            Self::FilterChanged { filter: Some(filter) } => write!(f, "the filter is now `{filter}`"),
+            Self::FilterChanged { filter: None } => f.write_str("the filter was removed"),
             Self::Resumed => f.write_str("a record succeeded, resuming"),
         }
     }

@@ -199,10 +199,10 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
         partitions: vec![to_wire(key)],
         held,
         credit: inside.leases.outbox(key).take_credit(),
-        filter: None,
+        filter: inside.group.requested_filter.clone(),
         confirms_start: true,
         report_group: true,
-        require_group: inside.group.custom_policy.is_some(),
+        require_group: inside.group.must_exist(),
         probe: inside.leases.probe().into(),
     });
     let first = v1::ReceiveRequest { request: Some(Request::Open(open)) };

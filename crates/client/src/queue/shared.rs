@@ -56,7 +56,7 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(client: Arc<Inner>, group: String, options: QueueOptions) -> Self {
+    pub(crate) fn new(client: Arc<Inner>, group: String, options: QueueOptions, view: GroupView) -> Self {
         let random = &client.options.random;
         let member_id = crate::groups::shared::uuid(random.bits(), random.bits());
         let options = options.bounded();
@@ -65,7 +65,7 @@ impl Shared {
             errors: VecDeque::new(),
             trouble: BTreeMap::new(),
             breaker: BreakerState::default(),
-            group: GroupView::default(),
+            group: view,
             notices: VecDeque::new(),
         };
         Self {

@@ -3,6 +3,7 @@
 
 use super::policy::Policy;
 use super::record::Cause;
+use super::settings::{Setting, Settings};
 use crate::encoding::{Bad, Field, Reader};
 use flotilla_types::{GroupId, LogIndex, Offset, TimestampMs};
 
@@ -77,6 +78,39 @@ pub enum Command {
         /// The leader's clock.
         now: TimestampMs,
     },
+    /// Creates a group with its settings, so that it never delivers without them. Has no effect if the group exists.
+    Create {
+        /// The group.
+        group: GroupId,
+        /// Its settings.
+        settings: Settings,
+        /// Its policy.
+        policy: Policy,
+        /// The end of its pause in other partitions, in cluster time.
+        paused_until: Option<TimestampMs>,
+        /// The leader's clock.
+        now: TimestampMs,
+    },
+    /// Changes some settings of a group.
+    Update {
+        /// The group.
+        group: GroupId,
+        /// The new values.
+        changes: Vec<Setting>,
+        /// The leader's clock.
+        now: TimestampMs,
+    },
+    /// Settles records that the group's filter excludes. Has no effect if the filter has changed.
+    Skip {
+        /// The group.
+        group: GroupId,
+        /// [`Settings::filter_hash`] of the filter that the leader evaluated.
+        filter_hash: u64,
+        /// The first offset of each range, and the offset after its last record.
+        ranges: Vec<(Offset, Offset)>,
+        /// The leader's clock.
+        now: TimestampMs,
+    },
 }
 
 /// One decision about a record, or a range of them.
@@ -146,6 +180,9 @@ mod kind {
     pub const CREATE_PAUSED: u8 = 116;
     pub const SEEK: u8 = 117;
     pub const EXPIRE: u8 = 118;
+    pub const CREATE: u8 = 119;
+    pub const UPDATE: u8 = 120;
+    pub const SKIP: u8 = 121;
 }
 
 /// Writes the number and the fields in the order given.
@@ -166,7 +203,10 @@ impl Command {
             | Self::Pause { now, .. }
             | Self::CreatePaused { now, .. }
             | Self::Seek { now, .. }
-            | Self::Expire { now, .. } => *now,
+            | Self::Expire { now, .. }
+            | Self::Create { now, .. }
+            | Self::Update { now, .. }
+            | Self::Skip { now, .. } => *now,
         }
     }
 
@@ -184,6 +224,13 @@ impl Command {
             }
             Self::Seek { group, to, rewind, now } => put!(out, kind::SEEK, group, to, rewind, now),
             Self::Expire { group, offsets, now } => put!(out, kind::EXPIRE, group, offsets, now),
+            Self::Create { group, settings, policy, paused_until, now } => {
+                put!(out, kind::CREATE, group, settings, policy, paused_until, now);
+            }
+            Self::Update { group, changes, now } => put!(out, kind::UPDATE, group, changes, now),
+            Self::Skip { group, filter_hash, ranges, now } => {
+                put!(out, kind::SKIP, group, filter_hash, ranges, now);
+            }
         }
     }
 
@@ -218,6 +265,22 @@ impl Command {
             kind::EXPIRE => {
                 Self::Expire { group: Field::take(r)?, offsets: Field::take(r)?, now: Field::take(r)? }
             }
+            kind::CREATE => Self::Create {
+                group: Field::take(r)?,
+                settings: Field::take(r)?,
+                policy: Field::take(r)?,
+                paused_until: Field::take(r)?,
+                now: Field::take(r)?,
+            },
+            kind::UPDATE => {
+                Self::Update { group: Field::take(r)?, changes: Field::take(r)?, now: Field::take(r)? }
+            }
+            kind::SKIP => Self::Skip {
+                group: Field::take(r)?,
+                filter_hash: Field::take(r)?,
+                ranges: Field::take(r)?,
+                now: Field::take(r)?,
+            },
             _ => return Ok(None),
         }))
     }

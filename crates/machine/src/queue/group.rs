@@ -1,12 +1,14 @@
 //! One queue group in one partition: what is settled, and what is known of records that came back.
 
 mod seek;
+mod skip;
 
 use super::command::{End, Settlement};
 use super::outcome::{Refusal, Settled};
 use super::policy::Policy;
 use super::ranges::Ranges;
 use super::record::{Cause, Death, Record};
+use super::settings::Settings;
 use super::{Step, offset_key};
 use crate::encoding::fields;
 use crate::outcome::Broken;
@@ -27,6 +29,7 @@ pub const RANGES_MAX: usize = 250_000;
 pub struct Queue {
     pub(super) head: Head,
     pub(super) policy: Policy,
+    pub(super) settings: Settings,
     /// Settled offsets above the start. Where retention has moved the start, some below it wait to be removed.
     pub(super) settled: Ranges,
     /// Records that came back, or are dead.
@@ -64,7 +67,8 @@ pub(super) struct Touched {
 impl Queue {
     pub(super) fn new(head: Head) -> Self {
         let (settled, returned, dead) = (Ranges::default(), BTreeMap::new(), BTreeSet::new());
-        Self { head, policy: Policy::default(), settled, returned, dead, dropped: 0, paused_until: None }
+        let (policy, settings) = (Policy::default(), Settings::default());
+        Self { head, policy, settings, settled, returned, dead, dropped: 0, paused_until: None }
     }
 
     /// The entry that created the group in this partition, or that last rewound it.
@@ -85,6 +89,11 @@ impl Queue {
     /// Its policy.
     pub fn policy(&self) -> &Policy {
         &self.policy
+    }
+
+    /// Its optional settings.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
     }
 
     /// Records of the partition that became dead letters.

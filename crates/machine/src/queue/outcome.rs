@@ -28,6 +28,11 @@ pub enum Outcome {
         /// The target, clamped to the log.
         to: Offset,
     },
+    /// Records that the filter excludes were settled.
+    Skipped {
+        /// Their number.
+        records: u64,
+    },
     /// Nothing was done.
     Refused(Refusal),
 }

@@ -9,5 +9,6 @@ mod control;
 mod formats;
 mod model;
 mod retention;
+mod settings;
 mod stories;
 mod world;

@@ -194,6 +194,7 @@ async fn a_worker_gets_records_for_as_long_as_it_may_read_them() {
             member: None,
             partitions: vec![(topic.clone(), PartitionId(0))],
             held: Vec::new(),
+            filter: None,
             options: crate::queue::StreamOptions::default(),
         };
         let worker = broker.receive(&billing(), open).await.unwrap();
@@ -216,7 +217,7 @@ async fn who_chooses_where_dead_letters_go_may_read_what_they_are_copies_of() {
     }
     let update = |topics: Vec<TopicName>, letters: &str| {
         let policy = Policy { dead_letter_topic: TopicName::new(letters).ok(), ..Policy::default() };
-        UpdateQueue { group: GroupId::new("mail").unwrap(), topics, policy }
+        UpdateQueue { group: GroupId::new("mail").unwrap(), topics, changes: Vec::new(), policy }
     };
     broker.update_queue_group(&administrator(), update(vec![secret], "")).await.unwrap();
     broker.update_queue_group(&billing(), update(Vec::new(), "")).await.unwrap();

@@ -89,7 +89,7 @@ async fn perform(node: &Node, caller: &Context, call: Call) -> Option<Duration> 
         }
         Call::Receive => {
             let (partitions, options) = (vec![(source, PartitionId(0))], StreamOptions::default());
-            let open = Open { group, member: None, partitions, held: Vec::new(), options };
+            let open = Open { group, member: None, partitions, held: Vec::new(), filter: None, options };
             let receiver = broker.receive(caller, open).await.unwrap();
             let event = broker.receive_next(caller, &receiver, Room { records: 1, bytes: 1 }).await;
             assert!(matches!(event, Ok(Event::Records(_))), "{event:?}");

@@ -244,6 +244,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(queues, sample::<queue::dead_letters::settle::Finish>(), &QUEUE).await;
     table.row(queues, sample::<queue::dead_letters::settle::Reopen>(), &QUEUE).await;
     table.row(queues, sample::<queue::pause::Pause>(), &QUEUE).await;
+    table.row(queues, sample::<queue::settings::UpdateSettings>(), &QUEUE).await;
     table.row(queues, sample::<queue::seek::SeekPartition>(), &QUEUE).await;
     table.one_node::<queue::pull::Take>(queues).await;
     table.one_node::<queue::pull::Wait>(queues).await;

@@ -349,6 +349,12 @@ impl Samples {
         self.add("Queue.Letters", GetLetters { shard, list: of(list) }, page);
         self.add("Queue.Finish", Finish { group: group(), shard, offsets: of([3, 4]) }, ());
         self.add("Queue.Pause", queue::pause::Pause { group: group(), shard, until: Some(1002) }, ());
+        let changes = of(json!([{"Filter": "true"}]));
+        self.add(
+            "Queue.UpdateSettings",
+            queue::settings::UpdateSettings { group: group(), shard, changes },
+            (),
+        );
         let seek = queue::seek::SeekPartition { group: group(), shard, to: of(4), redeliver: true };
         self.add("Queue.Seek", seek, [9, 4]);
         let mut paused = policy();

@@ -39,7 +39,7 @@ async fn seek(broker: &Broker, request: Seek) -> Seeked {
     until("a seek", async || broker.seek_group(&context(), request.clone()).await.ok()).await
 }
 
-async fn move_to(node: &Node, to: SeekTo) {
+pub(super) async fn move_to(node: &Node, to: SeekTo) {
     assert_eq!(seek(&node.broker, seek_request(group(), to, false)).await.errors, []);
 }
 
@@ -78,7 +78,12 @@ async fn a_pause_covers_partitions_and_topics_that_are_added_later() {
         node.produce(batch(&added, &["a"], None)).await.unwrap();
         topics.push(added.clone());
         if is_configured {
-            let update = UpdateQueue { group: group(), topics: vec![added], policy: Policy::default() };
+            let update = UpdateQueue {
+                group: group(),
+                topics: vec![added],
+                changes: Vec::new(),
+                policy: Policy::default(),
+            };
             node.broker.update_queue_group(&context(), update).await.unwrap();
         }
     }
@@ -138,8 +143,12 @@ async fn every_target_of_a_seek_moves_a_queue_group() {
             let outcome = if is_done { Outcome::Acknowledge } else { Outcome::Release };
             assert_eq!(settle(&node.broker, says(&delivery, outcome)).await, None);
         }
-        let update =
-            UpdateQueue { group: named("new-queue"), topics: vec![topic()], policy: Policy::default() };
+        let update = UpdateQueue {
+            group: named("new-queue"),
+            topics: vec![topic()],
+            changes: Vec::new(),
+            policy: Policy::default(),
+        };
         node.broker.update_queue_group(&context(), update).await.unwrap();
         seek(&node.broker, seek_request(named("consumers"), at(6), false)).await;
 

@@ -16,7 +16,9 @@ fn reporting(require_group: bool) -> Open {
 #[tokio::test(start_paused = true)]
 async fn a_stream_reports_whether_it_created_the_group() {
     let custom = Policy { max_deliveries: 50, order_by_key: true, ..Policy::default() };
-    let state = |created, policy: &Policy| Ok(Event::Group { created, policy: policy.clone() });
+    let state = |created, policy: &Policy| {
+        Ok(Event::Group { created, policy: policy.clone(), settings: Settings::default() })
+    };
     for (existing, require_group, expected) in [
         (None, false, state(true, &Policy::default())),
         (None, true, Err(Reason::NotFound)),
@@ -44,7 +46,7 @@ async fn a_stream_reports_a_policy_change() {
     let policy = Policy { max_deliveries: 50, ..Policy::default() };
     configure(&node.broker, policy.clone()).await;
     let changed = tokio::time::timeout(SOON, stream.next(NO_ROOM)).await.unwrap().unwrap();
-    assert_eq!(changed, Event::Group { created: false, policy });
+    assert_eq!(changed, Event::Group { created: false, policy, settings: Settings::default() });
 }
 
 #[tokio::test(start_paused = true)]

@@ -94,7 +94,7 @@ async fn calls_that_cannot_be_served_say_why() {
     let of_nowhere = of(vec![(nowhere, PartitionId(0))]);
     assert_eq!(reason(broker.receive(&context(), of_nowhere).await), Reason::UnknownTopicOrPartition);
 
-    let update = |policy| UpdateQueue { group: group(), topics: vec![topic()], policy };
+    let update = |policy| UpdateQueue { group: group(), topics: vec![topic()], changes: Vec::new(), policy };
     let impossible = update(Policy { max_deliveries: 0, ..Policy::default() });
     let failure = broker.update_queue_group(&context(), impossible).await.unwrap_err().describe();
     assert_eq!(failure.reason, Reason::InvalidArgument);
@@ -136,7 +136,8 @@ async fn the_name_of_a_consumer_group_is_taken() {
     assert_eq!(make_consumer_group(&node.broker).await, None);
     let refused = node.broker.pull(&context(), pull(1)).await;
     assert_eq!(reason(refused), Reason::GroupTypeMismatch);
-    let update = UpdateQueue { group: group(), topics: vec![topic()], policy: Policy::default() };
+    let update =
+        UpdateQueue { group: group(), topics: vec![topic()], changes: Vec::new(), policy: Policy::default() };
     let refused = node.broker.update_queue_group(&context(), update).await;
     assert_eq!(reason(refused), Reason::GroupTypeMismatch);
 }
@@ -173,6 +174,7 @@ async fn queue_groups_are_listed_page_by_page() {
         let update = UpdateQueue {
             group: GroupId::new(name).unwrap(),
             topics: vec![topic()],
+            changes: Vec::new(),
             policy: Policy::default(),
         };
         node.broker.update_queue_group(&context(), update).await.unwrap();

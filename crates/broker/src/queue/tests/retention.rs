@@ -97,7 +97,7 @@ fn set_disk_full(node: &Node, is_full: bool) {
     node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free, used: 0, reserved: 0 });
 }
 
-async fn replay_letter(node: &Node, offset: u64) {
+pub(super) async fn replay_letter(node: &Node, offset: u64) {
     let offsets = vec![Offset(offset)];
     let selection = LetterSelection { group: group(), topic: topic(), filter: String::new(), offsets };
     let mut run =
@@ -166,7 +166,12 @@ async fn retention_by_time_waits_for_an_unsettled_record_in_every_state() {
 async fn the_slowest_group_decides_until_it_is_deleted() {
     let node = node_keeping(by_time(), Policy::default()).await;
     let slow = GroupId::new("slow").unwrap();
-    let update = UpdateQueue { group: slow.clone(), topics: vec![topic()], policy: Policy::default() };
+    let update = UpdateQueue {
+        group: slow.clone(),
+        topics: vec![topic()],
+        changes: Vec::new(),
+        policy: Policy::default(),
+    };
     node.broker.update_queue_group(&context(), update).await.unwrap();
     append(&node, &[Vec::new()]).await;
     take_and(&node, Outcome::Acknowledge).await;

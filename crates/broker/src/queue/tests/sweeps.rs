@@ -15,7 +15,7 @@ use flotilla_types::record::field::{DELIVER_AT_MS, EXPIRE_AT_MS};
 use flotilla_types::{Clock, FeatureLevel, LevelRange, NodeId};
 
 /// Creates the topic and the group, appends the records and returns the partition's leader.
-async fn fill(cluster: &Cluster, records: &[Vec<u8>]) -> NodeId {
+pub(super) async fn fill(cluster: &Cluster, records: &[Vec<u8>]) -> NodeId {
     let create = CreateTopic { replication_factor: 3, ..create("orders") };
     cluster.broker(NodeId(1)).create_topic(&context(), create).await.unwrap();
     let appended = async || {

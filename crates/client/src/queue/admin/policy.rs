@@ -1,5 +1,6 @@
 //! A queue group's policy, and how to set it.
 
+use super::settings::{QueueChanges, QueueSettings};
 use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
 use crate::error::{Error, Result};
@@ -120,6 +121,11 @@ pub struct QueueWarning {
 }
 
 impl QueueGroup {
+    fn with_settings(wire: v1::Group) -> Result<(Self, QueueSettings)> {
+        let settings = QueueSettings::from_wire(&wire);
+        Ok((Self::from_wire(wire)?, settings))
+    }
+
     fn from_wire(wire: v1::Group) -> Result<Self> {
         let group = wire.group_id;
         if GroupType::from_number(wire.group_type) != GroupType::Queue {
@@ -135,6 +141,11 @@ impl Admin {
     /// Returns a queue group with its effective policy. Only `dead_letter_topic` can be unset.
     pub async fn queue_group(&self, group: &str) -> Result<QueueGroup> {
         QueueGroup::from_wire(self.get_queue_group(group).await?)
+    }
+
+    /// Like [`queue_group`](Self::queue_group), but also returns the group's optional settings.
+    pub async fn queue_group_with_settings(&self, group: &str) -> Result<(QueueGroup, QueueSettings)> {
+        QueueGroup::with_settings(self.get_queue_group(group).await?)
     }
 
     /// Returns warnings about conflicts between the settings of a queue group and its topics.
@@ -160,43 +171,62 @@ impl Admin {
         topics: &[String],
         policy: &QueuePolicy,
     ) -> Result<QueueGroup> {
+        Ok(self.create_queue_group_with(group, topics, policy, &QueueChanges::default()).await?.0)
+    }
+
+    /// Like [`create_queue_group`](Self::create_queue_group), with settings that apply from the first record.
+    pub async fn create_queue_group_with(
+        &self,
+        group: &str,
+        topics: &[String],
+        policy: &QueuePolicy,
+        changes: &QueueChanges,
+    ) -> Result<(QueueGroup, QueueSettings)> {
         match self.queue_group(group).await {
             Ok(_) => {
                 let message = format!("queue group {group} already exists");
                 Err(Error::fatal(Reason::AlreadyExists, message).with("resource", "queue group"))
             }
             Err(error) if error.reason() == Some(Reason::NotFound) => {
-                self.update_queue_group(group, topics, policy).await
+                self.update_queue_group_with(group, topics, policy, changes).await
             }
             Err(error) => Err(error),
         }
     }
 
     /// Replaces a queue group's entire policy, and creates the group in any of these topics that do not have
-    /// it. Workers keep their leases.
+    /// it. Workers keep their leases, and the [`QueueSettings`] are unchanged.
     pub async fn update_queue_group(
         &self,
         group: &str,
         topics: &[String],
         policy: &QueuePolicy,
     ) -> Result<QueueGroup> {
+        Ok(self.update_queue_group_with(group, topics, policy, &QueueChanges::default()).await?.0)
+    }
+
+    /// Like [`update_queue_group`](Self::update_queue_group), but also changes settings.
+    pub async fn update_queue_group_with(
+        &self,
+        group: &str,
+        topics: &[String],
+        policy: &QueuePolicy,
+        changes: &QueueChanges,
+    ) -> Result<(QueueGroup, QueueSettings)> {
         policy.check()?;
-        let request = v1::UpdateGroupRequest {
-            group: Some(v1::Group {
-                group_id: group.to_owned(),
-                group_type: v1::GroupType::Queue as i32,
-                topics: topics.to_vec(),
-                queue_policy: Some(policy.to_wire()),
-                ..v1::Group::default()
-            }),
-            update_mask: Some(prost_types::FieldMask { paths: vec!["queue_policy".to_owned()] }),
-        };
+        let request = changes.to_request(v1::Group {
+            group_id: group.to_owned(),
+            group_type: v1::GroupType::Queue as i32,
+            topics: topics.to_vec(),
+            queue_policy: Some(policy.to_wire()),
+            ..v1::Group::default()
+        });
         // The same policy again changes nothing.
         let answer = anywhere(self.inner(), Repeat::IdempotentChange, |channel| {
             let request = request.clone();
             async move { groups(channel).update_group(request).await }
         });
-        QueueGroup::from_wire(answer.await?)
+        QueueGroup::with_settings(answer.await?)
     }
 }
 

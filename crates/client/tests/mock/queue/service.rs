@@ -114,7 +114,11 @@ async fn serve(
             return Err(status(&Failure::new(Reason::NotFound, "no such queue group")));
         }
         let custom_policy = queue.policies.get(&open.group_id).cloned();
-        let state = open.report_group.then_some(v1::receive_response::GroupState { created, custom_policy });
+        let state = open.report_group.then_some(v1::receive_response::GroupState {
+            created,
+            custom_policy,
+            ..Default::default()
+        });
         (queue.open(open), state)
     };
     let mut session = Session { cluster, node, partition, number, member, probe, credit, answers };

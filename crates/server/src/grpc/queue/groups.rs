@@ -1,12 +1,13 @@
 //! Conversions for queue groups in `flotilla.v1.Groups`.
 
-use super::wire::{group_id, policy_from_wire, policy_to_wire};
+use super::wire::{filter_from_wire, filter_to_wire, group_id, policy_from_wire, policy_to_wire};
 use crate::grpc::groups::wire::state_to_wire;
-use flotilla_broker::queue::{ListedQueue, PartitionStats, QueueGroup, UpdateQueue};
+use flotilla_broker::queue::{ListedQueue, PartitionStats, QueueGroup, Setting, UpdateQueue};
 use flotilla_proto::convert::{self, Invalid, duration_to_wire, timestamp_to_wire};
 use flotilla_proto::v1;
 
 const POLICY: &str = "queue_policy";
+const FILTER: &str = "filter";
 const PAUSE: &str = "paused_until";
 
 /// Whether an update sets a queue group's policy: its mask names the policy, or it is for a queue group and its mask does
@@ -22,16 +23,21 @@ pub(in crate::grpc) fn sets_policy(wire: &v1::UpdateGroupRequest) -> bool {
 pub(in crate::grpc) fn update(wire: v1::UpdateGroupRequest) -> Result<UpdateQueue, Invalid> {
     let group = wire.group.ok_or_else(|| Invalid::missing("group"))?;
     let fields = convert::admin::mask_from_wire(wire.update_mask)?;
-    if let Some(other) = fields.iter().find(|field| *field != POLICY) {
+    if let Some(other) = fields.iter().find(|field| ![POLICY, FILTER].contains(&field.as_str())) {
         let other: String = other.chars().take(64).collect();
-        return Err(Invalid::new("update_mask", format!("contains {other:?}, expected only queue_policy")));
+        return Err(Invalid::new("update_mask", format!("contains {other:?}, expected only queue_policy and filter")));
     }
     let policy = group.queue_policy.ok_or_else(|| Invalid::missing("group.queue_policy"))?;
+let mut changes = Vec::new();
+if fields.iter().any(|field| field == FILTER) {
+changes.push(Setting::Filter(filter_from_wire("group.filter", group.filter)?.map(|filter| filter.as_str().to_owned())));
+}
     let topics = group.topics.iter().map(|topic| convert::topic_name(topic));
     Ok(UpdateQueue {
         group: group_id(&group.group_id)?,
         topics: topics.collect::<Result<_, _>>()?,
         policy: policy_from_wire(policy)?,
+changes,
     })
 }
 
@@ -51,6 +57,7 @@ pub(in crate::grpc) fn group_to_wire(group: QueueGroup) -> v1::Group {
     v1::Group {
         positions: group.partitions.iter().map(position_to_wire).collect(),
         queue_policy: Some(policy_to_wire(&group.policy)),
+filter: filter_to_wire(&group.settings),
         warnings: group
             .warnings
             .iter()

@@ -9,8 +9,9 @@ use crate::grpc::count;
 use crate::grpc::groups::wire::named;
 use flotilla_broker::queue::{
     DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open, Outcome, PartitionStats, Probe,
-    Progress, Pull, ReplayTo, Settlement, StreamOptions,
+    Progress, Pull, ReplayTo, Settings, Settlement, StreamOptions,
 };
+use flotilla_filter::Filter;
 use flotilla_proto::convert::log::offset_from_wire;
 use flotilla_proto::convert::{
     self, Invalid, duration_from_wire, duration_to_wire, errors, timestamp_to_wire,
@@ -34,7 +35,6 @@ pub fn pull(wire: v1::PullRequest) -> Result<Pull, Invalid> {
 }
 
 pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
-    convert::log::refuse_filter(wire.filter.as_ref())?;
     let partition =
         |p: v1::TopicPartition| Ok((convert::topic_name(&p.topic)?, convert::partition_id(p.partition)?));
     let probe = match wire.probe() {
@@ -49,6 +49,7 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
         member: member.transpose()?,
         partitions: wire.partitions.into_iter().map(partition).collect::<Result<_, Invalid>>()?,
         held: wire.held,
+filter: filter_from_wire("open.filter", wire.filter)?,
         options: StreamOptions {
             confirms_start: wire.confirms_start,
             report_group: wire.report_group,
@@ -56,6 +57,14 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
             probe,
         },
     })
+}
+
+pub fn filter_from_wire(field: &'static str, wire: Option<v1::Filter>) -> Result<Option<Filter>, Invalid> {
+crate::grpc::filter::from_wire(wire).map_err(|error| Invalid::new(field, format!("is invalid: {error}")))
+}
+
+pub fn filter_to_wire(settings: &Settings) -> Option<v1::Filter> {
+settings.filter.clone().map(|expression| v1::Filter { expression, ..v1::Filter::default() })
 }
 
 pub fn settlement(wire: settle_request::Settlement) -> Result<Settlement, Invalid> {

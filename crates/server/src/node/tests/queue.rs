@@ -204,7 +204,7 @@ async fn what_calls_about_queues_refuse() {
         ),
         ("no partitions", vec![Request::Open(Open { partitions: Vec::new(), ..open(0) })], INVALID),
         ("unknown partition", vec![Request::Open(open(7))], UNKNOWN),
-        ("filter", vec![Request::Open(Open { filter, ..open(0) })], LATER),
+        ("filter", vec![Request::Open(Open { filter, ..open(0) })], INVALID),
         ("two opens", vec![Request::Open(open(0)), Request::Open(open(0))], INVALID),
         (
             "another group",

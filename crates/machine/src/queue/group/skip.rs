@@ -1,0 +1,58 @@
+//! Settles the records that a group's filter excludes. Pending dead letters and replayed records are never skipped,
+//! because that would lose a dead letter.
+
+use super::{Queue, Touched};
+use crate::queue::Step;
+use crate::queue::outcome::Outcome;
+use flotilla_types::Offset;
+use std::collections::BTreeSet;
+
+impl Queue {
+    /// Whether the filter does not apply to a record.
+    pub fn bypasses_filter(&self, offset: Offset) -> bool {
+        self.record(offset).is_some_and(|record| record.dead.is_some() || record.is_replayed)
+    }
+
+    /// Splits a range at the `leased` records and at those that bypass the filter. Returns the parts that contain an
+    /// unsettled record.
+    pub fn skippable(
+        &self,
+        (from, to): (Offset, Offset),
+        leased: &BTreeSet<Offset>,
+    ) -> Vec<(Offset, Offset)> {
+        let mut next = self.next_open(from);
+        if next >= to {
+            return Vec::new();
+        }
+        let returned = self.returned.range(next..to).map(|(offset, _)| *offset);
+        let mut kept: BTreeSet<Offset> = returned.filter(|offset| self.bypasses_filter(*offset)).collect();
+        kept.extend(leased.range(next..to));
+        let mut parts = Vec::new();
+        for end in kept.into_iter().chain([to]) {
+            if next < end {
+                parts.push((next, end));
+            }
+            next = self.next_open(end.next());
+        }
+        parts
+    }
+
+    pub(in crate::queue) fn skip(
+        &mut self,
+        step: &Step<'_>,
+        filter_hash: u64,
+        ranges: &[(Offset, Offset)],
+        touched: &mut Touched,
+    ) -> Outcome {
+        let mut records = 0;
+        if self.settings.filter_hash() == Some(filter_hash) {
+            for &(from, to) in ranges {
+                for part in self.skippable((from, to.min(step.next_offset)), &BTreeSet::new()) {
+                    records += self.open_between(part.0, part.1);
+                    self.close(part, touched);
+                }
+            }
+        }
+        Outcome::Skipped { records }
+    }
+}
