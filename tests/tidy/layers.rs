@@ -5,6 +5,7 @@ use crate::repository::{Repository, dependencies};
 /// What each crate may use. A new edge is a decision, so it is made here.
 const LAYERS: &[(&str, &[&str])] = &[
     ("types", &[]),
+    ("filter", &["types"]),
     ("proto", &["types"]),
     ("otlp", &["tls", "types"]),
     ("tls", &["types"]),
@@ -12,9 +13,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("store", &["types"]),
     ("machine", &["types"]),
     ("raft", &["machine", "store", "types"]),
-    ("broker", &["raft", "machine", "store", "types"]),
-    ("server", &["broker", "raft", "otlp", "proto", "tls", "types", "http-client"]),
-    ("client", &["otlp", "proto", "tls", "types"]),
+    ("broker", &["raft", "machine", "store", "filter", "types"]),
+    ("server", &["broker", "raft", "filter", "otlp", "proto", "tls", "types", "http-client"]),
+    ("client", &["filter", "otlp", "proto", "tls", "types"]),
     ("cli", &["client", "tls", "types", "http-client"]),
 ];
 

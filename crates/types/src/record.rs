@@ -3,9 +3,11 @@
 //! A body is a serialised `flotilla.v1.Records`. The broker walks it once, before it proposes a batch;
 //! nothing is copied and no length field is trusted.
 
+mod find;
 mod locate;
 mod parts;
 
+pub use find::{find_header, find_key};
 pub use locate::{Located, locate};
 pub use parts::{Parts, add_bytes, add_header, add_number, field, headers, places, without};
 
@@ -171,6 +173,11 @@ struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
+    #[expect(
+        clippy::inline_always,
+        reason = "runs for each field of each record, and has a large return type"
+    )]
+    #[inline(always)]
     fn field(&mut self) -> Result<Option<(u64, Value<'a>)>, WalkError> {
         if self.at == self.bytes.len() {
             return Ok(None);
@@ -192,7 +199,22 @@ impl<'a> Cursor<'a> {
         Ok(Some((key >> 3, value)))
     }
 
+    #[inline]
     fn varint(&mut self) -> Result<u64, WalkError> {
+        match self.bytes[self.at..] {
+            [low @ ..0x80, ..] => {
+                self.at += 1;
+                Ok(u64::from(low))
+            }
+            [low, high @ ..0x80, ..] => {
+                self.at += 2;
+                Ok(u64::from(low & 0x7f) | (u64::from(high) << 7))
+            }
+            _ => self.long_varint(),
+        }
+    }
+
+    fn long_varint(&mut self) -> Result<u64, WalkError> {
         let mut number = 0u64;
         for shift in (0..64).step_by(7) {
             let &byte = self.bytes.get(self.at).ok_or_else(|| self.malformed("truncated data"))?;

@@ -8,6 +8,7 @@ pub mod batches;
 pub mod calls;
 pub mod entries;
 pub mod files;
+pub mod filters;
 pub mod requests;
 pub mod seeds;
 pub mod settings;
@@ -31,6 +32,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "snapshots", run: snapshots::run, seeds: seeds::snapshots },
     Target { name: "files", run: files::run, seeds: seeds::files },
     Target { name: "settings", run: settings::run, seeds: seeds::settings },
+    Target { name: "filters", run: filters::run, seeds: filters::seeds },
     Target { name: "calls", run: calls::run, seeds: seeds::calls },
 ];
 

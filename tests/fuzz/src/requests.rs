@@ -18,7 +18,6 @@ pub fn run(data: &[u8]) {
                 let _ = convert::log::offset_from_wire("fetch_offset", partition.fetch_offset);
             });
             let _ = convert::log::isolation_from_wire(request.isolation_level);
-            let _ = convert::log::refuse_filter(request.filter.as_ref());
         }),
         3 => again::<v1::ListOffsetsRequest>(bytes, |request| {
             for query in &request.queries {

@@ -87,6 +87,11 @@ fn settings() {
 }
 
 #[test]
+fn filters() {
+    over_corpus("filters");
+}
+
+#[test]
 fn calls() {
     over_corpus("calls");
 }

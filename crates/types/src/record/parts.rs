@@ -9,6 +9,8 @@ pub mod field {
     pub const OFFSET_DELTA: u64 = 1;
     /// Milliseconds after the batch's base timestamp.
     pub const TIMESTAMP_DELTA: u64 = 2;
+    /// The key.
+    pub const KEY: u64 = 3;
     /// The value.
     pub const VALUE: u64 = 4;
     /// One header.
@@ -19,9 +21,8 @@ pub mod field {
     pub const EXPIRE_AT_MS: u64 = 8;
 }
 
-const KEY: u64 = 3;
-const HEADER_KEY: u64 = 1;
-const HEADER_VALUE: u64 = 2;
+pub(super) const HEADER_KEY: u64 = 1;
+pub(super) const HEADER_VALUE: u64 = 2;
 
 /// The byte ranges of the records in an uncompressed body, in order.
 pub fn places(body: &[u8]) -> Result<Vec<Range<usize>>, WalkError> {
@@ -61,7 +62,7 @@ impl<'a> Parts<'a> {
                 (field::TIMESTAMP_DELTA, Value::Number(delta)) => parts.timestamp_delta = delta as i64,
                 (field::DELIVER_AT_MS, Value::Number(at)) => parts.deliver_at_ms = Some(at as i64),
                 (field::EXPIRE_AT_MS, Value::Number(at)) => parts.expire_at_ms = Some(at as i64),
-                (KEY, Value::Bytes(key)) => parts.key = Some(key),
+                (field::KEY, Value::Bytes(key)) => parts.key = Some(key),
                 (MESSAGE_ID_FIELD, Value::Bytes(id)) if std::str::from_utf8(id).is_ok() => {}
                 (field::HEADER, Value::Bytes(bytes)) => {
                     let (key, value) = header(bytes)?;
@@ -166,7 +167,7 @@ mod tests {
     fn record() -> Vec<u8> {
         let mut record = Vec::new();
         add_number(&mut record, field::TIMESTAMP_DELTA, -3);
-        add_bytes(&mut record, KEY, b"k");
+        add_bytes(&mut record, field::KEY, b"k");
         add_bytes(&mut record, field::VALUE, &[7; 300]);
         add_header(&mut record, "traceparent", b"00");
         add_header(&mut record, "x", b"");

@@ -1,0 +1,149 @@
+//! Record filters: AMQP-style routing patterns, and a subset of CEL on a record's key, headers and timestamp.
+//!
+//! A [`Filter`] is one expression, in which routing patterns are arguments of the function `route`. The language has no
+//! loops and no access to values, so evaluation is linear in the size of the key and the headers.
+//!
+//! Groups store their filters as text. A text that a released version accepts must keep its meaning and its canonical
+//! form.
+//!
+//! ```
+//! use flotilla_filter::Filter;
+//!
+//! let filter = Filter::routes(["us.#", "eu.*.paid"])?.and(&Filter::parse("headers.tier=='gold'")?)?;
+//! assert_eq!(filter.as_str(), r#"route("eu.*.paid", "us.#") && headers["tier"] == "gold""#);
+//! # Ok::<(), flotilla_filter::Error>(())
+//! ```
+
+mod error;
+mod expression;
+mod lexer;
+mod parser;
+mod print;
+mod route;
+#[cfg(test)]
+mod tests;
+
+pub use error::Error;
+pub use route::{ROUTE_MAX_BYTES, ROUTING_KEY};
+
+use expression::Expression;
+use flotilla_types::TimestampMs;
+use print::Quoted;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+/// Maximum size of a filter, both as written and in its canonical form.
+pub const MAX_BYTES: usize = 4096;
+
+/// A parsed filter. Clones share it. Two filters are equal if their [canonical forms](Self::as_str) are.
+#[derive(Clone)]
+pub struct Filter(Arc<Parsed>);
+
+struct Parsed {
+    expression: Expression,
+    canonical: String,
+}
+
+impl Filter {
+    /// Parses an expression such as `route("eu.#") && headers["tier"] == "gold"`.
+    pub fn parse(text: &str) -> Result<Self, Error> {
+        check_size("it has", text)?;
+        let expression = parser::parse(text).map_err(|error| Error::new("filter", text, error))?;
+        let canonical = expression.to_string();
+        check_size("its canonical form has", &canonical)?;
+        Ok(Self(Arc::new(Parsed { expression, canonical })))
+    }
+
+    /// Selects records whose routing key matches any of the patterns. Words are separated by dots; `*` matches one word,
+    /// and `#` any number of words.
+    pub fn routes(patterns: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, Error> {
+        let mut arguments = Vec::new();
+        for pattern in patterns {
+            let pattern = pattern.as_ref();
+            route::Pattern::new(pattern).map_err(|error| {
+                Error::new(&format!("routing pattern {:?}", error::excerpt(pattern)), pattern, error)
+            })?;
+            arguments.push(Quoted(pattern.as_bytes()).to_string());
+        }
+        Self::parse(&format!("route({})", arguments.join(", ")))
+    }
+
+    /// Selects records that have one of these keys.
+    pub fn keys(keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Result<Self, Error> {
+        let mut list = String::new();
+        for key in keys {
+            list.push_str(&format!("{},", Quoted(within_limit(key.as_ref()))));
+            check_size("its keys have at least", &list)?;
+        }
+        Self::parse(&format!("key in [{list}]"))
+    }
+
+    /// Selects records that have a header with this name and value.
+    pub fn header_equals(name: &str, value: impl AsRef<[u8]>) -> Result<Self, Error> {
+        let (name, value) = (within_limit(name.as_bytes()), within_limit(value.as_ref()));
+        let text = format!("headers[{}] == {}", Quoted(name), Quoted(value));
+        check_size("it has at least", &text)?;
+        Self::parse(&text)
+    }
+
+    /// Selects records that match both filters. The limits apply to the combination.
+    pub fn and(&self, other: &Self) -> Result<Self, Error> {
+        Self::parse(&format!("({self}) && ({other})"))
+    }
+
+    /// The canonical form, which does not depend on spacing, quoting, or the order of patterns and list elements.
+    pub fn as_str(&self) -> &str {
+        &self.0.canonical
+    }
+
+    /// Whether a serialized `flotilla.v1.Record` matches. A record that cannot be decoded matches, so that its reader
+    /// reports it.
+    pub fn matches(&self, record: &[u8], base_timestamp: TimestampMs) -> bool {
+        !matches!(self.0.expression.evaluate(record, base_timestamp), Ok(Some(false) | None))
+    }
+}
+
+/// Avoids quoting megabytes of input. What remains of longer input still exceeds the limit when quoted.
+fn within_limit(bytes: &[u8]) -> &[u8] {
+    &bytes[..bytes.len().min(MAX_BYTES)]
+}
+
+fn check_size(subject: &str, text: &str) -> Result<(), Error> {
+    if text.len() <= MAX_BYTES {
+        return Ok(());
+    }
+    let message = format!(
+        "{subject} {} bytes, limit {MAX_BYTES}; use a prefix or a pattern instead of a long list",
+        text.len()
+    );
+    Err(Error::new("filter", text, error::Syntax::new(MAX_BYTES, message)))
+}
+
+impl FromStr for Filter {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        Self::parse(text)
+    }
+}
+
+impl PartialEq for Filter {
+    fn eq(&self, other: &Self) -> bool {
+        self.as_str() == other.as_str()
+    }
+}
+
+impl Eq for Filter {}
+
+impl fmt::Display for Filter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+impl fmt::Debug for Filter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Filter({self})")
+    }
+}

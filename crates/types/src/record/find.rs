@@ -1,0 +1,38 @@
+//! Looks up one field of a serialized record, without allocating or validating the other fields.
+
+use super::parts::{HEADER_KEY, HEADER_VALUE};
+use super::{Cursor, Value, WalkError, field};
+
+/// The record's key.
+pub fn find_key(record: &[u8]) -> Result<Option<&[u8]>, WalkError> {
+    let mut cursor = Cursor { bytes: record, at: 0 };
+    let mut key = None;
+    while let Some(next) = cursor.field()? {
+        if let (field::KEY, Value::Bytes(bytes)) = next {
+            key = Some(bytes);
+        }
+    }
+    Ok(key)
+}
+
+/// The value of the record's last header with this name.
+pub fn find_header<'a>(record: &'a [u8], name: &str) -> Result<Option<&'a [u8]>, WalkError> {
+    let mut cursor = Cursor { bytes: record, at: 0 };
+    let mut found = None;
+    while let Some(next) = cursor.field()? {
+        let (field::HEADER, Value::Bytes(bytes)) = next else { continue };
+        let mut header = Cursor { bytes, at: 0 };
+        let (mut key, mut value): (&[u8], &[u8]) = (&[], &[]);
+        while let Some(part) = header.field()? {
+            match part {
+                (HEADER_KEY, Value::Bytes(bytes)) => key = bytes,
+                (HEADER_VALUE, Value::Bytes(bytes)) => value = bytes,
+                _ => {}
+            }
+        }
+        if key == name.as_bytes() {
+            found = Some(value);
+        }
+    }
+    Ok(found)
+}
