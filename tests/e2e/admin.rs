@@ -149,7 +149,4 @@ async fn what_a_later_version_brings_is_refused_plainly() {
     let refused = groups.heartbeat(queue).await.expect_err("not served yet");
     assert_eq!(refused.code(), Code::Unimplemented, "{refused:?}");
     assert!(refused.message().len() > 10, "the message says why: {:?}", refused.message());
-    let mut log = v1::log_client::LogClient::new(channel);
-    let refused = log.consume(futures::stream::empty()).await.expect_err("not served yet");
-    assert_eq!(refused.code(), Code::Unimplemented, "{refused:?}");
 }

@@ -87,6 +87,7 @@ async fn fetch_end(broker: &Broker, topic: TopicName, offset: Offset) -> Option<
         max_wait: Duration::ZERO,
         isolation: Isolation::ReadUncommitted,
         sparse: true,
+        filter: None,
     };
     let fetched = broker.fetch(&context(), request).await.ok()?.partitions.pop()?;
     let has_end = fetched.error.is_none_or(|failure| failure.reason == Reason::OffsetOutOfRange);

@@ -129,6 +129,7 @@ pub async fn fetch(
                 max_wait,
                 isolation,
                 sparse: true,
+                filter: None,
             };
             let mut fetched = broker.fetch(&context(), request).await.map_err(|error| error.describe())?;
             let fetched = fetched.partitions.remove(0);

@@ -9,6 +9,7 @@ mod deliveries;
 mod dense;
 pub(crate) mod divergence;
 mod error;
+mod filter;
 pub mod offsets;
 mod raft_log;
 mod read;
@@ -30,6 +31,7 @@ use crate::exemplar::Exemplar;
 use crate::metrics;
 use crate::quotas::Used;
 use crate::tail::Tail;
+use filter::Scan;
 use flotilla_raft::{Progress, Shard};
 use flotilla_types::error::Describe;
 use flotilla_types::{Monotonic, Offset, Term, limits};
@@ -116,10 +118,7 @@ impl Reader {
 
     pub async fn fetch(&self, context: &Context, request: Request) -> Result<Vec<FetchedPartition>, Error> {
         self.metrics.fetch_requests.inc();
-        let limit = self.config.fetch_max_partitions as usize;
-        if request.partitions.len() > limit {
-            return Err(Error::TooManyPartitions { asked: request.partitions.len(), limit });
-        }
+        self.check_partition_count(&request)?;
         let came = self.clock.monotonic();
         let wait = context.remaining(came, request.max_wait.min(self.config.fetch_wait_max));
         let pause = self.await_quota_for(&context.principal, Used::Fetched, wait).await;
@@ -127,13 +126,7 @@ impl Reader {
         let wait = wait.saturating_sub(begun.since(came));
         let asked = if request.max_bytes == 0 { default_max_bytes(&request) } else { request.max_bytes };
         let max_bytes = asked.min(self.config.fetch_max_bytes.get());
-        let mut answers: Vec<FetchedPartition> = request.partitions.iter().map(empty).collect();
-        let mut beginning = Vec::with_capacity(answers.len());
-        for (asked, answer) in request.partitions.iter().zip(&mut answers) {
-            beginning.push(self.begin_reading(asked, answer));
-        }
-        // Each may wait for the end of an election.
-        let mut readings: Vec<Option<Reading>> = join_all(beginning).await;
+        let (mut answers, mut readings) = self.begin_all(&request).await;
         if !pause.is_zero() {
             // A caller so far ahead of its quota hears where the partitions are, and comes again.
             self.note_fetch(&answers, 0, None);
@@ -143,6 +136,7 @@ impl Reader {
         // Reading starts at a random partition, so that those with a backlog cannot fill every response.
         let count = answers.len();
         let first = if count > 1 { self.random.below(count as u64) as usize } else { 0 };
+        let mut scan = request.filter.clone().map(Scan::new);
         let mut waited = false;
         let mut waited_for = Duration::ZERO;
         loop {
@@ -157,7 +151,7 @@ impl Reader {
                     continue;
                 }
                 let room = max_bytes.saturating_sub(bytes);
-                match self.read_on(reading, answer, &request, room, bytes == 0).await {
+                match self.read_on(reading, answer, &request, &mut scan, room, bytes == 0).await {
                     Ok(read) => bytes += read,
                     Err(error) => {
                         answer.error = Some(error.describe());
@@ -170,7 +164,12 @@ impl Reader {
                 || answers.iter().any(|answer| answer.error.is_some() || answer.diverging_offset.is_some());
             let left = wait.saturating_sub(self.clock.monotonic().since(begun));
             let is_enough = bytes >= request.min_bytes.max(1) || (bytes > 0 && is_full(&answers, &readings));
-            if failed || draining || is_enough || left.is_zero() {
+            if failed
+                || draining
+                || is_enough
+                || scan.as_ref().is_some_and(Scan::is_exhausted)
+                || left.is_zero()
+            {
                 break;
             }
             if !waited {
@@ -198,6 +197,31 @@ impl Reader {
         self.metrics.fetch_stage("total", took, exemplar);
         self.tell_fetch(context, (&request, &answers[..], &readings[..]), bytes, (begun, waited_for));
         Ok(answers)
+    }
+
+    pub async fn validate_fetch(
+        &self,
+        _context: &Context,
+        request: Request,
+    ) -> Result<Vec<FetchedPartition>, Error> {
+        self.check_partition_count(&request)?;
+        Ok(self.begin_all(&request).await.0)
+    }
+
+    fn check_partition_count(&self, request: &Request) -> Result<(), Error> {
+        let (asked, limit) = (request.partitions.len(), self.config.fetch_max_partitions as usize);
+        if asked > limit { Err(Error::TooManyPartitions { asked, limit }) } else { Ok(()) }
+    }
+
+    async fn begin_all(&self, request: &Request) -> (Vec<FetchedPartition>, Vec<Option<Reading>>) {
+        let mut responses: Vec<FetchedPartition> = request.partitions.iter().map(empty).collect();
+        let mut beginning = Vec::with_capacity(responses.len());
+        for (partition, response) in request.partitions.iter().zip(&mut responses) {
+            beginning.push(self.begin_reading(partition, response));
+        }
+        // Each may wait for the end of an election.
+        let readings = join_all(beginning).await;
+        (responses, readings)
     }
 
     /// For the spans of what is answered, if there are to be any.
@@ -309,6 +333,7 @@ impl Reader {
         reading: &mut Reading,
         answer: &mut FetchedPartition,
         request: &Request,
+        scan: &mut Option<Scan>,
         room: usize,
         one_fits: bool,
     ) -> Result<usize, Error> {
@@ -323,43 +348,73 @@ impl Reader {
             return Err(out_of_range(answer.next_offset, &now));
         }
         let room = room.min(reading.max_bytes.saturating_sub(reading.bytes));
-        for _ in 0..committed::ROUNDS_MAX {
+        let mut read = 0;
+        for round in 0..committed::ROUNDS_MAX {
+            let (room, one_fits) = (room.saturating_sub(read), one_fits && read == 0);
             if answer.next_offset >= bound || (room == 0 && !one_fits) {
-                return Ok(0);
+                return Ok(read);
+            }
+            if scan.as_ref().is_some_and(Scan::is_exhausted) {
+                reading.is_skipping = true;
+                return Ok(read);
             }
             let range =
                 ReadRequest { shard: reading.shard.id(), from: answer.next_offset, bound, room, one_fits };
-            let mut page = self.read(&reading.shard, range).await?;
-            reading.sources = (reading.sources.0 | page.sources.0, reading.sources.1 | page.sources.1);
-            if request.isolation == Isolation::ReadCommitted {
-                self.keep_committed(&reading.shard, &mut page);
+            let to_read = match scan {
+                Some(_) if round > 0 => ReadRequest { room: filter::PAGE_BYTES, one_fits: true, ..range },
+                _ => range,
+            };
+            let mut page = self.read_visible(reading, to_read, request.isolation).await?;
+            let unfiltered_end = page.end;
+            if let Some(scan) = scan {
+                let (filtered, scanned_bytes) = self.filter_page(page, range, scan).await?;
+                page = filtered;
+                answer.scanned_bytes += scanned_bytes;
             }
-            if page.has_gaps {
-                let now = *reading.progress.borrow();
-                // The gap may come from a trim during the read, which a fetch must not skip.
-                if range.from < now.log_start {
-                    return Err(out_of_range(range.from, &now));
-                }
-                if request.sparse {
-                    answer.sparse = true;
-                } else {
-                    page = self.make_dense(page, range, request.isolation, answer).await?;
-                }
+            if page.has_gaps && request.sparse {
+                answer.sparse = true;
+            } else if page.has_gaps {
+                page = self.make_dense(page, range, request, answer).await?;
             }
             if page.end <= answer.next_offset {
-                return Ok(0);
+                return Ok(read);
             }
             answer.next_offset = page.end;
-            if !page.batches.is_empty() {
-                let read = page.batches.iter().map(FetchedBatch::weight).sum();
-                reading.bytes += read;
-                answer.batches.extend(page.batches);
+            let added: usize = page.batches.iter().map(FetchedBatch::weight).sum();
+            read += added;
+            reading.bytes += added;
+            answer.batches.extend(page.batches);
+            // A filtered fetch continues while another page with as many matches would fit.
+            let has_room = scan.is_some() && page.has_gaps && page.end == unfiltered_end && 2 * added <= room;
+            if added > 0 && !has_room {
                 return Ok(read);
             }
         }
         // A long range without visible records: respond now, so that the client's position advances.
         reading.is_skipping = true;
-        Ok(1)
+        Ok(read.max(1))
+    }
+
+    /// Reads a page, without the batches that the isolation level hides.
+    async fn read_visible(
+        &self,
+        reading: &mut Reading,
+        range: ReadRequest,
+        isolation: Isolation,
+    ) -> Result<Page, Error> {
+        let mut page = self.read(&reading.shard, range).await?;
+        reading.sources = (reading.sources.0 | page.sources.0, reading.sources.1 | page.sources.1);
+        if isolation == Isolation::ReadCommitted {
+            self.keep_committed(&reading.shard, &mut page);
+        }
+        if page.has_gaps {
+            let now = *reading.progress.borrow();
+            // The gap may come from a trim during the read, which a fetch must not skip.
+            if range.from < now.log_start {
+                return Err(out_of_range(range.from, &now));
+            }
+        }
+        Ok(page)
     }
 
     /// Converts a page with gaps for a client that does not set `sparse`. See [`dense`].
@@ -367,13 +422,15 @@ impl Reader {
         &self,
         page: Page,
         range: ReadRequest,
-        isolation: Isolation,
+        request: &Request,
         response: &FetchedPartition,
     ) -> Result<Page, Error> {
         let split = self.pool.run(move || dense::split(page, range)).await;
         let mut page = split.map_err(|full| Error::Overloaded(full.0))??;
         // Clients discard the batches of a response with an error, so those before the gap are returned first.
-        if isolation == Isolation::ReadUncommitted
+        // A client that sends a filter expects gaps.
+        if request.isolation == Isolation::ReadUncommitted
+            && request.filter.is_none()
             && let Some(gap) = dense::truncate_at_gap(&mut page, range.from)
             && page.batches.is_empty()
             && response.batches.is_empty()
@@ -461,6 +518,7 @@ fn empty(asked: &FetchPartition) -> FetchedPartition {
         next_offset: asked.offset,
         diverging_offset: None,
         sparse: false,
+        scanned_bytes: 0,
         error: None,
     }
 }

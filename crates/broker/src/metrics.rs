@@ -144,6 +144,10 @@ flotilla_types::metrics! {
     fetch_requests: Counter = register("flotilla_fetch_requests", "Fetches");
     fetch_errors: Family<ReasonLabel, Counter> = register("flotilla_fetch_errors", "Partition fetches that failed, by reason");
     fetch_bytes: Counter = register_with_unit("flotilla_fetch", "Body bytes of fetched batches", Unit::Bytes);
+    fetch_scanned_bytes: Counter =
+        register_with_unit("flotilla_fetch_scanned", "Body bytes of batches that were scanned by the filter of a fetch", Unit::Bytes);
+    fetch_filtered_records: Counter =
+        register("flotilla_fetch_filtered_records", "Records that did not match the filter of a fetch");
     fetch_stage_seconds: Family<StageLabel, Seconds> =
         register_with_unit("flotilla_fetch_stage", "Fetch latency by stage: wait, read, total", Unit::Seconds);
     fetch_age_seconds: Seconds =

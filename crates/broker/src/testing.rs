@@ -256,6 +256,7 @@ pub fn fetch_request(of: &[(&TopicName, u32, u64)]) -> fetch::Request {
         max_wait: Duration::ZERO,
         isolation: Isolation::ReadCommitted,
         sparse: true,
+        filter: None,
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct Page {
     pub batches: Vec<FetchedBatch>,
     /// Where the next read starts. It is after the last batch if a gap follows.
     pub end: Offset,
-    /// Whether storage lacks records of the range: the source declared a gap, or a trim overtook the read.
+    /// Whether records of the range are missing: the source declared a gap, a trim overtook the read, or a filter applied.
     pub has_gaps: bool,
     /// Whether the tail cache was read, and whether the disk was.
     pub sources: (bool, bool),

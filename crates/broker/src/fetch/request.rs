@@ -1,6 +1,7 @@
 //! What a reader asks and what it hears.
 
 use crate::tail::FetchedBatch;
+use flotilla_filter::Filter;
 use flotilla_types::{Failure, Offset, PartitionId, Term, TopicId, TopicName};
 use std::time::Duration;
 
@@ -29,6 +30,8 @@ pub struct Request {
     pub isolation: Isolation,
     /// Whether the client reads `offset_delta` and accepts gaps at both isolation levels.
     pub sparse: bool,
+    /// Selects the records to return. The size limits apply to the selected records.
+    pub filter: Option<Filter>,
 }
 
 /// One partition of a fetch.
@@ -71,8 +74,11 @@ pub struct FetchedPartition {
     pub next_offset: Offset,
     /// Set if a forced recovery has lost the records from this offset up to the requested one. It equals `next_offset`.
     pub diverging_offset: Option<Offset>,
-    /// Whether records below `next_offset` may have been removed from storage. Set only if the request is sparse.
+    /// Whether records below `next_offset` may have been filtered out or removed from storage. Set only if the request is
+    /// sparse.
     pub sparse: bool,
+    /// The stored size of the batches that a filter has examined.
+    pub scanned_bytes: usize,
     /// Why there is nothing.
     pub error: Option<Failure>,
 }

@@ -75,7 +75,8 @@ pub fn offset_from_wire(field: &'static str, number: i64) -> Result<Offset, Inva
     count(field, number).map(Offset)
 }
 
-/// A filter is evaluated by a later version; an absent or empty one passes.
+/// Rejects a filter that is not empty. Nodes support filters and do not call this function.
+#[doc(hidden)]
 pub fn refuse_filter(filter: Option<&v1::Filter>) -> Result<(), Invalid> {
     match filter {
         Some(f) if !f.keys.is_empty() || !f.header_equals.is_empty() || !f.expression.is_empty() => {

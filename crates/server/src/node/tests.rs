@@ -20,6 +20,7 @@ use tonic_types::StatusExt;
 mod access;
 mod addresses;
 mod cluster_id;
+mod consume;
 mod exposed;
 mod groups;
 mod heal;
@@ -297,9 +298,6 @@ async fn what_is_wrong_is_refused_with_its_exact_code() {
     let beyond = fetch(&dev.channel, "t", 77, 0).await.error.unwrap();
     assert_eq!(beyond.reason, v1::ErrorReason::OffsetOutOfRange as i32);
 
-    let later = log.consume(futures::stream::empty()).await.unwrap_err();
-    assert_eq!(later.code(), Code::Unimplemented);
-    assert!(later.message().contains("use Fetch"), "{}", later.message());
     let schemas = v1::schemas_client::SchemasClient::new(dev.channel.clone())
         .list_schemas(v1::ListSchemasRequest::default())
         .await

@@ -60,17 +60,21 @@ impl Broker {
     }
 
     /// Waits until `min_bytes` are available, a partition has an error, or `max_wait` elapses. Returns no batches while
-    /// the caller exceeds its fetch quota, and charges the returned bytes to it.
+    /// the caller exceeds its fetch quota, and charges the returned bytes to it, or the scanned bytes if there are more.
     pub async fn fetch(&self, context: &Context, request: fetch::Request) -> Result<Fetched, fetch::Error> {
         self.core.permit(context, request.partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
         let partitions = self.reader.fetch(context, request).await?;
         let batches = partitions.iter().flat_map(|partition| &partition.batches);
-        let bytes = batches.map(|batch| batch.body.len() as u64).sum();
+        let returned: usize = batches.map(|batch| batch.body.len()).sum();
+        let bytes = returned.max(partitions.iter().map(|partition| partition.scanned_bytes).sum()) as u64;
         let throttle_time = self.core.charge(&context.principal, Used::Fetched, bytes);
         Ok(Fetched { partitions, throttle_time })
     }
 
     handled_by! { reader:
+        /// Returns the watermarks and errors that [`Self::fetch`] would, without reading batches or waiting for them.
+        validate_fetch(request: fetch::Request) -> Result<Vec<FetchedPartition>, fetch::Error>,
+            needs request.partitions.iter().map(|of| topic(Operation::Read, &of.topic));
         /// Looks up the start or end of partitions, or their offset at a timestamp. Results are in query order.
         list_offsets(request: offsets::Request) -> Result<Vec<offsets::Found>, fetch::Error>,
             needs request.queries.iter().map(|of| topic(Operation::Describe, &of.topic));

@@ -25,19 +25,24 @@ pub(in crate::grpc) fn update(wire: v1::UpdateGroupRequest) -> Result<UpdateQueu
     let fields = convert::admin::mask_from_wire(wire.update_mask)?;
     if let Some(other) = fields.iter().find(|field| ![POLICY, FILTER].contains(&field.as_str())) {
         let other: String = other.chars().take(64).collect();
-        return Err(Invalid::new("update_mask", format!("contains {other:?}, expected only queue_policy and filter")));
+        return Err(Invalid::new(
+            "update_mask",
+            format!("contains {other:?}, expected only queue_policy and filter"),
+        ));
     }
     let policy = group.queue_policy.ok_or_else(|| Invalid::missing("group.queue_policy"))?;
-let mut changes = Vec::new();
-if fields.iter().any(|field| field == FILTER) {
-changes.push(Setting::Filter(filter_from_wire("group.filter", group.filter)?.map(|filter| filter.as_str().to_owned())));
-}
+    let mut changes = Vec::new();
+    if fields.iter().any(|field| field == FILTER) {
+        changes.push(Setting::Filter(
+            filter_from_wire("group.filter", group.filter)?.map(|filter| filter.as_str().to_owned()),
+        ));
+    }
     let topics = group.topics.iter().map(|topic| convert::topic_name(topic));
     Ok(UpdateQueue {
         group: group_id(&group.group_id)?,
         topics: topics.collect::<Result<_, _>>()?,
         policy: policy_from_wire(policy)?,
-changes,
+        changes,
     })
 }
 
@@ -57,7 +62,7 @@ pub(in crate::grpc) fn group_to_wire(group: QueueGroup) -> v1::Group {
     v1::Group {
         positions: group.partitions.iter().map(position_to_wire).collect(),
         queue_policy: Some(policy_to_wire(&group.policy)),
-filter: filter_to_wire(&group.settings),
+        filter: filter_to_wire(&group.settings),
         warnings: group
             .warnings
             .iter()

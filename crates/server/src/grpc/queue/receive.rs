@@ -156,7 +156,7 @@ impl Worker {
             }
             Event::Lost(delivery_ids) => Response::LeaseLost(v1::LeaseLost { delivery_ids }),
             Event::Group { created, policy, settings } => {
-let filter = wire::filter_to_wire(&settings);
+                let filter = wire::filter_to_wire(&settings);
                 let custom_policy = (policy != Policy::default()).then(|| wire::policy_to_wire(&policy));
                 Response::Group(v1::receive_response::GroupState { created, custom_policy, filter })
             }

@@ -49,7 +49,7 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
         member: member.transpose()?,
         partitions: wire.partitions.into_iter().map(partition).collect::<Result<_, Invalid>>()?,
         held: wire.held,
-filter: filter_from_wire("open.filter", wire.filter)?,
+        filter: filter_from_wire("open.filter", wire.filter)?,
         options: StreamOptions {
             confirms_start: wire.confirms_start,
             report_group: wire.report_group,
@@ -60,11 +60,11 @@ filter: filter_from_wire("open.filter", wire.filter)?,
 }
 
 pub fn filter_from_wire(field: &'static str, wire: Option<v1::Filter>) -> Result<Option<Filter>, Invalid> {
-crate::grpc::filter::from_wire(wire).map_err(|error| Invalid::new(field, format!("is invalid: {error}")))
+    crate::grpc::filter::from_wire(wire).map_err(|error| Invalid::new(field, format!("is invalid: {error}")))
 }
 
 pub fn filter_to_wire(settings: &Settings) -> Option<v1::Filter> {
-settings.filter.clone().map(|expression| v1::Filter { expression, ..v1::Filter::default() })
+    settings.filter.clone().map(|expression| v1::Filter { expression, ..v1::Filter::default() })
 }
 
 pub fn settlement(wire: settle_request::Settlement) -> Result<Settlement, Invalid> {

@@ -299,8 +299,10 @@ fn log() -> Vec<Row> {
     let fetch = v1::FetchPartition { topic: t(), ..Default::default() };
     let earliest = v1::list_offsets_request::query::Position::Earliest(true);
     let query = v1::list_offsets_request::Query { topic: t(), partition: 0, position: Some(earliest) };
+    let open = v1::consume_request::Open { partitions: vec![fetch.clone()], ..Default::default() };
+    let open = v1::ConsumeRequest { request: Some(v1::consume_request::Request::Open(open)) };
     vec![
-        later("Log/Consume"),
+        row("Log/Consume", open, &[("read", "topic:t")], Code::Ok),
         row(
             "Log/Fetch",
             v1::FetchRequest { partitions: vec![fetch], ..Default::default() },
