@@ -19,6 +19,7 @@ mod demo;
 mod escaping;
 mod failover;
 mod fetch;
+mod filters;
 mod formats;
 mod getting_started;
 mod groups_commands;

@@ -314,6 +314,9 @@ impl Sending {
             record.value.take_if(|value| value.is_empty());
         }
         record.headers.extend(self.headers.iter().cloned());
+        if let Some(routing_key) = &self.arguments.routing_key {
+            record = record.routing_key(routing_key);
+        }
         let bytes = record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len);
         let now = self.clock.wall();
         let at = |after: Duration| now.saturating_add_unsigned(after.as_millis() as u64);

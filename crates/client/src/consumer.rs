@@ -6,8 +6,8 @@
 //! - Within a partition, each record from the position onwards is returned once and in order. A missing
 //!   record or a corrupt batch causes an error that identifies the partition and offset, and stops the
 //!   partition until the next seek.
-//! - Offsets are not always consecutive. The position advances past aborted and removed records, even if no
-//!   record follows, and a seek into such a gap continues at the next record.
+//! - Offsets are not always consecutive. The position advances past aborted, removed and filtered records,
+//!   even if no record follows, and a seek into such a gap continues at the next record.
 //! - An out-of-range position causes an error, unless the options specify a reset policy.
 //! - If a forced recovery loses records that were already fetched, their offsets are reused. This causes an
 //!   error too, or a [`Truncation`] with a reset policy.
@@ -25,6 +25,7 @@ use crate::routes::Routes;
 use crate::task::Owned;
 use crate::throttle::Throttle;
 use crate::traces::Trail;
+use flotilla_filter::Filter;
 use flotilla_types::{Offset, PartitionId, Term, TimestampMs, TopicName};
 use futures::Stream;
 use parking_lot::Mutex;
@@ -93,6 +94,7 @@ pub struct Consumer {
     next_order: u64,
     trail: Option<Arc<Trail>>,
     in_group: bool,
+    filter: Arc<Mutex<Option<Filter>>>,
     /// The lowest truncation of each partition that the application has not taken.
     truncations: BTreeMap<(TopicName, PartitionId), Truncation>,
 }
@@ -146,6 +148,7 @@ impl Consumer {
             next_order: 0,
             trail,
             in_group,
+            filter: Arc::default(),
             truncations: BTreeMap::new(),
         }
     }
@@ -186,6 +189,7 @@ impl Consumer {
             in_group: self.in_group,
             read_from: Mutex::default(),
             throttle: Throttle::default(),
+            filter: Arc::clone(&self.filter),
         };
         let fetcher = Owned::spawn(fetcher.run(orders_seen));
         let assigned = Assigned { orders, progress, position: None, epoch: None, _fetcher: fetcher };
@@ -259,6 +263,41 @@ impl Consumer {
             order.position = position;
             (assigned.epoch, order.epoch) = (None, None);
             order.chosen = order.number;
+        })
+    }
+
+    /// Sets the filter that the leaders apply to all partitions, or removes it. It takes effect at the current positions,
+    /// and prefetched records are discarded. Seek back to read records that an earlier filter has skipped.
+    pub fn set_filter(&mut self, filter: Option<Filter>) {
+        if *self.filter.lock() == filter {
+            return;
+        }
+        *self.filter.lock() = filter;
+        let assigned: Vec<_> = self.partitions.keys().cloned().collect();
+        for (topic, partition) in assigned {
+            self.order(topic.as_str(), partition, |_, _| {}).expect("the partition is assigned");
+        }
+    }
+
+    /// Like [`Self::poll`], but also returns when a position advances over filtered or aborted records. The result is then
+    /// empty. It is `None` if `timeout` expires first. This method is cancel safe.
+    pub async fn poll_progress(&mut self, timeout: Duration) -> Result<Option<Vec<ConsumedRecord>>> {
+        let Ok(step) = tokio::time::timeout(timeout, self.poll_step(usize::MAX)).await else {
+            return Ok(None);
+        };
+        Ok(Some(match step? {
+            PollStep::Records(records) => records,
+            PollStep::Past(..) | PollStep::Truncated(..) => Vec::new(),
+        }))
+    }
+
+    /// Whether every partition that is not paused has been read to its end, or has an [error](Self::trouble).
+    pub fn is_idle(&self) -> bool {
+        self.partitions.values().all(|assigned| {
+            let (position, progress) = (assigned.position(), assigned.progress.lock());
+            assigned.orders.borrow().paused
+                || progress.trouble.is_some()
+                || (progress.caught_up_at.is_some() && position >= progress.caught_up_at)
         })
     }
 

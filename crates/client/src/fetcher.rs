@@ -13,6 +13,7 @@ use crate::record::ConsumedRecord;
 use crate::retry::Backoff;
 use crate::throttle::Throttle;
 use crate::traces::{Around, Trail};
+use flotilla_filter::Filter;
 use flotilla_proto::convert::log::isolation_to_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::log_client::LogClient;
@@ -114,6 +115,8 @@ pub(crate) struct Progress {
     pub(crate) start: Option<Offset>,
     /// The end of what this reader may see, as last heard.
     pub(crate) end: Option<Offset>,
+    /// The next offset of the last response, if that response reached the end of the log.
+    pub(crate) caught_up_at: Option<Offset>,
     /// The era in which `end` was reported.
     pub(crate) end_era: u64,
     /// The leader epoch of the first response, in which `start` is valid.
@@ -180,6 +183,8 @@ pub(crate) struct Fetcher {
     /// The topic that records were read from, and the order that set the position there.
     pub(crate) read_from: Mutex<Option<(u64, String)>>,
     pub(crate) throttle: Throttle,
+    /// Shared with the consumer, which issues a new order after each change.
+    pub(crate) filter: Arc<Mutex<Option<Filter>>>,
 }
 
 impl Fetcher {
@@ -451,6 +456,9 @@ impl Fetcher {
         self.check_topic(order, position, topic_id.as_deref())?;
         *asked = Some(leader.term);
         let max_bytes = i32::try_from(self.options.partition_bytes).unwrap_or(i32::MAX);
+        let filter = self.filter.lock().clone();
+        // A long poll would delay the report that no record up to the end matches.
+        let is_scanning = filter.is_some() && self.progress.lock().caught_up_at != Some(position);
         let request = v1::FetchRequest {
             partitions: vec![v1::FetchPartition {
                 topic: self.topic.as_str().to_owned(),
@@ -463,9 +471,9 @@ impl Fetcher {
             }],
             min_bytes: 1,
             max_bytes,
-            max_wait_ms: call::wire_ms(self.options.max_wait),
+            max_wait_ms: if is_scanning { 0 } else { call::wire_ms(self.options.max_wait) },
             isolation_level: isolation_to_wire(self.options.isolation),
-            filter: None,
+            filter: filter.map(|filter| v1::Filter { expression: filter.to_string(), ..Default::default() }),
             sparse: true,
         };
         let timeout = self.options.max_wait.saturating_add(ANSWER_SLACK);
@@ -487,7 +495,17 @@ impl Fetcher {
             return Err(Error::from_wire(error));
         }
         *self.read_from.lock() = topic_id.map(|id| (order.chosen, id));
+        let is_caught_up = fetched.next_offset >= self.visible_end(&fetched);
+        let next = Offset(fetched.next_offset.max(0) as u64);
+        self.note(order, |progress| progress.caught_up_at = is_caught_up.then_some(next));
         Ok(fetched)
+    }
+
+    fn visible_end(&self, fetched: &v1::FetchedPartition) -> i64 {
+        match self.options.isolation {
+            crate::Isolation::ReadCommitted => fetched.last_stable_offset,
+            crate::Isolation::ReadUncommitted => fetched.high_watermark,
+        }
     }
 
     /// A topic that was deleted and created again has other records at the same offsets, so a position in the former
@@ -545,13 +563,9 @@ impl Fetcher {
                 .with(DIVERGING_OFFSET, diverging));
         }
         let epoch = response_epoch(&fetched);
-        let (density, end) = match self.options.isolation {
-            crate::Isolation::ReadCommitted => (Density::Filtered, fetched.last_stable_offset),
-            crate::Isolation::ReadUncommitted if fetched.sparse => {
-                (Density::Filtered, fetched.high_watermark)
-            }
-            crate::Isolation::ReadUncommitted => (Density::Dense, fetched.high_watermark),
-        };
+        let has_gaps = fetched.sparse || self.options.isolation == crate::Isolation::ReadCommitted;
+        let (density, end) =
+            (if has_gaps { Density::Filtered } else { Density::Dense }, self.visible_end(&fetched));
         let mut read = batch_reader::read(&self.topic, self.partition, position, density, fetched.batches)?;
         if let Ok(next) = u64::try_from(fetched.next_offset)
             && Offset(next) > read.next

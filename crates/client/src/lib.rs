@@ -91,4 +91,5 @@ pub use token::Token;
 pub use traces::Traces;
 pub use transactions::{TransactionError, TransactionOptions, TransactionalProducer};
 
+pub use flotilla_filter::{Error as FilterError, Filter, ROUTING_KEY};
 pub use flotilla_types as types;

@@ -63,6 +63,13 @@ impl Record {
         self
     }
 
+    /// Sets the routing key, such as `eu.order.paid`, by which [filters](crate::Filter::routes) select records. It is
+    /// stored in the header `routing-key`, and does not affect the partition.
+    pub fn routing_key(mut self, routing_key: impl Into<String>) -> Self {
+        self.headers.retain(|header| header.key != crate::ROUTING_KEY);
+        self.header(crate::ROUTING_KEY, routing_key.into())
+    }
+
     /// Sets the idempotency key.
     pub fn message_id(mut self, id: impl Into<String>) -> Self {
         self.message_id = Some(id.into());

@@ -9,6 +9,7 @@ use crate::exit::Failed;
 use crate::hints::{Hints, partition_hints};
 use crate::offset::{Point, Span, resolve};
 use crate::output::Output;
+use crate::record_filter::FilterArgs;
 use crate::record_writer::{Printing, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
@@ -76,7 +77,7 @@ pub struct TailArguments {
     /// Topic to follow
     #[arg(add = crate::completion::topics())]
     topic: String,
-    /// Number of existing records to print from each partition
+    /// Number of existing records to read from each partition, before any filter
     #[arg(short = 'n', long, default_value_t = 10, value_name = "COUNT")]
     num: u64,
     #[command(flatten)]
@@ -88,6 +89,8 @@ pub struct TailArguments {
 pub struct Reading {
     #[command(flatten)]
     pub printing: Printing,
+    #[command(flatten)]
+    pub filter: FilterArgs,
     /// Read only these partitions (comma-separated)
     #[arg(short = 'p', long = "partition", value_delimiter = ',', value_name = "N")]
     partitions: Vec<u32>,
@@ -162,9 +165,11 @@ async fn read(
     reading: &Reading,
 ) -> Result<(), Failed> {
     let writer = reading.printing.writer()?;
+    let filter = reading.filter.filter()?;
     let client = session.client().await?;
     let mut signals = Signals::new()?;
     let mut consumer = client.consumer(reading.options());
+    consumer.set_filter(filter);
     stop.ends = span.to.map(|_| BTreeMap::new());
     for topic in topics {
         tokio::select! {
@@ -260,13 +265,15 @@ async fn follow(
         if stop.ends.as_ref().is_some_and(BTreeMap::is_empty) || stop.records == Some(0) {
             return Ok(());
         }
-        let records = consumer.poll(stop.idle.unwrap_or(LOOK_EVERY).min(LOOK_EVERY)).await?;
+        let timeout = stop.idle.unwrap_or(LOOK_EVERY).min(LOOK_EVERY);
+        let records = consumer.poll_progress(timeout).await?.unwrap_or_default();
         for truncation in consumer.take_truncations() {
             warn(&truncation.to_string());
         }
         let now = session.clock.monotonic();
         if records.is_empty() {
-            if stop.idle.is_some_and(|idle| now.since(last_record) >= idle) {
+            // A filter may still be scanning, or the first fetch may still be in flight.
+            if stop.idle.is_some_and(|idle| now.since(last_record) >= idle) && consumer.is_idle() {
                 finish_partitions(consumer, stop);
                 check_readable(&consumer.trouble())?;
                 return match &stop.ends {

@@ -2,8 +2,8 @@
 
 use crate::args::{CompressionName, OutputArgument, duration, pair, positive_duration, size};
 use clap::{Args, ValueEnum};
-use flotilla_client::TransactionOptions;
 use flotilla_client::partitioner::Partitioner;
+use flotilla_client::{ROUTING_KEY, TransactionOptions};
 use flotilla_types::bytesize::ByteSize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -47,6 +47,10 @@ pub struct Arguments {
     /// Key to set on every record
     #[arg(short = 'k', long, allow_hyphen_values = true)]
     pub(super) key: Option<String>,
+    /// Routing key to set on every record, such as eu.order.paid, for consumers that use --route. It is stored in the
+    /// header routing-key, and does not affect the partition
+    #[arg(long, value_parser = routing_key, value_name = "KEY", allow_hyphen_values = true)]
+    pub(super) routing_key: Option<String>,
     /// Header to add to every record. Can be repeated
     #[arg(short = 'H', long = "header", value_parser = pair, value_name = "KEY=VALUE", allow_hyphen_values = true)]
     pub(super) headers: Vec<(String, String)>,
@@ -94,12 +98,24 @@ pub struct Arguments {
     pub output: OutputArgument,
 }
 
+fn routing_key(text: &str) -> Result<String, String> {
+    if text.is_empty() || text.split('.').any(|word| matches!(word, "*" | "#")) {
+        return Err(
+            "expected words such as eu.order.paid; wildcards belong in a consumer's --route".to_owned()
+        );
+    }
+    Ok(text.to_owned())
+}
+
 impl Arguments {
     /// Warnings about options that cannot have their usual effect.
     pub(super) fn ineffective_options(&self) -> Vec<String> {
         let mut found = Vec::new();
         if self.partition.is_some() && self.partitioner != PartitionerName::default() {
             found.push("--partitioner has no effect with --partition".to_owned());
+        }
+        if self.routing_key.is_some() && self.headers.iter().any(|(name, _)| name == ROUTING_KEY) {
+            found.push(format!("--header {ROUTING_KEY} has no effect with --routing-key"));
         }
         let timeout =
             self.transaction_timeout.unwrap_or_else(|| TransactionOptions::default().transaction_timeout);
@@ -148,6 +164,7 @@ mod tests {
     fn an_option_without_its_usual_effect_has_a_warning() {
         for (options, expected) in [
             ("-p 1", None),
+            ("--routing-key a -H routing-key=b", Some("--header")),
             ("--partitioner crc32", None),
             ("-p 1 --partitioner crc32", Some("--partitioner")),
             ("--transactional-id x --commit-every 59s", None),
