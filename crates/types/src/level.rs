@@ -27,8 +27,10 @@ impl FeatureLevel {
     pub const QUEUE_CONTROL: Self = Self(5);
     /// Consumer groups and queue groups can have a filter.
     pub const FILTERS: Self = Self(6);
+    /// Topics can limit the backlog of their groups, and queue groups can have a rate limit and a canary.
+    pub const ROLLOUT: Self = Self(7);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::FILTERS;
+    pub const LATEST: Self = Self::ROLLOUT;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }
