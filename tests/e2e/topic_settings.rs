@@ -5,7 +5,7 @@ use flotilla_proto::convert::admin::{config_from_wire, config_to_wire};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
 use flotilla_types::TopicId;
-use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicConfig, Value};
+use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicSettings, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -122,13 +122,13 @@ fn cases() -> Vec<(&'static Setting, &'static Case)> {
     SETTINGS.iter().zip(CASES).collect()
 }
 
-fn only(setting: &Setting, value: Option<Value>) -> TopicConfig {
-    let mut config = TopicConfig::default();
+fn only(setting: &Setting, value: Option<Value>) -> TopicSettings {
+    let mut config = TopicSettings::default();
     config.set(setting, value);
     config
 }
 
-fn update_command(config: TopicConfig) -> Command {
+fn update_command(config: TopicSettings) -> Command {
     Command::Controller(controller::Command::UpdateTopic {
         topic: TopicId(2),
         config,

@@ -10,7 +10,7 @@ use crate::redundancy;
 use crate::registration::{Origin, Status};
 use crate::scenario::Scenario;
 use flotilla_broker::admin::{MovePartition, NodeAction, UpdateTopic};
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{FeatureLevel, NodeId, PartitionId, ShardId, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -287,7 +287,7 @@ async fn change_factor(scenario: &Scenario) {
         name,
         id: None,
         fields: vec!["replication_factor".to_owned()],
-        config: TopicConfig::default(),
+        config: TopicSettings::default(),
         labels: BTreeMap::new(),
         partition_count: 0,
         replication_factor: factor as u32,

@@ -20,7 +20,7 @@ use flotilla_tests::checkers::check_all;
 use flotilla_tests::digest::{Digest, Outcome};
 use flotilla_tests::history::{Operation, Stage};
 use flotilla_types::error::Describe;
-use flotilla_types::topic::{Retention, TopicConfig};
+use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{GroupId, PartitionId, Reason, TopicName, TransactionalId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -128,10 +128,10 @@ pub async fn create(
             name: topic.clone(),
             partition_count,
             replication_factor,
-            config: TopicConfig {
+            config: TopicSettings {
                 retention: Some(Retention::Unlimited),
                 retention_bytes,
-                ..TopicConfig::default()
+                ..TopicSettings::default()
             },
             labels: BTreeMap::new(),
             validate_only: false,

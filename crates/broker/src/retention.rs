@@ -10,7 +10,7 @@ use crate::routes::{RouteError, TopicRoute};
 use flotilla_machine::Command;
 use flotilla_raft::Shard;
 use flotilla_store::Store;
-use flotilla_types::topic::Resolved;
+use flotilla_types::topic::ResolvedSettings;
 use flotilla_types::{Monotonic, Offset, ShardId, TimestampMs};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -197,7 +197,7 @@ async fn start_by_time(
     reader: &Reader,
     shard: ShardId,
     standing: &Standing,
-    config: &Resolved,
+    config: &ResolvedSettings,
     now: TimestampMs,
 ) -> Result<Offset, fetch::Error> {
     let Some(keep) = config.retention else { return Ok(Offset(0)) };
@@ -215,7 +215,7 @@ async fn start_by_time(
 fn start_by_observation(
     reader: &Reader,
     standing: &Standing,
-    config: &Resolved,
+    config: &ResolvedSettings,
     now: TimestampMs,
     observed: &mut Option<Observed>,
 ) -> Offset {
@@ -236,7 +236,7 @@ async fn start_by_size(
     reader: &Reader,
     shard: ShardId,
     standing: &Standing,
-    config: &Resolved,
+    config: &ResolvedSettings,
     kept: &mut Kept,
 ) -> Result<Offset, fetch::Error> {
     let Some(keep) = config.retention_bytes.filter(|keep| standing.bytes > *keep) else {
@@ -310,7 +310,7 @@ pub(crate) fn standing(state: &flotilla_machine::Shard) -> Standing {
 }
 
 /// Whether something was appended since the last checkpoint, and that is long ago.
-fn checkpoint_due(standing: &Standing, config: &Resolved, now: TimestampMs) -> bool {
+fn checkpoint_due(standing: &Standing, config: &ResolvedSettings, now: TimestampMs) -> bool {
     let every = config.retention.map_or(CHECKPOINT_EVERY.as_millis() as i64, |keep| {
         keep.as_millis() as i64 / CHECKPOINTS_PER_RETENTION
     });
@@ -324,7 +324,7 @@ fn checkpoint_due(standing: &Standing, config: &Resolved, now: TimestampMs) -> b
 mod tests {
     use super::*;
     use flotilla_store::{EntryKind, Identity, LogRow, MemoryStore, Write};
-    use flotilla_types::topic::TopicConfig;
+    use flotilla_types::topic::TopicSettings;
     use flotilla_types::{ChangeSet, ClusterId, IndexRow, LogId, LogIndex, NodeId, Term};
 
     #[test]
@@ -366,7 +366,7 @@ mod tests {
 
     #[test]
     fn quiet_partitions_get_a_checkpoint_per_tenth_of_their_retention() {
-        let config = TopicConfig::default().resolved();
+        let config = TopicSettings::default().resolved();
         let tenth = 7 * 24 * 3600 * 100;
         let quiet = Standing { next_offset: Offset(9), last_append: 1, ..Standing::default() };
         assert!(!checkpoint_due(&quiet, &config, tenth));

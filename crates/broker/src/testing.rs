@@ -20,7 +20,7 @@ use bytes::Bytes;
 use flotilla_raft::{Frame, PeerState, Transport, Unreachable};
 use flotilla_store::{Identity, MemoryStore, Store};
 use flotilla_types::random::Seeded;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::trace::{SpanSink, TraceContext, Tracer};
 use flotilla_types::{
     BatchHeader, Clock, ClusterId, Compression, Monotonic, NodeId, Offset, PartitionId, Principal,
@@ -175,7 +175,7 @@ impl Node {
         self.broker.core.cluster_clock.accept_jump();
     }
 
-    pub async fn topic(&self, name: &str, partition_count: u32, config: TopicConfig) -> TopicName {
+    pub async fn topic(&self, name: &str, partition_count: u32, config: TopicSettings) -> TopicName {
         let create = CreateTopic { partition_count, config, ..create(name) };
         self.broker.create_topic(&context(), create).await.unwrap().name
     }
@@ -233,7 +233,7 @@ pub fn create(name: &str) -> CreateTopic {
         name: TopicName::new(name).unwrap(),
         partition_count: 1,
         replication_factor: 1,
-        config: TopicConfig::default(),
+        config: TopicSettings::default(),
         labels: BTreeMap::new(),
         validate_only: false,
     }

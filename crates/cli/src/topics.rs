@@ -13,9 +13,9 @@ use crate::plural::counted;
 use crate::session::Session;
 use crate::warnings;
 use clap::{Args, Subcommand};
-use flotilla_client::admin::{MoveScope, Topic};
+use flotilla_client::admin::{MoveScope, Topic, TopicDescription};
 use flotilla_client::{Admin, Isolation, NewTopic, OffsetQuery, TopicUpdate};
-use flotilla_types::topic::SETTINGS;
+use flotilla_types::topic::{SETTINGS, TopicSettings};
 use flotilla_types::{Offset, PartitionId};
 use serde_json::{Value, json};
 use settings::Settings;
@@ -190,13 +190,14 @@ pub(crate) const TRIMMED: Shape = Shape {
     ],
 };
 
-fn topic_row(topic: &Topic) -> Value {
+fn topic_row(described: &TopicDescription) -> Value {
+    let topic = &described.topic;
     json!({
         "topic": topic.topic,
         "topic_id": topic.topic_id,
         "partition_count": topic.partition_count,
         "replication_factor": topic.replication_factor,
-        "config": settings::to_json(&topic.config),
+        "config": settings::to_json(&described.settings),
         "labels": topic.labels,
         "create_time": time(topic.create_time),
     })
@@ -214,16 +215,17 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
         Command::List { output } => {
             let printer = output.printer(&TOPIC)?;
-            let topics = session.client().await?.admin().topics().await?;
+            let topics = session.client().await?.admin().describe_topics().await?;
             printer.list(topics.iter().map(topic_row).collect())
         }
         Command::Describe { topic, partitions, output } => {
             let printer = output.printer(if partitions { &PARTITION } else { &TOPIC })?;
-            let topic = session.client().await?.admin().topic(&topic).await?;
+            let described = session.client().await?.admin().describe_topic(&topic).await?;
+            let topic = &described.topic;
             if partitions {
                 return printer.list(topic.partitions.iter().map(partition_row).collect());
             }
-            let mut row = topic_row(&topic);
+            let mut row = topic_row(&described);
             row["partitions"] = topic.partitions.iter().map(partition_row).collect();
             printer.one(row)
         }
@@ -253,7 +255,6 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
 async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&TOPIC)?;
     let new = NewTopic {
-        config: arguments.settings.config(),
         labels: arguments.labels.into_iter().collect(),
         ..NewTopic::new(
             arguments.topic,
@@ -262,14 +263,14 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
         )
     };
     let admin = session.client().await?.admin();
-    let made = match admin.create_topic(&new, arguments.dry_run).await {
+    let made = match admin.create_topic_with(&new, &arguments.settings.config(), arguments.dry_run).await {
         Err(error) if arguments.if_not_exists && Failed::from(error.clone()).code() == 5 => {
-            admin.topic(&new.topic).await?
+            admin.describe_topic(&new.topic).await?
         }
         made => made?,
     };
-    warnings::of_topic_counts(&made, arguments.partitions, arguments.replication_factor);
-    warnings::of_topic(&admin, &made, arguments.dry_run).await;
+    warnings::of_topic_counts(&made.topic, arguments.partitions, arguments.replication_factor);
+    warnings::of_topic(&admin, &made.topic, arguments.dry_run).await;
     printer.one(topic_row(&made))
 }
 
@@ -292,20 +293,21 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
     }
     let update = TopicUpdate {
         mask,
-        config: arguments.settings.config(),
         partition_count: arguments.partitions.unwrap_or(0),
         labels: arguments.labels.into_iter().collect(),
+        ..TopicUpdate::default()
     };
+    let settings = arguments.settings.config();
     let admin = session.client().await?.admin();
     let (topic, dry_run) = (arguments.topic.as_str(), arguments.dry_run);
     let updated = match arguments.replication_factor {
-        Some(factor) => update_with_factor(&admin, topic, &update, factor, dry_run).await?,
-        None => admin.update_topic(topic, &update, dry_run).await?,
+        Some(factor) => update_with_factor(&admin, topic, &update, &settings, factor, dry_run).await?,
+        None => admin.update_topic_with(topic, &update, &settings, dry_run).await?,
     };
     for flag in &overridden {
         warnings::of_ignored_unset(flag);
     }
-    warnings::of_topic(&admin, &updated, dry_run).await;
+    warnings::of_topic(&admin, &updated.topic, dry_run).await;
     match arguments.replication_factor {
         Some(factor) if dry_run => report_factor_change(&admin.topic(topic).await?, factor),
         Some(_) if !arguments.no_wait => {
@@ -324,16 +326,21 @@ async fn update_with_factor(
     admin: &Admin,
     topic: &str,
     update: &TopicUpdate,
+    settings: &TopicSettings,
     factor: u32,
     dry_run: bool,
-) -> Result<Topic, Failed> {
+) -> Result<TopicDescription, Failed> {
     if update.mask.is_empty() {
-        return Ok(admin.set_replication_factor(topic, factor, dry_run).await?);
+        let mut described = admin.describe_topic(topic).await?;
+        described.topic = admin.set_replication_factor(topic, factor, dry_run).await?;
+        return Ok(described);
     }
-    let validated = admin.update_topic(topic, update, true).await?;
+    let validated = admin.update_topic_with(topic, update, settings, true).await?;
     admin.set_replication_factor(topic, factor, dry_run).await?;
-    let updated = if dry_run { validated } else { admin.update_topic(topic, update, false).await? };
-    Ok(Topic { replication_factor: factor, ..updated })
+    let mut updated =
+        if dry_run { validated } else { admin.update_topic_with(topic, update, settings, false).await? };
+    updated.topic.replication_factor = factor;
+    Ok(updated)
 }
 
 /// Prints what a change of the replication factor would move.

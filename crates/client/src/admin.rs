@@ -15,8 +15,8 @@ use flotilla_proto::convert::admin::config_to_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::admin_client::AdminClient;
 use flotilla_proto::v1::cluster_client::ClusterClient;
-use flotilla_types::topic::TopicConfig;
-use flotilla_types::{NodeId, Offset, PartitionId, Reason};
+use flotilla_types::topic::{TopicConfig, TopicSettings, required_level};
+use flotilla_types::{FeatureLevel, NodeId, Offset, PartitionId, Reason};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -40,7 +40,9 @@ pub use nodes::{ControllerRole, NodeDescription, NodeState, StopCheck};
 pub use recovery::{EndedTransaction, GroupRewind, PartitionLoss, RecoveryPlan, ShardRecovery, SkippedShard};
 pub use scrub::{ScrubReport, ScrubbedReplica};
 pub use traces::{KeptTrace, NodeKept, NodeTrace, TraceEvent, TraceSpan};
-pub use view::{Check, Cluster, Health, HealthStatus, Node, PartitionState, Replica, ReplicaRole, Topic};
+pub use view::{
+    Check, Cluster, Health, HealthStatus, Node, PartitionState, Replica, ReplicaRole, Topic, TopicDescription,
+};
 
 /// Items per page of a list; the lists here are gathered whole.
 const PAGE_SIZE: i32 = 1_000;
@@ -116,12 +118,33 @@ fn cluster(channel: TracedChannel) -> ClusterClient<TracedChannel> {
 
 /// A topic with its partitions.
 pub(crate) async fn topic_of(client: &Inner, topic: &str) -> Result<Topic> {
+    Ok(describe(client, topic).await?.topic)
+}
+
+async fn describe(client: &Inner, topic: &str) -> Result<TopicDescription> {
     let request = v1::GetTopicRequest { topic: topic.to_owned() };
     let answer = anywhere(client, Repeat::Freely, |channel| {
         let request = request.clone();
         async move { admin(channel).get_topic(request).await }
     });
-    Ok(Topic::from_wire(answer.await?))
+    Ok(TopicDescription::from_wire(answer.await?))
+}
+
+fn merge(config: &TopicConfig, settings: &TopicSettings) -> TopicSettings {
+    config.entries().into_iter().map(|(setting, value)| (setting, settings.get(setting).or(value))).collect()
+}
+
+/// Fails if the result of a dry run shows that an older node has ignored a setting.
+fn check_known(sent: &TopicSettings, validated: &TopicDescription) -> Result<()> {
+    for (setting, value) in sent.entries() {
+        let is_set = setting.level > FeatureLevel::BASE && value.is_some_and(|value| setting.accepts(value));
+        if is_set && validated.settings.get(setting).is_none() {
+            let message =
+                format!("{} requires feature level {}; upgrade all nodes", setting.path, setting.level);
+            return Err(Error::fatal(Reason::UnsupportedVersion, message));
+        }
+    }
+    Ok(())
 }
 
 impl Admin {
@@ -135,6 +158,11 @@ impl Admin {
 
     /// Lists all topics, sorted by name, without their partitions.
     pub async fn topics(&self) -> Result<Vec<Topic>> {
+        Ok(self.describe_topics().await?.into_iter().map(|described| described.topic).collect())
+    }
+
+    /// Like [`Self::topics`], with all settings.
+    pub async fn describe_topics(&self) -> Result<Vec<TopicDescription>> {
         let mut topics = Vec::new();
         let mut page_token = String::new();
         loop {
@@ -144,7 +172,7 @@ impl Admin {
                 async move { admin(channel).list_topics(request).await }
             });
             let page = answer.await?;
-            topics.extend(page.topics.into_iter().map(Topic::from_wire));
+            topics.extend(page.topics.into_iter().map(TopicDescription::from_wire));
             page_token = page.next_page_token;
             if page_token.is_empty() {
                 return Ok(topics);
@@ -157,14 +185,42 @@ impl Admin {
         topic_of(&self.client, topic).await
     }
 
+    /// Like [`Self::topic`], with all settings.
+    pub async fn describe_topic(&self, topic: &str) -> Result<TopicDescription> {
+        describe(&self.client, topic).await
+    }
+
     /// Creates a topic. With `validate_only`, returns the topic without creating it.
     pub async fn create_topic(&self, new: &NewTopic, validate_only: bool) -> Result<Topic> {
+        Ok(self.create_topic_with(new, &TopicSettings::default(), validate_only).await?.topic)
+    }
+
+    /// Like [`Self::create_topic`], with further settings. They take precedence over `new.config`.
+    pub async fn create_topic_with(
+        &self,
+        new: &NewTopic,
+        settings: &TopicSettings,
+        validate_only: bool,
+    ) -> Result<TopicDescription> {
+        let settings = merge(&new.config, settings);
+        if required_level(&settings.entries()) > FeatureLevel::BASE {
+            check_known(&settings, &self.send_create(new, &settings, true).await?)?;
+        }
+        self.send_create(new, &settings, validate_only).await
+    }
+
+    async fn send_create(
+        &self,
+        new: &NewTopic,
+        settings: &TopicSettings,
+        validate_only: bool,
+    ) -> Result<TopicDescription> {
         let request = v1::CreateTopicRequest {
             topic: Some(v1::Topic {
                 topic: new.topic.clone(),
                 partition_count: new.partition_count as i32,
                 replication_factor: new.replication_factor as i32,
-                config: Some(config_to_wire(&new.config)),
+                config: Some(config_to_wire(settings)),
                 labels: new.labels.clone().into_iter().collect(),
                 ..v1::Topic::default()
             }),
@@ -177,7 +233,7 @@ impl Admin {
         });
         let made = answer.await?;
         self.client.metadata.refresh();
-        Ok(Topic::from_wire(made))
+        Ok(TopicDescription::from_wire(made))
     }
 
     /// Updates a topic. With `validate_only`, returns the result without applying the update.
@@ -187,13 +243,32 @@ impl Admin {
         update: &TopicUpdate,
         validate_only: bool,
     ) -> Result<Topic> {
+        Ok(self.update_topic_with(topic, update, &TopicSettings::default(), validate_only).await?.topic)
+    }
+
+    /// Like [`Self::update_topic`], with further settings. They take precedence over `update.config`, and must also be
+    /// listed in the mask.
+    pub async fn update_topic_with(
+        &self,
+        topic: &str,
+        update: &TopicUpdate,
+        settings: &TopicSettings,
+        validate_only: bool,
+    ) -> Result<TopicDescription> {
+        let settings = merge(&update.config, settings);
         let topic = v1::Topic {
             topic: topic.to_owned(),
             partition_count: update.partition_count as i32,
-            config: Some(config_to_wire(&update.config)),
+            config: Some(config_to_wire(&settings)),
             labels: update.labels.clone().into_iter().collect(),
             ..v1::Topic::default()
         };
+        // An older node rejects the path of an unknown setting, but accepts `config`.
+        if update.mask.iter().any(|path| path == "config")
+            && required_level(&settings.entries()) > FeatureLevel::BASE
+        {
+            check_known(&settings, &self.send_update(topic.clone(), update.mask.clone(), true).await?)?;
+        }
         self.send_update(topic, update.mask.clone(), validate_only).await
     }
 
@@ -208,10 +283,15 @@ impl Admin {
     ) -> Result<Topic> {
         let replication_factor = i32::try_from(factor).unwrap_or(i32::MAX);
         let topic = v1::Topic { topic: topic.to_owned(), replication_factor, ..v1::Topic::default() };
-        self.send_update(topic, vec!["replication_factor".to_owned()], validate_only).await
+        Ok(self.send_update(topic, vec!["replication_factor".to_owned()], validate_only).await?.topic)
     }
 
-    async fn send_update(&self, topic: v1::Topic, paths: Vec<String>, validate_only: bool) -> Result<Topic> {
+    async fn send_update(
+        &self,
+        topic: v1::Topic,
+        paths: Vec<String>,
+        validate_only: bool,
+    ) -> Result<TopicDescription> {
         let request = v1::UpdateTopicRequest {
             topic: Some(topic),
             update_mask: Some(prost_types::FieldMask { paths }),
@@ -225,7 +305,7 @@ impl Admin {
         });
         let updated = answer.await?;
         self.client.metadata.refresh();
-        Ok(Topic::from_wire(updated))
+        Ok(TopicDescription::from_wire(updated))
     }
 
     /// Deletes a topic and all its records.

@@ -7,7 +7,7 @@ use flotilla_machine::controller::{
     Command as C, Controller, MoveReason, NodeSpec, NodeState, Outcome as O, PlannedMove, ShardFate,
 };
 use flotilla_machine::{Command, Kind, Outcome};
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     ClusterId, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId, TokenHash, TokenId,
     TopicId, TopicName,
@@ -34,8 +34,8 @@ fn placement() -> impl Strategy<Value = Vec<Vec<NodeId>>> {
     proptest::collection::vec(nodes(), 0..4)
 }
 
-fn config() -> impl Strategy<Value = TopicConfig> {
-    of(0..4096u32).prop_map(|max_batch_bytes| TopicConfig { max_batch_bytes, ..TopicConfig::default() })
+fn config() -> impl Strategy<Value = TopicSettings> {
+    of(0..4096u32).prop_map(|max_batch_bytes| TopicSettings { max_batch_bytes, ..TopicSettings::default() })
 }
 
 fn principal() -> impl Strategy<Value = String> {
@@ -242,7 +242,7 @@ fn a_topic_that_is_gone_is_gone_also_when_asked_again() {
     apply(&mut checked, &C::Bootstrap { cluster: ClusterId::from_number(1), nodes: vec![spec(1, 0)] });
     let create = C::CreateTopic {
         name: TopicName::new("orders").unwrap(),
-        config: TopicConfig::default(),
+        config: TopicSettings::default(),
         labels: BTreeMap::new(),
         placement: vec![vec![NodeId(1)]],
         now: 0,
@@ -259,7 +259,7 @@ fn limits_are_refused_not_passed() {
     apply(&mut checked, &C::Bootstrap { cluster: ClusterId::from_number(1), nodes: vec![spec(1, 0)] });
     let create = |partitions: usize, labels: usize| C::CreateTopic {
         name: TopicName::new("big").unwrap(),
-        config: TopicConfig::default(),
+        config: TopicSettings::default(),
         labels: (0..labels).map(|n| (n.to_string(), String::new())).collect(),
         placement: vec![vec![NodeId(1)]; partitions],
         now: 0,

@@ -13,7 +13,7 @@ use flotilla_machine::groups::{
 use flotilla_machine::partitions::{Marker, Settings};
 use flotilla_machine::transactions::{self, Init, Participant};
 use flotilla_machine::{Append, Command, Kind, Malformed, Shard};
-use flotilla_types::topic::{Retention, TopicConfig};
+use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{
     ClusterId, Compression, Generation, GroupEpoch, GroupId, InstanceId, LogIndex, MemberId, NodeId, Offset,
     PartitionId, ProducerEpoch, ProducerId, Quota, ReplicaId, ShardId, StoreId, Term, TokenHash, TokenId,
@@ -46,13 +46,14 @@ fn full_append() -> Append {
     }
 }
 
-fn config() -> TopicConfig {
-    TopicConfig {
+fn config() -> TopicSettings {
+    TopicSettings {
         retention: Some(Retention::For(Duration::new(3600, 5))),
         retention_bytes: Some(1 << 30),
         max_batch_bytes: Some(4096),
         dedup_window: Some(Duration::from_secs(60)),
         trace_sample_ratio: Some(0.01),
+        ..TopicSettings::default()
     }
 }
 
@@ -89,7 +90,7 @@ fn commands() -> Vec<(&'static str, Command)> {
             "create-topic-plain",
             c(C::CreateTopic {
                 name,
-                config: TopicConfig::default(),
+                config: TopicSettings::default(),
                 labels: BTreeMap::new(),
                 placement: placement.clone(),
                 now: 6,
@@ -100,7 +101,7 @@ fn commands() -> Vec<(&'static str, Command)> {
             "update-topic",
             c(C::UpdateTopic {
                 topic: TopicId(2),
-                config: TopicConfig { retention: Some(Retention::Unlimited), ..TopicConfig::default() },
+                config: TopicSettings { retention: Some(Retention::Unlimited), ..TopicSettings::default() },
                 labels,
             }),
         ),

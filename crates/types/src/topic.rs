@@ -1,7 +1,9 @@
 //! A topic's configuration. Each setting is declared once, in [`crate::topic_settings!`].
 
+mod base;
 mod setting;
 
+pub use base::{Resolved, TopicConfig};
 pub use setting::{Entry, Kind, Retention, Setting, Value, required_level};
 
 use crate::{FeatureLevel, limits};
@@ -9,7 +11,7 @@ use std::time::Duration;
 
 /// The table of topic settings. Passes its entries to the macro `$generate`.
 ///
-/// `TopicConfig`, `Resolved`, `SETTINGS` and the protobuf conversion are generated from the table.
+/// `TopicSettings`, `ResolvedSettings`, `SETTINGS` and the protobuf conversion are generated from the table.
 /// Validation, update masks, the JSON between nodes, the stored bytes and the CLI iterate over `SETTINGS`.
 /// [`crate::topic::Setting`] describes the properties of an entry.
 ///
@@ -20,12 +22,7 @@ use std::time::Duration;
 /// 3. Replace the table in `docs/using/topics.md` with the one that `tests/tidy` prints, and add a case to
 ///    `tests/e2e/topic_settings.rs`.
 ///
-/// The client library exports `TopicConfig` and `Resolved`, and both are exhaustive. Any new field, even a private
-/// one, breaks the callers that list all fields in a literal or a pattern; callers that use `..` are not affected.
-/// The first new setting must therefore either ship in a breaking release that marks both structs
-/// `#[non_exhaustive]`, or avoid the break: keep both structs with their five fields as conversions for the existing
-/// client methods, and generate `#[non_exhaustive]` structs under new names. In both cases, later settings are
-/// compatible additions.
+/// Do not add it to [`crate::topic::TopicConfig`], whose fields are frozen.
 #[macro_export]
 macro_rules! topic_settings {
     ($generate:ident) => {
@@ -110,8 +107,8 @@ macro_rules! topic_settings {
     };
 }
 
-/// Generates the structs and `SETTINGS`. `value` is the `Kind` and the type of the field in `TopicConfig`. `resolved`
-/// is the type of the field in `Resolved`, and the function that computes it from the value or the default.
+/// Generates the structs and `SETTINGS`. `value` is the `Kind` and the type of the field in `TopicSettings`. `resolved`
+/// is the type of the field in `ResolvedSettings`, and the function that computes it from the value or the default.
 macro_rules! declare {
     ($(
         $(#[$doc:meta])*
@@ -122,15 +119,21 @@ macro_rules! declare {
             $($property:ident: $content:expr,)*
         }
     )*) => {
-        /// A topic's settings. `None` means the cluster's default; see [`TopicConfig::resolved`].
+        /// A topic's settings. `None` means the cluster's default; see [`TopicSettings::resolved`].
+        ///
+        /// Later releases add fields, so end a struct expression with `..TopicSettings::default()`.
         #[derive(Clone, Debug, Default, PartialEq)]
-        pub struct TopicConfig {
+        pub struct TopicSettings {
             $($(#[$doc])* pub $name: Option<$type>,)*
+            /// Not part of the API. Unlike `#[non_exhaustive]`, it permits struct update syntax.
+            #[doc(hidden)]
+            pub non_exhaustive: (),
         }
 
         /// A topic's configuration with all defaults filled in.
         #[derive(Clone, Copy, Debug, PartialEq)]
-        pub struct Resolved {
+        #[non_exhaustive]
+        pub struct ResolvedSettings {
             $($(#[$resolved_doc])* pub $name: $resolved,)*
         }
 
@@ -144,7 +147,7 @@ macro_rules! declare {
             }
         ),*];
 
-        impl TopicConfig {
+        impl TopicSettings {
             /// Returns the value of a setting, or `None` if it is not set.
             pub fn get(&self, setting: &Setting) -> Option<Value> {
                 match setting.name {
@@ -165,10 +168,10 @@ macro_rules! declare {
             }
 
             /// With every default filled in.
-            pub fn resolved(&self) -> Resolved {
+            pub fn resolved(&self) -> ResolvedSettings {
                 let config = self.with_defaults();
                 $(let $name: fn(Option<$type>) -> $resolved = $resolve;)*
-                Resolved { $($name: $name(config.$name),)* }
+                ResolvedSettings { $($name: $name(config.$name),)* }
             }
         }
     };
@@ -191,7 +194,7 @@ pub struct InvalidConfig {
     pub expected: &'static str,
 }
 
-impl TopicConfig {
+impl TopicSettings {
     /// Returns every setting with its value, in the order of [`SETTINGS`].
     pub fn entries(&self) -> Vec<Entry> {
         SETTINGS.iter().map(|setting| (setting, self.get(setting))).collect()
@@ -218,7 +221,7 @@ impl TopicConfig {
     }
 }
 
-impl FromIterator<Entry> for TopicConfig {
+impl FromIterator<Entry> for TopicSettings {
     fn from_iter<I: IntoIterator<Item = Entry>>(entries: I) -> Self {
         let mut config = Self::default();
         for (setting, value) in entries {
@@ -234,20 +237,20 @@ mod tests {
 
     #[test]
     fn settings_that_cannot_work_are_named() {
-        let bad = TopicConfig { max_batch_bytes: Some(12), ..TopicConfig::default() };
+        let bad = TopicSettings { max_batch_bytes: Some(12), ..TopicSettings::default() };
         assert_eq!(
             bad.check().unwrap_err().to_string(),
             "config.max_batch_bytes is 12, expected 1024 to 8388608"
         );
-        assert!(TopicConfig::default().check().is_ok());
-        let nan = TopicConfig { trace_sample_ratio: Some(f64::NAN), ..TopicConfig::default() };
+        assert!(TopicSettings::default().check().is_ok());
+        let nan = TopicSettings { trace_sample_ratio: Some(f64::NAN), ..TopicSettings::default() };
         assert!(nan.check().is_err());
     }
 
     #[test]
     fn a_duration_is_not_rounded_into_its_range() {
         let window = Duration::new(7 * 24 * 3600, 500_000);
-        let config = TopicConfig { dedup_window: Some(window), ..TopicConfig::default() };
+        let config = TopicSettings { dedup_window: Some(window), ..TopicSettings::default() };
         assert_eq!(config.check().unwrap_err().value, "604800.0005s");
     }
 
@@ -260,7 +263,7 @@ mod tests {
             assert!(setting.level <= FeatureLevel::LATEST, "{}", setting.name);
             assert!(!setting.must_fit_message || setting.kind == Kind::Size, "{}", setting.name);
             for value in [Some(setting.min), setting.max, setting.default].into_iter().flatten() {
-                let config: TopicConfig = [(setting, Some(value))].into_iter().collect();
+                let config: TopicSettings = [(setting, Some(value))].into_iter().collect();
                 assert_eq!(config.get(setting), Some(value), "{}: wrong kind", setting.name);
                 assert_eq!(config.check(), Ok(()));
             }

@@ -10,7 +10,7 @@ use flotilla_machine::controller::{Command, Controller, NodeSpec, NodeState, Out
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{Proposal, ProposeError, Shard};
 use flotilla_types::error::Describe;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     Failure, LogIndex, NodeId, Offset, ProducerId, Reason, ShardId, StoreId, TopicId, TopicName,
 };
@@ -473,7 +473,7 @@ impl Admin {
 fn requested(
     name: &TopicName,
     partition_count: u32,
-    config: &TopicConfig,
+    config: &TopicSettings,
     labels: &BTreeMap<String, String>,
 ) -> Topic {
     Topic {
@@ -516,7 +516,7 @@ fn same(name: &TopicName, found: TopicId, asked: Option<TopicId>) -> Result<(), 
 
 /// Partitions are only ever added, and not while message ids are remembered per partition: records of one
 /// id would then go to another partition and be taken for new.
-fn check_count(config: &TopicConfig, before: u32, after: u32) -> Result<(), Error> {
+fn check_count(config: &TopicSettings, before: u32, after: u32) -> Result<(), Error> {
     if after < before {
         return Err(Error::invalid(
             "partition_count",

@@ -1,7 +1,7 @@
 //! Which fields of a topic an update changes.
 
 use super::{Error, UpdateTopic};
-use flotilla_types::topic::{SETTINGS, TopicConfig};
+use flotilla_types::topic::{SETTINGS, TopicSettings};
 use std::collections::BTreeMap;
 
 const WHOLE: [&str; 4] = ["config", "labels", "partition_count", "replication_factor"];
@@ -22,9 +22,9 @@ pub(crate) fn check(fields: &[String]) -> Result<(), Error> {
 /// What the topic's settings, labels and partition count come to. `None` = the count stays.
 pub(crate) fn merge(
     update: &UpdateTopic,
-    config: &TopicConfig,
+    config: &TopicSettings,
     labels: &BTreeMap<String, String>,
-) -> (TopicConfig, BTreeMap<String, String>, Option<u32>) {
+) -> (TopicSettings, BTreeMap<String, String>, Option<u32>) {
     let all = update.fields.is_empty();
     let named = |field: &str| all || update.fields.iter().any(|named| named == field);
     let mut merged = if named("config") { update.config.clone() } else { config.clone() };
@@ -59,7 +59,7 @@ mod tests {
             name: TopicName::new("t").unwrap(),
             id: None,
             fields: fields.iter().map(|field| (*field).to_owned()).collect(),
-            config: TopicConfig { max_batch_bytes: Some(2048), ..TopicConfig::default() },
+            config: TopicSettings { max_batch_bytes: Some(2048), ..TopicSettings::default() },
             labels: BTreeMap::from([("a".to_owned(), "b".to_owned())]),
             partition_count,
             replication_factor: 0,
@@ -69,10 +69,10 @@ mod tests {
 
     #[test]
     fn only_named_fields_change() {
-        let before = TopicConfig { retention: Some(Retention::Unlimited), ..TopicConfig::default() };
+        let before = TopicSettings { retention: Some(Retention::Unlimited), ..TopicSettings::default() };
         let none = BTreeMap::new();
         let (config, labels, count) = merge(&update(&["config.max_batch_bytes"], 9), &before, &none);
-        assert_eq!(config, TopicConfig { max_batch_bytes: Some(2048), ..before.clone() });
+        assert_eq!(config, TopicSettings { max_batch_bytes: Some(2048), ..before.clone() });
         assert_eq!((labels.len(), count), (0, None));
         let (config, ..) = merge(&update(&["config.retention"], 0), &before, &none);
         assert_eq!(config.retention, None, "a named field that is absent goes back to its default");

@@ -1,7 +1,7 @@
 //! What an administrator asks about topics, and what comes back.
 
 use super::partitions::PartitionState;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Failure, Offset, PartitionId, TimestampMs, TopicId, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ pub struct Topic {
     pub replication_factor: u32,
     /// As set; absent settings follow the cluster's defaults.
     #[serde(with = "super::wire::config")]
-    pub config: TopicConfig,
+    pub config: TopicSettings,
     /// Free to use.
     pub labels: BTreeMap<String, String>,
     /// When it was made.
@@ -39,7 +39,7 @@ pub struct CreateTopic {
     /// 0 = the default.
     pub replication_factor: u32,
     /// Its settings.
-    pub config: TopicConfig,
+    pub config: TopicSettings,
     /// Free to use; at most 64 of 1024 bytes each.
     pub labels: BTreeMap<String, String>,
     /// Check and place, but make nothing.
@@ -77,7 +77,7 @@ pub struct UpdateTopic {
     /// What changes.
     pub fields: Vec<String>,
     /// New settings.
-    pub config: TopicConfig,
+    pub config: TopicSettings,
     /// New labels.
     pub labels: BTreeMap<String, String>,
     /// New count; never fewer than there are.

@@ -5,7 +5,7 @@ use crate::health::Status;
 use crate::partitions::{ListPartitions, Role};
 use crate::retention::retain_once;
 use crate::testing::{Cluster, Node, batch, config, context, create};
-use flotilla_types::topic::{Retention, TopicConfig};
+use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{NodeId, PartitionId, Reason};
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ async fn a_topic_is_made_described_changed_and_deleted() {
         name: made.name.clone(),
         id: Some(made.id),
         fields: vec!["config.retention".to_owned(), "partition_count".to_owned()],
-        config: TopicConfig { retention: Some(Retention::Unlimited), ..TopicConfig::default() },
+        config: TopicSettings { retention: Some(Retention::Unlimited), ..TopicSettings::default() },
         labels: BTreeMap::new(),
         partition_count: 5,
         replication_factor: 0,
@@ -66,7 +66,7 @@ async fn a_topic_is_made_described_changed_and_deleted() {
 #[tokio::test(start_paused = true)]
 async fn shards_of_deleted_topics_go_and_unknown_ones_stay() {
     let node = Node::start(config()).await;
-    let topic = node.topic("orders", 2, TopicConfig::default()).await;
+    let topic = node.topic("orders", 2, TopicSettings::default()).await;
     let shard = node.broker.routes().topics[&topic].partitions[0].shard;
     let serving = node.broker.core.serving().unwrap().clone();
     let stranger = flotilla_types::ShardId(5000);
@@ -118,7 +118,7 @@ async fn shards_that_only_the_disk_has_are_found() {
 #[tokio::test(start_paused = true)]
 async fn what_cannot_work_is_refused() {
     let node = Node::start(config()).await;
-    let small = TopicConfig { max_batch_bytes: Some(3), ..TopicConfig::default() };
+    let small = TopicSettings { max_batch_bytes: Some(3), ..TopicSettings::default() };
     let labels = BTreeMap::from([("a b".to_owned(), String::new())]);
     for (bad, expected) in [
         (CreateTopic { partition_count: 10_001, ..create("t") }, Reason::InvalidArgument),
@@ -138,7 +138,7 @@ async fn what_cannot_work_is_refused() {
 async fn topics_are_listed_page_by_page() {
     let node = Node::start(config()).await;
     for name in ["a.1", "a.2", "a.3", "b.1"] {
-        node.topic(name, 1, TopicConfig::default()).await;
+        node.topic(name, 1, TopicSettings::default()).await;
     }
     let list =
         |filter: &str, page_token: String| ListTopics { filter: filter.to_owned(), page_size: 2, page_token };
@@ -154,7 +154,7 @@ async fn topics_are_listed_page_by_page() {
 #[tokio::test(start_paused = true)]
 async fn a_trim_moves_the_log_start_exactly() {
     let node = Node::start(config()).await;
-    let topic = node.topic("orders", 1, TopicConfig::default()).await;
+    let topic = node.topic("orders", 1, TopicSettings::default()).await;
     for _ in 0..5 {
         node.produce(batch(&topic, &["x", "y"], None)).await.unwrap();
     }
@@ -176,10 +176,12 @@ async fn a_trim_moves_the_log_start_exactly() {
 #[tokio::test(start_paused = true)]
 async fn retention_by_time_and_by_size_removes_the_oldest() {
     let node = Node::start(config()).await;
-    let hour =
-        TopicConfig { retention: Some(Retention::For(Duration::from_secs(3600))), ..TopicConfig::default() };
+    let hour = TopicSettings {
+        retention: Some(Retention::For(Duration::from_secs(3600))),
+        ..TopicSettings::default()
+    };
     let by_time = node.topic("by.time", 1, hour).await;
-    let small = TopicConfig { retention_bytes: Some(2048), ..TopicConfig::default() };
+    let small = TopicSettings { retention_bytes: Some(2048), ..TopicSettings::default() };
     let by_size = node.topic("by.size", 1, small).await;
     let kilobyte = "x".repeat(1000);
     for round in 0..4 {
@@ -226,7 +228,7 @@ async fn wait_for(condition: impl Fn() -> bool) {
 #[tokio::test(start_paused = true)]
 async fn a_well_node_says_so_and_lists_its_partitions() {
     let node = Node::start(config()).await;
-    node.topic("orders", 3, TopicConfig::default()).await;
+    node.topic("orders", 3, TopicSettings::default()).await;
     let well = async {
         // A new cluster places its coordinators in its first moments.
         while node.broker.health(&context()).await.unwrap().status != Status::Healthy

@@ -4,7 +4,7 @@ use super::{CreateTopic, Error, UpdateTopic, mask};
 use crate::core::Core;
 use crate::forward::RequestError;
 use flotilla_machine::controller::{LABEL_VALUE_MAX, LABELS_MAX};
-use flotilla_types::topic::{Entry, TopicConfig, Value, required_level};
+use flotilla_types::topic::{Entry, TopicSettings, Value, required_level};
 use flotilla_types::{FeatureLevel, limits, name};
 use std::collections::BTreeMap;
 
@@ -29,11 +29,11 @@ pub(crate) fn update(core: &Core, update: &UpdateTopic) -> Result<(), Error> {
         }
         core.require_level(FeatureLevel::NODES).map_err(Error::remote)?;
     }
-    let (selected, ..) = mask::merge(update, &TopicConfig::default(), &BTreeMap::new());
+    let (selected, ..) = mask::merge(update, &TopicSettings::default(), &BTreeMap::new());
     settings(core, &selected)
 }
 
-fn settings(core: &Core, config: &TopicConfig) -> Result<(), Error> {
+fn settings(core: &Core, config: &TopicSettings) -> Result<(), Error> {
     let entries = config.entries();
     for (setting, value) in &entries {
         if let Some(Value::Size(bytes)) = *value

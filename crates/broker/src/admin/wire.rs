@@ -9,21 +9,21 @@ use std::time::Duration;
 /// a retention. Nodes ignore unknown fields, so senders check the feature level first (`validate::level`).
 pub(super) mod config {
     use flotilla_types::FeatureLevel;
-    use flotilla_types::topic::{Entry, Kind, Retention, SETTINGS, Setting, TopicConfig, Value};
+    use flotilla_types::topic::{Entry, Kind, Retention, SETTINGS, Setting, TopicSettings, Value};
     use serde::{Deserialize, Deserializer, Serializer};
     use serde_json::{Map, Value as Json};
     use std::time::Duration;
 
     const UNLIMITED: Option<Value> = Some(Value::Retention(Retention::Unlimited));
 
-    pub fn serialize<S: Serializer>(config: &TopicConfig, to: S) -> Result<S::Ok, S::Error> {
+    pub fn serialize<S: Serializer>(config: &TopicSettings, to: S) -> Result<S::Ok, S::Error> {
         to.collect_map(write(&config.entries()))
     }
 
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<TopicConfig, D::Error> {
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<TopicSettings, D::Error> {
         let fields = Map::<String, Json>::deserialize(from)?;
         let entries = SETTINGS.iter().map(|setting| read(setting, &fields).map(|value| (setting, value)));
-        entries.collect::<Result<TopicConfig, _>>().map_err(serde::de::Error::custom)
+        entries.collect::<Result<TopicSettings, _>>().map_err(serde::de::Error::custom)
     }
 
     pub(super) fn write(entries: &[Entry]) -> Vec<(String, Json)> {
@@ -137,27 +137,27 @@ mod tests {
     use crate::admin::validate;
     use crate::testing::{self, Node};
     use flotilla_types::error::Describe;
-    use flotilla_types::topic::{Entry, Retention, SETTINGS, Setting, TopicConfig, Value};
+    use flotilla_types::topic::{Entry, Retention, SETTINGS, Setting, TopicSettings, Value};
     use flotilla_types::{FeatureLevel, Reason};
 
     /// A size that a later build adds to the table.
     static ADDED: Setting = Setting { name: "added", level: FeatureLevel::LATEST.next(), ..SETTINGS[2] };
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct Wire(#[serde(with = "config")] TopicConfig);
+    struct Wire(#[serde(with = "config")] TopicSettings);
 
     fn with_added(value: Option<Value>) -> Vec<Entry> {
-        let mut entries = TopicConfig::default().entries();
+        let mut entries = TopicSettings::default().entries();
         entries.push((&ADDED, value));
         entries
     }
 
     #[test]
     fn settings_survive_the_wire() {
-        let sent = Wire(TopicConfig {
+        let sent = Wire(TopicSettings {
             retention: Some(Retention::Unlimited),
             dedup_window: Some(Duration::from_secs(60)),
-            ..TopicConfig::default()
+            ..TopicSettings::default()
         });
         let json = serde_json::to_string(&sent).unwrap();
         let released = concat!(
@@ -170,12 +170,12 @@ mod tests {
 
     #[test]
     fn a_new_setting_is_sent_only_if_it_is_set() {
-        assert_eq!(config::write(&with_added(None)), config::write(&TopicConfig::default().entries()));
+        assert_eq!(config::write(&with_added(None)), config::write(&TopicSettings::default().entries()));
         for value in [None, Some(Value::Size(7))] {
             let fields: serde_json::Map<_, _> = config::write(&with_added(value)).into_iter().collect();
             assert_eq!(config::read(&ADDED, &fields).unwrap(), value);
             let received: Wire = serde_json::from_value(fields.into()).unwrap();
-            assert_eq!(received.0, TopicConfig::default(), "this build ignores it");
+            assert_eq!(received.0, TopicSettings::default(), "this build ignores it");
         }
     }
 

@@ -7,7 +7,7 @@ use crate::testing::{Node, batch, body, config, context, fetch_request};
 use flotilla_store::Store;
 use flotilla_types::random::{Random, Seeded};
 use flotilla_types::record::{self, field};
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::trace::{SpanId, TRACEPARENT, TraceContext, TraceId};
 use flotilla_types::{
     Action, BatchHeader, Compression, Failure, PartitionId, Reason, TopicName, compression,
@@ -50,7 +50,7 @@ fn topic() -> TopicName {
 
 pub(crate) async fn node() -> Node {
     let node = Node::start(config()).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     for _ in 0..END / 4 {
         node.produce(batch(&topic(), &["a", "b", "c", "d"], None)).await.unwrap();
     }

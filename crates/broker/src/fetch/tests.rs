@@ -7,12 +7,12 @@ use crate::offsets::{self, Position, Query};
 use crate::testing::{Cluster, Node, batch, config, context, create, fetch_request};
 use bytes::Bytes;
 use flotilla_store::{Store, Write};
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{PartitionId, Reason, TopicName};
 
 async fn filled(batches: u64) -> (Node, TopicName) {
     let node = Node::start(config()).await;
-    let topic = node.topic("orders", 1, TopicConfig::default()).await;
+    let topic = node.topic("orders", 1, TopicSettings::default()).await;
     for number in 0..batches {
         let value = format!("value {number}");
         node.produce(batch(&topic, &[&value, "and another"], None)).await.unwrap();

@@ -16,7 +16,7 @@ use super::*;
 use crate::admin::UpdateTopic;
 use crate::testing::{Node, batch, config, context};
 use flotilla_types::error::Describe;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{GroupId, InstanceId, MemberId, Monotonic, PartitionId, Reason, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -102,7 +102,7 @@ fn reason<T: std::fmt::Debug>(answer: Result<T, Error>) -> Reason {
 
 async fn with_topic(partitions: u32) -> Node {
     let node = Node::start(config()).await;
-    node.topic("orders", partitions, TopicConfig::default()).await;
+    node.topic("orders", partitions, TopicSettings::default()).await;
     node
 }
 

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
     use flotilla_machine::groups::OffsetCommit;
     use flotilla_machine::{Kind, Shard};
-    use flotilla_types::topic::TopicConfig;
+    use flotilla_types::topic::TopicSettings;
     use flotilla_types::{LogId, LogIndex, Offset, PartitionId, Term, TopicId};
     use std::collections::BTreeMap;
 
@@ -196,7 +196,7 @@ mod tests {
     /// More would be refused by the coordinator, and so would the member that brings them.
     #[test]
     fn a_pattern_stands_for_so_many_topics_the_first_by_name() {
-        let config = TopicConfig::default();
+        let config = TopicSettings::default();
         let name = |number: usize| TopicName::new(&format!("t{number:05}")).unwrap();
         let route = |number: usize| TopicRoute {
             name: name(number),

@@ -5,7 +5,7 @@ use crate::Config;
 use crate::testing::{Node, batch, batch_of, body, config, context, record};
 use flotilla_store::DiskUsage;
 use flotilla_types::bytesize::ByteSize;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     Offset, PartitionId, ProducerEpoch, ProducerId, ProducerStamp, Reason, Sequence, TopicId, TopicName,
 };
@@ -21,7 +21,7 @@ fn reason(answer: Result<Answer, Error>) -> Reason {
 #[tokio::test(start_paused = true)]
 async fn batches_get_dense_offsets_in_the_order_they_were_given() {
     let node = Node::start(config()).await;
-    let topic = node.topic("orders", 1, TopicConfig::default()).await;
+    let topic = node.topic("orders", 1, TopicSettings::default()).await;
     let mut pending = Vec::new();
     for number in 0..200 {
         let values = vec!["x"; 1 + number % 3];
@@ -40,7 +40,7 @@ async fn batches_get_dense_offsets_in_the_order_they_were_given() {
 #[tokio::test(start_paused = true)]
 async fn a_repeated_batch_gets_the_first_answer_and_a_gap_is_refused() {
     let node = Node::start(config()).await;
-    let topic = node.topic("orders", 1, TopicConfig::default()).await;
+    let topic = node.topic("orders", 1, TopicSettings::default()).await;
     let first = node.produce(batch(&topic, &["a", "b"], stamp(0))).await.unwrap();
     let again = node.produce(batch(&topic, &["a", "b"], stamp(0))).await.unwrap();
     assert_eq!(again, Answer { duplicate: true, ..first });
@@ -51,7 +51,7 @@ async fn a_repeated_batch_gets_the_first_answer_and_a_gap_is_refused() {
 #[tokio::test(start_paused = true)]
 async fn an_expected_offset_is_met_or_refused() {
     let node = Node::start(config()).await;
-    let topic = node.topic("orders", 1, TopicConfig::default()).await;
+    let topic = node.topic("orders", 1, TopicSettings::default()).await;
     let expecting = |offset| produce_at(&topic, offset);
     assert!(node.produce(expecting(0)).await.is_ok());
     let failure = node.produce(expecting(0)).await.unwrap_err().describe();
@@ -68,7 +68,7 @@ fn produce_at(topic: &TopicName, offset: u64) -> Request {
 #[tokio::test(start_paused = true)]
 async fn message_ids_are_remembered_within_the_window() {
     let node = Node::start(config()).await;
-    let config = TopicConfig { dedup_window: Some(Duration::from_secs(60)), ..TopicConfig::default() };
+    let config = TopicSettings { dedup_window: Some(Duration::from_secs(60)), ..TopicSettings::default() };
     let topic = node.topic("payments", 1, config).await;
     let ids = |ids: &[&str]| {
         let records: Vec<_> = ids.iter().map(|id| record(b"v", Some(id))).collect();
@@ -87,7 +87,7 @@ async fn message_ids_are_remembered_within_the_window() {
 #[tokio::test(start_paused = true)]
 async fn what_is_not_what_it_says_is_refused_with_its_reason() {
     let node = Node::start(config()).await;
-    let topic = node.topic("orders", 1, TopicConfig::default()).await;
+    let topic = node.topic("orders", 1, TopicSettings::default()).await;
     let good = batch(&topic, &["x"], None);
     let mut wrong_checksum = good.clone();
     wrong_checksum.header.crc32c ^= 1;
@@ -111,7 +111,7 @@ async fn what_is_not_what_it_says_is_refused_with_its_reason() {
 async fn too_much_in_flight_is_overload_with_a_pause() {
     let config = Config { produce_in_flight_shard_batches: 4, ..config() };
     let node = Node::start(config).await;
-    let topic = node.topic("orders", 1, TopicConfig::default()).await;
+    let topic = node.topic("orders", 1, TopicSettings::default()).await;
     let shard = node.broker.routes().topics[&topic].partitions[0].shard;
     let mut permits = Vec::new();
     for _ in 0..4 {
@@ -131,7 +131,7 @@ async fn a_full_disk_refuses_records_and_topics_but_not_reads() {
     let mut config = config();
     config.disk.interval = Duration::from_secs(3600);
     let node = Node::start(config).await;
-    let topic = node.topic("orders", 1, TopicConfig::default()).await;
+    let topic = node.topic("orders", 1, TopicSettings::default()).await;
     node.produce(batch(&topic, &["x"], None)).await.unwrap();
     node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 9 << 30, used: 0, reserved: 0 });
     let failure = node.produce(batch(&topic, &["y"], None)).await.unwrap_err().describe();
@@ -162,7 +162,7 @@ async fn at_the_deadline_the_outcome_is_unknown_and_the_permit_stays_until_it_is
         }
     });
     let node = Node::start_on(config(), store).await;
-    let topic = node.topic("orders", 1, TopicConfig::default()).await;
+    let topic = node.topic("orders", 1, TopicSettings::default()).await;
     node.produce(batch(&topic, &["the leader's first"], None)).await.unwrap();
     stuck.store(true, std::sync::atomic::Ordering::Release);
     let request = Request { timeout: Duration::from_millis(500), ..batch(&topic, &["x"], None) };
@@ -185,7 +185,7 @@ async fn at_the_deadline_the_outcome_is_unknown_and_the_permit_stays_until_it_is
 #[tokio::test(start_paused = true)]
 async fn a_deadline_that_has_passed_is_definite() {
     let node = Node::start(config()).await;
-    let topic = node.topic("orders", 1, TopicConfig::default()).await;
+    let topic = node.topic("orders", 1, TopicSettings::default()).await;
     let late = Context { deadline: Some(Monotonic(Duration::ZERO)), ..context() };
     let permit = node.broker.admit(10).await.unwrap();
     let error = node.broker.produce(&late, batch(&topic, &["x"], None), permit).await.await.unwrap_err();
@@ -197,7 +197,7 @@ async fn a_deadline_that_has_passed_is_definite() {
 async fn an_abandoned_batch_is_appended_and_gives_its_memory_back() {
     let config = Config { produce_in_flight_bytes: ByteSize(8 << 20), ..config() };
     let node = Node::start(config).await;
-    let topic = node.topic("orders", 1, TopicConfig::default()).await;
+    let topic = node.topic("orders", 1, TopicSettings::default()).await;
     drop(node.begin(batch(&topic, &["x"], None)).await);
     assert_eq!(node.fetch(&topic, 0, Duration::from_secs(5)).await.batches.len(), 1);
     let given_back = async {
@@ -211,7 +211,7 @@ async fn an_abandoned_batch_is_appended_and_gives_its_memory_back() {
 #[tokio::test(start_paused = true)]
 async fn records_without_an_id_are_duplicates_only_in_an_identical_batch() {
     let node = Node::start(config()).await;
-    let window = TopicConfig { dedup_window: Some(Duration::from_secs(60)), ..TopicConfig::default() };
+    let window = TopicSettings { dedup_window: Some(Duration::from_secs(60)), ..TopicSettings::default() };
     let topic = node.topic("t", 1, window).await;
     for (id, is_first) in [("a", true), ("b", false)] {
         let send = async |value: &[u8]| {

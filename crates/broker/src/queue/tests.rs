@@ -28,7 +28,7 @@ use crate::testing::{Node, batch, batch_of, body, config, context};
 use flotilla_machine::Command as Entry;
 use flotilla_machine::queue::Command;
 use flotilla_types::error::Describe;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Compression, GroupId, MemberId, Offset, PartitionId, Reason, TopicName, record};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ fn group() -> GroupId {
 /// A node with a topic that has these records.
 async fn node_with(values: &[&str]) -> Node {
     let node = Node::start(config()).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     if !values.is_empty() {
         node.produce(batch(&topic(), values, None)).await.unwrap();
     }

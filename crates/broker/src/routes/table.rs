@@ -5,7 +5,7 @@
 
 use crate::routes::RouteError;
 use flotilla_machine::controller::Access;
-use flotilla_types::topic::{Resolved, TopicConfig};
+use flotilla_types::topic::{ResolvedSettings, TopicSettings};
 use flotilla_types::{
     ClusterId, GroupId, LeaderHint, LogIndex, NodeId, PartitionId, ShardId, StoreId, Term, TimestampMs,
     TopicId, TopicName,
@@ -77,9 +77,9 @@ pub struct TopicRoute {
     /// Its id.
     pub id: TopicId,
     /// As set.
-    pub config: TopicConfig,
+    pub config: TopicSettings,
     /// With defaults filled in.
-    pub resolved: Resolved,
+    pub resolved: ResolvedSettings,
     /// Free to use.
     pub labels: BTreeMap<String, String>,
     /// When it was made.

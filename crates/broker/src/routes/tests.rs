@@ -4,7 +4,7 @@ use super::*;
 use flotilla_machine::controller::{Command as Intent, NodeSpec};
 use flotilla_machine::{Command, Kind, Shard};
 use flotilla_raft::KnownLeaders;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{ClusterId, LogId, LogIndex, NodeId, PartitionId, ShardId, Term, TopicId, TopicName};
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ impl World {
     fn create(&mut self, name: &str) -> TopicId {
         TopicId(self.apply(Intent::CreateTopic {
             name: TopicName::new(name).unwrap(),
-            config: TopicConfig::default(),
+            config: TopicSettings::default(),
             labels: Default::default(),
             placement: vec![vec![NodeId(1), NodeId(2)]],
             now: 0,

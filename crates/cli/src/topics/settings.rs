@@ -3,7 +3,7 @@
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use clap_complete::engine::{ArgValueCandidates, CompletionCandidate};
 use flotilla_types::duration;
-use flotilla_types::topic::{Entry, Kind, Retention, SETTINGS, Setting, TopicConfig, Value};
+use flotilla_types::topic::{Entry, Kind, Retention, SETTINGS, Setting, TopicSettings, Value};
 use serde_json::Value as Json;
 use std::sync::LazyLock;
 
@@ -15,7 +15,7 @@ static FLAGS: LazyLock<Vec<String>> = LazyLock::new(|| SETTINGS.iter().map(Setti
 pub(super) struct Settings(Vec<Entry>);
 
 impl Settings {
-    pub(super) fn config(&self) -> TopicConfig {
+    pub(super) fn config(&self) -> TopicSettings {
         self.0.iter().copied().collect()
     }
 
@@ -81,7 +81,7 @@ pub(super) fn names() -> ArgValueCandidates {
 }
 
 /// Returns the value or the default of every setting.
-pub(super) fn to_json(config: &TopicConfig) -> Json {
+pub(super) fn to_json(config: &TopicSettings) -> Json {
     let fields = config.with_defaults().entries().into_iter().map(|(setting, value)| {
         let json = match value {
             None => Json::Null,
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    fn parse(flag: &str, text: &str) -> Result<TopicConfig, String> {
+    fn parse(flag: &str, text: &str) -> Result<TopicSettings, String> {
         let matches = Settings::augment_args(Command::new("test")).try_get_matches_from(["test", flag, text]);
         let settings = Settings::from_arg_matches(&matches.map_err(|error| error.to_string())?).unwrap();
         assert_eq!(settings.mask().len(), 1, "{flag} {text}");

@@ -3,10 +3,20 @@
 use flotilla_proto::convert::admin::config_from_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::partition_state::replica::Role;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::{TopicConfig, TopicSettings};
 use flotilla_types::{NodeId, Offset, PartitionId, Term, TimestampMs};
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// A topic with all its settings, including those that [`TopicConfig`] does not have.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct TopicDescription {
+    /// The topic.
+    pub topic: Topic,
+    /// The explicitly configured settings. Unset fields use the defaults.
+    pub settings: TopicSettings,
+}
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq)]
@@ -186,20 +196,22 @@ fn partition_id(number: i32) -> PartitionId {
     PartitionId(u32::try_from(number).unwrap_or(0))
 }
 
-impl Topic {
+impl TopicDescription {
     pub(crate) fn from_wire(wire: v1::Topic) -> Self {
-        let config = wire.config.as_ref().map(config_from_wire).and_then(Result::ok).unwrap_or_default();
+        let settings: TopicSettings =
+            wire.config.as_ref().map(config_from_wire).and_then(Result::ok).unwrap_or_default();
         let create_time = wire.create_time.map_or(0, |t| t.seconds * 1_000 + i64::from(t.nanos) / 1_000_000);
-        Self {
+        let topic = Topic {
             topic: wire.topic,
             topic_id: wire.topic_id,
             partition_count: u32::try_from(wire.partition_count).unwrap_or(0),
             replication_factor: u32::try_from(wire.replication_factor).unwrap_or(0),
-            config,
+            config: TopicConfig::from(&settings),
             labels: wire.labels.into_iter().collect(),
             create_time,
             partitions: wire.partitions.into_iter().map(PartitionState::from_wire).collect(),
-        }
+        };
+        Self { topic, settings }
     }
 }
 

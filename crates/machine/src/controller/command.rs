@@ -5,7 +5,7 @@ use super::move_records::PlannedMove;
 use super::node_states::NodeState;
 use super::replica_set::MembershipReport;
 use crate::encoding::{Bad, Field, Reader, fields};
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     ClusterId, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId, TimestampMs,
     TokenHash, TokenId, TopicId, TopicName,
@@ -56,7 +56,7 @@ pub enum Command {
     /// Creates a topic. The planner chose the places of its partitions.
     CreateTopic {
         name: TopicName,
-        config: TopicConfig,
+        config: TopicSettings,
         labels: BTreeMap<String, String>,
         /// The nodes of each partition; the first is the preferred leader.
         placement: Vec<Vec<NodeId>>,
@@ -65,7 +65,7 @@ pub enum Command {
         request: u128,
     },
     /// Replaces a topic's settings and labels.
-    UpdateTopic { topic: TopicId, config: TopicConfig, labels: BTreeMap<String, String> },
+    UpdateTopic { topic: TopicId, config: TopicSettings, labels: BTreeMap<String, String> },
     /// Adds partitions at the end.
     AddPartitions {
         topic: TopicId,

@@ -5,14 +5,16 @@
 
 use crate::encoding::{Bad, Field, Reader};
 use flotilla_types::FeatureLevel;
-use flotilla_types::topic::{Entry, Kind, Retention, SETTINGS, Setting, TopicConfig, Value, required_level};
+use flotilla_types::topic::{
+    Entry, Kind, Retention, SETTINGS, Setting, TopicSettings, Value, required_level,
+};
 use std::time::Duration;
 
 /// Precedes the level. Without it, the first byte is the presence flag of the first setting, 0 or 1.
 const LEVEL_MARKER: u8 = 2;
 const WRONG_LEVEL: Bad = Bad("a feature level that does not match its topic settings");
 
-impl Field for TopicConfig {
+impl Field for TopicSettings {
     fn put(&self, out: &mut Vec<u8>) {
         put(&self.entries(), out);
     }

@@ -9,7 +9,7 @@ use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
 use flotilla_types::limits::TOPIC_MAX_PARTITIONS;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{ChangeSet, LogIndex, NodeId, PartitionId, ShardId, TimestampMs, TopicId, TopicName};
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub const LABEL_VALUE_MAX: usize = 1024;
 pub struct Topic {
     /// A topic that is deleted and created again has another id.
     pub id: TopicId,
-    pub config: TopicConfig,
+    pub config: TopicSettings,
     pub labels: BTreeMap<String, String>,
     pub partitions: Vec<PlacedPartition>,
     /// The proposer's clock when it created the topic.
@@ -36,7 +36,7 @@ pub struct Topic {
 #[derive(Debug)]
 struct StoredTopic {
     name: TopicName,
-    config: TopicConfig,
+    config: TopicSettings,
     labels: BTreeMap<String, String>,
     created_at: TimestampMs,
     request: u128,
@@ -66,7 +66,7 @@ pub(super) struct Topics {
 
 pub(super) struct NewTopic<'a> {
     pub name: &'a TopicName,
-    pub config: &'a TopicConfig,
+    pub config: &'a TopicSettings,
     pub labels: &'a BTreeMap<String, String>,
     pub placement: &'a [Vec<NodeId>],
     pub now: TimestampMs,
@@ -138,7 +138,7 @@ impl Topics {
     pub fn update(
         &mut self,
         id: TopicId,
-        config: &TopicConfig,
+        config: &TopicSettings,
         labels: &BTreeMap<String, String>,
         changes: &mut ChangeSet,
     ) -> Result<Outcome, Refusal> {

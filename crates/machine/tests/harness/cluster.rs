@@ -5,7 +5,7 @@ use flotilla_machine::controller::{
     CLUSTER_FEATURE, Command as C, Controller, MembershipReport, NodeSpec, Outcome as O, ReplicaSet,
 };
 use flotilla_machine::{Command, Kind, Outcome, Shard};
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     ClusterId, FeatureLevel, Generation, LogIndex, NodeId, ReplicaId, ShardId, StoreId, TopicName,
 };
@@ -51,7 +51,7 @@ impl Cluster {
         cluster.apply(C::PlaceCoordinators { placement: vec![nodes(&[1, 2, 3])], now: 0 });
         cluster.apply(C::CreateTopic {
             name: TopicName::new("orders").unwrap(),
-            config: TopicConfig::default(),
+            config: TopicSettings::default(),
             labels: BTreeMap::new(),
             placement: vec![nodes(&[1, 2, 3])],
             now: 0,

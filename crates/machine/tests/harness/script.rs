@@ -7,7 +7,7 @@ use super::{Checked, batch};
 use flotilla_machine::controller::{self, NodeSpec};
 use flotilla_machine::partitions::{Marker, Refusal, Settings};
 use flotilla_machine::{Append, Applied, Broken, Command, Kind, Mark, Outcome};
-use flotilla_types::topic::{Retention, TopicConfig};
+use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{
     BatchHeader, ClusterId, LogIndex, NodeId, Offset, ProducerEpoch, ProducerId, Quota, ShardId, StoreId,
     Term, TokenHash, TokenId, TopicId, TopicName, TransactionalId,
@@ -266,13 +266,14 @@ fn node(id: u64, words: &Words<'_>) -> NodeSpec {
     }
 }
 
-fn config(words: &Words<'_>) -> TopicConfig {
-    TopicConfig {
+fn config(words: &Words<'_>) -> TopicSettings {
+    TopicSettings {
         retention: words.number("retention").map(|s| Retention::For(Duration::from_secs(s))),
         retention_bytes: words.number("retention_bytes"),
         max_batch_bytes: words.number("batch").map(|bytes| bytes as u32),
         dedup_window: words.number("dedup").map(Duration::from_secs),
         trace_sample_ratio: None,
+        ..TopicSettings::default()
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::convert::{Invalid, duration_from_wire, duration_to_wire};
 use crate::v1;
 use crate::v1::topic_config::{Cleanup, Flush, SchemaCheck};
-use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicConfig};
+use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicSettings};
 use std::time::Duration;
 
 /// Converts each setting from and to the protobuf field with the same name. If a field is reported as unknown here,
@@ -12,14 +12,14 @@ macro_rules! conversions {
     ($($(#[$doc:meta])* $name:ident $properties:tt)*) => {
         /// Reads a configuration. Zero and empty mean "not set"; -1 seconds and -1 bytes of retention mean no
         /// limit. Settings of later versions are refused rather than ignored.
-        pub fn config_from_wire(wire: &v1::TopicConfig) -> Result<TopicConfig, Invalid> {
+        pub fn config_from_wire(wire: &v1::TopicConfig) -> Result<TopicSettings, Invalid> {
             refuse_later_settings(wire)?;
             let [$($name),*] = SETTINGS;
-            Ok(TopicConfig { $($name: WireValue::read($name, wire.$name)?,)* })
+            Ok(TopicSettings { $($name: WireValue::read($name, wire.$name)?,)* non_exhaustive: () })
         }
 
         /// Writes a configuration as it was set: what was left to the defaults stays absent.
-        pub fn config_to_wire(config: &TopicConfig) -> v1::TopicConfig {
+        pub fn config_to_wire(config: &TopicSettings) -> v1::TopicConfig {
             v1::TopicConfig {
                 $($name: WireValue::write(config.$name),)*
                 cleanup: Cleanup::Delete as i32,
@@ -149,20 +149,21 @@ pub fn mask_from_wire(mask: Option<prost_types::FieldMask>) -> Result<Vec<String
 mod tests {
     use super::*;
 
-    fn config() -> TopicConfig {
-        TopicConfig {
+    fn config() -> TopicSettings {
+        TopicSettings {
             retention: Some(Retention::For(Duration::from_millis(90_500))),
             retention_bytes: Some(1 << 40),
             max_batch_bytes: Some(4096),
             dedup_window: Some(Duration::from_secs(60)),
             trace_sample_ratio: Some(0.25),
+            ..TopicSettings::default()
         }
     }
 
     #[test]
     fn settings_survive_the_wire() {
-        let unlimited = TopicConfig { retention: Some(Retention::Unlimited), ..config() };
-        for config in [config(), unlimited, TopicConfig::default()] {
+        let unlimited = TopicSettings { retention: Some(Retention::Unlimited), ..config() };
+        for config in [config(), unlimited, TopicSettings::default()] {
             assert_eq!(config_from_wire(&config_to_wire(&config)), Ok(config));
         }
     }

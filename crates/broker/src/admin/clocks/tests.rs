@@ -10,7 +10,7 @@ use crate::queue::Pull;
 use crate::testing::{Cluster, Node, batch, batch_of, body, config, context, create, record};
 use crate::{Broker, Config, produce};
 use flotilla_types::error::Describe;
-use flotilla_types::topic::{Retention, TopicConfig};
+use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::{
     Clock, Compression, GroupId, LevelRange, NodeId, Offset, PartitionId, Reason, TimestampMs, TopicName,
 };
@@ -107,7 +107,7 @@ async fn clock_check(broker: &Broker) -> (Status, String) {
 /// A cluster with a topic, and the topic's leader.
 async fn cluster_with_topic() -> (Cluster, NodeId) {
     let cluster = Cluster::start(3, eager).await;
-    let config = TopicConfig { dedup_window: Some(HOUR), ..TopicConfig::default() };
+    let config = TopicSettings { dedup_window: Some(HOUR), ..TopicSettings::default() };
     let create = CreateTopic { replication_factor: 3, config, ..create("t") };
     cluster.broker(NODES[0]).create_topic(&context(), create).await.unwrap();
     let shard = cluster.broker(NODES[0]).routes().topics[&topic()].partitions[0].shard;
@@ -209,7 +209,7 @@ async fn nothing_expires_while_no_clocks_have_agreed() {
 #[tokio::test(start_paused = true)]
 async fn a_single_node_deletes_only_after_a_jump_has_lasted() {
     let node = single().await;
-    node.topic("t", 1, TopicConfig::default()).await;
+    node.topic("t", 1, TopicSettings::default()).await;
     node.produce(batch(&topic(), &["x"], None)).await.unwrap();
     commit(&node.broker, "g").await;
     node.clock.advance(MONTH);
@@ -230,7 +230,7 @@ async fn a_single_node_deletes_only_after_a_jump_has_lasted() {
 async fn log_time_that_is_ahead_is_reported_and_does_no_harm_and_can_be_reset() {
     let node = single().await;
     let broker = &node.broker;
-    let config = TopicConfig { dedup_window: Some(60 * SECOND), ..TopicConfig::default() };
+    let config = TopicSettings { dedup_window: Some(60 * SECOND), ..TopicSettings::default() };
     node.topic("t", 1, config).await;
     node.produce(batch(&topic(), &["old"], None)).await.unwrap();
     commit(broker, "old").await;
@@ -276,7 +276,7 @@ async fn retention_removes_records_with_future_times_with_and_without_a_reset() 
     for is_reset in [false, true] {
         let node = single().await;
         let retention = Some(Retention::For(20 * SECOND));
-        node.topic("t", 1, TopicConfig { retention, ..TopicConfig::default() }).await;
+        node.topic("t", 1, TopicSettings { retention, ..TopicSettings::default() }).await;
         node.clock.advance(MONTH);
         node.produce(batch(&topic(), &["x"], None)).await.unwrap();
         node.clock.set_back(MONTH);

@@ -6,7 +6,7 @@ use crate::queue::{Event, Open, Pull, Room, StreamOptions};
 use crate::quotas::Used;
 use crate::testing::{Node, administrator, batch, body, config, context, fetch_request, record};
 use crate::{Context, Denied, fetch};
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Clock as _, GroupId, PartitionId, Principal, Quota, TopicName};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -31,8 +31,8 @@ enum Call {
 /// A node with one record in the topic `source`, an empty topic `sink`, and ACLs that allow every principal to use them.
 async fn start() -> Node {
     let node = Node::start(config()).await;
-    let source = node.topic("source", 1, TopicConfig::default()).await;
-    node.topic("sink", 1, TopicConfig::default()).await;
+    let source = node.topic("source", 1, TopicSettings::default()).await;
+    node.topic("sink", 1, TopicSettings::default()).await;
     node.produce(batch(&source, &[VALUE], None)).await.unwrap();
     for (operations, resource) in [("read", "topic:source"), ("write", "topic:sink*"), ("read", "group:*")] {
         let (operations, resource) = (operations.parse().unwrap(), resource.parse().unwrap());

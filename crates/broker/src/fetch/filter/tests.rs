@@ -5,7 +5,7 @@ use crate::fetch::gap_tests::{self, END, SHAPES};
 use crate::fetch::{FetchedPartition, Isolation, Request};
 use crate::testing::{Node, batch_of, body, config, context, fetch_request};
 use flotilla_types::TopicName;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 
 const CODECS: [Compression; 3] = [Compression::None, Compression::Lz4, Compression::Zstd];
 
@@ -15,7 +15,7 @@ fn topic() -> TopicName {
 
 async fn node() -> Node {
     let node = Node::start(config()).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     node
 }
 

@@ -108,7 +108,7 @@ async fn records_that_are_gone_keep_nobody_waiting() {
 #[tokio::test(start_paused = true)]
 async fn records_of_partitions_without_an_offset_count_too() {
     let node = with_topic(3).await;
-    node.topic("bills", 2, TopicConfig::default()).await;
+    node.topic("bills", 2, TopicSettings::default()).await;
     let topic = TopicName::new("orders").unwrap();
     for (partition, count) in [(0, 1), (1, 3), (2, 4)] {
         let mut request = batch(&topic, &["a", "b", "c", "d"][..count], None);

@@ -160,14 +160,14 @@ async fn topics_that_grow_or_are_made_come_to_the_group() {
     let joined = Heartbeat { subscription: Some(pattern), ..beat("a", 0, Duration::ZERO) };
     let mut answer = send(&node, joined).await.unwrap();
     assert_eq!(owned(&answer).len(), 1);
-    node.topic("audit.log", 2, TopicConfig::default()).await;
+    node.topic("audit.log", 2, TopicSettings::default()).await;
     answer = send(&node, beat("a", answer.member_epoch, SOON)).await.unwrap();
     assert_eq!(owned(&answer).len(), 3);
     let grow = UpdateTopic {
         name: TopicName::new("orders").unwrap(),
         id: None,
         fields: vec!["partition_count".to_owned()],
-        config: TopicConfig::default(),
+        config: TopicSettings::default(),
         labels: BTreeMap::new(),
         partition_count: 3,
         replication_factor: 0,
@@ -244,7 +244,7 @@ async fn a_member_may_leave_with_any_epoch_it_ever_had_and_twice() {
 #[tokio::test(start_paused = true)]
 async fn what_nobody_wants_any_more_is_not_given_on_before_it_is_given_up() {
     let node = with_topic(2).await;
-    node.topic("bills", 1, TopicConfig::default()).await;
+    node.topic("bills", 1, TopicSettings::default()).await;
     let a = send(&node, join("a", &["orders"])).await.unwrap();
     let mine = owned(&a);
     assert_eq!(mine.len(), 2);

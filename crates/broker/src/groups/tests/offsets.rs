@@ -113,7 +113,7 @@ async fn a_commit_that_was_held_up_does_not_undo_a_later_one() {
 /// A member of two topics, with an offset in each, that goes on with `bills` alone.
 async fn with_unsubscribed() -> Node {
     let node = with_topic(1).await;
-    node.topic("bills", 1, TopicConfig::default()).await;
+    node.topic("bills", 1, TopicSettings::default()).await;
     let a = send(&node, join("a", &["orders", "bills"])).await.unwrap();
     let offsets = vec![offset("orders", 0, 0), offset("bills", 0, 0)];
     assert_eq!(commit(&node, Some(("a", a.member_epoch)), offsets).await, []);

@@ -42,7 +42,7 @@ async fn add_partition(node: &Node, topic: &str) {
         name: TopicName::new(topic).unwrap(),
         id: None,
         fields: vec!["partition_count".to_owned()],
-        config: TopicConfig::default(),
+        config: TopicSettings::default(),
         labels: BTreeMap::new(),
         partition_count: 2,
         replication_factor: 0,
@@ -68,7 +68,7 @@ async fn run(node: &Node, steps: &[Step]) -> Vec<Option<u64>> {
         let mut heartbeat = None;
         match *step {
             Step::Create(topic) => {
-                node.topic(topic, 1, TopicConfig::default()).await;
+                node.topic(topic, 1, TopicSettings::default()).await;
                 append(node, topic, 0).await;
             }
             Step::Grow(topic) => {

@@ -8,7 +8,7 @@ async fn a_session_ends_and_its_partitions_go_on() {
     config.groups.session_timeout = Duration::from_millis(600);
     config.groups.heartbeat_interval = Duration::from_millis(100);
     let node = Node::start(config).await;
-    node.topic("orders", 4, TopicConfig::default()).await;
+    node.topic("orders", 4, TopicSettings::default()).await;
     let a = send(&node, join("a", &["orders"])).await.unwrap();
     send(&node, join("b", &["orders"])).await.unwrap();
     // It never gives anything up and is not heard of again; b lives on.
@@ -41,7 +41,7 @@ async fn a_member_that_does_not_revoke_partitions_in_time_is_removed() {
     let mut config = config();
     config.groups.rebalance_timeout_max = Duration::from_millis(200);
     let node = Node::start(config).await;
-    node.topic("orders", 2, TopicConfig::default()).await;
+    node.topic("orders", 2, TopicSettings::default()).await;
     let a = send(&node, join("a", &["orders"])).await.unwrap();
     let b = send(&node, join("b", &["orders"])).await.unwrap();
     let told = send(&node, beat("a", a.member_epoch, SOON)).await.unwrap();

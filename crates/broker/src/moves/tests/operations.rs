@@ -5,7 +5,7 @@ use crate::admin::{ChangeNodes, Error, MoveScope, NodeAction, NodePlan, NodeStat
 use crate::testing::{Cluster, Script, context};
 use crate::{Broker, health};
 use flotilla_machine::controller::Controller;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl Fixture {
             name: self.topic.clone(),
             id: None,
             fields: vec!["replication_factor".to_owned()],
-            config: TopicConfig::default(),
+            config: TopicSettings::default(),
             labels: BTreeMap::new(),
             partition_count: 0,
             replication_factor,

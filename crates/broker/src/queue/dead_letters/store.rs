@@ -17,7 +17,7 @@ use crate::queue::names::{LABEL, letters_group, topic_of};
 use crate::queue::partition::{QueuePartition, TopicPartition};
 use flotilla_machine::queue::{Policy, Record, Settlement};
 use flotilla_types::error::Describe;
-use flotilla_types::topic::{Retention, TopicConfig};
+use flotilla_types::topic::{Retention, TopicSettings};
 use flotilla_types::trace::{Carried, SpanKind};
 use flotilla_types::{Offset, Reason, ShardId, limits, record};
 use std::collections::BTreeMap;
@@ -123,7 +123,7 @@ impl QueueManager {
             partition_count: 1,
             replication_factor: replicas.map_or(0, |placed| placed.replicas.len() as u32),
             // Dead letters are kept until an operator replays or purges them.
-            config: TopicConfig { retention: Some(Retention::Unlimited), ..TopicConfig::default() },
+            config: TopicSettings { retention: Some(Retention::Unlimited), ..TopicSettings::default() },
             labels: BTreeMap::from([(LABEL.to_owned(), queue.place.topic.to_string())]),
             validate_only: false,
         };

@@ -53,7 +53,7 @@ pub async fn node_after(policy: Policy, steps: &[Step]) -> Node {
     let mut config = config();
     config.disk.interval = Duration::from_secs(3_600);
     let node = Node::start(config).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     until("the feature level", async || node.broker.core.require_level(FeatureLevel::LATEST).ok()).await;
     configure(&node.broker, policy).await;
     for step in steps {
@@ -155,7 +155,7 @@ pub async fn add_partition_with(node: &Node, job: Vec<u8>) {
         name: topic(),
         id: None,
         fields: vec!["partition_count".to_owned()],
-        config: TopicConfig::default(),
+        config: TopicSettings::default(),
         labels: BTreeMap::new(),
         partition_count: 2,
         replication_factor: 0,

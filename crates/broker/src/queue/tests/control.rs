@@ -74,7 +74,7 @@ async fn a_pause_covers_partitions_and_topics_that_are_added_later() {
     assert_eq!(take_now(&node.broker).await, NONE);
     let mut topics = vec![topic()];
     for (name, is_configured) in [("payments", true), ("refunds", false)] {
-        let added = node.topic(name, 1, TopicConfig::default()).await;
+        let added = node.topic(name, 1, TopicSettings::default()).await;
         node.produce(batch(&added, &["a"], None)).await.unwrap();
         topics.push(added.clone());
         if is_configured {
@@ -212,7 +212,7 @@ async fn a_seek_keeps_a_pending_dead_letter_and_moves_the_hold_on_retention() {
 #[tokio::test(start_paused = true)]
 async fn a_seek_does_not_add_a_topic_to_the_group() {
     let node = node_after(Policy::default(), &[]).await;
-    node.topic("payments", 1, TopicConfig::default()).await;
+    node.topic("payments", 1, TopicSettings::default()).await;
     let partitions = vec![("payments".to_owned(), 0)];
     let seeked =
         seek(&node.broker, Seek { partitions, ..seek_request(group(), SeekTo::Latest, false) }).await;

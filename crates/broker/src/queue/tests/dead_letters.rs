@@ -113,7 +113,7 @@ async fn while_no_dead_letter_can_be_stored_the_log_is_not_filled_with_tries() {
     let mut config = config();
     config.disk.interval = Duration::from_secs(3600);
     let node = Node::start(config).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     let mut over = Vec::new();
     record::add_number(&mut over, record::field::EXPIRE_AT_MS, node.clock.wall() - 1);
     // More than may wait to be stored.
@@ -195,7 +195,7 @@ async fn a_replay_does_not_wait_for_a_full_disk_with_every_letter() {
     let mut config = config();
     config.disk.interval = Duration::from_secs(3600);
     let node = Node::start(config).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     node.produce(batch(&topic(), &["a", "b", "c"], None)).await.unwrap();
     reject_all(&node).await;
     until_letters(&node.broker, 3).await;

@@ -131,7 +131,7 @@ async fn a_worker_sets_the_filter_only_if_it_creates_the_group() {
     ] {
         for second_topic in ["orders", "other"] {
             let node = node_with(&[]).await;
-            node.topic("other", 1, TopicConfig::default()).await;
+            node.topic("other", 1, TopicSettings::default()).await;
             until("the feature level", async || node.broker.core.require_level(FeatureLevel::FILTERS).ok())
                 .await;
             let join = async |name: &str, key: Option<&str>| {
@@ -164,7 +164,7 @@ async fn new_partitions_and_topics_inherit_the_filter_and_a_policy_update_keeps_
     };
     until("the new partition", skipped).await;
 
-    node.topic("other", 1, TopicConfig::default()).await;
+    node.topic("other", 1, TopicSettings::default()).await;
     let topics = vec![TopicName::new("other").unwrap()];
     let update = UpdateQueue { group: group(), topics, policy: by_key(), changes: Vec::new() };
     let updated = node.broker.update_queue_group(&context(), update).await.unwrap();

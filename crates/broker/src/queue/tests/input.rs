@@ -156,7 +156,7 @@ async fn a_group_asks_for_the_same_in_topics_that_come_later() {
     let node = node_with(&["a"]).await;
     let policy = Policy { max_deliveries: 7, order_by_key: true, ..Policy::default() };
     configure(&node.broker, policy.clone()).await;
-    let later = node.topic("payments", 1, TopicConfig::default()).await;
+    let later = node.topic("payments", 1, TopicSettings::default()).await;
     node.produce(batch(&later, &["b"], None)).await.unwrap();
     let taken = node.broker.pull(&context(), Pull { topic: later.clone(), ..pull(1) }).await.unwrap();
     assert_eq!(offsets(&taken), [0]);

@@ -125,7 +125,7 @@ async fn partitions_are_not_added_while_a_group_with_key_order_has_unsettled_rec
                 name: topic(),
                 id: None,
                 fields: vec!["partition_count".to_owned()],
-                config: TopicConfig::default(),
+                config: TopicSettings::default(),
                 labels: BTreeMap::new(),
                 partition_count,
                 replication_factor: 0,

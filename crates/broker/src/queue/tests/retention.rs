@@ -18,19 +18,19 @@ const RETENTION: Duration = Duration::from_secs(6);
 const LONGER: Duration = Duration::from_secs(15);
 const HOUR: Duration = Duration::from_secs(3600);
 
-fn by_time() -> TopicConfig {
-    TopicConfig { retention: Some(Retention::For(RETENTION)), ..TopicConfig::default() }
+fn by_time() -> TopicSettings {
+    TopicSettings { retention: Some(Retention::For(RETENTION)), ..TopicSettings::default() }
 }
 
-fn by_size() -> TopicConfig {
-    TopicConfig { retention_bytes: Some(2_500), ..TopicConfig::default() }
+fn by_size() -> TopicSettings {
+    TopicSettings { retention_bytes: Some(2_500), ..TopicSettings::default() }
 }
 
 fn dead() -> TopicName {
     TopicName::new("dead").unwrap()
 }
 
-async fn node_keeping(kept: TopicConfig, policy: Policy) -> Node {
+async fn node_keeping(kept: TopicSettings, policy: Policy) -> Node {
     let node = Node::start(Config { retention_interval: Duration::from_secs(1), ..config() }).await;
     node.topic("orders", 1, kept).await;
     configure(&node.broker, policy).await;
@@ -86,7 +86,7 @@ async fn node_with_manual_disk(values: &[&str]) -> Node {
     let mut config = config();
     config.disk.interval = HOUR;
     let node = Node::start(config).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     node.produce(batch(&topic(), values, None)).await.unwrap();
     node
 }
@@ -189,7 +189,7 @@ async fn a_partition_that_was_added_keeps_its_records_for_the_group() {
         name: topic(),
         id: None,
         fields: vec!["partition_count".to_owned()],
-        config: TopicConfig::default(),
+        config: TopicSettings::default(),
         labels: std::collections::BTreeMap::new(),
         partition_count: 2,
         replication_factor: 0,
@@ -331,7 +331,7 @@ async fn no_trim_is_proposed_while_records_are_reopened() {
 #[tokio::test(start_paused = true)]
 async fn a_topic_that_the_user_created_keeps_dead_letters_and_is_not_trimmed_by_a_replay() {
     let policy = Policy { dead_letter_topic: Some(dead()), ..Policy::default() };
-    let node = node_keeping(TopicConfig::default(), policy).await;
+    let node = node_keeping(TopicSettings::default(), policy).await;
     node.topic("dead", 1, by_time()).await;
     node.produce(batch(&dead(), &["no dead letter"], None)).await.unwrap();
     append(&node, &[Vec::new()]).await;
@@ -370,7 +370,7 @@ async fn a_replay_names_the_cause_of_each_failure() {
             node.broker.delete_topic(&context(), &topic(), None).await.unwrap();
         }
         if event == "recreated" {
-            node.topic("orders", 1, TopicConfig::default()).await;
+            node.topic("orders", 1, TopicSettings::default()).await;
             // It has the offset of the dead letter's record.
             node.produce(batch(&topic(), &["other"], None)).await.unwrap();
             take_and(&node, Outcome::Acknowledge).await;
@@ -388,8 +388,8 @@ async fn a_replay_names_the_cause_of_each_failure() {
 
 #[tokio::test(start_paused = true)]
 async fn settings_that_contradict_each_other_are_reported_with_the_group() {
-    let unlimited = || TopicConfig { retention: Some(Retention::Unlimited), ..TopicConfig::default() };
-    let small = || TopicConfig { retention_bytes: Some(1 << 20), ..unlimited() };
+    let unlimited = || TopicSettings { retention: Some(Retention::Unlimited), ..TopicSettings::default() };
+    let small = || TopicSettings { retention_bytes: Some(1 << 20), ..unlimited() };
     let to = |name| Policy { dead_letter_topic: Some(name), ..Policy::default() };
     let no_copy = || Policy { copy_value: false, ..Policy::default() };
     // The topic, the policy, the topic `dead` with its partitions, and the warning.

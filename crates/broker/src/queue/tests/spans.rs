@@ -54,7 +54,7 @@ fn queue_ms(span: &Span) -> i64 {
 #[tokio::test(start_paused = true)]
 async fn every_delivery_starts_at_the_commit() {
     let (node, recorded) = traced_node(Node::new_store()).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     let records = [
         sampled_with(record::field::TIMESTAMP_DELTA, -HOUR_MS),
         sampled_with(record::field::TIMESTAMP_DELTA, HOUR_MS),
@@ -84,7 +84,7 @@ async fn every_delivery_starts_at_the_commit() {
 #[tokio::test(start_paused = true)]
 async fn a_delivery_has_no_duration_if_the_leader_did_not_see_the_commit() {
     let (node, _) = traced_node(Node::new_store()).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     append(&node, &[sampled_with(record::field::TIMESTAMP_DELTA, -HOUR_MS)]).await;
     node.broker.shutdown().await;
     let Node { store, .. } = node;

@@ -70,7 +70,7 @@ async fn without_spinning<T>(node: &Node, call: impl Future<Output = T>) -> T {
 #[tokio::test(start_paused = true)]
 async fn no_reader_spins_on_an_unreadable_partition_beside_an_empty_one() {
     let node = Node::start(config()).await;
-    let topic = node.topic("orders", 2, TopicConfig::default()).await;
+    let topic = node.topic("orders", 2, TopicSettings::default()).await;
     node.produce(batch(&topic, &["a"], None)).await.unwrap();
     let shard = node.broker.routes().topics[&topic].partitions[0].shard;
     // The record is ready for delivery, but no cache has it.

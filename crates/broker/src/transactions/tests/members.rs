@@ -4,7 +4,7 @@ use super::*;
 use crate::groups::{Heartbeat, Leave, Subscription};
 use crate::testing::{Node, config};
 use flotilla_types::MemberId;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 
 fn beat(member: &str, epoch: u64) -> Heartbeat {
     Heartbeat {
@@ -75,7 +75,7 @@ async fn until_stored(node: &Node, expected: Option<i64>) {
 #[tokio::test(start_paused = true)]
 async fn a_fenced_members_offsets_are_refused_in_transactions_too() {
     let node = Node::start(config()).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     node.produce(batch(&topic(), &["x", "y", "z"], None)).await.unwrap();
     let (producer, epoch) = node.broker.init_transactional(&context(), init("copier")).await.unwrap();
     let holder = Holder { id: id("copier"), producer, epoch };

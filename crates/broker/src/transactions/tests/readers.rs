@@ -6,14 +6,14 @@ use crate::offsets::{self, Position, Query};
 use crate::retention::retain_once;
 use crate::testing::{Node, config};
 use flotilla_store::DiskUsage;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{Clock, Offset};
 
 async fn node() -> Node {
     let mut config = config();
     config.disk.interval = Duration::from_secs(3600);
     let node = Node::start(config).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     node
 }
 

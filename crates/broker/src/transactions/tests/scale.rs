@@ -5,7 +5,7 @@ use super::*;
 use crate::forward::Component;
 use crate::testing::{Node, config};
 use flotilla_types::Clock;
-use flotilla_types::topic::TopicConfig;
+use flotilla_types::topic::TopicSettings;
 use futures::StreamExt;
 
 const IDS: usize = 10_000;
@@ -23,7 +23,7 @@ fn resident() -> u64 {
 #[ignore = "long: scripts/soak"]
 async fn ten_thousand_open_transactions_on_one_coordinator() {
     let node = Node::start(config()).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     let mut watched = node.broker.watch_routes();
     let placed = watched.wait_for(|routes| !routes.coordinators.is_empty());
     let routes =
