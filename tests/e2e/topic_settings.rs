@@ -3,7 +3,8 @@
 use flotilla_machine::{Command, controller};
 use flotilla_proto::convert::admin::{config_from_wire, config_to_wire};
 use flotilla_tests::cluster::Cluster;
-use flotilla_tests::command::flotilla;
+use flotilla_tests::command::{flotilla, run_at};
+use flotilla_tests::wait::until;
 use flotilla_types::TopicId;
 use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicSettings, Value};
 use std::collections::BTreeMap;
@@ -113,6 +114,21 @@ const CASES: &[Case] = &[
             ("10%", "is not a decimal number such as 0.1; expected 0 to 1"),
         ],
     },
+    Case {
+        flag: "max-backlog",
+        valid: ("1000", "1000"),
+        stored: "0207000000000000000001e803000000000000",
+        default: "null",
+        resets: &["unlimited", "-1"],
+        bounds: ["1", "9223372036854775807"],
+        outside: &[],
+        invalid: &[
+            ("0", "expected at least 1, or unlimited"),
+            ("-2", "is not a number of records"),
+            ("1GiB", "is not a number of records"),
+            ("9223372036854775808", "is too large; expected at least 1, or unlimited"),
+        ],
+    },
 ];
 
 fn cases() -> Vec<(&'static Setting, &'static Case)> {
@@ -213,4 +229,30 @@ async fn the_cli_sets_shows_and_resets_every_setting() {
     }
     assert_eq!(config("describe t"), all);
     cluster.assert_healthy();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_throttled_producer_reports_the_group_and_continues_in_order() {
+    let cluster = Cluster::start(1, "").await;
+    let cli = |line: &str, input: &str| flotilla(&cluster, line, input);
+    cli("topic create t -p 1 --max-backlog 50", "").succeeded();
+    cli("group seek g --topic t --to start --yes", "").succeeded();
+    until("a throttled producer", async || {
+        let input = "first\n".repeat(50);
+        let ended = cli("produce t --delivery-timeout 2s", &input);
+        ended.errors.contains("max_backlog").then_some(()).ok_or(ended.errors)
+    })
+    .await;
+    let mut expected = cli("consume t --until-end", "").succeeded().out;
+    assert!(cli("group explain g", "").out.contains("MAX_BACKLOG"));
+
+    // Small batches, so that several are in flight whenever the throttling starts or ends.
+    let input = (0..200).map(|number| format!("{number:0100}\n")).collect::<Vec<_>>().concat();
+    expected += &input;
+    let endpoint = cluster.nodes[0].client();
+    let producer =
+        std::thread::spawn(move || run_at(&endpoint, &["produce", "t", "--batch-bytes", "2KiB"], &input));
+    let consumed = cli(&format!("consume t -g g --commit-interval 50ms -n {}", expected.lines().count()), "");
+    producer.join().unwrap().succeeded();
+    assert_eq!(consumed.succeeded().out, expected);
 }

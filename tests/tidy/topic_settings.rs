@@ -48,7 +48,7 @@ fn check_fields(fields: &[FieldDescriptorProto]) -> Vec<String> {
 fn proto_type(kind: Kind) -> &'static str {
     match kind {
         Kind::Retention | Kind::Duration => "google.protobuf.Duration",
-        Kind::SizeLimit => "int64",
+        Kind::SizeLimit | Kind::CountLimit => "int64",
         Kind::Size => "int32",
         Kind::Ratio => "double",
     }
@@ -66,7 +66,8 @@ fn table() -> String {
     let mut table =
         "| Setting | Flag | Default | Values | Description |\n| --- | --- | --- | --- | --- |\n".to_owned();
     for setting in SETTINGS {
-        let unset = if setting.kind == Kind::SizeLimit { "unlimited" } else { "0" };
+        let unset =
+            if matches!(setting.kind, Kind::SizeLimit | Kind::CountLimit) { "unlimited" } else { "0" };
         let default = setting.default.map_or(unset.to_owned(), |value| value.to_string());
         let (name, flag, values, help) = (setting.name, setting.flag(), setting.valid_values(), setting.help);
         table += &format!("| `{name}` | `--{flag}` | `{default}` | {values} | {help} |\n");

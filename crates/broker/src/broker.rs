@@ -10,6 +10,7 @@ pub use api::{AnyGroup, Fetched, GroupList, GroupType, ListedGroup};
 
 use crate::admin::Admin;
 use crate::admission::Admission;
+use crate::backlog_limit::BacklogLimiter;
 use crate::clock::ClusterClock;
 use crate::config::Config;
 use crate::core::{Background, Core, NodeInfo, Serving, Silences, Trims, Watermarks};
@@ -123,6 +124,7 @@ impl Broker {
             tasks.spawn_on(once_compared(clock(), broker.transactions.clone().keep_transactions()), on);
             tasks.spawn_on(broker.transactions.clone().run_hanging_scans(), on);
             tasks.spawn_on(broker.queues.clone().run_maintenance(), on);
+            tasks.spawn_on(broker.writer.backlogs.clone().run(), on);
             tasks.spawn_on(broker.repairer.clone().run(), on);
         } else {
             core.metrics.quarantined.set(1);
@@ -228,7 +230,8 @@ impl Broker {
             local: queue::Local::default(),
         });
         core.trims.dead_letters.get_or_init(|| Arc::<QueueManager>::downgrade(&queues));
-        let writer = Arc::new(Writer { core: core.clone(), transactions: transactions.clone() });
+        let backlogs = Arc::new(BacklogLimiter::new(groups.clone()));
+        let writer = Arc::new(Writer { core: core.clone(), transactions: transactions.clone(), backlogs });
         let repairer = Arc::new(Repairer::new(admin.clone()));
         Self { core, admin, reader, groups, transactions, queues, repairer, writer, tasks: Mutex::default() }
     }

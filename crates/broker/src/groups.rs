@@ -28,6 +28,7 @@ mod report;
 mod request;
 mod routing;
 mod seek;
+pub(crate) mod slowest;
 mod spans;
 mod start;
 mod timers;
@@ -87,6 +88,7 @@ pub(crate) const HANDLERS: &[Handler<GroupCoordinator>] = &[
     Handler::of::<ends::GetEnds>(),
     Handler::of::<lag::GetAppendTimes>(),
     Handler::of::<blockers::GetBlockers>(),
+    Handler::of::<slowest::GetSlowest>(),
     Handler::of::<names::FindQueueGroup>(),
 ];
 

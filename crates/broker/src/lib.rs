@@ -27,6 +27,7 @@
 pub mod access;
 pub mod admin;
 pub mod admission;
+mod backlog_limit;
 pub mod broker;
 mod clock;
 pub mod config;

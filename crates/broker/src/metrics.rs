@@ -129,6 +129,8 @@ flotilla_types::metrics! {
         register("flotilla_produce_errors", "Batches not acknowledged, by reason");
     produce_bytes: Counter = register_with_unit("flotilla_produce", "Body bytes of acknowledged batches", Unit::Bytes);
     produce_records: Counter = register("flotilla_produce_records", "Records acknowledged");
+    produce_throttling_backlog: Newest<GroupPartitionLabels, Gauge> =
+        register("flotilla_produce_throttling_backlog_records", "Backlog of the group that throttles producers, in partitions led by this node that have reached max_backlog");
     produce_duplicates: Counter = register("flotilla_produce_duplicates", "Duplicate batches that were already in the log");
     produce_stage_seconds: Family<StageLabel, Seconds> =
         register_with_unit("flotilla_produce_stage", "Latency of acknowledged batches, by stage", Unit::Seconds);

@@ -18,6 +18,7 @@ pub use request::{Answer, RecordError, Request};
 pub use trace::ProduceTrace;
 
 use crate::admission::Overloaded;
+use crate::backlog_limit::BacklogLimiter;
 use crate::context::Context;
 use crate::core::Core;
 use crate::disk::DiskState;
@@ -38,6 +39,7 @@ pub(crate) struct Writer {
     pub core: Arc<Core>,
     /// Asked before a transaction's first batch to a partition.
     pub transactions: Arc<TransactionCoordinator>,
+    pub backlogs: Arc<BacklogLimiter>,
 }
 
 impl Deref for Writer {
@@ -126,6 +128,7 @@ impl Writer {
             dedup_window_ms: topic.resolved.dedup_window.map(|window| window.as_millis() as u64),
             joins: None,
         };
+        self.backlogs.admit(topic, request.partition, &shard, &append)?;
         let led = LedPartition { shard: shard.id(), term, topic: topic.id, partition: request.partition };
         let prepared = Prepared {
             shard,

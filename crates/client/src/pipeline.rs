@@ -469,14 +469,17 @@ impl Pipeline {
         let random = &*self.shared.client.options.random;
         let went_elsewhere =
             self.shared.client.metadata.hint(self.topic.as_str(), self.partition, error.leader());
-        let pause = if error.reason() == Some(Reason::ConcurrentTransactions) {
+        // These waits are part of normal operation, so they need no new metadata and do not use up the retry budget.
+        let is_expected = error.reason() == Some(Reason::ConcurrentTransactions)
+            || error.metadata().contains_key("max_backlog");
+        let pause = if is_expected {
             self.backoff.soon(random, error.retry_after())
         } else {
             self.shared.budget.pause(self.backoff.pause(random, error.retry_after()))
         };
         // The first hop to a leader that was just named needs no pause.
         let pause = if went_elsewhere && self.backoff.failures() == 1 { Duration::ZERO } else { pause };
-        if !went_elsewhere && error.reason() != Some(Reason::ConcurrentTransactions) {
+        if !went_elsewhere && !is_expected {
             self.shared.client.metadata.refresh();
         }
         tracing::debug!(

@@ -168,6 +168,11 @@ impl Partition {
         &self.settings
     }
 
+    /// Whether this batch is already stored, by its sequence or its message ids.
+    pub fn is_duplicate(&self, append: &Append) -> bool {
+        matches!(self.judge(append), Ok(Verdict::Repeated { .. } | Verdict::KnownIds { .. }))
+    }
+
     /// How far the log may be purged.
     pub fn purge_to(&self) -> Option<PurgeTo> {
         self.checkpoints.purged().map(Checkpoint::purge_to)

@@ -103,6 +103,22 @@ macro_rules! topic_settings {
                 help: "Fraction of batches without a trace context that are traced; 0 uses the node's ratio",
                 summary: "fraction of batches without a trace context that are traced; empty if the node's ratio applies",
             }
+            /// Producers of a partition are throttled while a group has this many unconsumed records in it. The default is
+            /// no limit.
+            max_backlog {
+                value: CountLimit(u64),
+                /// The backlog per partition, in records, at which producers are throttled; `None` means no limit.
+                resolved: Option<u64> = |records| records,
+                default: None,
+                min: Value::CountLimit(1),
+                max: None,
+                parse_checks_bounds: true,
+                must_fit_message: false,
+                expected: "expected at least 1, or -1 for no limit",
+                level: FeatureLevel::ROLLOUT,
+                help: "Throttle producers while a group has this many unconsumed records in a partition",
+                summary: "backlog per partition at which producers are throttled; empty if unlimited",
+            }
         }
     };
 }

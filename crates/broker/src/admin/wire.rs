@@ -35,7 +35,7 @@ pub(super) mod config {
                 Some(Value::Retention(Retention::For(time)) | Value::Duration(time)) => {
                     Json::from(time.as_millis() as u64)
                 }
-                Some(Value::SizeLimit(bytes)) => Json::from(bytes),
+                Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => Json::from(limit),
                 Some(Value::Size(bytes)) => Json::from(bytes),
                 Some(Value::Ratio(ratio)) => Json::from(ratio),
             };
@@ -58,6 +58,7 @@ pub(super) mod config {
             }
             Kind::Duration => Value::Duration(Duration::from_millis(u64::deserialize(json)?)),
             Kind::SizeLimit => Value::SizeLimit(u64::deserialize(json)?),
+            Kind::CountLimit => Value::CountLimit(u64::deserialize(json)?),
             Kind::Size => Value::Size(u32::deserialize(json)?),
             Kind::Ratio => Value::Ratio(f64::deserialize(json)?),
         }))
@@ -66,7 +67,7 @@ pub(super) mod config {
     fn key(setting: &Setting) -> String {
         match setting.kind {
             Kind::Retention | Kind::Duration => format!("{}_ms", setting.name),
-            Kind::SizeLimit | Kind::Size | Kind::Ratio => setting.name.to_owned(),
+            Kind::SizeLimit | Kind::Size | Kind::Ratio | Kind::CountLimit => setting.name.to_owned(),
         }
     }
 

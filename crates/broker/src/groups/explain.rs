@@ -5,6 +5,7 @@ use super::describe::{Timed, by_id, stands, subscribed};
 use super::lead::look;
 use super::routing::Coordinator;
 use super::{Error, Finding, GroupCoordinator};
+use crate::backlog_limit;
 use crate::clock::approximately;
 use crate::context::Context;
 use crate::forward::{Component, Retry, Wire, declare_request};
@@ -45,6 +46,8 @@ pub mod cause {
     pub const DELAYED: &str = "DELAYED";
     /// Records wait to be stored as dead letters.
     pub const ARCHIVING: &str = "ARCHIVING";
+    /// The group's backlog throttles the partition's producers.
+    pub const MAX_BACKLOG: &str = "MAX_BACKLOG";
 }
 
 /// An owner that has records to read and has committed nothing for this long does not seem to read.
@@ -177,6 +180,8 @@ impl GroupCoordinator {
             });
         }
         for position in self.positions(&stands, Timed::Yes).await {
+            let backlog = position.lag.unwrap_or(0);
+            findings.extend(backlog_limit::finding(&routes, &position.topic, position.partition, backlog));
             let key = (position.topic.clone(), position.partition);
             let Some((owner, committed_at)) = owned.get(&key) else { continue };
             let waits = position.time_lag.map_or(0, |lag| lag.as_millis() as i64);

@@ -9,7 +9,7 @@ use flotilla_machine::partitions::Refusal;
 use flotilla_types::compression::DecompressError;
 use flotilla_types::error::Describe;
 use flotilla_types::record::WalkError;
-use flotilla_types::{Failure, LeaderHint, Mutant, Reason, planted};
+use flotilla_types::{Failure, GroupId, LeaderHint, Mutant, PartitionId, Reason, TopicName, planted};
 use std::time::Duration;
 
 /// Why a batch was not acknowledged. It is not in the log, unless [`Error::is_outcome_unknown`].
@@ -73,6 +73,23 @@ pub enum Error {
         why: String,
         /// Not before this.
         retry_after: Duration,
+    },
+    /// A group is too far behind.
+    #[error(
+        "group {group} has a backlog of {backlog} in {topic}/{partition}, and the topic's max_backlog is {limit}; let \
+         the group catch up (see `flotilla group explain {group}`), delete it if it is unused, or raise --max-backlog"
+    )]
+    Backlog {
+        /// The topic.
+        topic: TopicName,
+        /// The partition.
+        partition: PartitionId,
+        /// The group with the largest backlog.
+        group: GroupId,
+        /// Its unconsumed records.
+        backlog: u64,
+        /// `max_backlog` of the topic.
+        limit: u64,
     },
     /// No room on the disk.
     #[error("node's disk is nearly full: {free} bytes free, limit {limit}")]
@@ -160,6 +177,11 @@ impl Describe for Error {
             Self::Overloaded(Overloaded { retry_after, .. }) | Self::Behind { retry_after, .. } => {
                 Failure::new(Reason::Overloaded, message).retry_after(*retry_after)
             }
+            Self::Backlog { group, backlog, limit, .. } => Failure::new(Reason::Overloaded, message)
+                .retry_after(Duration::from_millis(200))
+                .with("group_id", group)
+                .with("backlog", backlog)
+                .with("max_backlog", limit),
             Self::DiskFull { .. } => {
                 Failure::new(Reason::DiskFull, message).retry_after(Duration::from_secs(5))
             }

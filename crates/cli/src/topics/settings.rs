@@ -38,6 +38,7 @@ impl Args for Settings {
                 Kind::Retention | Kind::Duration => "TIME",
                 Kind::SizeLimit | Kind::Size => "SIZE",
                 Kind::Ratio => "RATIO",
+                Kind::CountLimit => "RECORDS",
             };
             Arg::new(setting.name)
                 .long(flag.as_str())
@@ -89,7 +90,7 @@ pub(super) fn to_json(config: &TopicSettings) -> Json {
             Some(Value::Retention(Retention::For(time)) | Value::Duration(time)) => {
                 Json::from(duration::format(time))
             }
-            Some(Value::SizeLimit(bytes)) => Json::from(bytes),
+            Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => Json::from(limit),
             Some(Value::Size(bytes)) => Json::from(bytes),
             Some(Value::Ratio(ratio)) => Json::from(ratio),
         };

@@ -43,7 +43,7 @@ fn put(entries: &[Entry], out: &mut Vec<u8>) {
             None => {}
             Some(Value::Retention(retention)) => retention.limit().put(out),
             Some(Value::Duration(time)) => time.put(out),
-            Some(Value::SizeLimit(bytes)) => bytes.put(out),
+            Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => limit.put(out),
             Some(Value::Size(bytes)) => bytes.put(out),
             Some(Value::Ratio(ratio)) => ratio.put(out),
         }
@@ -77,6 +77,7 @@ fn take_value(kind: Kind, reader: &mut Reader<'_>) -> Result<Value, Bad> {
         }
         Kind::Duration => Value::Duration(Field::take(reader)?),
         Kind::SizeLimit => Value::SizeLimit(Field::take(reader)?),
+        Kind::CountLimit => Value::CountLimit(Field::take(reader)?),
         Kind::Size => Value::Size(Field::take(reader)?),
         Kind::Ratio => Value::Ratio(Field::take(reader)?),
     })

@@ -77,7 +77,7 @@ impl WireValue for u64 {
         match wire {
             -1 | 0 => Ok(None),
             1.. => Ok(Some(wire as u64)),
-            _ => Err(Invalid::new(setting.path, format!("is {wire}, expected -1 for no limit or a size"))),
+            _ => Err(Invalid::new(setting.path, format!("is {wire}, {}", setting.expected))),
         }
     }
 

@@ -49,6 +49,8 @@ pub enum Kind {
     Size,
     /// A fraction. 0 means not set.
     Ratio,
+    /// A number of records. Unlimited means not set.
+    CountLimit,
 }
 
 /// The value of a setting. Only values of the same kind are meaningfully ordered.
@@ -64,6 +66,8 @@ pub enum Value {
     Size(u32),
     /// See [`Kind::Ratio`].
     Ratio(f64),
+    /// See [`Kind::CountLimit`].
+    CountLimit(u64),
 }
 
 /// How long records are kept.
@@ -98,7 +102,7 @@ impl Setting {
     /// Describes the valid values in the notation of [`Setting::parse`].
     pub fn valid_values(&self) -> String {
         let special = match self.kind {
-            Kind::Retention | Kind::SizeLimit => ", or unlimited",
+            Kind::Retention | Kind::SizeLimit | Kind::CountLimit => ", or unlimited",
             Kind::Duration | Kind::Size if self.default.is_some() => ", or 0 for the default",
             Kind::Duration | Kind::Size => ", or 0 to disable",
             Kind::Ratio => "",
@@ -133,7 +137,19 @@ impl Kind {
             Self::Duration => {
                 Some(duration::parse(text)?).filter(|time| !time.is_zero()).map(Value::Duration)
             }
-            Self::SizeLimit if is_unlimited => None,
+            Self::SizeLimit | Self::CountLimit if is_unlimited => None,
+            Self::CountLimit => {
+                // The field in the API is signed.
+                let count = text
+                    .trim()
+                    .replace('_', "")
+                    .parse::<i64>()
+                    .ok()
+                    .and_then(|count| u64::try_from(count).ok());
+                let invalid =
+                    || format!("\"{}\" is not a number of records such as 10000", text.escape_default());
+                Some(Value::CountLimit(count.ok_or_else(invalid)?))
+            }
             Self::SizeLimit => Some(Value::SizeLimit(text.parse::<ByteSize>()?.0)),
             Self::Size => {
                 // The field in the API is signed.
@@ -184,6 +200,7 @@ impl fmt::Display for Value {
             }
             Self::SizeLimit(bytes) => write!(f, "{}", ByteSize(bytes)),
             Self::Size(bytes) => write!(f, "{}", ByteSize(bytes.into())),
+            Self::CountLimit(count) => write!(f, "{count}"),
             Self::Ratio(ratio) => write!(f, "{ratio}"),
         }
     }

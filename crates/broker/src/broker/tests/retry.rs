@@ -217,6 +217,7 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<groups::heartbeat::Disconnected>(groups).await;
     table.one_node::<groups::ends::GetEnds>(groups).await;
     table.one_node::<groups::lag::GetAppendTimes>(groups).await;
+    table.one_node::<groups::slowest::GetSlowest>(groups).await;
     table.one_node::<groups::blockers::GetBlockers>(groups).await;
     table.one_node::<groups::names::FindQueueGroup>(groups).await;
 

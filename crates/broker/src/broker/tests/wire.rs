@@ -289,6 +289,8 @@ impl Samples {
         self.add("Ends", groups::ends::GetEnds { partitions }, [(1024, end)]);
         self.add("Times", groups::lag::GetAppendTimes { records: of([(1024, 4)]) }, [(1024, 4, 1001)]);
         let blocker = json!({"id": "t", "producer": 5, "epoch": 6, "since": 1001, "records": 3});
+        let slowest = groups::slowest::GetSlowest { coordinator: of(1), partitions: of([(7, 1)]) };
+        self.add("Slowest", slowest, json!([[[7, 1], {"group": "g", "offset": 4}]]));
         self.add("Blockers", groups::blockers::GetBlockers { shards: of([1024]) }, [(1024, blocker)]);
         self.add("QueueGroup", groups::names::FindQueueGroup { group: of("g") }, 1024);
     }

@@ -1,6 +1,7 @@
 //! The requests with which an operator explains, pauses, filters and moves a group of either type.
 
 use super::{AnyGroup, is_not_found};
+use crate::backlog_limit;
 use crate::broker::Broker;
 use crate::broker::audit::Entry;
 use crate::broker::needs::{group, of_seek};
@@ -22,7 +23,18 @@ impl Broker {
             result => return result,
         };
         let found = self.queues.get_queue_group(context, &id).await.map_err(from_queue)?;
-        found.map(|found| found.findings(self.core.clock.wall())).ok_or(not_found)
+        let (found, routes) = (found.ok_or(not_found)?, self.core.routes());
+        let mut findings = found.findings(self.core.clock.wall());
+        findings.extend(found.partitions.iter().filter_map(|stats| {
+            let depth = &stats.summary.as_ref().ok().filter(|summary| summary.is_there)?.depth;
+            backlog_limit::finding(
+                &routes,
+                &stats.topic,
+                stats.partition,
+                depth.total() - depth.in_transaction,
+            )
+        }));
+        Ok(findings)
     }
 
     /// Pauses or resumes a group, and returns the updated group.

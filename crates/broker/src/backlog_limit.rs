@@ -1,0 +1,179 @@
+//! The topic setting `max_backlog`: throttles a partition's producers while one of its groups is too far behind.
+//!
+//! Queue groups are part of the partition's state. The offsets of consumer groups are polled from the coordinators in the
+//! background, so a produce request never waits for a coordinator. Followers poll too, so that a new leader enforces the
+//! limit at once. A node without a replica of such a topic does not poll.
+
+use crate::groups::slowest::Slowest;
+use crate::groups::{Finding, GroupCoordinator, cause};
+use crate::metrics::GroupPartitionLabels;
+use crate::produce::Error;
+use crate::queue::LETTERS_GROUP;
+use crate::routes::{Routes, TopicRoute};
+use flotilla_machine::Append;
+use flotilla_machine::groups::TopicPartition;
+use flotilla_machine::partitions::Partition;
+use flotilla_raft::Shard;
+use flotilla_types::{GroupId, Monotonic, Offset, PartitionId, ShardId, TopicName};
+use futures::future::join_all;
+use parking_lot::RwLock;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// The interval between polls of the coordinators.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval while batches are rejected.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// Offsets are ignored after this. It covers an election; in a longer outage, groups cannot commit and would block
+/// producers although they consume.
+const OFFSETS_MAX_AGE: Duration = Duration::from_secs(10);
+/// The maximum number of series of the gauge.
+const SERIES_MAX: usize = 1_000;
+
+pub(crate) struct BacklogLimiter {
+    groups: Arc<GroupCoordinator>,
+    /// The last response of each coordinator.
+    offsets: RwLock<BTreeMap<ShardId, Polled>>,
+    rejected: Notify,
+}
+
+struct Polled {
+    at: Monotonic,
+    slowest: BTreeMap<TopicPartition, Slowest>,
+}
+
+impl BacklogLimiter {
+    pub fn new(groups: Arc<GroupCoordinator>) -> Self {
+        Self { groups, offsets: RwLock::default(), rejected: Notify::new() }
+    }
+
+    /// Rejects a batch if a group's backlog has reached the topic's limit.
+    pub fn admit(
+        &self,
+        topic: &TopicRoute,
+        partition: PartitionId,
+        shard: &Shard,
+        append: &Append,
+    ) -> Result<(), Error> {
+        let Some(limit) = topic.resolved.max_backlog else { return Ok(()) };
+        let Some((backlog, group)) = self.excess(topic, partition, shard) else { return Ok(()) };
+        if shard.read(|state| state.partition().is_some_and(|state| is_exempt(state, append))) {
+            return Ok(());
+        }
+        self.groups.metrics.shed("max_backlog");
+        self.rejected.notify_one();
+        Err(Error::Backlog { topic: topic.name.clone(), partition, group, backlog, limit })
+    }
+
+    /// The largest backlog and its group, if it has reached the limit.
+    fn excess(&self, topic: &TopicRoute, partition: PartitionId, shard: &Shard) -> Option<(u64, GroupId)> {
+        let limit = topic.resolved.max_backlog?;
+        let (now, offsets) = (self.groups.clock.monotonic(), self.offsets.read());
+        let recent = offsets.values().filter(|polled| now.since(polled.at) <= OFFSETS_MAX_AGE);
+        let consumers = recent.filter_map(|polled| polled.slowest.get(&(topic.id, partition)));
+        shard.read(|state| {
+            let state = state.partition()?;
+            // Only records that a group can read count, so it can always get below the limit.
+            let (start, end) = (state.log_start(), state.last_stable_offset());
+            let behind = |offset: Offset| end.get().saturating_sub(offset.max(start).get());
+            let queues = state
+                .queues()
+                .iter()
+                .filter(|(group, queue)| behind(queue.start()) >= limit && group.as_str() != LETTERS_GROUP)
+                .map(|(group, queue)| (queue.open_between(start, end), group));
+            let (backlog, group) = consumers.map(|of| (behind(of.offset), &of.group)).chain(queues).max()?;
+            (backlog >= limit).then(|| (backlog, group.clone()))
+        })
+    }
+
+    /// Polls the coordinators for as long as the node runs.
+    pub async fn run(self: Arc<Self>) {
+        let mut published = self.groups.published.subscribe();
+        loop {
+            let routes = Arc::clone(&published.borrow_and_update());
+            let local = self.limited_partitions(&routes);
+            if local.is_empty() {
+                self.offsets.write().clear();
+            } else {
+                self.poll(&routes, &local).await;
+            }
+            self.record_metrics(&local);
+            tokio::time::sleep(POLL_INTERVAL_MIN).await;
+            tokio::select! {
+                biased;
+                _ = published.changed() => {}
+                () = self.rejected.notified() => {}
+                () = tokio::time::sleep(POLL_INTERVAL.saturating_sub(POLL_INTERVAL_MIN)), if !local.is_empty() => {}
+            }
+        }
+    }
+
+    /// The partitions with a limit that have a replica on this node.
+    fn limited_partitions<'a>(&self, routes: &'a Routes) -> Vec<(&'a TopicRoute, PartitionId, ShardId)> {
+        let mut local = Vec::new();
+        for topic in routes.topics.values().filter(|topic| topic.resolved.max_backlog.is_some()) {
+            for (number, placed) in (0..).zip(&topic.partitions) {
+                // During a move, the leader may not be among the desired replicas.
+                if placed.replicas.contains(&self.groups.info.id) || self.groups.shard(placed.shard).is_some()
+                {
+                    local.push((&**topic, PartitionId(number), placed.shard));
+                }
+            }
+        }
+        local
+    }
+
+    async fn poll(&self, routes: &Routes, local: &[(&TopicRoute, PartitionId, ShardId)]) {
+        let partitions: &Vec<_> = &local.iter().map(|(topic, partition, _)| (topic.id, *partition)).collect();
+        let mut queries = Vec::new();
+        for coordinator in &routes.coordinators {
+            queries.push(async move {
+                if let Some(slowest) = self.groups.slowest_groups(coordinator, partitions).await {
+                    let at = self.groups.clock.monotonic();
+                    self.offsets.write().insert(coordinator.shard, Polled { at, slowest });
+                }
+            });
+        }
+        join_all(queries).await;
+    }
+
+    fn record_metrics(&self, local: &[(&TopicRoute, PartitionId, ShardId)]) {
+        let series = local.iter().filter_map(|(topic, partition, shard)| {
+            let (backlog, group) = self.excess(topic, *partition, &*self.groups.led(*shard)?)?;
+            let (group, topic, partition) = (group.to_string(), topic.name.to_string(), partition.get());
+            Some((GroupPartitionLabels { group, topic, partition }, backlog as i64))
+        });
+        self.groups.metrics.produce_throttling_backlog.show(series.take(SERIES_MAX));
+    }
+}
+
+/// A duplicate adds no records, and its producer needs the outcome. A transaction that is open in the partition blocks
+/// its consumers, so it must be able to finish.
+fn is_exempt(state: &Partition, append: &Append) -> bool {
+    let is_open =
+        append.batch.producer.is_some_and(|stamp| state.transactions().is_open(stamp.id, stamp.epoch));
+    is_open || state.is_duplicate(append)
+}
+
+/// The finding for a group whose backlog in a partition throttles producers.
+pub(crate) fn finding(
+    routes: &Routes,
+    topic: &TopicName,
+    partition: PartitionId,
+    backlog: u64,
+) -> Option<Finding> {
+    let limit = routes.topics.get(topic)?.resolved.max_backlog.filter(|limit| backlog >= *limit)?;
+    Some(Finding {
+        partition: Some((topic.clone(), partition)),
+        cause: cause::MAX_BACKLOG.to_owned(),
+        detail: format!(
+            "producers are throttled: the backlog is {backlog}, and the topic's max_backlog is {limit}"
+        ),
+        since: None,
+    })
+}
+
+#[cfg(test)]
+mod tests;
