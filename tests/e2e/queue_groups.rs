@@ -16,6 +16,9 @@ const TABLE: &[(&str, &str, Expected)] = &[
     ("ListGroups", "list --lag =3 -o jsonl", Ok(r#""group_type":"QUEUE""#)),
     ("GetGroup", "describe g -o jsonl", Ok(r#""lag":3"#)),
     ("UpdateGroup", "update g --pause 1h -o jsonl", Ok(r#""paused_until":"2"#)),
+    ("UpdateGroup", "update g --max-rate 10/m -o jsonl", Ok(r#""max_rate":"10/m""#)),
+    ("UpdateGroup", "update g --canary 2.5% --no-max-rate -o jsonl", Ok(r#""canary_percent":2.5"#)),
+    ("UpdateGroup", "update g --no-canary -o jsonl", Ok(r#""max_rate":null"#)),
     ("ExplainGroup", "explain g", Ok("PAUSED")),
     ("UpdateGroup", "update g --resume -o jsonl", Ok(r#""paused_until":null"#)),
     ("SeekGroup", "seek g --to end --dry-run -o jsonl", Ok(r#""to_offset":3"#)),
@@ -108,7 +111,7 @@ async fn every_group_command_and_call_handles_a_queue_group() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_filter_belongs_to_the_group_and_a_worker_restores_it() {
+async fn settings_belong_to_the_group_and_a_worker_restores_them() {
     let cluster = Cluster::start(1, "").await;
     let run = |command: &str| flotilla(&cluster, command, "");
     let until_output = async |command: &str, text: &str| {
@@ -139,4 +142,9 @@ async fn a_filter_belongs_to_the_group_and_a_worker_restores_it() {
         worker.close().await.unwrap();
     }
     assert!(run("queue update -g g --unset filter -o jsonl").succeeded().out.contains(r#""filter":null"#));
+
+    run("queue create t -g new --canary 100% --max-rate 50/s").succeeded();
+    assert_eq!(run("queue receive t -g new --canary --ack -n 2").succeeded().out, "us\neu\n");
+    let sides = run("queue canary -g new -o jsonl").succeeded().out;
+    assert!(sides.lines().last().unwrap().contains(r#""acknowledged":2"#), "{sides}");
 }

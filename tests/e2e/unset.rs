@@ -30,6 +30,8 @@ const COMMANDS: [(&str, &str, &[&str]); 2] = [
             "backoff-jitter 0.5",
             "dead-letter-topic dead",
             "dead-letter-copy-value false",
+            "max-rate 10/m",
+            "canary 5%",
         ],
     ),
 ];

@@ -177,6 +177,7 @@ impl Worker {
             topic: self.topic.clone(),
             max_records: 10,
             max_wait: Duration::from_millis(300),
+            side: flotilla_broker::queue::Side::Stable,
             lease: None,
         };
         let pulled = self.caller.ask_any(|broker| async move {

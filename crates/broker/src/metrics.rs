@@ -92,6 +92,17 @@ pub struct OutcomeLabel {
     pub outcome: &'static str,
 }
 
+/// Labels of the outcomes of a queue group with a canary.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct CanaryLabels {
+    /// The group's name.
+    pub group: String,
+    /// `stable` or `canary`.
+    pub side: &'static str,
+    /// How the delivery ended.
+    pub outcome: &'static str,
+}
+
 /// Labels of the depth of a queue group in a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct QueueDepthLabels {
@@ -275,6 +286,8 @@ flotilla_types::metrics! {
     queue_deliveries: Counter = register("flotilla_queue_deliveries", "Records delivered to workers");
     queue_settlements: Family<OutcomeLabel, Counter> =
         register("flotilla_queue_settlements", "Records that workers settled, by outcome");
+    queue_canary_outcomes: Family<CanaryLabels, Counter> =
+        register("flotilla_queue_canary_outcomes", "Completed deliveries of a queue group with a canary, by side and outcome");
     queue_leases_expired: Counter =
         register("flotilla_queue_leases_expired", "Leases that expired before the worker settled the record");
     queue_dead_letters: Family<CauseLabel, Counter> =

@@ -11,6 +11,7 @@ mod aborted;
 pub(crate) mod append_once;
 mod backlog;
 mod batch;
+mod canary;
 pub(crate) mod dead_letters;
 mod delivery;
 mod delivery_id;
@@ -23,11 +24,13 @@ pub(crate) mod groups;
 mod history;
 mod inherit;
 mod lifecycle;
+mod limiter;
 pub(crate) mod list;
 mod maintenance;
 mod manager;
 mod names;
 mod outbox;
+mod outcomes;
 mod partition;
 pub(crate) mod pause;
 pub(crate) mod policy;
@@ -47,6 +50,7 @@ pub(crate) mod stats;
 mod survey;
 mod sweep;
 mod table;
+pub(crate) mod throttle;
 mod timeline;
 mod warnings;
 mod watch;
@@ -59,9 +63,10 @@ pub use error::Error;
 pub use flotilla_machine::queue::{Backoff, Cause, Policy, Setting, Settings};
 pub use groups::{QueueGroup, UpdateQueue};
 pub use list::{ListedQueue, QueuePage};
+pub use outcomes::SideStats;
 pub use pull::SETTLEMENTS_MAX;
 pub use receive::{Event, Receiver, Room};
-pub use request::{Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, StreamOptions};
+pub use request::{Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, Side, StreamOptions};
 pub use stats::{OpenTransaction, PartitionStats, QueueSummary};
 pub use warnings::Warning;
 
@@ -82,6 +87,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<groups::DeleteQueue>(),
     Handler::of::<pause::Pause>(),
     Handler::of::<settings::UpdateSettings>(),
+    Handler::of::<throttle::AcquirePermits>(),
     Handler::of::<seek::SeekPartition>(),
     Handler::of::<append_once::AppendOnce>(),
     Handler::of::<read::ReadRecords>(),

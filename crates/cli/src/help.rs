@@ -66,6 +66,8 @@ fn is_numeric(argument: &Arg) -> bool {
         TypeId::of::<f64>(),
         TypeId::of::<Duration>(),
         TypeId::of::<ByteSize>(),
+        TypeId::of::<flotilla_types::Rate>(),
+        TypeId::of::<flotilla_types::Share>(),
     ];
     types.into_iter().any(|id| argument.get_value_parser().type_id() == id)
 }

@@ -36,6 +36,7 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Seek result", &crate::groups::seek::MOVE, &["group seek"]),
     ("Group finding", &crate::groups::FINDING, &["group explain"]),
     ("Queue statistics", &crate::queue::stats::STATS, &["queue stats"]),
+    ("Canary statistics", &crate::queue::canary::SIDE, &["queue canary"]),
     ("Queue policy", &crate::queue::policy::POLICY, &["queue describe", "queue create", "queue update"]),
     ("Dead letter", &crate::dead_letters::DEAD_LETTER, &["dead-letter list", "dead-letter show"]),
     (

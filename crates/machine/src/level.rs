@@ -4,7 +4,8 @@
 //! kinds of a released level never change: a new kind, or a new version of one, gets a new arm with a new level.
 
 use crate::controller::topic_config;
-use flotilla_types::{ChangeSet, FeatureLevel, TopicId, TopicName};
+use crate::queue::settings_level_after;
+use flotilla_types::{ChangeSet, FeatureLevel, GroupId, TopicId, TopicName};
 
 /// The level that a cluster must have before this encoded command may be proposed.
 pub fn of_command(header: &[u8]) -> FeatureLevel {
@@ -18,7 +19,8 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 50..=52, ..] => FeatureLevel::GENERATIONS,
         [1, 53..=59, ..] => FeatureLevel::NODES,
         [1, 115..=118, ..] => FeatureLevel::QUEUE_CONTROL,
-        [1, 79..=80 | 119..=121, ..] => FeatureLevel::FILTERS,
+        [1, 119..=120, fields @ ..] => settings_level_after::<GroupId>(fields),
+        [1, 79..=80 | 121, ..] => FeatureLevel::FILTERS,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -39,7 +41,8 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(42..=43)) => FeatureLevel::GENERATIONS,
         ([1, ..], Some(44..=45)) => FeatureLevel::NODES,
         ([1, ..], Some(30)) => FeatureLevel::QUEUE_CONTROL,
-        ([1, ..], Some(31 | 74)) => FeatureLevel::FILTERS,
+        ([1, fields @ ..], Some(31)) => settings_level_after::<()>(fields),
+        ([1, ..], Some(74)) => FeatureLevel::FILTERS,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

@@ -25,6 +25,8 @@ pub use policy::{
 pub use record::{Cause, Death, Record};
 pub use settings::{Setting, Settings};
 
+pub(crate) use settings::settings_level_after;
+
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;

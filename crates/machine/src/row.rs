@@ -21,7 +21,7 @@
 //! | 28 dropped records | group | number of records deleted before the group settled them | by `Discard` |
 //! | 29 time resets | | end offset and time of each reset of the log time | by `ResetTime` |
 //! | 30 queue pause | group | when the pause ends | by `Pause` and `CreatePaused`, until the group is resumed |
-//! | 31 queue settings | group | filter | when set |
+//! | 31 queue settings | group | filter, rate limit, canary share | when set |
 //! | 32 controller | | cluster, counters, version | by every command |
 //! | 33 node | node id | endpoints, rack, store | by that node's changes |
 //! | 34 topic | topic id | name, configuration, labels | by that topic's changes |

@@ -34,6 +34,10 @@ pub mod cause {
     pub const NOT_POLLING: &str = "NOT_POLLING";
     /// A transaction is open: records after its first, or offsets that it stored, wait for its end.
     pub const OPEN_TRANSACTION: &str = "OPEN_TRANSACTION";
+    /// A queue group delivers at its rate limit.
+    pub const THROTTLED: &str = "THROTTLED";
+    /// A queue group lacks its canary workers or its stable workers.
+    pub const CANARY: &str = "CANARY";
     /// The group is paused.
     pub const PAUSED: &str = "PAUSED";
     /// A queue group has reached its limit of leased records in the partition.

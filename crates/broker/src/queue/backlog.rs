@@ -6,6 +6,7 @@ use super::batch::BatchCache;
 use super::error::Error;
 use super::names::LETTERS_GROUP;
 use super::partition::read_queue;
+use super::request::Side;
 use super::survey::Survey;
 use crate::fetch::Isolation;
 use flotilla_raft::Shard;
@@ -150,7 +151,7 @@ impl QueueManager {
         let bound = queue.version().end;
         let cursor = queue.table.lock().cursor();
         let records = queue.table.lock().records();
-        self.scan_ahead(&queue, &mut BatchCache::default(), usize::MAX).await?;
+        self.scan_ahead(&queue, &mut BatchCache::default(), (Side::Stable, usize::MAX)).await?;
         let table = queue.table.lock();
         *room = room.saturating_sub(table.records().saturating_sub(records));
         Ok(cursor < table.cursor() && table.cursor() < bound)

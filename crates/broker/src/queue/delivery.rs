@@ -5,7 +5,7 @@ use super::QueueManager;
 use super::batch::{BatchCache, LogRecord};
 use super::error::Error;
 use super::partition::{QueuePartition, Version};
-use super::request::{Delivery, StreamOptions};
+use super::request::{Delivery, Side, StreamOptions};
 use super::scan::dead;
 use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
 use flotilla_machine::queue::{Cause, End, Queue, Settlement};
@@ -75,14 +75,15 @@ impl QueueManager {
         if request.stream.is_some_and(is_replaced) {
             return Err(Error::Replaced);
         }
-        queue.record_poll();
-        if queue.paused_until().is_some() {
+        let side = request.options.side;
+        if !queue.admit_poll(side) {
             return Ok(Vec::new());
         }
         let wanted = if request.options.probe.is_some() { PROBE_WINDOW } else { request.records };
-        let version = self.prepare(queue, &mut cache, wanted).await?;
+        let version = self.prepare(queue, &mut cache, (side, wanted)).await?;
+        let records = self.permitted(queue, &self.acquire(queue, request).0).await;
         let now = queue.now();
-        let (acquire, expires) = self.acquire(queue, request);
+        let (acquire, expires) = self.acquire(queue, &AcquireRequest { records, ..*request });
         let picked = queue.table.lock().pick(&acquire, now);
         if !picked.records.is_empty() {
             queue.wake_for(acquire.lease_until.since(self.clock.monotonic()));
@@ -103,6 +104,7 @@ impl QueueManager {
         let sent: BTreeSet<Offset> = deliveries.iter().map(|delivery| delivery.offset).collect();
         unsent.offsets.retain(|offset| !sent.contains(offset));
         drop(unsent);
+        queue.permits(side).spend(deliveries.len());
         queue.note_empty(version);
         self.metrics.queue_deliveries.inc_by(deliveries.len() as u64);
         self.trace_deliveries(queue, &sampled);
@@ -110,16 +112,16 @@ impl QueueManager {
     }
 
     /// Whether a worker would get a record now.
-    pub(super) async fn has_records(&self, queue: &Arc<QueuePartition>) -> Result<bool, Error> {
+    pub(super) async fn has_records(&self, queue: &Arc<QueuePartition>, side: Side) -> Result<bool, Error> {
         let mut cache = queue.delivery_lock.lock().await;
         self.check_led(queue)?;
-        queue.record_poll();
-        if queue.paused_until().is_some() {
+        if !queue.admit_poll(side) {
             return Ok(false);
         }
-        let version = self.prepare(queue, &mut cache, 1).await?;
+        let version = self.prepare(queue, &mut cache, (side, 1)).await?;
         queue.note_empty(version);
-        Ok(queue.table.lock().has_ready())
+        let now = queue.now();
+        Ok(queue.table.lock().has_ready(side, now))
     }
 
     /// Scans until `wanted` records are ready. Returns the partition's version from before the scan.
@@ -127,7 +129,7 @@ impl QueueManager {
         &self,
         queue: &Arc<QueuePartition>,
         cache: &mut BatchCache,
-        wanted: usize,
+        wanted: (Side, usize),
     ) -> Result<Version, Error> {
         queue.forget_removed();
         queue.advance_time();

@@ -4,7 +4,7 @@ use super::groups::QueueGroup;
 use super::stats::{PartitionStats, QueueSummary};
 use crate::clock::approximately;
 use crate::groups::{Finding, cause};
-use flotilla_types::TimestampMs;
+use flotilla_types::{Share, TimestampMs};
 
 /// A cause, its description, and when it started.
 type Reason = (&'static str, String, Option<TimestampMs>);
@@ -15,9 +15,9 @@ impl QueueGroup {
         let paused = |until: TimestampMs| {
             (cause::PAUSED, format!("paused for another {}", approximately((until - now).max(0))), None)
         };
-        let summaries = || self.partitions.iter().filter_map(|stats| stats.summary.as_ref().ok());
-        let has_workers = summaries().any(has_worker);
-        let is_all_paused = summaries().all(|summary| !summary.is_there || summary.paused_until.is_some());
+        let has_workers = self.summaries().any(has_worker);
+        let is_all_paused =
+            self.summaries().all(|summary| !summary.is_there || summary.paused_until.is_some());
         let mut whole: Vec<Reason> = Vec::new();
         if let Some(until) = self.paused_until().filter(|_| is_all_paused) {
             whole.push(paused(until));
@@ -25,6 +25,7 @@ impl QueueGroup {
         if !has_workers {
             whole.push((cause::NO_MEMBERS, "the group has no workers".to_owned(), None));
         }
+        whole.extend(self.of_rate().into_iter().chain(self.of_canary()));
         let mut findings: Vec<Finding> = whole.into_iter().map(|reason| finding(None, reason)).collect();
         for stats in &self.partitions {
             let reasons = match &stats.summary {
@@ -41,6 +42,36 @@ impl QueueGroup {
             findings.extend(reasons.into_iter().map(|reason| finding(Some(stats), reason)));
         }
         findings
+    }
+
+    fn summaries(&self) -> impl Iterator<Item = &QueueSummary> {
+        self.partitions.iter().filter_map(|stats| stats.summary.as_ref().ok())
+    }
+
+    fn of_rate(&self) -> Option<Reason> {
+        let rate = self.settings.max_rate.filter(|_| self.summaries().any(|summary| summary.is_throttled))?;
+        let available: u64 = self.summaries().map(|summary| summary.depth.available).sum();
+        let detail = match self.summaries().find_map(|summary| summary.limiter_error.as_ref()) {
+            Some(error) => {
+                format!("deliveries wait because the max_rate of {rate} cannot be enforced: {error}")
+            }
+            None => format!("{available} records are available, but the group's max_rate is {rate}"),
+        };
+        (available > 0).then_some((cause::THROTTLED, detail, None))
+    }
+
+    /// Reports available records while only one side has connected workers.
+    fn of_canary(&self) -> Option<Reason> {
+        let share = self.settings.canary.unwrap_or(Share::ZERO);
+        let mut waiting = self.summaries().filter(|summary| summary.depth.available > 0);
+        let missing = waiting.find_map(|summary| match summary.sides?.map(|side| side.workers) {
+            [0, 1..] if share.percent() < 100.0 => Some("stable worker is connected to receive the rest"),
+            [1.., 0] if share != Share::ZERO => {
+                Some("canary worker is connected; the others take over after a lease duration")
+            }
+            _ => None,
+        })?;
+        Some((cause::CANARY, format!("the canary share is {share}, but no {missing}"), None))
     }
 
     /// Why the available records of a partition are not delivered, although the group has workers.

@@ -10,6 +10,7 @@ use crate::core::{ForcedTrim, of_queues};
 use crate::metrics::{GroupPartitionLabels, QueueDepthLabels};
 use flotilla_machine::queue::{End, Settlement};
 use flotilla_types::{LogIndex, Offset};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ impl QueueManager {
     }
 
     async fn maintain_served(self: Arc<Self>) {
-        let mut measured = None;
+        let (mut measured, mut canaries) = (None, BTreeSet::new());
         loop {
             for queue in self.local.all() {
                 if queue.is_current() {
@@ -46,6 +47,8 @@ impl QueueManager {
                     }
                 }
                 self.update_queue_metrics().await;
+                self.update_canary_series(&mut canaries);
+                self.local.buckets.lock().retain(|_, bucket| !bucket.is_idle(now));
                 measured = Some(now);
             }
             let next = self.local.all().iter().filter_map(|queue| queue.table.lock().next_expiry()).min();

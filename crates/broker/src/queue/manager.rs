@@ -2,6 +2,7 @@
 
 use super::error::Error;
 use super::excluded::FilterCache;
+use super::limiter::Bucket;
 use super::partition::{QueuePartition, TopicPartition, refused};
 use super::survey::Survey;
 use crate::admin::Admin;
@@ -57,6 +58,8 @@ pub(crate) struct Local {
     /// The surveys of the groups that have a backlog. A survey is locked before a lease table.
     pub(super) surveys: Mutex<BTreeMap<Key, Arc<Mutex<Survey>>>>,
     pub(super) filters: Arc<FilterCache>,
+    /// The rate limits of the groups that this node coordinates.
+    pub(super) buckets: Mutex<BTreeMap<GroupId, Bucket>>,
     /// The number of streams and pull requests so far.
     numbers: AtomicU64,
     /// Wakes the maintenance task.

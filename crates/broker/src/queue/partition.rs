@@ -4,7 +4,10 @@ use super::batch::BatchCache;
 use super::delivery_id::DeliveryId;
 use super::error::Error;
 use super::history::History;
+use super::limiter::Permits;
 use super::outbox::Outbox;
+use super::outcomes::SideStats;
+use super::request::Side;
 use super::table::{Lease, Table, Takeover};
 use crate::core::Background;
 use crate::fetch::Isolation;
@@ -21,7 +24,7 @@ use flotilla_types::{
     Clock, GroupId, LogIndex, Monotonic, Offset, PartitionId, Random, ShardId, Term, TimestampMs, TopicId,
     TopicName,
 };
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
@@ -66,8 +69,8 @@ pub(super) struct TopicPartition {
 /// The workers that are waiting for records of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
-    /// A fair lock, held by the worker that the next change wakes.
-    pub first: Arc<tokio::sync::Mutex<()>>,
+    /// A fair lock for each side, held by the worker that the next change wakes.
+    pub first: [Arc<tokio::sync::Mutex<()>>; 2],
     /// Incremented when a record may be available for one worker.
     pub ready: watch::Sender<u64>,
     /// Incremented when every worker must check its stream.
@@ -99,6 +102,9 @@ pub(crate) struct QueuePartition {
     pub(super) delivery_lock: tokio::sync::Mutex<BatchCache>,
     pub(super) outbox: Mutex<Outbox>,
     pub(super) history: Mutex<History>,
+    /// Counted while the group has a canary share. Locked after the table.
+    pub(super) outcomes: Mutex<[SideStats; 2]>,
+    permits: [Mutex<Permits>; 2],
     /// The offset after the highest delivered record.
     delivered_to: AtomicU64,
     /// The replicated upper bound of delivered offsets, exclusive.
@@ -150,6 +156,8 @@ impl QueuePartition {
             delivery_lock: tokio::sync::Mutex::default(),
             outbox: Mutex::default(),
             history: Mutex::default(),
+            outcomes: Mutex::default(),
+            permits: Default::default(),
             delivered_to: AtomicU64::new(0),
             reached: AtomicU64::new(reached.get()),
             clock_anchor: AtomicI64::new(i64::MIN),
@@ -217,8 +225,25 @@ impl QueuePartition {
         }
     }
 
-    pub(super) fn record_poll(&self) {
+    pub(super) fn permits(&self, side: Side) -> MutexGuard<'_, Permits> {
+        self.permits[side as usize].lock()
+    }
+
+    /// Records a worker's request. Returns `false` if a pause or the rate limit refuses it.
+    pub(super) fn admit_poll(&self, side: Side) -> bool {
         *self.polled_at.lock() = Some(self.env.clock.monotonic());
+        let (now, is_refused) =
+            (self.now(), self.paused_until().is_some() || self.throttled_until(side).is_some());
+        let mut table = self.table.lock();
+        let has_reassigned = table.record_poll(side, now);
+        if is_refused {
+            table.record_refusal(side, now);
+        }
+        drop(table);
+        if has_reassigned {
+            self.notify();
+        }
+        !is_refused
     }
 
     /// Whether a worker has requested records recently.
@@ -348,6 +373,7 @@ impl QueuePartition {
         drop(history);
         let mut behind = Vec::new();
         let mut table = self.table.lock();
+        self.count_outcomes(&table, settlements, settled, now);
         for (settlement, settled) in settlements.iter().zip(settled) {
             match (settlement, settled) {
                 (Settlement::End { offset, .. }, Ok(Settled::Available(record))) => {
@@ -418,6 +444,9 @@ impl QueuePartition {
         let mut table = self.table.lock();
         let (policy, settings, start) =
             self.read_state(|state| (state.policy().clone(), state.settings().clone(), state.start()))?;
+        if settings.canary.is_none() {
+            *self.outcomes.lock() = Default::default();
+        }
         *table = table.with_policy(policy, start).with_settings(settings);
         drop(table);
         self.notify();

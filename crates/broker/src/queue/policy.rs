@@ -9,7 +9,7 @@ use crate::groups::NAME_CHECK_MAX;
 use crate::groups::describe::GetGroup;
 use flotilla_machine::queue::{Backoff, Command, Policy, Queue, Setting, Settings};
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, Reason, ShardId, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Rate, Reason, ShardId, Share, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 
 /// The wire format of a policy.
@@ -98,11 +98,15 @@ impl From<PolicyDto> for Policy {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum SettingDto {
     Filter(Option<String>),
+    MaxRate(Option<Rate>),
+    Canary(Option<Share>),
 }
 
 pub(super) fn to_dtos(settings: &[Setting]) -> Vec<SettingDto> {
     let convert = |setting| match setting {
         Setting::Filter(filter) => SettingDto::Filter(filter),
+        Setting::MaxRate(rate) => SettingDto::MaxRate(rate),
+        Setting::Canary(share) => SettingDto::Canary(share),
     };
     settings.iter().cloned().map(convert).collect()
 }
@@ -110,6 +114,8 @@ pub(super) fn to_dtos(settings: &[Setting]) -> Vec<SettingDto> {
 pub(super) fn from_dtos(dtos: &[SettingDto]) -> Vec<Setting> {
     let convert = |dto| match dto {
         SettingDto::Filter(filter) => Setting::Filter(filter),
+        SettingDto::MaxRate(rate) => Setting::MaxRate(rate),
+        SettingDto::Canary(share) => Setting::Canary(share),
     };
     dtos.iter().cloned().map(convert).collect()
 }

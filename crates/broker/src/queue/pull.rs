@@ -7,10 +7,11 @@
 use super::QueueManager;
 use super::delivery::AcquireRequest;
 use super::delivery_id::DeliveryId;
+use super::depth::is_default;
 use super::error::Error;
 use super::names::check_group;
 use super::partition::QueuePartition;
-use super::request::{Delivery, Pull, Settlement, StreamOptions};
+use super::request::{Delivery, Pull, Settlement, Side, StreamOptions};
 use super::settle::{Settle, checked_lease};
 use super::watch::Watch;
 use crate::context::Context;
@@ -50,20 +51,35 @@ type Leaders = BTreeMap<NodeId, Vec<ShardId>>;
 
 declare_request! {
     /// Leases records that are available now.
-    struct Take { group: GroupId, shards: Vec<ShardId>, records: u32, bytes: usize, lease: Option<Duration> }
+    struct Take {
+        group: GroupId,
+        shards: Vec<ShardId>,
+        records: u32,
+        bytes: usize,
+        lease: Option<Duration>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        side: Side,
+    }
     wire: Wire::queue("Take", "Taken"),
     handle: |request, queues: &QueueManager| -> Vec<Delivery> {
         let bounds = (request.records as usize, request.bytes);
-        queues.take_here(&request.group, &request.shards, bounds, request.lease).await
+        queues.take_here(&request.group, &request.shards, bounds, request.lease, request.side).await
     }
 }
 
 declare_request! {
     /// A long poll that returns when a record may be available.
-    struct Wait { group: GroupId, shards: Vec<ShardId>, #[serde(rename = "most")] max_wait: Duration }
+    struct Wait {
+        group: GroupId,
+        shards: Vec<ShardId>,
+        #[serde(rename = "most")]
+        max_wait: Duration,
+        #[serde(default, skip_serializing_if = "is_default")]
+        side: Side,
+    }
     wire: Wire::queue("Wait", "Done"),
     handle: |request, queues: &QueueManager| -> () {
-        queues.wait_here(&request.group, &request.shards, request.max_wait).await
+        queues.wait_here(&request.group, &request.shards, request.max_wait, request.side).await
     }
 }
 
@@ -78,6 +94,7 @@ impl QueueManager {
 
     async fn try_pull(&self, context: &Context, pull: &Pull) -> Result<Vec<Delivery>, Error> {
         check_group(&pull.group)?;
+        self.check_side(pull.side)?;
         checked_lease("lease_duration", pull.lease)?;
         let records = (pull.max_records as usize).clamp(1, RECORDS_MAX);
         let begun = self.clock.monotonic();
@@ -97,7 +114,7 @@ impl QueueManager {
                 Err(error) if left.is_zero() || !error.is_redirect() => return Err(error),
                 Ok(_) if short_waits < SHORT_WAITS_MAX => {
                     let started = self.clock.monotonic();
-                    self.wait_for_any(leaders, &pull.group, left.min(WAIT_MAX)).await;
+                    self.wait_for_any(leaders, pull, left.min(WAIT_MAX)).await;
                     let is_short = self.clock.monotonic().since(started) < BACKOFF;
                     short_waits = if is_short { short_waits + 1 } else { 0 };
                 }
@@ -142,6 +159,7 @@ impl QueueManager {
                 records: records as u32,
                 bytes: record_budget(records),
                 lease: pull.lease,
+                side: pull.side,
             };
             match self.send(*node, take).await {
                 Ok(deliveries) if deliveries.is_empty() => answer = Ok(deliveries),
@@ -154,9 +172,9 @@ impl QueueManager {
     }
 
     /// Until one of the leaders says that there may be a record.
-    async fn wait_for_any(&self, leaders: Leaders, group: &GroupId, most: Duration) {
+    async fn wait_for_any(&self, leaders: Leaders, pull: &Pull, most: Duration) {
         let asked = leaders.into_iter().map(|(node, shards)| {
-            let wait = Wait { group: group.clone(), shards, max_wait: most };
+            let wait = Wait { group: pull.group.clone(), shards, max_wait: most, side: pull.side };
             Box::pin(async move {
                 let limit = most + self.config.forward_timeout;
                 if let Err(error) = self.send_within(node, wait, limit).await {
@@ -179,6 +197,7 @@ impl QueueManager {
         shards: &[ShardId],
         (records, bytes): (usize, usize),
         lease: Option<Duration>,
+        side: Side,
     ) -> Result<Vec<Delivery>, Error> {
         let holder = self.local.next_number();
         let mut taken: Vec<Delivery> = Vec::new();
@@ -199,7 +218,7 @@ impl QueueManager {
                 }
             };
             let (records, bytes, is_idle) = (records - taken.len(), bytes - size, taken.is_empty());
-            let options = StreamOptions::default();
+            let options = StreamOptions { side, ..StreamOptions::default() };
             let request = AcquireRequest { holder, records, bytes, is_idle, stream: None, lease, options };
             match self.deliver(&queue, &request).await {
                 Ok(deliveries) => {
@@ -239,6 +258,7 @@ impl QueueManager {
         group: &GroupId,
         shards: &[ShardId],
         most: Duration,
+        side: Side,
     ) -> Result<(), Error> {
         let _waiting = Waiting::enter(&self.metrics.queue_waiting)?;
         let begun = self.clock.monotonic();
@@ -249,9 +269,9 @@ impl QueueManager {
         }
         let mut first = None;
         loop {
-            let watch = Watch::new(&queues);
+            let watch = Watch::new(&queues, side);
             for queue in &queues {
-                if self.has_records(queue).await? {
+                if self.has_records(queue, side).await? {
                     return Ok(());
                 }
             }

@@ -82,6 +82,7 @@ pub struct Receiver {
 impl QueueManager {
     pub async fn receive(self: &Arc<Self>, context: &Context, open: Open) -> Result<Receiver, Error> {
         check_group(&open.group)?;
+        self.check_side(open.options.side)?;
         let most = self.config.fetch_max_partitions as usize;
         if !(1..=most).contains(&open.partitions.len()) {
             return Err(Error::invalid("partitions", open.partitions.len(), format!("1 to {most}")));
@@ -139,7 +140,7 @@ impl Receiver {
     async fn join(&self, queue: &Arc<QueuePartition>, held: &[Bytes]) -> Result<Vec<Bytes>, Error> {
         // From here on nothing is handed out to the stream before.
         let _delivering = queue.delivery_lock.lock().await;
-        queue.table.lock().join(self.holder, self.number);
+        queue.table.lock().join(self.holder, self.number, self.options.side);
         queue.notify_all();
         let claimed = held.iter().filter_map(|id| Some((self.claim(queue, id)?, id.clone())));
         let kept: BTreeMap<Offset, Bytes> = claimed.collect();
@@ -160,7 +161,13 @@ impl Receiver {
         let lease = Duration::from_millis(queue.table.lock().policy().lease_ms);
         let clock = &self.manager.clock;
         let until = clock.monotonic().plus(lease);
-        let lease = Lease { holder: self.holder, until, delivered_at: clock.wall(), is_unconfirmed: false };
+        let lease = Lease {
+            holder: self.holder,
+            until,
+            delivered_at: clock.wall(),
+            is_unconfirmed: false,
+            side: Some(self.options.side),
+        };
         let is_its = queue.restore((id.offset, id.since), lease).unwrap_or(false);
         is_its.then_some(id.offset)
     }
@@ -170,7 +177,7 @@ impl Receiver {
         let is_hungry = room.records > 0 && room.bytes > 0;
         let mut first = None;
         loop {
-            let watch = Watch::new(&self.queues);
+            let watch = Watch::new(&self.queues, self.options.side);
             if self.manager.is_draining() {
                 return Err(RouteError::ShuttingDown.into());
             }
@@ -218,7 +225,8 @@ impl Receiver {
     async fn take(&self, room: Room) -> Result<Vec<Delivery>, Error> {
         let holdings = self.queues.iter().map(|queue| queue.table.lock().holdings(self.holder));
         let (held, is_alone) = holdings.fold((0, false), |all, one| (all.0 + one.0, all.1 || one.1));
-        let must_drain = |queue: &Arc<QueuePartition>| queue.table.lock().must_drain(self.holder);
+        let must_drain =
+            |queue: &Arc<QueuePartition>| queue.table.lock().must_drain(self.holder, self.options.side);
         if is_alone || (held > 0 && self.queues.iter().any(must_drain)) {
             return Ok(Vec::new());
         }

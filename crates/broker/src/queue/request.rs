@@ -19,6 +19,29 @@ pub struct Pull {
     pub max_wait: Duration,
     /// How long the worker may hold them; absent = as the group's policy says.
     pub lease: Option<Duration>,
+    /// The worker's side.
+    pub side: Side,
+}
+
+/// Which workers of a group receive a record. It is also the index in arrays with a value for each side.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Side {
+    /// Ordinary workers.
+    #[default]
+    Stable,
+    /// Workers that receive only the canary share.
+    Canary,
+}
+
+impl Side {
+    pub(super) const BOTH: [Self; 2] = [Self::Stable, Self::Canary];
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Stable => "stable",
+            Self::Canary => "canary",
+        }
+    }
 }
 
 /// A worker opens a stream with the leader of some partitions.
@@ -50,6 +73,8 @@ pub struct StreamOptions {
     pub require_group: bool,
     /// The worker tests whether an outage is over.
     pub probe: Option<Probe>,
+    /// The worker's side.
+    pub side: Side,
 }
 
 /// Which records a probing worker accepts. A fresh record has no failed attempt.

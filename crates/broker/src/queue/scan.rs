@@ -5,18 +5,21 @@ use super::batch::{BatchCache, DecodedBatch};
 use super::error::Error;
 use super::excluded::Excluded;
 use super::partition::{QueuePartition, in_cluster_time};
+use super::request::Side;
 use super::table::RecordFields;
 use crate::fetch::Isolation;
 use flotilla_machine::queue::{Cause, End, Queue, Record, Settlement};
 use flotilla_types::trace::Carried;
-use flotilla_types::{LogIndex, Offset, record};
+use flotilla_types::{LogIndex, Offset, Share, record};
 use std::sync::Arc;
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The size of one read from the log.
 const SCAN_BYTES: usize = 256 << 10;
 /// The maximum number of reads per request, so that a long run of settled or delayed records is scanned in steps.
 const ROUNDS_MAX: usize = 16;
+/// Makes the canary share independent of other hashes of the key. All nodes must use the same value.
+const CANARY_SEED: u64 = 1;
 
 /// A record's offset, the fields read from it, and its replicated state.
 type Found = (Offset, RecordFields, Record);
@@ -27,14 +30,14 @@ impl QueueManager {
         &self,
         queue: &Arc<QueuePartition>,
         cache: &mut BatchCache,
-        wanted: usize,
+        (side, wanted): (Side, usize),
     ) -> Result<(), Error> {
         // An update may have been applied after its request timed out.
         if queue.has_stale_settings() {
             queue.rebuild_table()?;
         }
         for _ in 0..ROUNDS_MAX {
-            let cursor = queue.table.lock().scan_from(wanted);
+            let cursor = queue.table.lock().scan_from(side, wanted);
             let Some(cursor) = cursor else { return Ok(()) };
             let progress = queue.shard.progress();
             let bound = Isolation::ReadCommitted.bound(&progress);
@@ -76,6 +79,7 @@ impl QueuePartition {
         excluded: &Excluded,
     ) -> Result<(Vec<Found>, Vec<Settlement>), Error> {
         let by_key = self.table.lock().policy().order_by_key;
+        let share = self.table.lock().settings().canary;
         let mut left_over = Vec::new();
         let mut next = from;
         let mut read = Vec::new();
@@ -85,7 +89,12 @@ impl QueuePartition {
                     left_over.push(Settlement::Finish { from: next, to: offset });
                 }
                 next = offset.next();
-                read.push((offset, batch.record(offset).and_then(|record| fields(&record, by_key))));
+                let is_canary =
+                    |key: Option<&[u8]>| share.is_some_and(|share| self.is_in_share(share, key, offset));
+                read.push((
+                    offset,
+                    batch.record(offset).and_then(|record| fields(&record, by_key, is_canary)),
+                ));
             }
         }
         if next < end {
@@ -106,6 +115,14 @@ impl QueuePartition {
             }
         }
         Ok((found, left_over))
+    }
+
+    /// Records with the same key are on the same side. A record without a key is assigned by its position.
+    fn is_in_share(&self, share: Share, key: Option<&[u8]>, offset: Offset) -> bool {
+        share.includes(match key {
+            Some(key) => xxh3_64_with_seed(key, CANARY_SEED),
+            None => xxh3_64_with_seed(&offset.get().to_le_bytes(), self.place.partition.get().into()),
+        })
     }
 
     pub(super) fn learn(&self, records: Vec<Found>, end: Offset) -> Result<(), Error> {
@@ -140,7 +157,7 @@ pub(super) fn dead((offset, since): (Offset, LogIndex), cause: Cause) -> Settlem
 }
 
 /// The fields that affect a record's delivery, or `None` if the record is unreadable.
-fn fields(record: &[u8], by_key: bool) -> Option<RecordFields> {
+fn fields(record: &[u8], by_key: bool, is_canary: impl Fn(Option<&[u8]>) -> bool) -> Option<RecordFields> {
     let parts = record::Parts::read(record).ok()?;
     let trace = parts.traceparent.and_then(|header| Carried::read(header).context());
     Some(RecordFields {
@@ -149,5 +166,6 @@ fn fields(record: &[u8], by_key: bool) -> Option<RecordFields> {
         expire_at: parts.expire_at_ms,
         trace: trace.filter(|context| context.sampled),
         is_excluded: false,
+        is_canary: is_canary(parts.key),
     })
 }

@@ -8,8 +8,8 @@ use super::routing::PartitionLeader;
 use crate::context::Context;
 use crate::forward::{RequestError, Retry, Wire, declare_request};
 use flotilla_filter::Filter;
-use flotilla_machine::queue::{Command, Setting};
-use flotilla_types::{FeatureLevel, GroupId, ShardId};
+use flotilla_machine::queue::{Command, Refusal, Setting};
+use flotilla_types::{GroupId, ShardId};
 
 declare_request! {
     struct UpdateSettings { group: GroupId, shard: ShardId, changes: Vec<SettingDto> }
@@ -47,12 +47,24 @@ impl QueueManager {
         self.update_queue_settings(context, group, vec![change]).await
     }
 
+    /// Like `update_queue_settings`, but fails if there is no such queue group.
+    pub async fn change_queue_settings(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        changes: Vec<Setting>,
+    ) -> Result<QueueGroup, Error> {
+        if let Some(updated) = self.update_queue_settings(context, group, changes).await? {
+            return Ok(updated);
+        }
+        self.check_name(group).await?;
+        Err(Refusal::UnknownGroup(group.clone()).into())
+    }
+
     /// Fails unless every node supports these settings.
     pub(super) fn check_settings(&self, changes: &[Setting]) -> Result<(), Error> {
-        if changes.is_empty() {
-            return Ok(());
-        }
-        self.require_level(FeatureLevel::FILTERS).map_err(Error::remote)
+        let Some(level) = changes.iter().map(Setting::level).max() else { return Ok(()) };
+        self.require_level(level).map_err(Error::remote)
     }
 
     pub(super) async fn send_settings(

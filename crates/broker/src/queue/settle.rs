@@ -190,7 +190,7 @@ impl QueuePartition {
             return Ok(());
         }
         let delivered_at = self.env.clock.wall();
-        let claimed = Lease { holder: NO_STREAM, until, delivered_at, is_unconfirmed: false };
+        let claimed = Lease { holder: NO_STREAM, until, delivered_at, is_unconfirmed: false, side: None };
         if self.restore((offset, since), claimed)? {
             return Ok(());
         }

@@ -3,6 +3,7 @@
 use super::QueueManager;
 use super::depth::{Depth, is_default};
 use super::error::Error;
+use super::outcomes::SideStats;
 use super::partition::read_queue;
 use crate::admin::partitions::Placed;
 use crate::context::Context;
@@ -67,6 +68,15 @@ pub struct QueueSummary {
     /// A hash of the group's settings in this partition, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settings_digest: Option<u64>,
+    /// Whether the rate limit has delayed a delivery recently.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_throttled: bool,
+    /// Why the leader cannot request permits for the rate limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limiter_error: Option<String>,
+    /// The results of the stable and the canary workers, if the group has a canary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sides: Option<[SideStats; 2]>,
 }
 
 /// A transaction that keeps records from being delivered.
@@ -177,6 +187,8 @@ impl QueueManager {
             let served = self.local.find(&(*id, group.clone()));
             let workers = served.as_ref().map_or(0, |queue| queue.table.lock().workers() as u64);
             let now = self.clock.wall();
+            let (is_throttled, limiter_error) =
+                served.as_ref().map(|queue| queue.throttling()).unwrap_or_default();
             summaries.push(QueueSummary {
                 shard: *id,
                 is_there,
@@ -190,6 +202,9 @@ impl QueueManager {
                 transaction: oldest_transaction(shard).filter(|_| is_there && depth.in_transaction > 0),
                 paused_until: read_queue(shard, group, |queue| queue.paused_until(now)).flatten(),
                 settings_digest: read_queue(shard, group, |queue| queue.settings().digest()).flatten(),
+                is_throttled,
+                limiter_error,
+                sides: served.as_ref().and_then(|queue| queue.side_stats()),
                 is_polled: served.is_some_and(|queue| queue.is_polled()),
             });
         }

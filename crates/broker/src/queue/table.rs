@@ -8,12 +8,15 @@
 
 mod leases;
 mod pick;
+mod split;
 
 pub(super) use pick::{Acquire, Assignment, PROBE_WINDOW};
 
+use super::request::Side;
 use flotilla_machine::queue::{IN_FLIGHT_MAX, Policy, RANGES_MAX, Record, Settings};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
+use split::{Lane, Split};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Identifies a lease holder: the hash of a worker's member id, or the number of a stream or pull request.
@@ -41,6 +44,8 @@ pub(super) struct RecordFields {
     pub trace: Option<TraceContext>,
     /// The group's filter excludes it.
     pub is_excluded: bool,
+    /// It is in the canary share.
+    pub is_canary: bool,
 }
 
 /// A worker's exclusive, time-limited hold on a record.
@@ -52,11 +57,13 @@ pub(super) struct Lease {
     pub delivered_at: TimestampMs,
     /// The worker has yet to confirm, with an extension, that it starts processing the record.
     pub is_unconfirmed: bool,
+    /// The holder's side. It is unknown for a lease that was reclaimed without a stream.
+    pub side: Option<Side>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    Ready,
+    Ready(Side),
     Leased(Lease),
     Delayed(TimestampMs),
     /// An earlier leader may have delivered it.
@@ -75,6 +82,8 @@ struct Entry {
     fields: RecordFields,
     /// Whether the record has been scanned and matches the filter. If not, it is removed when its lease ends.
     is_seen: bool,
+    /// When it first became ready for the canary; 0 until then.
+    offered_at: TimestampMs,
     state: State,
 }
 
@@ -93,6 +102,7 @@ pub(super) struct Takeover {
 #[derive(Debug)]
 struct Stream {
     number: u64,
+    side: Side,
     /// Expired leases that have not been reported to the worker yet.
     lost: Vec<(Offset, LogIndex)>,
 }
@@ -127,11 +137,8 @@ pub(super) struct Table {
     /// No leader has scanned this offset or any later one.
     furthest: Offset,
     entries: BTreeMap<Offset, Entry>,
-    ready: BTreeSet<Offset>,
-    /// Ready records that must be delivered alone.
-    alone: BTreeSet<Offset>,
-    /// The worker that receives the next record of `alone`, once it has settled its current records.
-    reserved: Option<Holder>,
+    lanes: [Lane; 2],
+    split: Split,
     delayed: BTreeSet<(TimestampMs, Offset)>,
     evicted: Option<Evicted>,
     doubtful: BTreeSet<Offset>,
@@ -159,9 +166,8 @@ impl Table {
             reopened: None,
             furthest: takeover.reach,
             entries: BTreeMap::new(),
-            ready: BTreeSet::new(),
-            alone: BTreeSet::new(),
-            reserved: None,
+            lanes: Default::default(),
+            split: Split::default(),
             delayed: BTreeSet::new(),
             evicted: None,
             doubtful: BTreeSet::new(),
@@ -224,10 +230,10 @@ impl Table {
     }
 
     /// The offset at which to continue the scan, or `None` if enough records are ready or a limit is reached.
-    pub fn scan_from(&mut self, wanted: usize) -> Option<Offset> {
+    pub fn scan_from(&mut self, side: Side, wanted: usize) -> Option<Offset> {
         self.reopened = None;
         let has_room = self.entries.len() < KNOWN_MAX && self.has_room();
-        (self.ready.len() < wanted && has_room).then_some(self.cursor)
+        (self.needs_records(side, wanted) && has_room).then_some(self.cursor)
     }
 
     /// Whether the scan may continue at `from`, given that the settled offsets form `pieces` ranges. Delayed records
@@ -299,7 +305,7 @@ impl Table {
         let Record { since, failures, returns, ready_at, .. } = *record;
         self.blocked += 1;
         let (is_seen, fields, state) = (fields.is_some(), fields.unwrap_or_default(), State::Blocked);
-        let entry = Entry { since, failures, returns, ready_at, fields, is_seen, state };
+        let entry = Entry { since, failures, returns, ready_at, fields, is_seen, offered_at: 0, state };
         self.entries.insert(offset, entry);
     }
 
@@ -316,8 +322,13 @@ impl Table {
         } else if offset < self.takeover.reach && entry.since <= self.takeover.at {
             State::Doubtful
         } else {
-            State::Ready
+            State::Ready(self.side_of(entry))
         };
+        if state == State::Ready(Side::Canary)
+            && let Some(entry) = self.entries.get_mut(&offset).filter(|entry| entry.offered_at == 0)
+        {
+            entry.offered_at = now;
+        }
         self.set(offset, state);
     }
 
@@ -331,11 +342,12 @@ impl Table {
     fn set(&mut self, offset: Offset, state: State) {
         let Some(entry) = self.entries.get_mut(&offset) else { return };
         let goes_alone = goes_alone(entry.failures, self.policy.max_deliveries);
-        let key = entry.fields.key;
+        let (key, offer) = (entry.fields.key, (entry.offered_at, offset));
         match std::mem::replace(&mut entry.state, state) {
-            State::Ready => {
-                self.ready.remove(&offset);
-                self.alone.remove(&offset);
+            State::Ready(side) => {
+                self.lanes[side as usize].ready.remove(&offset);
+                self.lanes[side as usize].alone.remove(&offset);
+                self.split.offered.remove(&offer);
             }
             State::Leased(lease) => {
                 self.leases.remove(&(lease.until, offset));
@@ -354,8 +366,13 @@ impl Table {
             State::Blocked => self.blocked -= 1,
         }
         match state {
-            State::Ready if goes_alone => _ = self.alone.insert(offset),
-            State::Ready => _ = self.ready.insert(offset),
+            State::Ready(side) if goes_alone => _ = self.lanes[side as usize].alone.insert(offset),
+            State::Ready(side) => {
+                self.lanes[side as usize].ready.insert(offset);
+                if side == Side::Canary {
+                    self.split.offered.insert(offer);
+                }
+            }
             State::Leased(lease) => {
                 self.leases.insert((lease.until, offset));
                 self.held.entry(lease.holder).or_default().insert(offset);
@@ -392,14 +409,9 @@ impl Table {
         !gone.is_empty()
     }
 
-    /// Whether a record can be delivered now.
-    pub fn has_ready(&self) -> bool {
-        self.has_room() && !(self.ready.is_empty() && self.alone.is_empty())
-    }
-
     /// Whether a record can be delivered now, or might be after scanning up to `end`.
     pub fn may_have_records(&self, end: Offset) -> bool {
-        self.has_ready() || (self.has_room() && self.cursor < end)
+        self.has_room() && (self.cursor < end || !self.lanes.iter().all(Lane::is_empty))
     }
 
     fn has_room(&self) -> bool {

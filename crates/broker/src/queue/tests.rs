@@ -2,6 +2,7 @@
 
 mod attempts;
 mod backlogs;
+mod canaries;
 mod control;
 mod creation;
 mod dead_letters;
@@ -13,6 +14,7 @@ mod input;
 mod leaders;
 mod leases;
 mod order;
+mod rates;
 mod recovery;
 mod releases;
 mod repeats;
@@ -67,7 +69,7 @@ async fn configure(broker: &Broker, policy: Policy) {
 }
 
 fn pull(max_records: u32) -> Pull {
-    Pull { group: group(), topic: topic(), max_records, max_wait: SOON, lease: None }
+    Pull { group: group(), topic: topic(), max_records, max_wait: SOON, side: Side::Stable, lease: None }
 }
 
 /// A worker opens a stream, and says which records it has.

@@ -47,8 +47,8 @@ pub(super) fn of_divergence(group: &GroupId, partitions: &[PartitionStats]) -> O
     let (_, first) = digests.next()?;
     let (PartitionStats { topic, partition, .. }, _) = digests.find(|(_, digest)| *digest != first)?;
     let message = format!(
-        "group {group} has a different filter in partition {topic}/{partition}; set it again with \
-         `flotilla group update {group}`"
+        "group {group} has a different filter, rate limit or canary share in partition {topic}/{partition}; \
+         set it again with `flotilla group update {group}`"
     );
     Some(Warning { topic: topic.clone(), message })
 }

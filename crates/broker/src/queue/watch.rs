@@ -4,6 +4,7 @@
 //! The next worker is woken once the first has acquired its records.
 
 use super::partition::{QueuePartition, Version};
+use super::request::Side;
 use flotilla_raft::Leadership;
 use flotilla_types::Monotonic;
 use futures::future::select_all;
@@ -23,15 +24,17 @@ pub(super) struct Watch(Vec<Changes>);
 struct Changes {
     queue: Arc<QueuePartition>,
     seen: Version,
+    side: Side,
     leadership: watch::Receiver<Leadership>,
     all: watch::Receiver<u64>,
 }
 
 impl Watch {
-    pub fn new(queues: &[Arc<QueuePartition>]) -> Self {
+    pub fn new(queues: &[Arc<QueuePartition>], side: Side) -> Self {
         let changes = |queue: &Arc<QueuePartition>| Changes {
             queue: Arc::clone(queue),
             seen: queue.version(),
+            side,
             leadership: queue.shard.watch_leadership(),
             all: queue.waiters.all.subscribe(),
         };
@@ -45,7 +48,7 @@ impl Watch {
             Box::pin(async move {
                 let queue = Arc::clone(&changes.queue);
                 tokio::select! {
-                    first = queue.wait_for_records(changes.seen) => Some(first),
+                    first = queue.wait_for_records(changes.seen, changes.side) => Some(first),
                     () = changes.other() => None,
                 }
             })
@@ -82,8 +85,8 @@ async fn first_of<F: Future + Unpin>(
 
 impl QueuePartition {
     /// Returns when this worker is first in line and a record may have become available since `seen`.
-    async fn wait_for_records(&self, seen: Version) -> First {
-        let first = Arc::clone(&self.waiters.first).lock_owned().await;
+    async fn wait_for_records(&self, seen: Version, side: Side) -> First {
+        let first = Arc::clone(&self.waiters.first[side as usize]).lock_owned().await;
         let (mut progress, mut ready) = (self.shard.watch_progress(), self.waiters.ready.subscribe());
         loop {
             let version = self.version();
@@ -91,7 +94,8 @@ impl QueuePartition {
                 return first;
             }
             let now = self.env.clock.monotonic();
-            let due = self.next_due(now).map_or(Duration::MAX, |due| due.since(now));
+            let retry_at = self.permits(side).take_wakeup(now);
+            let due = retry_at.or_else(|| self.next_due(now)).map_or(Duration::MAX, |due| due.since(now));
             let has_changed = tokio::select! {
                 changed = progress.changed() => changed.is_ok(),
                 changed = ready.changed() => changed.is_ok(),

@@ -180,7 +180,14 @@ async fn a_queue_group_redelivers_the_records_whose_acknowledgement_is_lost() {
         let (broker, workers, mut offsets) = (fixture.broker(), group("workers"), Vec::new());
         for _ in 0..count {
             let (group, topic, max_wait) = (workers.clone(), name("orders"), Duration::from_secs(1));
-            let pull = Pull { group, topic, max_records: 1, max_wait, lease: None };
+            let pull = Pull {
+                group,
+                topic,
+                max_records: 1,
+                max_wait,
+                side: crate::queue::Side::Stable,
+                lease: None,
+            };
             let pulled = retry(async || match broker.pull(&context(), pull.clone()).await {
                 Ok(mut deliveries) => deliveries.pop().ok_or_else(|| "no records".to_owned()),
                 Err(error) => Err(error.to_string()),

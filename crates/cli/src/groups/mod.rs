@@ -59,7 +59,7 @@ pub enum Command {
     /// A queue group skips all unsettled records before the new position. Unless the position is end or +N, it also
     /// receives all records from there on again, including those that it has settled.
     Seek(seek::Arguments),
-    /// Pause or resume a group, or change its filter
+    /// Pause or resume a group, or change its filter, rate limit or canary share
     ///
     /// --route and --where replace the whole filter. The change applies from the group's current position. Use
     /// `flotilla group seek` to receive records that were skipped.
@@ -140,6 +140,8 @@ pub(crate) const GROUP: Shape = Shape {
         Column::new("coordinator_node_id", "node id of the group coordinator"),
         Column::wide("paused_until", "time when the paused group resumes"),
         Column::wide("filter", "filter expression; not reported by `group list`"),
+        Column::wide("max_rate", "rate limit of a queue group; not reported by `group list`"),
+        Column::wide("canary_percent", "canary share of a queue group; not reported by `group list`"),
     ],
 };
 
@@ -243,14 +245,22 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     }
 }
 
-/// Prints a group's row with its settings. The default table has no room for the filter, so it is printed below.
+/// Prints a group's row with its settings. The default table has no room for them, so they are printed below.
 fn print_group(printer: Printer, mut row: Value, described: &GroupDescription) -> Result<(), Failed> {
     row["filter"] = json!(described.filter);
+    row["max_rate"] = json!(described.max_rate);
+    row["canary_percent"] = json!(described.canary.map(flotilla_types::Share::percent));
     printer.one(row)?;
-    match filter_note(described) {
-        Some(note) if printer.format == Output::Table => print_result(&format!("\n{note}\n")),
-        _ => Ok(()),
+    let notes = [
+        filter_note(described),
+        described.max_rate.map(|rate| format!("deliveries are limited to {rate}")),
+        described.canary.map(|share| format!("canary workers receive {share} of the records")),
+    ];
+    let notes: Vec<String> = notes.into_iter().flatten().collect();
+    if notes.is_empty() || printer.format != Output::Table {
+        return Ok(());
     }
+    print_result(&format!("\n{}\n", notes.join("\n")))
 }
 
 /// Reports a group's filter on stderr.
@@ -300,6 +310,8 @@ fn group_row(group: &Group) -> Value {
         "coordinator_node_id": group.coordinator,
         "paused_until": timestamp(group.paused_until),
         "filter": null,
+        "max_rate": null,
+        "canary_percent": null,
     })
 }
 

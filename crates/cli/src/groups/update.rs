@@ -1,8 +1,9 @@
-//! `flotilla group update`: pauses or resumes a group, and changes its filter.
+//! `flotilla group update`: pauses or resumes a group, and changes its settings.
 
 use super::{GROUP, group_row, print_group};
 use crate::args::{OutputArgument, positive_duration};
 use crate::exit::{Failed, is_not_found};
+use crate::queue::rollout::RolloutArgs;
 use crate::record_filter::FilterArgs;
 use crate::session::Session;
 use clap::{ArgGroup, Args};
@@ -14,6 +15,7 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 #[command(group(
     ArgGroup::new("change").required(true).multiple(true).args(["pause", "resume", "routes", "expression", "no_filter"])
+        .args(["max_rate", "no_max_rate", "canary", "no_canary"])
 ))]
 #[command(group(ArgGroup::new("new_filter").multiple(true).args(["routes", "expression"])))]
 pub struct Arguments {
@@ -35,6 +37,14 @@ pub struct Arguments {
     #[arg(long, requires = "new_filter")]
     create: bool,
     #[command(flatten)]
+    rollout: RolloutArgs,
+    /// Remove a queue group's rate limit
+    #[arg(long, conflicts_with = "max_rate")]
+    no_max_rate: bool,
+    /// Remove a queue group's canary share, and reset the counts of `flotilla queue canary`
+    #[arg(long, conflicts_with = "canary")]
+    no_canary: bool,
+    #[command(flatten)]
     output: OutputArgument,
 }
 
@@ -42,7 +52,12 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     let printer = arguments.output.printer(&GROUP)?;
     let filter = arguments.filter.filter()?;
     let (admin, group) = (session.client().await?.admin(), &arguments.group);
-    // The filter is set first, so that a group never resumes with its previous filter.
+    // This fails for a consumer group, before anything is changed.
+    let changes = arguments.rollout.changes(arguments.no_max_rate, arguments.no_canary);
+    if !changes.is_empty() {
+        admin.update_queue_settings(group, &changes).await?;
+    }
+    // The filter precedes the pause, so that a group never resumes with its previous filter.
     if filter.is_some() || arguments.no_filter {
         set_filter(&admin, group, filter.as_ref(), arguments.create).await?;
     }

@@ -1,9 +1,11 @@
 //! `flotilla queue`: work queues from the command line.
 
+pub(crate) mod canary;
 mod exec;
 pub(crate) mod policy;
 mod preview;
 mod receive;
+pub(crate) mod rollout;
 pub(crate) mod stats;
 mod worker;
 
@@ -18,6 +20,8 @@ pub enum Command {
     Receive(receive::Arguments),
     /// Show the number of unsettled records by state, and the age of the oldest
     Stats(stats::Arguments),
+    /// Compare the results of a queue group's stable and canary workers
+    Canary(canary::Arguments),
     /// Show a queue group's policy for leases, retries, ordering and dead letters
     Describe(policy::DescribeArguments),
     /// Create a queue group with a custom policy
@@ -33,6 +37,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
         Command::Receive(arguments) => receive::run(session, &arguments).await,
         Command::Stats(arguments) => stats::run(session, &arguments).await,
+        Command::Canary(arguments) => canary::run(session, &arguments).await,
         Command::Describe(arguments) => policy::describe(session, &arguments).await,
         Command::Create(arguments) => policy::create(session, &arguments).await,
         Command::Update(arguments) => policy::update(session, &arguments).await,

@@ -1,5 +1,6 @@
 //! `flotilla queue describe`, `create` and `update`: a queue group's policy, the same in all its topics.
 
+use super::rollout::RolloutArgs;
 use crate::args::{OutputArgument, duration};
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
@@ -7,7 +8,7 @@ use crate::record_filter::FilterArgs;
 use crate::session::Session;
 use crate::warnings;
 use clap::{Args, ValueEnum};
-use flotilla_client::queue::admin::{QueueChanges, QueueGroup, QueuePolicy, QueueSettings};
+use flotilla_client::queue::admin::{QueueChanges, QueueGroup, QueuePolicy, QueueSettings, Share};
 use flotilla_types::{Reason, duration as durations, limits};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -39,6 +40,8 @@ pub struct CreateArguments {
     settings: Settings,
     #[command(flatten)]
     filter: FilterArgs,
+    #[command(flatten)]
+    rollout: RolloutArgs,
     /// Do not fail if the group already exists, and leave it unchanged
     #[arg(long)]
     if_not_exists: bool,
@@ -63,6 +66,8 @@ pub struct UpdateArguments {
     settings: Settings,
     #[command(flatten)]
     filter: FilterArgs,
+    #[command(flatten)]
+    rollout: RolloutArgs,
     /// Reset these settings to their defaults (comma-separated)
     #[arg(long, value_enum, ignore_case = true, value_delimiter = ',', value_name = "SETTING")]
     unset: Vec<Setting>,
@@ -127,6 +132,8 @@ enum Setting {
     DeadLetterTopic,
     DeadLetterCopyValue,
     Filter,
+    MaxRate,
+    Canary,
 }
 
 pub(crate) const POLICY: Shape = Shape {
@@ -151,6 +158,8 @@ pub(crate) const POLICY: Shape = Shape {
         ),
         Column::wide("dead_letter_copy_value", "whether dead letters contain a copy of the record"),
         Column::new("filter", "filter that selects the records to deliver; empty if the group has none"),
+        Column::new("max_rate", "limit on the deliveries of the whole group; empty if there is none"),
+        Column::new("canary_percent", "share of the records for canary workers; empty if there is none"),
     ],
 };
 
@@ -229,19 +238,20 @@ impl Setting {
             Self::BackoffJitter => policy.backoff_jitter = None,
             Self::DeadLetterTopic => policy.dead_letter_topic = None,
             Self::DeadLetterCopyValue => policy.dead_letter_copy_value = None,
-            Self::Filter => {}
+            Self::Filter | Self::MaxRate | Self::Canary => {}
         }
     }
 }
 
 /// The changes to the settings that are not part of the policy.
-fn changes(filter: &FilterArgs, unset: &[Setting]) -> Result<QueueChanges, Failed> {
+fn changes(filter: &FilterArgs, rollout: &RolloutArgs, unset: &[Setting]) -> Result<QueueChanges, Failed> {
+    let changes = rollout.changes(unset.contains(&Setting::MaxRate), unset.contains(&Setting::Canary));
     match (filter.filter()?, unset.contains(&Setting::Filter)) {
         (Some(_), true) => {
             Err(Failed::Usage("--unset filter cannot be used with --route or --where".to_owned()))
         }
-        (None, false) => Ok(QueueChanges::default()),
-        (filter, _) => Ok(QueueChanges::default().filter(filter.as_ref())),
+        (None, false) => Ok(changes),
+        (filter, _) => Ok(changes.filter(filter.as_ref())),
     }
 }
 
@@ -258,7 +268,7 @@ pub(super) async fn describe(session: &Session, arguments: &DescribeArguments) -
 pub(super) async fn create(session: &Session, arguments: &CreateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&POLICY)?;
     let policy = arguments.settings.over(QueuePolicy::default())?;
-    let changes = changes(&arguments.filter, &[])?;
+    let changes = changes(&arguments.filter, &arguments.rollout, &[])?;
     let admin = session.client().await?.admin();
     let created = admin.create_queue_group_with(&arguments.group, &arguments.topics, &policy, &changes).await;
     let (made, settings) = match created {
@@ -276,7 +286,7 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     let printer = arguments.output.printer(&POLICY)?;
     let UpdateArguments { topics, group, settings, unset, .. } = arguments;
     let specified = settings.over(QueuePolicy::default())?;
-    let changes = changes(&arguments.filter, unset)?;
+    let changes = changes(&arguments.filter, &arguments.rollout, unset)?;
     if specified == QueuePolicy::default() && changes.is_empty() && unset.is_empty() && topics.is_empty() {
         return Err(Failed::Usage(
             "nothing to update: specify a setting, --unset or a topic to add".to_owned(),
@@ -287,9 +297,13 @@ pub(super) async fn update(session: &Session, arguments: &UpdateArguments) -> Re
     unset.iter().for_each(|setting| setting.unset(&mut policy));
     let (updated, settings) =
         admin.update_queue_group_with(group, topics, &settings.over(policy)?, &changes).await?;
-    let overridden = Setting::value_variants()
-        .iter()
-        .filter(|&setting| unset.contains(setting) && setting.is_set(&specified));
+    let is_specified = |setting| match setting {
+        Setting::MaxRate => arguments.rollout.max_rate.is_some(),
+        Setting::Canary => arguments.rollout.canary.is_some(),
+        other => other.is_set(&specified),
+    };
+    let overridden =
+        Setting::value_variants().iter().filter(|&setting| unset.contains(setting) && is_specified(*setting));
     for value in overridden.filter_map(ValueEnum::to_possible_value) {
         warnings::of_ignored_unset(value.get_name());
     }
@@ -315,6 +329,8 @@ fn row(group: &QueueGroup, settings: &QueueSettings) -> Value {
         "dead_letter_topic": policy.dead_letter_topic,
         "dead_letter_copy_value": policy.dead_letter_copy_value,
         "filter": settings.filter,
+        "max_rate": settings.max_rate,
+        "canary_percent": settings.canary.map(Share::percent),
     })
 }
 

@@ -39,6 +39,12 @@ pub(super) async fn run(
     if unknown.is_empty() {
         return Ok((0, known));
     }
+    if membership.canary {
+        let topics = unknown.join(", ");
+        return Err(Failed::Usage(format!(
+            "--canary: queue group {group} does not exist in {topics}; create it with `flotilla queue create`"
+        )));
+    }
     if session.shows_progress() {
         eprintln!(
             "queue group {group} does not exist in {}: showing the oldest records without creating it",

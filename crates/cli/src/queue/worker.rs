@@ -26,6 +26,9 @@ pub(super) struct Membership {
     pub(super) group: String,
     #[command(flatten)]
     pub(super) filter: FilterArgs,
+    /// Join as a canary worker, which receives only the share that `flotilla group update --canary` sets
+    #[arg(long)]
+    pub(super) canary: bool,
 }
 
 /// The part of a summary about settlements that the cluster did not confirm; empty if there are none.
@@ -56,7 +59,8 @@ pub(super) async fn start(
     let filter = membership.filter.filter()?;
     let client = session.client().await?;
     require_topics(&client.admin(), topics).await?;
-    let mut builder = client.queue(&membership.group).topics(topics).options(options);
+    let mut builder =
+        client.queue(&membership.group).topics(topics).options(options).canary(membership.canary);
     if let Some(filter) = filter {
         builder = builder.filter(filter);
     }

@@ -8,6 +8,8 @@ mod settings;
 mod stats;
 
 pub use dead_letters::{Cause, Chosen, DeadLetter, DeadLetterRun, DeadLetters, Progress, ReplayTo};
+pub use flotilla_types::rate::{InvalidRate, Rate};
+pub use flotilla_types::share::{InvalidShare, Share};
 pub use policy::{QueueGroup, QueuePolicy, QueueWarning};
 pub use settings::{QueueChanges, QueueSettings};
-pub use stats::{Depth, QueueDetails, QueueRetention, QueueStats};
+pub use stats::{Depth, QueueDetails, QueueRetention, QueueStats, SideStats};

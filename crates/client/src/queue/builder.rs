@@ -37,6 +37,13 @@ impl QueueBuilder {
         self
     }
 
+    /// Makes this a canary worker, which receives only the group's [canary share](super::admin::QueueChanges::canary)
+    /// and is idle while the group has none. Default false.
+    pub fn canary(mut self, is_canary: bool) -> Self {
+        self.view.is_canary = is_canary;
+        self
+    }
+
     /// Replaces all options.
     pub fn options(mut self, options: QueueOptions) -> Self {
         self.options = options;

@@ -9,7 +9,7 @@ use crate::admin::Admin;
 use crate::error::Error;
 use flotilla_filter::Filter;
 use flotilla_proto::v1;
-use flotilla_proto::v1::receive_response::GroupState;
+use flotilla_proto::v1::receive_response::{GroupState, Response};
 use flotilla_types::{Reason, TopicName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,6 +25,7 @@ pub(crate) struct GroupView {
     settings: Option<QueueSettings>,
     /// Sent until a leader accepts it, so that a later change of the group's filter does not fail the worker.
     pub(crate) requested_filter: Option<v1::Filter>,
+    pub(crate) is_canary: bool,
     /// Topics for which a creation was reported. The streams of several partitions can create the group at once.
     pub(crate) reported: BTreeSet<TopicName>,
 }
@@ -38,7 +39,16 @@ impl GroupView {
     /// Whether a stream that created the group would lose its policy or settings.
     pub(crate) fn must_exist(&self) -> bool {
         let has_filter = self.settings.as_ref().is_some_and(|settings| settings.filter.is_some());
-        self.custom_policy.is_some() || (has_filter && self.requested_filter.is_none())
+        self.policy_to_restore().is_some() || (has_filter && self.requested_filter.is_none())
+    }
+
+    /// The policy, if recreating the group requires an administrative request.
+    fn policy_to_restore(&self) -> Option<QueuePolicy> {
+        let has_settings = self
+            .settings
+            .as_ref()
+            .is_some_and(|settings| settings.max_rate.is_some() || settings.canary.is_some());
+        self.custom_policy.clone().or_else(|| has_settings.then(QueuePolicy::default))
     }
 
     /// The number of failed attempts after which a record is dead-lettered.
@@ -47,13 +57,27 @@ impl GroupView {
     }
 }
 
+/// Checks the first response to a canary worker. An older node would deliver all records to it.
+pub(super) fn confirm_canary(first: &v1::ReceiveResponse) -> Result<(), Error> {
+    if matches!(&first.response, Some(Response::Group(state)) if state.canary) {
+        return Ok(());
+    }
+    Err(Error::fatal(
+        Reason::UnsupportedVersion,
+        "the node does not support canary workers; upgrade the cluster",
+    ))
+}
+
 /// Records what a leader reports about the group.
 pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
-    let settings = QueueSettings { filter: state.filter.map(|filter| filter.expression) };
+    let settings = QueueSettings::from_wire(state.filter.as_ref(), state.max_rate, state.canary_percent);
     let previous = shared.look(|inside| {
         inside.group.requested_filter = None;
         inside.group.settings.replace(settings.clone())
     });
+    if state.canary && previous.as_ref().is_none_or(|previous| previous.canary != settings.canary) {
+        shared.notify(Notice::CanaryShare { share: settings.canary });
+    }
     if previous.is_some_and(|previous| previous.filter != settings.filter) {
         shared.notify(Notice::FilterChanged { filter: settings.filter });
     }
@@ -71,9 +95,8 @@ pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
 /// Recreates the group if `error` ended a stream because the group is gone. Returns the error to continue with, which
 /// is retriable if the group exists again.
 pub(super) async fn restore(shared: &Shared, (topic, _): &Key, error: Error) -> Error {
-    let (policy, settings) = shared.look(|inside| {
-        (inside.group.custom_policy.clone(), inside.group.settings.clone().unwrap_or_default())
-    });
+    let (policy, settings) = shared
+        .look(|inside| (inside.group.policy_to_restore(), inside.group.settings.clone().unwrap_or_default()));
     if error.reason() != Some(Reason::NotFound) || (policy.is_none() && settings == QueueSettings::default())
     {
         shared.look(|inside| inside.group.reported.remove(topic));

@@ -1,6 +1,6 @@
 //! Events of a queue worker that are not errors but that its operator should know of.
 
-use flotilla_types::TopicName;
+use flotilla_types::{Share, TopicName};
 use std::fmt;
 use std::time::Duration;
 
@@ -22,6 +22,11 @@ pub enum Notice {
     FilterChanged {
         /// The new filter, or `None` if it was removed.
         filter: Option<String>,
+    },
+    /// Reported to a canary worker when it starts, and when the group's canary share changes.
+    CanaryShare {
+        /// The share, or `None` if the group has none.
+        share: Option<Share>,
     },
     /// The circuit breaker opened. No handler starts until the pause ends.
     Paused {
@@ -48,6 +53,8 @@ impl fmt::Display for Notice {
             }
             Self::FilterChanged { filter: Some(filter) } => write!(f, "the filter is now `{filter}`"),
             Self::FilterChanged { filter: None } => f.write_str("the filter was removed"),
+Self::CanaryShare { share: Some(share) } => write!(f, "canary workers receive {share} of the records"),
+Self::CanaryShare { share: None } => f.write_str("no canary share is set, so this worker is idle; set one with `flotilla group update --canary`"),
             Self::Resumed => f.write_str("a record succeeded, resuming"),
         }
     }

@@ -148,6 +148,7 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
     let mut looks = tokio::time::interval(LEADER_CHECK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_taken = true;
+    let mut needs_confirmation = shared.look(|inside| inside.group.is_canary);
     loop {
         let (reopens, is_awaiting, is_empty) = shared.look(|inside| {
             let outbox = inside.leases.outbox(key);
@@ -161,6 +162,9 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
         tokio::select! {
             answer = answers.message() => match answer {
                 Ok(Some(answer)) => {
+                    if std::mem::take(&mut needs_confirmation) {
+                        group::confirm_canary(&answer)?;
+                    }
                     // Every stream starts with the group's state, also one that fails right afterwards.
                     if !matches!(answer.response, Some(Response::Group(_))) {
                         backoff.reset();
@@ -201,6 +205,7 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
         credit: inside.leases.outbox(key).take_credit(),
         filter: inside.group.requested_filter.clone(),
         confirms_start: true,
+        canary: inside.group.is_canary,
         report_group: true,
         require_group: inside.group.must_exist(),
         probe: inside.leases.probe().into(),

@@ -4,6 +4,7 @@
 //! They are stored as a list of tagged values, so a new setting changes no bytes until it is set.
 
 use crate::encoding::{Bad, Field, Reader};
+use flotilla_types::{FeatureLevel, Rate, Share};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The settings of a group. Each partition has its own copy.
@@ -11,6 +12,10 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct Settings {
     /// The canonical text of the filter. Only the leader parses it.
     pub filter: Option<String>,
+    /// The limit on the deliveries of the whole group.
+    pub max_rate: Option<Rate>,
+    /// The share of the records that canary workers receive.
+    pub canary: Option<Share>,
 }
 
 /// The new value of one setting. `None` removes it.
@@ -18,6 +23,28 @@ pub struct Settings {
 pub enum Setting {
     /// See [`Settings::filter`].
     Filter(Option<String>),
+    /// See [`Settings::max_rate`].
+    MaxRate(Option<Rate>),
+    /// See [`Settings::canary`].
+    Canary(Option<Share>),
+}
+
+impl Setting {
+    /// The feature level that the setting requires.
+    pub const fn level(&self) -> FeatureLevel {
+        match self {
+            Self::Filter(_) => FeatureLevel::FILTERS,
+            Self::MaxRate(_) | Self::Canary(_) => FeatureLevel::ROLLOUT,
+        }
+    }
+}
+
+/// The level of the settings that follow a `T` in `fields`. Malformed fields have the lowest level; decoding rejects them.
+pub(crate) fn settings_level_after<T: Field>(fields: &[u8]) -> FeatureLevel {
+    let mut reader = Reader::new(fields);
+    let settings: Vec<Setting> =
+        T::take(&mut reader).and_then(|_| Field::take(&mut reader)).unwrap_or_default();
+    settings.iter().map(Setting::level).max().unwrap_or(FeatureLevel::FILTERS)
 }
 
 impl Settings {
@@ -32,6 +59,8 @@ impl Settings {
         for change in changes {
             match change {
                 Setting::Filter(filter) => self.filter.clone_from(filter),
+                Setting::MaxRate(rate) => self.max_rate = *rate,
+                Setting::Canary(share) => self.canary = *share,
             }
         }
         self
@@ -39,7 +68,12 @@ impl Settings {
 
     /// The settings that are set, in the order of their tags.
     pub fn entries(&self) -> Vec<Setting> {
-        self.filter.iter().map(|filter| Setting::Filter(Some(filter.clone()))).collect()
+        let entries = [
+            self.filter.clone().map(Some).map(Setting::Filter),
+            self.max_rate.map(Some).map(Setting::MaxRate),
+            self.canary.map(Some).map(Setting::Canary),
+        ];
+        entries.into_iter().flatten().collect()
     }
 
     /// Identifies the filter in a [`super::Command::Skip`].
@@ -81,13 +115,43 @@ impl Field for Setting {
                 out.push(1);
                 filter.put(out);
             }
+            Self::MaxRate(rate) => {
+                out.push(2);
+                rate.put(out);
+            }
+            Self::Canary(share) => {
+                out.push(3);
+                share.put(out);
+            }
         }
     }
 
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
         match u8::take(reader)? {
             1 => Field::take(reader).map(Self::Filter),
+            2 => Field::take(reader).map(Self::MaxRate),
+            3 => Field::take(reader).map(Self::Canary),
             _ => Err(Bad("a queue setting unknown to this build")),
         }
+    }
+}
+
+impl Field for Rate {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.records(), self.period()).put(out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        Self::new(Field::take(reader)?, Field::take(reader)?).map_err(|_| Bad("an invalid rate"))
+    }
+}
+
+impl Field for Share {
+    fn put(&self, out: &mut Vec<u8>) {
+        u32::from(*self).put(out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        Self::try_from(u32::take(reader)?).map_err(|_| Bad("an invalid share"))
     }
 }

@@ -30,8 +30,20 @@ fn encodings_are_stable_and_require_their_level() {
     let policy = configure[8..configure.len() - 8].to_vec();
     let one = || vec![1, 0, 0, 0];
     for (command, kind, required, fields) in [
-        (create(filter("f")), 119, 6, vec![one(), vec![1, 1], one(), vec![b'f'], policy, vec![0]]),
+        (create(filter("f")), 119, 6, vec![one(), vec![1, 1], one(), vec![b'f'], policy.clone(), vec![0]]),
         (update(Setting::Filter(None)), 120, 6, vec![one(), vec![1, 0]]),
+        (
+            update(Setting::MaxRate("9/m".parse().ok())),
+            120,
+            7,
+            vec![one(), vec![2, 1, 9, 0, 0, 0], number(60), vec![0; 4]],
+        ),
+        (
+            create(Setting::Canary("1%".parse().ok())),
+            119,
+            7,
+            vec![one(), vec![3, 1, 100, 0, 0, 0], policy, vec![0]],
+        ),
         (skip(9, 3, 5), 121, 6, vec![number(9), one(), number(3), number(5)]),
     ] {
         let command = Entry::Queue(command);
@@ -49,7 +61,7 @@ fn only_an_update_or_a_deletion_changes_the_settings() {
     let delete = || Command::Delete { group: group(), now: 2 };
     for (commands, expected) in [
         (vec![create(filter("a"))], None),
-        (vec![update(filter("b")), configure()], Some("b")),
+        (vec![update(filter("b")), update(Setting::MaxRate("9/m".parse().ok())), configure()], Some("b")),
         (vec![delete(), configure()], None),
         (vec![delete(), create(filter("c"))], Some("c")),
         (vec![update(Setting::Filter(None))], None),

@@ -7,6 +7,7 @@ pub mod admin;
 pub mod cluster;
 pub mod errors;
 pub mod log;
+pub mod queue;
 pub mod records;
 
 use flotilla_types::error::Describe;

@@ -111,6 +111,17 @@ impl Groups for Api {
             };
             return self.calls.unary("UpdateGroup", &context, Changes::State, work).await;
         }
+        if queue::groups::sets_only_settings(request.get_ref()) {
+            let (context, (group, changes)) =
+                self.calls.accept("UpdateGroup", request, queue::groups::settings_update)?;
+            let work = async {
+                self.broker
+                    .change_queue_settings(&context, &group, changes)
+                    .await
+                    .map(queue::groups::group_to_wire)
+            };
+            return self.calls.unary("UpdateGroup", &context, Changes::State, work).await;
+        }
         if queue::groups::sets_policy(request.get_ref()) {
             let (context, update) = self.calls.accept("UpdateGroup", request, queue::groups::update)?;
             let work = async {

@@ -39,11 +39,12 @@ impl Queue for Api {
         let wait = Duration::from_millis(request.get_ref().max_wait_ms.max(0) as u64);
         // A long poll may take as long as it says, on top of what any call may take.
         let context = self.calls.context_with(&request, wait);
+        let canary = request.get_ref().canary;
         let pull = self.calls.checked("Pull", &context, wire::pull(request.into_inner()))?;
         let work = async {
             let deliveries = self.broker.pull(&context, pull).await?;
             let deliveries = deliveries.into_iter().map(wire::delivery_to_wire).collect();
-            Ok::<_, Error>(v1::PullResponse { deliveries })
+            Ok::<_, Error>(v1::PullResponse { deliveries, canary })
         };
         self.calls.unary("Pull", &context, Changes::State, work).await
     }

@@ -57,7 +57,14 @@ async fn assert_delay_and_expiry_hold(broker: &Broker, now: TimestampMs) {
     let delayed = send_record(broker, timed(DELIVER_AT_MS, later)).await.base_offset;
     let expiring = send_record(broker, timed(EXPIRE_AT_MS, later)).await.base_offset;
     let group = GroupId::new("workers").unwrap();
-    let pull = Pull { group: group.clone(), topic: topic(), max_records: 100, max_wait: SECOND, lease: None };
+    let pull = Pull {
+        group: group.clone(),
+        topic: topic(),
+        max_records: 100,
+        max_wait: SECOND,
+        side: crate::queue::Side::Stable,
+        lease: None,
+    };
     let delivered = broker.pull(&context(), pull).await.unwrap();
     let delivered: Vec<Offset> = delivered.iter().map(|one| one.offset).filter(|at| *at >= delayed).collect();
     assert_eq!(delivered, [expiring]);

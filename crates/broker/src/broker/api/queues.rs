@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::groups::ListGroups;
 use crate::queue::{
     Delivery, Error, Event, LetterPage, LetterRun, LetterSelection, ListLetters, Open, PartitionStats, Pull,
-    QueueGroup, QueuePage, Receiver, ReplayTo, Room, Settlement, UpdateQueue,
+    QueueGroup, QueuePage, Receiver, ReplayTo, Room, Setting, Settlement, UpdateQueue,
 };
 use crate::quotas::Used;
 use flotilla_types::{Failure, GroupId, Operation, TopicName};
@@ -71,6 +71,9 @@ impl Broker {
     administered_by! { queues:
         /// Sets a queue group's policy, and returns the updated group.
         update_queue_group(update: UpdateQueue) -> Result<QueueGroup, Error>, needs of_policy(&update);
+        /// Changes settings of an existing queue group, and returns the updated group.
+        change_queue_settings(group_id: &GroupId, changes: Vec<Setting>) -> Result<QueueGroup, Error>,
+            needs [group(Operation::Alter, group_id)];
         /// Deletes a queue group in all partitions. With `force`, it succeeds even if records are in flight, which
         /// workers can then no longer settle.
         delete_queue_group(group_id: &GroupId, force: bool) -> Result<(), Error>,

@@ -83,7 +83,14 @@ async fn perform(node: &Node, caller: &Context, call: Call) -> Option<Duration> 
             Some(fetched.unwrap().throttle_time)
         }
         Call::Pull => {
-            let pull = Pull { group, topic: source, max_records: 1, max_wait: MAX_WAIT, lease: None };
+            let pull = Pull {
+                group,
+                topic: source,
+                max_records: 1,
+                max_wait: MAX_WAIT,
+                side: crate::queue::Side::Stable,
+                lease: None,
+            };
             assert_eq!(broker.pull(caller, pull).await.unwrap().len(), 1);
             None
         }

@@ -247,6 +247,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(queues, sample::<queue::pause::Pause>(), &QUEUE).await;
     table.row(queues, sample::<queue::settings::UpdateSettings>(), &QUEUE).await;
     table.row(queues, sample::<queue::seek::SeekPartition>(), &QUEUE).await;
+    table.one_node::<queue::throttle::AcquirePermits>(queues).await;
     table.one_node::<queue::pull::Take>(queues).await;
     table.one_node::<queue::pull::Wait>(queues).await;
     table.one_node::<queue::stats::GetStats>(queues).await;

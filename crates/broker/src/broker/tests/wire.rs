@@ -321,10 +321,20 @@ impl Samples {
         use queue::read::ReadRecords;
         use queue::{append_once, list, pull, settle, stats};
         let (group, shard) = (|| of("g"), of(1024));
-        let take =
-            pull::Take { group: group(), shards: vec![shard], records: 10, bytes: 4096, lease: of(secs(30)) };
+        let take = pull::Take {
+            group: group(),
+            shards: vec![shard],
+            records: 10,
+            bytes: 4096,
+            lease: of(secs(30)),
+            side: queue::Side::Stable,
+        };
         self.add("Queue.Take", take, [delivery()]);
-        self.add("Queue.Wait", pull::Wait { group: group(), shards: vec![shard], max_wait: secs(5) }, ());
+        self.add(
+            "Queue.Wait",
+            pull::Wait { group: group(), shards: vec![shard], max_wait: secs(5), side: queue::Side::Stable },
+            (),
+        );
         let settlement = json!({"id": "AQID", "outcome": "Retry", "delay": secs(2), "reason": "busy", "unprocessed": true});
         let settle = settle::Settle { group: group(), shard, settlements: of([settlement]) };
         self.add("Queue.Settle", settle, [None, Some(failure())]);
@@ -357,6 +367,15 @@ impl Samples {
             queue::settings::UpdateSettings { group: group(), shard, changes },
             (),
         );
+        let changes = of(json!([{"MaxRate": "10/m"}, {"Canary": 500}]));
+        self.add(
+            "Queue.UpdateSettings.Rollout",
+            queue::settings::UpdateSettings { group: group(), shard, changes },
+            (),
+        );
+        let (side, rate) = (queue::Side::Canary, of("10/m"));
+        let acquire = queue::throttle::AcquirePermits { group: group(), shard, side, rate, records: 3 };
+        self.add("Queue.AcquirePermits", acquire, json!({"Permits": 1}));
         let seek = queue::seek::SeekPartition { group: group(), shard, to: of(4), redeliver: true };
         self.add("Queue.Seek", seek, [9, 4]);
         let mut paused = policy();

@@ -55,7 +55,14 @@ fn open() -> Open {
 }
 
 fn pull() -> Pull {
-    Pull { group: group("workers"), topic: topic(), max_records: 1, max_wait: LONG_POLL, lease: None }
+    Pull {
+        group: group("workers"),
+        topic: topic(),
+        max_records: 1,
+        max_wait: LONG_POLL,
+        side: crate::queue::Side::Stable,
+        lease: None,
+    }
 }
 
 /// Epoch 0 joins the group.

@@ -1,6 +1,7 @@
 //! The life of a lease after it is granted, and the streams of the workers that hold leases.
 
 use super::{Entry, Holder, Lease, State, Stream, Table};
+use crate::queue::request::Side;
 use flotilla_machine::queue::Record;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 
@@ -9,7 +10,7 @@ impl Table {
     pub fn put_back(&mut self, offset: Offset, now: TimestampMs) {
         match self.entries.get(&offset) {
             Some(Entry { state: State::Leased(_), is_seen: true, .. }) => {
-                self.set(offset, State::Ready);
+                self.set(offset, State::Blocked);
                 self.place(offset, now);
             }
             // The scan will add it again.
@@ -118,15 +119,17 @@ impl Table {
     }
 
     /// Registers a worker's stream, which replaces its previous one.
-    pub fn join(&mut self, holder: Holder, number: u64) {
-        self.streams.insert(holder, Stream { number, lost: Vec::new() });
+    pub fn join(&mut self, holder: Holder, number: u64, side: Side) {
+        self.streams.insert(holder, Stream { number, side, lost: Vec::new() });
     }
 
     /// Unregisters a worker's stream. Its leases remain valid.
     pub fn leave(&mut self, holder: Holder, number: u64) {
         if self.is_latest(holder, number) {
             self.streams.remove(&holder);
-            self.reserved.take_if(|reserved| *reserved == holder);
+            for lane in &mut self.lanes {
+                lane.reserved.take_if(|reserved| *reserved == holder);
+            }
         }
     }
 

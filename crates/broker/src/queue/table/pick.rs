@@ -1,7 +1,7 @@
 //! Chooses the records for a worker and leases them.
 
 use super::{Entry, Holder, Lease, State, Table, goes_alone};
-use crate::queue::request::{Probe, StreamOptions};
+use crate::queue::request::{Probe, Side, StreamOptions};
 use flotilla_types::trace::TraceContext;
 use flotilla_types::{LogIndex, Monotonic, Offset, TimestampMs};
 
@@ -48,38 +48,7 @@ impl Table {
     pub fn pick(&mut self, acquire: &Acquire, now: TimestampMs) -> Picked {
         let mut picked = Picked::default();
         let has_one_attempt = self.policy.max_deliveries == 1;
-        let room = (self.policy.max_in_flight as usize).saturating_sub(self.leases.len());
-        if self.alone.is_empty() {
-            self.reserved = None;
-        }
-        let may_probe = acquire.options.probe.is_some() && acquire.is_idle && room > 0;
-        let fresh = if may_probe { self.next_probe() } else { None };
-        let offsets: Vec<Offset> = if fresh.is_some() || acquire.options.probe == Some(Probe::FreshOnly) {
-            fresh.into_iter().collect()
-        } else if acquire.is_idle && !self.alone.is_empty() {
-            if self.reserved == Some(acquire.holder) {
-                self.reserved = None;
-            }
-            self.alone.iter().copied().take(room.min(1)).collect()
-        } else if acquire.is_stream && self.must_drain(acquire.holder) {
-            Vec::new()
-        } else {
-            let mut places = room.min(acquire.records);
-            if has_one_attempt && !acquire.options.confirms_start {
-                // A record that only waited at this worker would be dead-lettered if the worker died.
-                places = places.min(usize::from(acquire.is_idle));
-            }
-            // Expired records are picked too, but do not count toward the limit.
-            let is_picked = |offset: &Offset| {
-                let expire_at = self.entries.get(offset).and_then(|entry| entry.fields.expire_at);
-                let is_over = expire_at.is_some_and(|at| at <= now);
-                let fits = is_over || places > 0;
-                places -= usize::from(fits && !is_over);
-                fits
-            };
-            self.ready.iter().copied().take_while(is_picked).take(PICKED_MAX).collect()
-        };
-        for offset in offsets {
+        for offset in self.select(acquire, now) {
             let Some(Entry { since, failures, returns, fields, .. }) = self.entries.get(&offset).copied()
             else {
                 continue;
@@ -98,6 +67,7 @@ impl Table {
                 until: acquire.lease_until,
                 delivered_at: now,
                 is_unconfirmed: confirm_start,
+                side: Some(acquire.options.side),
             };
             self.set(offset, State::Leased(lease));
             picked.records.push(Assignment {
@@ -112,14 +82,61 @@ impl Table {
         picked
     }
 
+    /// The number of records that `pick` would lease.
+    pub fn demand(&mut self, acquire: &Acquire, now: TimestampMs) -> usize {
+        let probes = self.probes;
+        let selected = self.select(acquire, now);
+        self.probes = probes;
+        selected.into_iter().filter(|offset| !self.is_expired(*offset, now)).count()
+    }
+
+    fn select(&mut self, acquire: &Acquire, now: TimestampMs) -> Vec<Offset> {
+        let StreamOptions { side, probe, confirms_start, .. } = acquire.options;
+        let mut places =
+            (self.policy.max_in_flight as usize).saturating_sub(self.leases.len()).min(acquire.records);
+        if self.lane(side).alone.is_empty() {
+            self.lanes[side as usize].reserved = None;
+        }
+        let may_probe = probe.is_some() && acquire.is_idle && places > 0;
+        let fresh = if may_probe { self.next_probe(side) } else { None };
+        if fresh.is_some() || probe == Some(Probe::FreshOnly) {
+            return fresh.into_iter().collect();
+        }
+        let lane = &mut self.lanes[side as usize];
+        if acquire.is_idle && !lane.alone.is_empty() {
+            lane.reserved.take_if(|reserved| *reserved == acquire.holder);
+            return lane.alone.iter().copied().take(places.min(1)).collect();
+        }
+        if acquire.is_stream && self.must_drain(acquire.holder, side) {
+            return Vec::new();
+        }
+        if self.policy.max_deliveries == 1 && !confirms_start {
+            // A record that only waited at this worker would be dead-lettered if the worker died.
+            places = places.min(usize::from(acquire.is_idle));
+        }
+        // Expired records are picked too, but do not count toward the limit.
+        let is_picked = |offset: &Offset| {
+            let is_over = self.is_expired(*offset, now);
+            let fits = is_over || places > 0;
+            places -= usize::from(fits && !is_over);
+            fits
+        };
+        let candidates = self.lane(side).ready.iter().copied().chain(self.overdue_for(side, now));
+        candidates.take_while(is_picked).take(PICKED_MAX).collect()
+    }
+
+    fn is_expired(&self, offset: Offset, now: TimestampMs) -> bool {
+        self.entries.get(&offset).and_then(|entry| entry.fields.expire_at).is_some_and(|at| at <= now)
+    }
+
     /// A ready record without a failed attempt. Bad records often come in runs, and the oldest ones have just failed, so
     /// successive probes take the newest record, then records at other positions.
-    fn next_probe(&mut self) -> Option<Offset> {
+    fn next_probe(&mut self, side: Side) -> Option<Offset> {
         /// Positions in quarters of the candidates, from the newest.
         const QUARTERS: [usize; 4] = [0, 2, 1, 3];
         let is_fresh = |offset: &Offset| self.entries.get(offset).is_some_and(|entry| entry.failures == 0);
         let fresh: Vec<Offset> =
-            self.ready.iter().rev().take(PROBE_WINDOW).copied().filter(is_fresh).collect();
+            self.lane(side).ready.iter().rev().take(PROBE_WINDOW).copied().filter(is_fresh).collect();
         let offset = *fresh.get(fresh.len() * QUARTERS[self.probes % QUARTERS.len()] / QUARTERS.len())?;
         self.probes = self.probes.wrapping_add(1);
         Some(offset)
@@ -127,8 +144,9 @@ impl Table {
 
     /// Whether a worker must settle its records before it receives more, because its next record is delivered alone.
     /// Only one worker at a time is reserved for that.
-    pub fn must_drain(&mut self, holder: Holder) -> bool {
-        !self.alone.is_empty() && *self.reserved.get_or_insert(holder) == holder
+    pub fn must_drain(&mut self, holder: Holder, side: Side) -> bool {
+        let lane = &mut self.lanes[side as usize];
+        !lane.alone.is_empty() && *lane.reserved.get_or_insert(holder) == holder
     }
 
     /// The number of records that a worker holds, and whether one of them was delivered alone.

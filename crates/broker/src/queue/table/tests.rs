@@ -51,7 +51,7 @@ fn records_go_out_in_order_and_delayed_ones_take_no_room() {
     (50..54).for_each(|offset| table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW));
     assert_eq!(take(&mut table, acquire(1, 10, true)), [50, 51]);
     assert_eq!(take(&mut table, acquire(2, 10, true)), [0_u64; 0], "two are in work");
-    assert_eq!(table.scan_from(10), None);
+    assert_eq!(table.scan_from(Side::Stable, 10), None);
     table.settled(Offset(50), NOW);
     assert_eq!(take(&mut table, acquire(2, 10, true)), [52]);
     assert_eq!(table.next_ready(), Some(NOW + 50));
@@ -73,9 +73,9 @@ fn records_delayed_longest_are_let_go_and_looked_at_again_in_time() {
     assert!(table.entries.len() < KNOWN_MAX);
     assert_eq!(table.counts().delayed as u64, count);
     let due = NOW + 1 + (KNOWN_MAX as i64 - 2);
-    assert_eq!(table.scan_from(usize::MAX), Some(Offset(count)));
+    assert_eq!(table.scan_from(Side::Stable, usize::MAX), Some(Offset(count)));
     table.advance_time(due);
-    assert!(table.scan_from(usize::MAX).is_some_and(|from| from < Offset(KNOWN_MAX as u64)));
+    assert!(table.scan_from(Side::Stable, usize::MAX).is_some_and(|from| from < Offset(KNOWN_MAX as u64)));
     table.check();
 }
 
@@ -83,17 +83,17 @@ fn records_delayed_longest_are_let_go_and_looked_at_again_in_time() {
 fn a_record_that_is_opened_while_the_leader_looks_is_looked_at_next() {
     let mut table = table(Policy::default());
     table.scanned_to(Offset(10));
-    assert_eq!(table.scan_from(1), Some(Offset(10)));
+    assert_eq!(table.scan_from(Side::Stable, 1), Some(Offset(10)));
     table.rescan(Offset(12));
     table.rescan(Offset(3));
     table.scanned_to(Offset(20));
-    assert_eq!(table.scan_from(1), Some(Offset(3)));
+    assert_eq!(table.scan_from(Side::Stable, 1), Some(Offset(3)));
     table.scanned_to(Offset(15));
-    assert_eq!(table.scan_from(1), Some(Offset(15)));
+    assert_eq!(table.scan_from(Side::Stable, 1), Some(Offset(15)));
     // What it has passed was read before.
     table.rescan(Offset(16));
     table.scanned_to(Offset(20));
-    assert_eq!(table.scan_from(1), Some(Offset(16)));
+    assert_eq!(table.scan_from(Side::Stable, 1), Some(Offset(16)));
 }
 
 #[test]
@@ -144,12 +144,12 @@ fn what_failed_often_goes_out_alone_and_other_workers_go_on() {
     table.returned(Offset(4), &failed(10, 4, NOW), NOW);
     assert_eq!(take(&mut table, acquire(2, 1, false)), [0_u64; 0], "it has to settle first what it has");
     assert_eq!(take(&mut table, acquire(3, 2, false)), [0, 1], "and only one worker has to");
-    assert!(table.must_drain(2) && !table.must_drain(3));
-    table.join(2, 8);
+    assert!(table.must_drain(2, Side::Stable) && !table.must_drain(3, Side::Stable));
+    table.join(2, 8, Side::Stable);
     table.leave(2, 7);
-    assert!(table.must_drain(2), "that was its stream before this one");
+    assert!(table.must_drain(2, Side::Stable), "that was its stream before this one");
     table.leave(2, 8);
-    assert!(table.must_drain(3));
+    assert!(table.must_drain(3, Side::Stable));
     assert_eq!(take(&mut table, acquire(4, 10, true)), [4]);
     assert_eq!(take(&mut table, acquire(5, 10, true)), [2, 3, 5, 6, 7, 8]);
     assert!(goes_alone(1, 2) && !goes_alone(0, 1) && !goes_alone(2, 5), "also a last attempt");
@@ -183,7 +183,7 @@ fn a_probe_takes_a_record_that_has_not_failed() {
 fn records_of_an_earlier_leader_wait_for_their_workers() {
     let takeover = Takeover { at: LogIndex(20), reach: Offset(3), grace_until: at(2) };
     let mut table = Table::new(Policy::default(), takeover, Offset(0));
-    let held = Lease { holder: 1, until: at(30), delivered_at: NOW, is_unconfirmed: false };
+    let held = Lease { holder: 1, until: at(30), delivered_at: NOW, is_unconfirmed: false, side: None };
     assert!(table.restore(Offset(0), &Record::default(), held), "before the leader has looked at it");
     for offset in 0..5 {
         table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW);
@@ -227,7 +227,7 @@ fn word_of_a_return_that_comes_late_takes_the_record_from_no_worker() {
 #[test]
 fn leases_end_and_workers_are_told() {
     let mut table = plain(3);
-    table.join(1, 1);
+    table.join(1, 1, Side::Stable);
     assert_eq!(take(&mut table, acquire(1, 2, true)), [0, 1]);
     assert!(table.extend(Offset(1), LogIndex(0), at(60)));
     assert!(!table.extend(Offset(1), LogIndex(1), at(60)), "not its latest name");
@@ -251,7 +251,7 @@ fn another_policy_leaves_workers_their_records() {
     let mut table = plain(3);
     assert_eq!(take(&mut table, acquire(1, 1, true)), [0]);
     let mut table = table.with_policy(Policy { max_in_flight: 2, ..Policy::default() }, Offset(0));
-    assert_eq!((table.holdings(1), table.scan_from(1)), ((1, false), Some(Offset(0))));
+    assert_eq!((table.holdings(1), table.scan_from(Side::Stable, 1)), ((1, false), Some(Offset(0))));
     (0..3).for_each(|offset| table.learn(Offset(offset), RecordFields::default(), &Record::default(), NOW));
     assert_eq!(take(&mut table, acquire(2, 10, true)), [1]);
     table.check();

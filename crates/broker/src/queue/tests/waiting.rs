@@ -10,10 +10,10 @@ use tokio::task::JoinSet;
 async fn waiting(node: &Node, count: usize) -> JoinSet<Option<First>> {
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
     let queue = node.broker.queues.queue_partition(shard, &group(), true).await.unwrap();
-    assert!(!node.broker.queues.has_records(&queue).await.unwrap());
+    assert!(!node.broker.queues.has_records(&queue, Side::Stable).await.unwrap());
     let mut workers = JoinSet::new();
     for _ in 0..count {
-        let watch = Watch::new(std::slice::from_ref(&queue));
+        let watch = Watch::new(std::slice::from_ref(&queue), Side::Stable);
         workers.spawn(async move { watch.changed(SOON).await });
     }
     workers
@@ -75,7 +75,7 @@ async fn no_reader_spins_on_an_unreadable_partition_beside_an_empty_one() {
     let shard = node.broker.routes().topics[&topic].partitions[0].shard;
     // The record is ready for delivery, but no cache has it.
     let queue = node.broker.queues.queue_partition(shard, &group(), true).await.unwrap();
-    assert!(node.broker.queues.has_records(&queue).await.unwrap());
+    assert!(node.broker.queues.has_records(&queue, Side::Stable).await.unwrap());
     *queue.delivery_lock.lock().await = crate::queue::batch::BatchCache::default();
     let row = until("the index row", async || node.store.index_floor(shard, Offset(0)).unwrap()).await;
     node.store.set_damaged(shard, Damage::Entry(row.log_index), true);

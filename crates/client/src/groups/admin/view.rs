@@ -3,8 +3,9 @@
 use super::super::event::TopicPartition;
 use super::{offset_from_wire, partition_from_wire};
 use crate::error::{Error, Result};
+use flotilla_proto::convert::queue::rate_from_wire;
 use flotilla_proto::v1;
-use flotilla_types::{NodeId, Offset, PartitionId, TimestampMs};
+use flotilla_types::{NodeId, Offset, PartitionId, Rate, Share, TimestampMs};
 use std::time::Duration;
 
 /// A group's state.
@@ -87,6 +88,10 @@ pub struct GroupDescription {
     pub group: Group,
     /// The group's filter expression. With a filter, lag is an upper bound.
     pub filter: Option<String>,
+    /// A queue group's rate limit.
+    pub max_rate: Option<Rate>,
+    /// A queue group's canary share.
+    pub canary: Option<Share>,
 }
 
 /// A member of a group.
@@ -284,7 +289,12 @@ impl Group {
 
 impl GroupDescription {
     pub(super) fn from_wire(mut wire: v1::Group) -> Self {
-        Self { filter: wire.filter.take().map(|filter| filter.expression), group: Group::from_wire(wire) }
+        Self {
+            filter: wire.filter.take().map(|filter| filter.expression),
+            max_rate: wire.max_rate.and_then(|rate| rate_from_wire(rate).ok()),
+            canary: wire.canary_percent.and_then(|percent| Share::from_percent(percent).ok()),
+            group: Group::from_wire(wire),
+        }
     }
 }
 

@@ -122,7 +122,7 @@ pub struct QueueWarning {
 
 impl QueueGroup {
     fn with_settings(wire: v1::Group) -> Result<(Self, QueueSettings)> {
-        let settings = QueueSettings::from_wire(&wire);
+        let settings = QueueSettings::from_wire(wire.filter.as_ref(), wire.max_rate, wire.canary_percent);
         Ok((Self::from_wire(wire)?, settings))
     }
 
@@ -221,6 +221,28 @@ impl Admin {
             queue_policy: Some(policy.to_wire()),
             ..v1::Group::default()
         });
+        self.send_queue_update(request).await
+    }
+
+    /// Changes settings of an existing queue group, and returns all its settings. The policy is unchanged.
+    pub async fn update_queue_settings(&self, group: &str, changes: &QueueChanges) -> Result<QueueSettings> {
+        // A request for the filter alone would also change a consumer group.
+        let (found, settings) = self.queue_group_with_settings(group).await?;
+        if changes.is_empty() {
+            return Ok(settings);
+        }
+        let group = v1::Group {
+            group_id: found.group_id,
+            group_type: v1::GroupType::Queue as i32,
+            ..v1::Group::default()
+        };
+        Ok(self.send_queue_update(changes.to_request(group)).await?.1)
+    }
+
+    async fn send_queue_update(
+        &self,
+        request: v1::UpdateGroupRequest,
+    ) -> Result<(QueueGroup, QueueSettings)> {
         // The same policy again changes nothing.
         let answer = anywhere(self.inner(), Repeat::IdempotentChange, |channel| {
             let request = request.clone();

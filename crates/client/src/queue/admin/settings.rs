@@ -1,7 +1,9 @@
 //! The optional settings of a queue group, which a policy update does not replace.
 
 use flotilla_filter::Filter;
+use flotilla_proto::convert::queue::{rate_from_wire, rate_to_wire};
 use flotilla_proto::v1;
+use flotilla_types::{Rate, Share};
 use std::collections::BTreeSet;
 
 /// The optional settings of a queue group.
@@ -10,11 +12,23 @@ use std::collections::BTreeSet;
 pub struct QueueSettings {
     /// The canonical text of the group's filter.
     pub filter: Option<String>,
+    /// The limit on deliveries, across all workers and partitions.
+    pub max_rate: Option<Rate>,
+    /// The share of the records that canary workers receive.
+    pub canary: Option<Share>,
 }
 
 impl QueueSettings {
-    pub(super) fn from_wire(group: &v1::Group) -> Self {
-        Self { filter: group.filter.as_ref().map(|filter| filter.expression.clone()) }
+    pub(crate) fn from_wire(
+        filter: Option<&v1::Filter>,
+        max_rate: Option<v1::Rate>,
+        canary_percent: Option<f64>,
+    ) -> Self {
+        Self {
+            filter: filter.map(|filter| filter.expression.clone()),
+            max_rate: max_rate.and_then(|rate| rate_from_wire(rate).ok()),
+            canary: canary_percent.and_then(|percent| Share::from_percent(percent).ok()),
+        }
     }
 
     pub(crate) fn filter_to_wire(&self) -> Option<v1::Filter> {
@@ -39,6 +53,22 @@ impl QueueChanges {
         self
     }
 
+    /// Sets or removes the rate limit.
+    #[must_use]
+    pub fn max_rate(mut self, rate: Option<Rate>) -> Self {
+        self.values.max_rate = rate;
+        self.fields.insert("max_rate");
+        self
+    }
+
+    /// Sets or removes the share of the [canary workers](crate::queue::QueueBuilder::canary).
+    #[must_use]
+    pub fn canary(mut self, share: Option<Share>) -> Self {
+        self.values.canary = share;
+        self.fields.insert("canary_percent");
+        self
+    }
+
     /// Whether nothing is changed.
     pub fn is_empty(&self) -> bool {
         self.fields.is_empty()
@@ -46,8 +76,12 @@ impl QueueChanges {
 
     /// The changes that give a new group these settings.
     pub(crate) fn restoring(values: QueueSettings) -> Self {
-        let fields = values.filter.is_some().then_some("filter").into_iter().collect();
-        Self { values, fields }
+        let fields = [
+            values.filter.as_ref().map(|_| "filter"),
+            values.max_rate.map(|_| "max_rate"),
+            values.canary.map(|_| "canary_percent"),
+        ];
+        Self { values, fields: fields.into_iter().flatten().collect() }
     }
 
     /// A request for these changes, and for the policy of `group` if it has one.
@@ -55,7 +89,12 @@ impl QueueChanges {
         let policy = group.queue_policy.is_some().then_some("queue_policy");
         let paths = policy.into_iter().chain(self.fields.iter().copied()).map(str::to_owned).collect();
         v1::UpdateGroupRequest {
-            group: Some(v1::Group { filter: self.values.filter_to_wire(), ..group }),
+            group: Some(v1::Group {
+                filter: self.values.filter_to_wire(),
+                max_rate: self.values.max_rate.map(rate_to_wire),
+                canary_percent: self.values.canary.map(Share::percent),
+                ..group
+            }),
             update_mask: Some(prost_types::FieldMask { paths }),
         }
     }

@@ -70,6 +70,44 @@ pub struct QueueDetails {
     pub unscanned: u64,
     /// The end of the group's pause, in milliseconds since the Unix epoch, if it is paused.
     pub paused_until: Option<TimestampMs>,
+    /// The results of the stable workers, while the group has a canary share.
+    pub stable: SideStats,
+    /// The results of the canary workers.
+    pub canary: SideStats,
+}
+
+/// The results of the stable or the canary workers in one partition. The counts restart when its leader changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SideStats {
+    /// Connected workers, except those that use `Pull`.
+    pub workers: u64,
+    /// Acknowledged deliveries.
+    pub acknowledged: u64,
+    /// Attempts that a worker reported as failed.
+    pub retried: u64,
+    /// Rejected deliveries.
+    pub rejected: u64,
+    /// Deliveries that ended without an attempt.
+    pub released: u64,
+    /// Attempts that failed because their lease expired.
+    pub lease_expired: u64,
+    /// The total time from delivery to settlement of the acknowledged deliveries.
+    pub processing_time: Duration,
+}
+
+impl SideStats {
+    fn from_wire(wire: v1::stats_response::SideStats) -> Self {
+        Self {
+            workers: wire.workers.unsigned_abs(),
+            acknowledged: wire.acknowledged.unsigned_abs(),
+            retried: wire.retried.unsigned_abs(),
+            rejected: wire.rejected.unsigned_abs(),
+            released: wire.released.unsigned_abs(),
+            lease_expired: wire.lease_expired.unsigned_abs(),
+            processing_time: wire.processing_time.and_then(|time| time.try_into().ok()).unwrap_or_default(),
+        }
+    }
 }
 
 impl QueueDetails {
@@ -81,6 +119,8 @@ impl QueueDetails {
             in_transaction: u64::try_from(wire.in_transaction).unwrap_or(0),
             transactional_id: (!wire.transactional_id.is_empty()).then(|| wire.transactional_id.clone()),
             unscanned: u64::try_from(wire.unscanned).unwrap_or(0),
+            stable: SideStats::from_wire(wire.stable.unwrap_or_default()),
+            canary: SideStats::from_wire(wire.canary.unwrap_or_default()),
             paused_until: paused_until.map(|time| {
                 time.seconds.saturating_mul(1_000).saturating_add(i64::from(time.nanos) / 1_000_000)
             }),

@@ -3,40 +3,29 @@
 use super::wire::{filter_from_wire, filter_to_wire, group_id, policy_from_wire, policy_to_wire};
 use crate::grpc::groups::wire::state_to_wire;
 use flotilla_broker::queue::{ListedQueue, PartitionStats, QueueGroup, Setting, UpdateQueue};
+use flotilla_proto::convert::queue::{rate_from_wire, rate_to_wire, share_from_wire};
 use flotilla_proto::convert::{self, Invalid, duration_to_wire, timestamp_to_wire};
 use flotilla_proto::v1;
+use flotilla_types::{GroupId, Share};
+use std::collections::BTreeSet;
 
 const POLICY: &str = "queue_policy";
 const FILTER: &str = "filter";
+const MAX_RATE: &str = "max_rate";
+const CANARY: &str = "canary_percent";
 const PAUSE: &str = "paused_until";
 
 /// Whether an update sets a queue group's policy: its mask names the policy, or it is for a queue group and its mask does
 /// not name the pause.
 pub(in crate::grpc) fn sets_policy(wire: &v1::UpdateGroupRequest) -> bool {
-    let names = |field: &str| {
-        wire.update_mask.as_ref().is_some_and(|mask| mask.paths.iter().any(|path| path == field))
-    };
     let is_queue = |group: &v1::Group| group.group_type == v1::GroupType::Queue as i32;
-    names(POLICY) || (!names(PAUSE) && wire.group.as_ref().is_some_and(is_queue))
+    names(wire, POLICY) || (!names(wire, PAUSE) && wire.group.as_ref().is_some_and(is_queue))
 }
 
 pub(in crate::grpc) fn update(wire: v1::UpdateGroupRequest) -> Result<UpdateQueue, Invalid> {
     let group = wire.group.ok_or_else(|| Invalid::missing("group"))?;
-    let fields = convert::admin::mask_from_wire(wire.update_mask)?;
-    if let Some(other) = fields.iter().find(|field| ![POLICY, FILTER].contains(&field.as_str())) {
-        let other: String = other.chars().take(64).collect();
-        return Err(Invalid::new(
-            "update_mask",
-            format!("contains {other:?}, expected only queue_policy and filter"),
-        ));
-    }
+    let changes = changes(&group, &convert::admin::mask_from_wire(wire.update_mask)?)?;
     let policy = group.queue_policy.ok_or_else(|| Invalid::missing("group.queue_policy"))?;
-    let mut changes = Vec::new();
-    if fields.iter().any(|field| field == FILTER) {
-        changes.push(Setting::Filter(
-            filter_from_wire("group.filter", group.filter)?.map(|filter| filter.as_str().to_owned()),
-        ));
-    }
     let topics = group.topics.iter().map(|topic| convert::topic_name(topic));
     Ok(UpdateQueue {
         group: group_id(&group.group_id)?,
@@ -44,6 +33,41 @@ pub(in crate::grpc) fn update(wire: v1::UpdateGroupRequest) -> Result<UpdateQueu
         policy: policy_from_wire(policy)?,
         changes,
     })
+}
+
+/// Whether an update changes a setting that only queue groups have, but not the policy.
+pub(in crate::grpc) fn sets_only_settings(wire: &v1::UpdateGroupRequest) -> bool {
+    (names(wire, MAX_RATE) || names(wire, CANARY)) && !names(wire, POLICY)
+}
+
+pub(in crate::grpc) fn settings_update(
+    wire: v1::UpdateGroupRequest,
+) -> Result<(GroupId, Vec<Setting>), Invalid> {
+    let group = wire.group.ok_or_else(|| Invalid::missing("group"))?;
+    Ok((group_id(&group.group_id)?, changes(&group, &convert::admin::mask_from_wire(wire.update_mask)?)?))
+}
+
+fn names(wire: &v1::UpdateGroupRequest, field: &str) -> bool {
+    wire.update_mask.as_ref().is_some_and(|mask| mask.paths.iter().any(|path| path == field))
+}
+
+fn changes(group: &v1::Group, fields: &[String]) -> Result<Vec<Setting>, Invalid> {
+    let fields: BTreeSet<&str> = fields.iter().map(String::as_str).filter(|field| *field != POLICY).collect();
+    let change = |field: &str| match field {
+        FILTER => {
+            let filter = filter_from_wire("group.filter", group.filter.clone())?;
+            Ok(Setting::Filter(filter.map(|filter| filter.as_str().to_owned())))
+        }
+        MAX_RATE => group.max_rate.map(rate_from_wire).transpose().map(Setting::MaxRate),
+        CANARY => group.canary_percent.map(share_from_wire).transpose().map(Setting::Canary),
+        other => {
+            let other: String = other.chars().take(64).collect();
+            let why =
+                format!("contains {other:?}, expected only {POLICY}, {FILTER}, {MAX_RATE} and {CANARY}");
+            Err(Invalid::new("update_mask", why))
+        }
+    };
+    fields.into_iter().map(change).collect()
 }
 
 pub(in crate::grpc) fn listed_to_wire(group: ListedQueue) -> v1::Group {
@@ -63,6 +87,8 @@ pub(in crate::grpc) fn group_to_wire(group: QueueGroup) -> v1::Group {
         positions: group.partitions.iter().map(position_to_wire).collect(),
         queue_policy: Some(policy_to_wire(&group.policy)),
         filter: filter_to_wire(&group.settings),
+        max_rate: group.settings.max_rate.map(rate_to_wire),
+        canary_percent: group.settings.canary.map(Share::percent),
         warnings: group
             .warnings
             .iter()

@@ -10,9 +10,11 @@ use crate::shutdown::Phase;
 use flotilla_broker::queue::{Delivery, Error, Event, Policy, Receiver, Room};
 use flotilla_broker::{Context, forward};
 use flotilla_proto::convert::Invalid;
+use flotilla_proto::convert::queue::rate_to_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::receive_request::Request;
 use flotilla_proto::v1::receive_response::Response;
+use flotilla_types::Share;
 use flotilla_types::error::Describe;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesOrdered};
@@ -55,6 +57,7 @@ struct Worker {
     event: Option<BoxFuture<'static, Result<Event, Error>>>,
     settling: FuturesOrdered<BoxFuture<'static, Result<v1::SettleResponse, Error>>>,
     has_half_closed: bool,
+    is_canary: bool,
 }
 
 impl Stream {
@@ -127,13 +130,14 @@ async fn open(api: &Api, context: &Context, first: v1::ReceiveRequest) -> Result
         return Err(refuse(api, context, &Invalid::new("open", "is missing in the first message")));
     };
     let mut credit = Credit::default();
+    let is_canary = asked.canary;
     let read = credit.add(asked.credit).and_then(|()| wire::open(asked));
     let open = read.map_err(|invalid| refuse(api, context, &invalid))?;
     let (broker, caller) = (Arc::clone(&api.broker), context.clone());
     let received = in_task(async move { broker.receive(&caller, open).await }).await;
     let receiver = received.map_err(|error| refuse(api, context, &error))?;
     let (receiver, settling) = (Arc::new(receiver), FuturesOrdered::new());
-    Ok(Worker { receiver, credit, event: None, settling, has_half_closed: false })
+    Ok(Worker { receiver, credit, event: None, settling, has_half_closed: false, is_canary })
 }
 
 impl Worker {
@@ -158,7 +162,14 @@ impl Worker {
             Event::Group { created, policy, settings } => {
                 let filter = wire::filter_to_wire(&settings);
                 let custom_policy = (policy != Policy::default()).then(|| wire::policy_to_wire(&policy));
-                Response::Group(v1::receive_response::GroupState { created, custom_policy, filter })
+                Response::Group(v1::receive_response::GroupState {
+                    created,
+                    custom_policy,
+                    filter,
+                    max_rate: settings.max_rate.map(rate_to_wire),
+                    canary_percent: settings.canary.map(Share::percent),
+                    canary: self.is_canary,
+                })
             }
         }
     }

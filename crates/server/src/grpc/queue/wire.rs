@@ -9,7 +9,7 @@ use crate::grpc::count;
 use crate::grpc::groups::wire::named;
 use flotilla_broker::queue::{
     DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open, Outcome, PartitionStats, Probe,
-    Progress, Pull, ReplayTo, Settings, Settlement, StreamOptions,
+    Progress, Pull, ReplayTo, Settings, Settlement, Side, SideStats, StreamOptions,
 };
 use flotilla_filter::Filter;
 use flotilla_proto::convert::log::offset_from_wire;
@@ -31,10 +31,18 @@ pub fn pull(wire: v1::PullRequest) -> Result<Pull, Invalid> {
         max_records: count("max_records", wire.max_records)?,
         max_wait: Duration::from_millis(count("max_wait_ms", wire.max_wait_ms)?),
         lease: lease.transpose()?,
+        side: side(wire.canary),
     })
 }
 
+const fn side(canary: bool) -> Side {
+    if canary { Side::Canary } else { Side::Stable }
+}
+
 pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
+    if wire.canary && !wire.report_group {
+        return Err(Invalid::new("open.canary", "requires report_group"));
+    }
     let partition =
         |p: v1::TopicPartition| Ok((convert::topic_name(&p.topic)?, convert::partition_id(p.partition)?));
     let probe = match wire.probe() {
@@ -55,6 +63,7 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
             report_group: wire.report_group,
             require_group: wire.require_group,
             probe,
+            side: side(wire.canary),
         },
     })
 }
@@ -202,12 +211,25 @@ pub fn stats(wire: &v1::StatsRequest) -> Result<(GroupId, Option<TopicName>), In
     Ok((group_id(&wire.group_id)?, topic.transpose()?))
 }
 
+fn side_to_wire(side: SideStats) -> v1::stats_response::SideStats {
+    v1::stats_response::SideStats {
+        workers: side.workers as i64,
+        acknowledged: side.acknowledged as i64,
+        retried: side.retried as i64,
+        rejected: side.rejected as i64,
+        released: side.released as i64,
+        lease_expired: side.lease_expired as i64,
+        processing_time: Some(duration_to_wire(Duration::from_millis(side.processing_ms))),
+    }
+}
+
 pub fn stats_to_wire(stats: PartitionStats) -> v1::stats_response::PartitionStats {
     let error = stats.summary.as_ref().err().map(errors::to_wire);
     let (past_retention, dropped) =
         stats.summary.as_ref().map_or((0, 0), |of| (of.past_retention, of.dropped));
     let summary = stats.summary.as_ref().ok();
     let depth = summary.map(|summary| summary.depth).unwrap_or_default();
+    let sides = summary.and_then(|summary| summary.sides);
     let transaction = summary.and_then(|summary| summary.transaction.as_ref());
     v1::stats_response::PartitionStats {
         topic: stats.topic.as_str().to_owned(),
@@ -223,6 +245,8 @@ pub fn stats_to_wire(stats: PartitionStats) -> v1::stats_response::PartitionStat
         dropped: dropped as i64,
         in_transaction: depth.in_transaction as i64,
         transactional_id: transaction.map(|open| open.id.to_string()).unwrap_or_default(),
+        stable: sides.map(|[stable, _]| side_to_wire(stable)),
+        canary: sides.map(|[_, canary]| side_to_wire(canary)),
         unscanned: depth.unscanned as i64,
         paused_until: summary.and_then(|summary| summary.paused_until).map(timestamp_to_wire),
     }

@@ -36,7 +36,7 @@ fn t() -> String {
 }
 
 fn pull(max_records: i32) -> v1::PullRequest {
-    v1::PullRequest { group_id: g(), topic: t(), max_records, max_wait_ms: 10_000, lease_duration: None }
+    v1::PullRequest { group_id: g(), topic: t(), max_records, max_wait_ms: 10_000, ..Default::default() }
 }
 
 fn says(delivery: &v1::Delivery, outcome: Outcome) -> Settlement {
@@ -205,6 +205,7 @@ async fn what_calls_about_queues_refuse() {
         ("no partitions", vec![Request::Open(Open { partitions: Vec::new(), ..open(0) })], INVALID),
         ("unknown partition", vec![Request::Open(open(7))], UNKNOWN),
         ("filter", vec![Request::Open(Open { filter, ..open(0) })], INVALID),
+        ("unconfirmed canary", vec![Request::Open(Open { canary: true, ..open(0) })], INVALID),
         ("two opens", vec![Request::Open(open(0)), Request::Open(open(0))], INVALID),
         (
             "another group",

@@ -42,6 +42,7 @@ fn assert_first_deliveries(call: &str, deliveries: &[v1::Delivery]) {
 async fn check_pull(channel: &Channel) {
     let request = v1::PullRequest {
         group_id: "pulling".to_owned(),
+        canary: false,
         topic: TOPIC.to_owned(),
         max_records: 10,
         max_wait_ms: 10_000,
