@@ -52,7 +52,8 @@ async fn a_record_is_followed_over_all_nodes_by_the_command_line() {
     let traceparent = format!("traceparent=00-{TRACE}-00f067aa0ba902b7-01");
     // One before it, so that its offset is not the first.
     assert_eq!(run(&cluster, &["produce", TOPIC], "zero").code, Some(0));
-    let produced = run(&cluster, &["produce", TOPIC, "-H", &traceparent], "one");
+    let produced =
+        run(&cluster, &["produce", TOPIC, "-H", &traceparent, "-H", "correlation-id=trip-7"], "one");
     assert_eq!(produced.code, Some(0), "{produced:?}");
     let read = run(&cluster, &["consume", TOPIC, "-o", "1", "-n", "1"], "");
     assert_eq!(read.out, "one\n", "{read:?}");
@@ -67,12 +68,14 @@ async fn a_record_is_followed_over_all_nodes_by_the_command_line() {
         assert!(nodes.len() == 3 && nodes.iter().all(|node| node["spans"].as_u64() > Some(0)), "{trace}");
         let produce = spans(&trace, "flotilla.v1.Log/Produce")[0];
         assert_eq!(produce["attributes"]["messaging.flotilla.offset"], "1", "{produce}");
+        assert_eq!(produce["attributes"]["messaging.message.conversation_id"], "trip-7", "{produce}");
+        assert_eq!(trace["correlation_ids"], serde_json::json!(["trip-7"]));
         assert_eq!(produce["parent_span_id"], "00f067aa0ba902b7", "{produce}");
 
         let drawn = run(&cluster, &["trace", asked], "");
         println!("{}", drawn.out);
         assert_eq!(drawn.code, Some(0), "{drawn:?}");
-        assert!(drawn.out.starts_with(&format!("trace {TRACE}\n")), "{drawn:?}");
+        assert!(drawn.out.starts_with(&format!("trace {TRACE}\ncorrelation id trip-7\n")), "{drawn:?}");
         assert!(drawn.out.contains("? span 00f067aa0ba902b7 is missing; its children:\n"), "{drawn:?}");
         assert_eq!(drawn.out.matches("raft append_entries").count(), 2, "{drawn:?}");
         for node in 1..=3 {

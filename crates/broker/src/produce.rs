@@ -112,9 +112,9 @@ impl Writer {
         if left.is_zero() {
             return Err(Error::TooLate);
         }
-        let Checked { header, message_ids, creation, malformed } = checked;
+        let Checked { header, message_ids, creation, malformed, correlation_id } = checked;
         (0..malformed).for_each(|_| self.tracer.malformed());
-        trace.creation = creation;
+        (trace.creation, trace.correlation_id) = (creation, correlation_id);
         let journey = self.start_sampling(trace, shard.id(), term, topic.resolved.trace_sample_ratio);
         let exemplar = trace.context().map(|context| self.exemplar(context.trace));
         self.metrics.produce_stage("admit", permit.waited, exemplar);

@@ -3,7 +3,7 @@
 use crate::traces::{Given, Received};
 use bytes::{BufMut, Bytes, BytesMut};
 use flotilla_proto::v1;
-use flotilla_types::trace::{TRACEPARENT, TraceContext};
+use flotilla_types::trace::{CORRELATION_ID, TRACEPARENT, TraceContext, correlation_text};
 use flotilla_types::{Offset, PartitionId, ProducerEpoch, ProducerId, Term, TimestampMs, TopicName, limits};
 use prost::Message;
 
@@ -68,6 +68,12 @@ impl Record {
     pub fn routing_key(mut self, routing_key: impl Into<String>) -> Self {
         self.headers.retain(|header| header.key != crate::ROUTING_KEY);
         self.header(crate::ROUTING_KEY, routing_key.into())
+    }
+
+    /// Sets the header `correlation-id`, which also appears in the record's spans and in its dead letter.
+    pub fn correlation_id(mut self, id: impl Into<String>) -> Self {
+        self.headers.retain(|header| header.key != CORRELATION_ID);
+        self.header(CORRELATION_ID, id.into())
     }
 
     /// Sets the idempotency key.
@@ -175,6 +181,11 @@ pub struct ConsumedRecord {
 }
 
 impl ConsumedRecord {
+    /// Returns the header `correlation-id` as spans show it: in hexadecimal unless it is UTF-8, and shortened to 256 bytes.
+    pub fn correlation_id(&self) -> Option<String> {
+        correlation_text(&self.headers.iter().rfind(|header| header.key == CORRELATION_ID)?.value)
+    }
+
     /// Returns the record's delivery time and expiry time.
     pub fn times(&self) -> RecordTimes {
         self.received.times
@@ -272,6 +283,10 @@ impl Encodable {
     /// The trace context that the application gave it, once.
     pub(crate) fn take_given(&mut self) -> Given {
         std::mem::take(&mut self.given)
+    }
+
+    pub(crate) fn correlation_id(&self) -> Option<String> {
+        correlation_text(&self.wire.headers.iter().rfind(|header| header.key == CORRELATION_ID)?.value)
     }
 
     /// Whether it can be given a context.

@@ -491,3 +491,29 @@ async fn a_collector_that_hangs_costs_spans_and_nothing_else() {
     assert!(counts.no_room > 0 && counts.no_room + counts.not_taken > count as u64, "{counts:?}");
     assert!(Exporter::start("localhost", "test").unwrap_err().message().contains("http://host:4317"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_span_has_the_correlation_id_that_all_its_records_share() {
+    for (ids, of_batch) in [(["a", "a"], "a"), (["a", "b"], "absent")] {
+        let mock = Mock::start(1, 1);
+        let (client, kept) = connect(&mock, |traces| traces.ratio(1.0).per_record(true)).await;
+        let producer = client
+            .producer(ProducerOptions { linger: Duration::from_secs(60), ..ProducerOptions::default() });
+        for id in ids {
+            drop(producer.send(TOPIC, Record::new("value").correlation_id(id)).await.unwrap());
+        }
+        producer.flush().await;
+        let mut consumer = client.consumer(ConsumerOptions::default());
+        consumer.assign(TOPIC, P0, Position::Start).unwrap();
+        for _ in ids {
+            drop(consumer.next().await.unwrap().process());
+        }
+        for (name, expected) in
+            [("create orders", &ids[..]), ("send orders", &[of_batch]), ("process orders", &ids)]
+        {
+            let found: Vec<_> =
+                kept.named(name).iter().map(|span| text(span, "messaging.message.conversation_id")).collect();
+            assert_eq!(found, expected, "{name}");
+        }
+    }
+}

@@ -7,11 +7,15 @@
 //! Names, parents and attributes of all spans are in `docs/operating/traces.md`.
 
 mod context;
+mod correlation;
 mod journey;
 mod span;
 mod tracer;
 
 pub use context::{Carried, SpanId, TraceContext, TraceId, TraceState};
+pub use correlation::{
+    CONVERSATION_ID, CORRELATION_ID, correlation_of, correlation_of_batch, correlation_text,
+};
 pub use journey::{Journey, Stage};
 pub use span::{Event, Link, Span, SpanKind, SpanStatus, Value};
 pub use tracer::{Begun, Origin, SpanIds, SpanSink, Tracer};

@@ -5,7 +5,7 @@
 //! is fetched without a span; a queue's span for it has no duration.
 
 use super::{FetchPartition, FetchedBatch, FetchedPartition, Reader};
-use flotilla_types::trace::{Carried, SpanKind, TRACEPARENT, TraceContext};
+use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, TRACEPARENT, TraceContext, correlation_of};
 use flotilla_types::{Compression, Monotonic, Offset, ShardId, TopicName, compression, record};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
@@ -77,8 +77,12 @@ impl Deliveries {
     }
 }
 
-/// The offset and the parent context of each `deliver` span for a batch's records from `from` on.
-pub(super) fn contexts(batch: &FetchedBatch, noted: &Noted, from: Offset) -> Vec<(Offset, TraceContext)> {
+/// The offset, the parent context and the correlation id of each `deliver` span for a batch's records from `from` on.
+pub(super) fn contexts(
+    batch: &FetchedBatch,
+    noted: &Noted,
+    from: Offset,
+) -> Vec<(Offset, TraceContext, Option<String>)> {
     let mut plain = Vec::new();
     let body: &[u8] = match batch.header.compression {
         _ if batch.body.len() > BODY_MAX_BYTES => &[],
@@ -94,14 +98,19 @@ pub(super) fn contexts(batch: &FetchedBatch, noted: &Noted, from: Offset) -> Vec
         let headers = record::headers(&body[located.bytes.clone()]).unwrap_or_default();
         let parents = headers.into_iter().filter(|(key, _)| *key == TRACEPARENT);
         let parents = parents.filter_map(|(_, value)| Carried::read(value).context());
-        let offset = located.offset;
-        parents.filter(|context| context.sampled).map(move |context| (offset, context))
+        let (offset, bytes) = (located.offset, &body[located.bytes.clone()]);
+        parents.filter(|context| context.sampled).map(move |context| (offset, context, correlation_of(bytes)))
     });
-    let mut found: Vec<(Offset, TraceContext)> = sampled.take(SPANS_MAX).collect();
+    let mut found: Vec<_> = sampled.take(SPANS_MAX).collect();
     if found.is_empty() {
-        return vec![(records.first().map_or(batch.base_offset, |first| first.offset), noted.above)];
+        let correlation_id = records.first().and_then(|first| correlation_of(&body[first.bytes.clone()]));
+        return vec![(
+            records.first().map_or(batch.base_offset, |first| first.offset),
+            noted.above,
+            correlation_id,
+        )];
     }
-    found.retain(|(offset, _)| *offset >= from);
+    found.retain(|(offset, ..)| *offset >= from);
     found
 }
 
@@ -116,13 +125,16 @@ impl Reader {
         let mut left = SPANS_MAX;
         for batch in &answer.batches {
             let Some(noted) = deliveries.find(shard, batch.base_offset) else { continue };
-            for (offset, above) in contexts(batch, &noted, asked.offset).into_iter().take(left) {
+            for (offset, above, correlation_id) in
+                contexts(batch, &noted, asked.offset).into_iter().take(left)
+            {
                 left -= 1;
                 self.tell_delivery(
                     &answer.topic,
                     answer.partition.to_string(),
                     offset,
                     above,
+                    correlation_id,
                     (noted.committed, now),
                 );
             }
@@ -135,6 +147,7 @@ impl Reader {
         partition: String,
         offset: Offset,
         above: TraceContext,
+        correlation_id: Option<String>,
         (committed, now): (Monotonic, Monotonic),
     ) {
         let Some(begun) = self.tracer.begin(Some(above), 0.0) else { return };
@@ -143,6 +156,7 @@ impl Reader {
             .with("messaging.operation.name", "deliver")
             .with("messaging.destination.name", topic.to_string())
             .with("messaging.destination.partition.id", partition)
+            .with_some(CONVERSATION_ID, correlation_id)
             .with("messaging.flotilla.offset", offset.get())
             .with("messaging.flotilla.queue_ms", now.since(committed).as_millis() as u64);
         self.tracer.record(span);

@@ -191,7 +191,8 @@ async fn check_readers(node: &Node, shape: &str, offsets: &[u64]) {
         let noted = Noted { base_offset: Offset(0), above: parent(END), committed: Monotonic::default() };
         let spans: Vec<_> =
             batches.iter().flat_map(|b| deliveries::contexts(b, &noted, Offset(from))).collect();
-        let expected: Vec<_> = remaining.iter().map(|offset| (Offset(*offset), parent(*offset))).collect();
+        let expected: Vec<_> =
+            remaining.iter().map(|offset| (Offset(*offset), parent(*offset), None)).collect();
         assert_eq!(spans, expected, "{shape}: spans from {from}");
     }
 }

@@ -4,7 +4,7 @@
 //! and is given back afterwards; nothing of it is kept but the hashes of message ids.
 
 use super::{Error, Request};
-use flotilla_types::trace::{Carried, LINKS_MAX, TraceContext};
+use flotilla_types::trace::{Carried, LINKS_MAX, TraceContext, correlation_of_batch};
 use flotilla_types::{BatchHeader, Compression, Mutant, compression, limits, planted, record};
 use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
@@ -22,6 +22,8 @@ pub(crate) struct Checked {
     pub creation: Vec<TraceContext>,
     /// Contexts that are none.
     pub malformed: u32,
+    /// The correlation id that all records share.
+    pub correlation_id: Option<String>,
 }
 
 /// What the walk is to look for, and finds.
@@ -85,17 +87,18 @@ pub(crate) fn check(request: &Request, hash_ids: bool) -> Result<Checked, Error>
     }
     header.crc32c = found;
     let mut found = Found { hash_ids, ..Found::default() };
-    if header.compression == Compression::None {
-        record::walk(&request.body, header.record_count, &mut found)?;
+    let mut scratch = Vec::new();
+    let plain: &[u8] = if header.compression == Compression::None {
+        &request.body
     } else {
         compression::check_frame(header.compression, &request.body)?;
-        let mut scratch = Vec::new();
         compression::decompress(header.compression, &request.body, &mut scratch)?;
-        record::walk(&scratch, header.record_count, &mut found)?;
-    }
+        &scratch
+    };
+    record::walk(plain, header.record_count, &mut found)?;
     let Found { mut message_ids, creation, malformed, .. } = found;
     add_batch_id(&mut message_ids, header.record_count, &request.body);
-    Ok(Checked { header, message_ids, creation, malformed })
+    Ok(Checked { header, message_ids, creation, malformed, correlation_id: correlation_of_batch(plain) })
 }
 
 /// In a batch where only some records have an id, gives the first one without an id the hash of the body. Otherwise

@@ -3,7 +3,8 @@
 use super::{Answer, Request, Writer};
 use crate::context::sample_completed;
 use flotilla_types::trace::{
-    Begun, Carried, Journey, Span, SpanIds, SpanKind, Stage, TraceContext, TraceId, TraceState,
+    Begun, CONVERSATION_ID, Carried, Journey, Span, SpanIds, SpanKind, Stage, TraceContext, TraceId,
+    TraceState,
 };
 use flotilla_types::{Failure, Monotonic, PartitionId, ShardId, Term, TopicName};
 use std::sync::Arc;
@@ -26,6 +27,7 @@ pub struct ProduceTrace {
     shard: Option<(ShardId, Term)>,
     /// The first few sampled trace contexts of its records.
     pub(super) creation: Vec<TraceContext>,
+    pub(super) correlation_id: Option<String>,
     begun: Option<Begun>,
     journey: Option<Arc<Journey>>,
 }
@@ -44,6 +46,7 @@ impl ProduceTrace {
             producer: None,
             shard: None,
             creation: Vec::new(),
+            correlation_id: None,
             begun: None,
             journey: None,
         })
@@ -123,6 +126,7 @@ impl Writer {
             .with_some("messaging.destination.name", trace.topic.as_ref().map(ToString::to_string))
             .with("messaging.destination.partition.id", trace.partition.to_string())
             .with("messaging.batch.message_count", trace.records)
+            .with_some(CONVERSATION_ID, trace.correlation_id.clone())
             .with("messaging.flotilla.bytes", trace.bytes)
             .with_some("messaging.flotilla.offset", base)
             .with_some("messaging.flotilla.leader_epoch", trace.shard.map(|(_, term)| term.get()))

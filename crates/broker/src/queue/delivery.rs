@@ -9,7 +9,7 @@ use super::request::{Delivery, Side, StreamOptions};
 use super::scan::dead;
 use super::table::{Acquire, Assignment, Holder, PROBE_WINDOW};
 use flotilla_machine::queue::{Cause, End, Queue, Settlement};
-use flotilla_types::trace::{SpanKind, TraceContext};
+use flotilla_types::trace::{CONVERSATION_ID, SpanKind, TraceContext, correlation_of};
 use flotilla_types::{LogIndex, Offset, TimestampMs};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,6 +37,7 @@ pub(super) struct AcquireRequest {
 /// A delivery of a sampled record, with the data for its span.
 struct Sampled {
     parent: TraceContext,
+    correlation_id: Option<String>,
     offset: Offset,
     attempt: u32,
     /// Of the record's batch.
@@ -177,7 +178,8 @@ impl QueueManager {
             let attempt = failures.saturating_add(1);
             if let Some(parent) = trace {
                 let (base_offset, append_time) = (batch.base_offset, batch.append_time);
-                sampled.push(Sampled { parent, offset, attempt, base_offset, append_time });
+                let correlation_id = correlation_of(&record);
+                sampled.push(Sampled { parent, correlation_id, offset, attempt, base_offset, append_time });
             }
             deliveries.push(Delivery {
                 topic: queue.place.topic.clone(),
@@ -218,6 +220,7 @@ impl QueueManager {
                 .with("messaging.operation.name", "deliver");
             let span = queue
                 .annotate(span, record.offset)
+                .with_some(CONVERSATION_ID, record.correlation_id.clone())
                 .with("messaging.flotilla.attempt", record.attempt)
                 .with("messaging.flotilla.queue_ms", waited);
             self.tracer.record(span);

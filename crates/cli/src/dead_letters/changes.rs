@@ -23,7 +23,7 @@ pub struct Which {
     #[command(flatten)]
     of: Of,
     /// Select dead letters by their stored_offset [default: all that match the filters]
-    #[arg(value_name = "STORED_OFFSET", conflicts_with_all = ["cause", "reason", "age"])]
+    #[arg(value_name = "STORED_OFFSET", conflicts_with_all = ["cause", "reason", "correlation_id", "age"])]
     stored_offsets: Vec<u64>,
     #[command(flatten)]
     filter: Filter,

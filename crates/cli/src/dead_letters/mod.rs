@@ -12,7 +12,7 @@ use crate::record_writer::{Destination, Writer};
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::{Args, Subcommand, ValueEnum};
-use flotilla_client::queue::admin::DeadLetter;
+use flotilla_client::queue::admin::{DeadLetter, DeadLetterDetails};
 use flotilla_client::{ConsumedRecord, RecordTimes};
 use flotilla_types::{Offset, Term, TopicName};
 use serde_json::{Value, json};
@@ -95,6 +95,9 @@ pub struct Filter {
     /// Select only dead letters whose reason contains this word
     #[arg(long, value_name = "WORD", value_parser = word)]
     reason: Option<String>,
+    /// Select only dead letters whose record has this correlation-id header
+    #[arg(long, value_name = "ID", value_parser = word)]
+    correlation_id: Option<String>,
     /// Select by the time since the record was dead-lettered, such as '<1h' or '>7d'
     #[arg(long, value_parser = DurationCondition::parse, value_name = "'<TIME'")]
     age: Option<DurationCondition>,
@@ -112,8 +115,8 @@ enum Cause {
 
 /// The contract's filter has blanks between its conditions.
 fn word(text: &str) -> Result<String, String> {
-    if text.is_empty() || text.contains(char::is_whitespace) {
-        return Err(format!("{text:?} must be a single word"));
+    if text.is_empty() || text.contains(|c: char| c.is_whitespace() || c == ',') {
+        return Err(format!("{text:?} must be a single word, without commas"));
     }
     Ok(text.to_owned())
 }
@@ -130,6 +133,7 @@ impl Filter {
         let parts = [
             cause.map(str::to_owned),
             self.reason.as_ref().map(|reason| format!("reason~{reason}")),
+            self.correlation_id.as_ref().map(|id| format!("correlation_id={id}")),
             self.age.map(|age| format!("age{age}")),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
@@ -158,6 +162,7 @@ pub(crate) const DEAD_LETTER: Shape = Shape {
         Column::wide("record.timestamp_ms", "producer timestamp of the record, in Unix milliseconds"),
         Column::wide("record.deliver_at_ms", "delivery time that the producer set, in Unix milliseconds"),
         Column::wide("record.expire_at_ms", "expiry time that the producer set, in Unix milliseconds"),
+        Column::wide("correlation_id", "correlation-id header of the record"),
     ],
 };
 
@@ -169,7 +174,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let writer = format.as_deref().map(record_format).transpose()?;
             let admin = session.client().await?.admin();
             let (letters, total) =
-                admin.dead_letters_with_times(&of.group, &of.topic, &filter.to_wire(), num).await?;
+                admin.describe_dead_letters(&of.group, &of.topic, &filter.to_wire(), num).await?;
             let shown = letters.len();
             if total == 0 {
                 // The group may be misspelt.
@@ -177,7 +182,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             }
             match writer {
                 Some(writer) => print_records(&writer, &letters)?,
-                None => printer.list(letters.iter().map(|(letter, times)| row(letter, *times)).collect())?,
+                None => printer.list(letters.iter().map(detailed_row).collect())?,
             }
             if shown >= num && total > shown as u64 && tells_more(session, printer.format) {
                 eprintln!("showing {shown} of {}; increase --num to see more", counted(total, "dead letter"));
@@ -187,13 +192,12 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Show { of, stored_offset, output } => {
             let mut printer = output.printer(&DEAD_LETTER)?;
             let admin = session.client().await?.admin();
-            let (letter, times) =
-                admin.dead_letter_with_times(&of.group, &of.topic, Offset(stored_offset)).await?;
+            let details = admin.describe_dead_letter(&of.group, &of.topic, Offset(stored_offset)).await?;
             // A single dead letter is shown with all of its columns.
             if printer.format == Output::Table {
                 printer.format = Output::Wide;
             }
-            printer.one(row(&letter, times))
+            printer.one(detailed_row(&details))
         }
         Command::Replay(arguments) => changes::replay(session, &arguments).await,
         Command::Purge(arguments) => changes::purge(session, &arguments).await,
@@ -214,10 +218,10 @@ fn record_format(text: &str) -> Result<Writer, Failed> {
     Ok(writer)
 }
 
-fn print_records(writer: &Writer, letters: &[(DeadLetter, RecordTimes)]) -> Result<(), Failed> {
+fn print_records(writer: &Writer, letters: &[DeadLetterDetails]) -> Result<(), Failed> {
     let mut out = Vec::new();
     let mut omitted = 0;
-    for (letter, times) in letters {
+    for DeadLetterDetails { letter, times, .. } in letters {
         match copy(letter, *times) {
             Some(record) => writer.write(&record, &mut out),
             None => omitted += 1,
@@ -255,7 +259,11 @@ pub(crate) fn copy(letter: &DeadLetter, times: RecordTimes) -> Option<ConsumedRe
     })
 }
 
-pub(crate) fn row(letter: &DeadLetter, times: RecordTimes) -> Value {
+fn detailed_row(details: &DeadLetterDetails) -> Value {
+    row(&details.letter, details.times, details.correlation_id.as_deref())
+}
+
+pub(crate) fn row(letter: &DeadLetter, times: RecordTimes, correlation_id: Option<&str>) -> Value {
     let record = letter.record.as_ref().map(|record| {
         json!({
             "key": crate::json::inline(record.key.as_deref()),
@@ -278,6 +286,7 @@ pub(crate) fn row(letter: &DeadLetter, times: RecordTimes) -> Value {
         "first_delivery": timestamp(letter.first_delivery),
         "dead_lettered": timestamp(letter.dead_lettered),
         "trace_id": letter.trace_id,
+        "correlation_id": correlation_id,
         "record": record,
         "stored_in": letter.stored_in.as_ref().map(|(topic, partition)| format!("{topic}/{partition}")),
         "stored_offset": letter.stored_offset,
@@ -296,9 +305,10 @@ mod tests {
         let filter = Filter {
             cause: Some(Cause::Rejected),
             reason: Some(word("timeout").unwrap()),
+            correlation_id: Some(word("trip-7").unwrap()),
             age: Some(DurationCondition::parse("<1h").unwrap()),
         };
-        assert_eq!(filter.to_wire(), "cause=REJECTED reason~timeout age<3600000ms");
+        assert_eq!(filter.to_wire(), "cause=REJECTED reason~timeout correlation_id=trip-7 age<3600000ms");
         assert!(word("two words").is_err() && word("").is_err());
     }
 
@@ -319,7 +329,7 @@ mod tests {
             stored_in: Some(("orders.billing.dlq".to_owned(), PartitionId(0))),
             stored_offset: Offset(7),
         };
-        let row = row(&letter, RecordTimes::default());
+        let row = row(&letter, RecordTimes::default(), None);
         assert_eq!(
             (&row["record"]["key"], &row["record"]["value"]),
             (&Value::Null, &json!({ "base64": "/w==" }))

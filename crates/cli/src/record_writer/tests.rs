@@ -112,7 +112,7 @@ fn every_field_survives_every_lossless_format() {
         assert_eq!(read(format, &print(format, &copies)), samples, "dead-letter list -f {format}");
     }
     let rows: Vec<String> =
-        letters.iter().map(|(letter, times)| dead_letters::row(letter, *times).to_string()).collect();
+        letters.iter().map(|(letter, times)| dead_letters::row(letter, *times, None).to_string()).collect();
     assert_eq!(read("json", rows.join("\n").as_bytes()), samples, "dead-letter list -o jsonl");
 }
 

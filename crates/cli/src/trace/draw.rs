@@ -5,7 +5,7 @@ use crate::escape::printable;
 use crate::plural::counted;
 use anstyle::{AnsiColor, Style};
 use flotilla_client::admin::TraceSpan;
-use flotilla_types::trace::{SpanId, TraceId};
+use flotilla_types::trace::{CONVERSATION_ID, SpanId, TraceId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Write};
 
@@ -33,6 +33,8 @@ const TIME: usize = 9;
 const BAR_MIN: usize = 10;
 /// Disagreements of clocks that are told one by one.
 const SKEWS: usize = 8;
+/// Correlation ids in the heading. A batch can have one per record.
+const CORRELATION_IDS_MAX: usize = 4;
 
 const HEADING: Style = Style::new().bold();
 const FAILED: Style = AnsiColor::Red.on_default();
@@ -60,6 +62,12 @@ pub fn draw(trace: TraceId, spans: &[TraceSpan], canvas: Canvas, out: &mut impl 
         picture.row(row, out)?;
     }
     picture.foot(out)
+}
+
+/// The distinct correlation ids of the spans.
+pub(super) fn correlation_ids(spans: &[TraceSpan]) -> BTreeSet<&str> {
+    let attributes = spans.iter().flat_map(|span| &span.attributes);
+    attributes.filter(|(key, _)| key == CONVERSATION_ID).map(|(_, id)| id.as_str()).collect()
 }
 
 struct Picture<'a> {
@@ -113,6 +121,13 @@ impl<'a> Picture<'a> {
             began.unwrap_or_default()
         );
         writeln!(out, "{} {}", self.paint(HEADING, "trace"), self.trace)?;
+        let ids = correlation_ids(spans);
+        for id in ids.iter().take(CORRELATION_IDS_MAX) {
+            writeln!(out, "{} {}", self.paint(HEADING, "correlation id"), printable(id))?;
+        }
+        if ids.len() > CORRELATION_IDS_MAX {
+            writeln!(out, "and {} more; -v shows the id of each span", ids.len() - CORRELATION_IDS_MAX)?;
+        }
         writeln!(out, "{counts}")?;
         writeln!(out)?;
         let (label, service, bar) = (self.label, self.service, self.bar.saturating_sub(1));

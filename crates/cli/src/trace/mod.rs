@@ -128,6 +128,7 @@ fn whole(found: &Found, notes: &[String]) -> Value {
     });
     json!({
         "trace_id": found.trace.to_string(),
+        "correlation_ids": draw::correlation_ids(&found.spans),
         "spans": rows(&found.spans),
         "nodes": nodes.collect::<Vec<_>>(),
         "jaeger": found.jaeger.as_ref().map(ToString::to_string),

@@ -7,7 +7,9 @@ mod policy;
 mod settings;
 mod stats;
 
-pub use dead_letters::{Cause, Chosen, DeadLetter, DeadLetterRun, DeadLetters, Progress, ReplayTo};
+pub use dead_letters::{
+    Cause, Chosen, DeadLetter, DeadLetterDetails, DeadLetterRun, DeadLetters, Progress, ReplayTo,
+};
 pub use flotilla_types::rate::{InvalidRate, Rate};
 pub use flotilla_types::share::{InvalidShare, Share};
 pub use policy::{QueueGroup, QueuePolicy, QueueWarning};

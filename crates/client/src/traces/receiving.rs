@@ -6,7 +6,9 @@ use super::{Around, Tracing};
 use crate::error::{Error, Result};
 use crate::record::{ConsumedRecord, RecordTimes};
 use flotilla_proto::v1;
-use flotilla_types::trace::{Carried, LINKS_MAX, SpanIds, SpanKind, TRACEPARENT, TraceContext};
+use flotilla_types::trace::{
+    CONVERSATION_ID, Carried, LINKS_MAX, SpanIds, SpanKind, TRACEPARENT, TraceContext,
+};
 use flotilla_types::{Monotonic, Offset, PartitionId, TopicName};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -204,6 +206,7 @@ struct Open {
     since: Monotonic,
     key: (TopicName, PartitionId),
     offset: Offset,
+    correlation_id: Option<String>,
     failed: Option<(&'static str, String)>,
 }
 
@@ -245,6 +248,7 @@ impl ConsumedRecord {
                 since: tracing.tracer.now(),
                 key: (self.topic.clone(), self.partition),
                 offset: self.offset,
+                correlation_id: self.correlation_id(),
                 failed: None,
             })
         }))
@@ -269,7 +273,7 @@ impl Processing {
 impl Drop for Processing {
     fn drop(&mut self) {
         let Some(open) = self.0.take() else { return };
-        let Open { way, place, since, key, offset, failed } = *open;
+        let Open { way, place, since, key, offset, correlation_id, failed } = *open;
         let (trail, tracing) = (&way.trail, &way.trail.tracing);
         let name = format!("process {}", key.0);
         let span = tracing.span(name, SpanKind::Consumer, place, since, tracing.tracer.now());
@@ -280,6 +284,7 @@ impl Drop for Processing {
             .with("messaging.destination.partition.id", key.1.to_string())
             .with("messaging.flotilla.offset", offset.get())
             .with_some("messaging.consumer.group.name", trail.group.clone())
+            .with_some(CONVERSATION_ID, correlation_id)
             .linked(way.receive);
         tracing.tracer.record(match failed {
             Some((error_type, why)) => span.failed(error_type, why),

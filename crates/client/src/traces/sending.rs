@@ -5,7 +5,8 @@ use crate::batcher::Stored;
 use crate::error::Error;
 use crate::record::{Encodable, Record};
 use flotilla_types::trace::{
-    Carried, Event, LINKS_MAX, Span, SpanIds, SpanKind, TRACEPARENT, TRACESTATE, TraceContext, TraceState,
+    CONVERSATION_ID, Carried, Event, LINKS_MAX, Span, SpanIds, SpanKind, TRACEPARENT, TRACESTATE,
+    TraceContext, TraceState,
 };
 use flotilla_types::{Monotonic, NodeId, PartitionId, ProducerStamp};
 
@@ -72,6 +73,8 @@ pub(crate) struct SendTrace {
     links: Vec<TraceContext>,
     created: Vec<Created>,
     events: Vec<Event>,
+    /// Set while all records have the same id.
+    correlation_id: Option<String>,
     /// Where it was sent last.
     node: Option<(NodeId, String)>,
 }
@@ -81,6 +84,7 @@ struct Created {
     place: SpanIds,
     from: Monotonic,
     to: Monotonic,
+    correlation_id: Option<String>,
 }
 
 /// What is known of a batch when it is over.
@@ -131,6 +135,12 @@ impl Tracing {
             }
             return None;
         };
+        let correlation_id = record.correlation_id();
+        if begins {
+            batch.correlation_id.clone_from(&correlation_id);
+        } else if batch.correlation_id != correlation_id {
+            batch.correlation_id = None;
+        }
         let parent = match given {
             Given::Header(context, _) => {
                 batch.link(own);
@@ -147,7 +157,7 @@ impl Tracing {
         let sent = batch.place.context;
         let created = if self.per_record && record.takes_header() {
             let place = self.tracer.child(parent.unwrap_or(sent))?;
-            batch.created.push(Created { place, from: now, to: self.tracer.now() });
+            batch.created.push(Created { place, from: now, to: self.tracer.now(), correlation_id });
             batch.link(parent.map(|_| place.context));
             place.context
         } else {
@@ -161,21 +171,22 @@ impl Tracing {
 
     /// A batch is over, well or badly.
     pub(crate) fn sent(&self, trace: SendTrace, sending: &Sending<'_>) {
-        let SendTrace { place, state, links, created, events, node } = trace;
+        let SendTrace { place, state, links, created, events, correlation_id, node } = trace;
         let of_topic = |span: Span, operation: &'static str| {
             span.with("messaging.operation.name", operation)
                 .with("messaging.operation.type", operation)
                 .with("messaging.destination.name", sending.topic.to_owned())
                 .with("messaging.destination.partition.id", sending.partition.to_string())
         };
-        for Created { place, from, to } in created {
+        for Created { place, from, to, correlation_id } in created {
             let span = self.span(format!("create {}", sending.topic), SpanKind::Producer, place, from, to);
-            self.tracer.record(of_topic(span, "create"));
+            self.tracer.record(of_topic(span, "create").with_some(CONVERSATION_ID, correlation_id));
         }
         let name = format!("send {}", sending.topic);
         let span = self.span(name, SpanKind::Producer, place, sending.since, self.tracer.now());
         let stored = sending.outcome.ok();
         let mut span = of_topic(span, "send")
+            .with_some(CONVERSATION_ID, correlation_id)
             .with("messaging.batch.message_count", sending.records)
             .with_some("messaging.flotilla.offset", stored.map(|stored| stored.base_offset.get()))
             .with_some("messaging.flotilla.duplicate", stored.filter(|s| s.duplicate).map(|_| true))
@@ -191,7 +202,15 @@ impl Tracing {
 
 impl SendTrace {
     fn new(place: SpanIds, state: Option<TraceState>) -> Self {
-        Self { place, state, links: Vec::new(), created: Vec::new(), events: Vec::new(), node: None }
+        Self {
+            place,
+            state,
+            links: Vec::new(),
+            created: Vec::new(),
+            events: Vec::new(),
+            correlation_id: None,
+            node: None,
+        }
     }
 
     /// As the request has it.

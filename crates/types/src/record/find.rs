@@ -1,7 +1,7 @@
 //! Looks up one field of a serialized record, without allocating or validating the other fields.
 
 use super::parts::{HEADER_KEY, HEADER_VALUE};
-use super::{Cursor, Value, WalkError, field};
+use super::{Cursor, RECORDS_FIELD, Value, WalkError, field};
 
 /// The record's key.
 pub fn find_key(record: &[u8]) -> Result<Option<&[u8]>, WalkError> {
@@ -35,4 +35,17 @@ pub fn find_header<'a>(record: &'a [u8], name: &str) -> Result<Option<&'a [u8]>,
         }
     }
     Ok(found)
+}
+
+/// The value of a header that is the same in every record of an uncompressed body. Stops at the first record that differs.
+pub fn find_shared_header<'a>(body: &'a [u8], name: &str) -> Result<Option<&'a [u8]>, WalkError> {
+    let mut cursor = Cursor { bytes: body, at: 0 };
+    let mut shared = None;
+    while let Some(next) = cursor.field()? {
+        let (RECORDS_FIELD, Value::Bytes(record)) = next else { continue };
+        if find_header(record, name)?.is_none_or(|value| *shared.get_or_insert(value) != value) {
+            return Ok(None);
+        }
+    }
+    Ok(shared)
 }

@@ -4,7 +4,7 @@ use crate::queue::batch::LogRecord;
 use crate::queue::request::as_text;
 use bytes::Bytes;
 use flotilla_machine::queue::{Cause, Record};
-use flotilla_types::trace::{Carried, TRACEPARENT};
+use flotilla_types::trace::{CORRELATION_ID, Carried, TRACEPARENT, correlation_of};
 use flotilla_types::{GroupId, LogIndex, Offset, PartitionId, TimestampMs, TopicId, TopicName, record};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
@@ -125,6 +125,9 @@ pub(super) fn write(
     if let Some(traceparent) = traceparent.filter(|_| !is_copy) {
         record::add_header(&mut letter, TRACEPARENT, traceparent);
     }
+    if !is_copy && let Some(id) = original.and_then(|original| correlation_of(&original.record)) {
+        record::add_header(&mut letter, CORRELATION_ID, id.as_bytes());
+    }
     let mut add = |name: &str, value: String| record::add_header(&mut letter, name, value.as_bytes());
     add(header::TOPIC, source.topic.to_string());
     add(header::TOPIC_ID, source.topic_id.to_wire());
@@ -189,6 +192,11 @@ pub(crate) fn read(
 }
 
 impl DeadLetter {
+    /// The record's correlation id, which is kept even without a copy of the record.
+    pub fn correlation_id(&self) -> Option<String> {
+        correlation_of(&self.record)
+    }
+
     /// Its cause, if this version knows it.
     pub fn known_cause(&self) -> Option<Cause> {
         Cause::ALL.into_iter().find(|cause| cause.name() == self.cause)
@@ -206,6 +214,7 @@ mod tests {
         let mut record = Vec::new();
         record::add_bytes(&mut record, record::field::VALUE, b"paid");
         record::add_header(&mut record, TRACEPARENT, TRACE.as_bytes());
+        record::add_header(&mut record, CORRELATION_ID, b"trip-7");
         record::add_header(&mut record, "dlq.reason", b"of before");
         record::add_number(&mut record, record::field::EXPIRE_AT_MS, 5);
         LogRecord { timestamp: 7, record: record.into() }
@@ -234,7 +243,8 @@ mod tests {
             );
             let parts = record::Parts::read(&letter.record).unwrap();
             assert_eq!((parts.expire_at_ms, parts.traceparent), (None, Some(TRACE.as_bytes())));
-            assert_eq!(record::headers(&letter.record).unwrap().len(), 1, "its own headers only");
+            assert_eq!(record::headers(&letter.record).unwrap().len(), 2, "its own headers only");
+            assert_eq!(letter.correlation_id().as_deref(), Some("trip-7"));
         }
         assert_ne!(source.id(LogIndex(7)), source.id(LogIndex(9)), "it may die again, and at the same time");
         assert!(read(&LogRecord { timestamp: 0, record: Bytes::new() }, place(), Offset(0)).is_none());

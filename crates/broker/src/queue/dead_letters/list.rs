@@ -67,6 +67,7 @@ struct Filter {
     cause: Option<Cause>,
     /// A substring of the reason, matched case-insensitively.
     reason: Option<String>,
+    correlation_id: Option<String>,
     younger: Option<Duration>,
     older: Option<Duration>,
 }
@@ -85,6 +86,9 @@ impl FromStr for Filter {
             } else if let Some(part) = word.strip_prefix("reason~") {
                 filter.reason = Some(part.to_lowercase());
                 true
+            } else if let Some(id) = word.strip_prefix("correlation_id=") {
+                filter.correlation_id = Some(id.to_owned());
+                !id.is_empty()
             } else if let Some(text) = word.strip_prefix("age<") {
                 filter.younger = age(text);
                 filter.younger.is_some()
@@ -95,7 +99,7 @@ impl FromStr for Filter {
                 false
             };
             if !is_known {
-                let expected = "cause=MAX_DELIVERIES|REJECTED|EXPIRED|INVALID_RECORD, reason~<text>, age<<time as in 1h>, age><time>";
+                let expected = "cause=MAX_DELIVERIES|REJECTED|EXPIRED|INVALID_RECORD, reason~<text>, age<<time as in 1h>, age><time>, correlation_id=<id>";
                 return Err(Error::invalid("filter", word, expected));
             }
         }
@@ -108,6 +112,7 @@ impl Filter {
         let age = Duration::from_millis(now.saturating_sub(letter.at).max(0).unsigned_abs());
         self.cause.is_none_or(|cause| cause.name() == letter.cause)
             && self.reason.as_ref().is_none_or(|part| letter.reason.to_lowercase().contains(part))
+            && (self.correlation_id.is_none() || self.correlation_id == letter.correlation_id())
             && self.younger.is_none_or(|max| age < max)
             && self.older.is_none_or(|min| age > min)
     }

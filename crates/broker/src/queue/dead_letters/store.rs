@@ -18,7 +18,7 @@ use crate::queue::partition::{QueuePartition, TopicPartition};
 use flotilla_machine::queue::{Policy, Record, Settlement};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::{Retention, TopicSettings};
-use flotilla_types::trace::{Carried, SpanKind};
+use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, correlation_of};
 use flotilla_types::{Offset, Reason, ShardId, limits, record};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -149,8 +149,9 @@ impl QueueManager {
             let Some(death) = &state.dead else { continue };
             let cause = death.cause.name();
             self.metrics.queue_dead_letters.get_or_create(&CauseLabel { cause }).inc();
+            let correlation_id = correlation_of(&letter.record);
             tracing::info!(group = %queue.group, topic = %queue.place.topic, partition = %queue.place.partition,
-                %offset, cause, failures = state.failures, "record dead-lettered");
+                %offset, cause, failures = state.failures, correlation_id, "record dead-lettered");
             let parts = record::Parts::read(&letter.record).ok();
             let context = parts.and_then(|parts| Carried::read(parts.traceparent?).context());
             let Some(started) = context.and_then(|context| self.tracer.begin(Some(context), 0.0)) else {
@@ -160,6 +161,7 @@ impl QueueManager {
             let span = self.span(name, SpanKind::Internal, started.place, (now, now));
             let span = queue
                 .annotate(span, *offset)
+                .with_some(CONVERSATION_ID, correlation_id)
                 .with("messaging.flotilla.cause", cause)
                 .with("messaging.flotilla.reason", death.reason.clone())
                 .with("messaging.flotilla.attempt", state.failures);

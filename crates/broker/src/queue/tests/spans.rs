@@ -1,9 +1,9 @@
-//! Where a `deliver` span starts.
+//! The spans of a queue record: their start and their correlation id.
 
 use super::*;
 use flotilla_store::MemoryStore;
 use flotilla_types::Clock;
-use flotilla_types::trace::{Origin, Span, SpanSink, TRACEPARENT, Value};
+use flotilla_types::trace::{CONVERSATION_ID, CORRELATION_ID, Origin, Span, SpanSink, TRACEPARENT, Value};
 
 const CONTEXT: &[u8] = b"00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 const HOUR_MS: i64 = 3_600_000;
@@ -97,4 +97,33 @@ async fn a_delivery_has_no_duration_if_the_leader_did_not_see_the_commit() {
     assert_eq!(spans.len(), 1);
     assert_eq!(spans[0].start, spans[0].end);
     assert!((1..HOUR_MS).contains(&queue_ms(&spans[0])), "{:?}", spans[0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_correlation_id_is_in_deliveries_and_dead_letters() {
+    let (node, recorded) = traced_node(Node::new_store()).await;
+    node.topic("orders", 1, TopicConfig::default()).await;
+    let records = ["a", "b"].map(|id| {
+        let mut bytes = sampled_with(record::field::TIMESTAMP_DELTA, 0);
+        record::add_header(&mut bytes, CORRELATION_ID, id.as_bytes());
+        bytes
+    });
+    append(&node, &records).await;
+    node.fetch(&topic(), 0, Duration::ZERO).await;
+    for delivery in take(&node.broker, 2).await {
+        assert_eq!(settle(&node.broker, says(&delivery, Outcome::Reject)).await, None);
+    }
+    let dead = until_letters(&node.broker, 2).await;
+    assert_eq!(letters(&node.broker, "correlation_id=b").await.unwrap().letters, dead[1..]);
+    // The spans of dead letters are recorded after they are stored.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for (name, ids) in [("deliver orders", "abab"), ("dead-letter orders", "ab")] {
+        let found: Vec<_> =
+            recorded.named(name).iter().map(|span| span.attribute(CONVERSATION_ID).cloned()).collect();
+        assert_eq!(
+            found,
+            ids.chars().map(|id| Some(Value::from(id.to_string()))).collect::<Vec<_>>(),
+            "{name}"
+        );
+    }
 }

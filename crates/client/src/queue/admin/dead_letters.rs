@@ -83,12 +83,27 @@ pub struct DeadLetter {
     pub stored_offset: Offset,
 }
 
-impl DeadLetter {
-    fn with_times(wire: v1::DeadLetter) -> (Self, RecordTimes) {
-        let times = RecordTimes { deliver_at: wire.deliver_at_ms, expire_at: wire.expire_at_ms };
-        (Self::from_wire(wire), times)
-    }
+/// A dead letter with everything that the node reports about its record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeadLetterDetails {
+    /// The dead letter.
+    pub letter: DeadLetter,
+    /// The delivery and expiry times of the original record.
+    pub times: RecordTimes,
+    /// The record's `correlation-id` header, even if the dead letter has no copy of the record.
+    pub correlation_id: Option<String>,
+}
 
+impl DeadLetterDetails {
+    fn from_wire(wire: v1::DeadLetter) -> Self {
+        let times = RecordTimes { deliver_at: wire.deliver_at_ms, expire_at: wire.expire_at_ms };
+        let correlation_id = Some(wire.correlation_id.clone()).filter(|id| !id.is_empty());
+        Self { letter: DeadLetter::from_wire(wire), times, correlation_id }
+    }
+}
+
+impl DeadLetter {
     fn from_wire(wire: v1::DeadLetter) -> Self {
         let timestamp = wire.timestamp_ms;
         let number = |number: i32| PartitionId(number.unsigned_abs());
@@ -255,7 +270,19 @@ impl Admin {
         filter: &str,
         most: usize,
     ) -> Result<(Vec<(DeadLetter, RecordTimes)>, u64)> {
-        let mut found: Vec<(DeadLetter, RecordTimes)> = Vec::new();
+        let (found, total_count) = self.describe_dead_letters(group, topic, filter, most).await?;
+        Ok((found.into_iter().map(|details| (details.letter, details.times)).collect(), total_count))
+    }
+
+    /// Like [`Self::dead_letters`], with all details. The number is [`DeadLetters::total_count`].
+    pub async fn describe_dead_letters(
+        &self,
+        group: &str,
+        topic: &str,
+        filter: &str,
+        most: usize,
+    ) -> Result<(Vec<DeadLetterDetails>, u64)> {
+        let mut found: Vec<DeadLetterDetails> = Vec::new();
         let mut request = request(group, topic, filter);
         loop {
             let left = most - found.len();
@@ -263,7 +290,7 @@ impl Admin {
             request.page_size = i32::try_from(left.max(1)).unwrap_or(PAGE_SIZE).min(PAGE_SIZE);
             let page = self.page(&request).await?;
             let total_count = u64::try_from(page.total_count).unwrap_or(0);
-            found.extend(page.dead_letters.into_iter().take(left).map(DeadLetter::with_times));
+            found.extend(page.dead_letters.into_iter().take(left).map(DeadLetterDetails::from_wire));
             request.page_token = page.next_page_token;
             if request.page_token.is_empty() || found.len() >= most {
                 return Ok((found, total_count));
@@ -283,12 +310,23 @@ impl Admin {
         topic: &str,
         stored_offset: Offset,
     ) -> Result<(DeadLetter, RecordTimes)> {
+        let details = self.describe_dead_letter(group, topic, stored_offset).await?;
+        Ok((details.letter, details.times))
+    }
+
+    /// Like [`Self::dead_letter`], with all details.
+    pub async fn describe_dead_letter(
+        &self,
+        group: &str,
+        topic: &str,
+        stored_offset: Offset,
+    ) -> Result<DeadLetterDetails> {
         // A page that begins there has it first.
         let page_token = stored_offset.to_string();
         let request = v1::ListDeadLettersRequest { page_token, page_size: 1, ..request(group, topic, "") };
         let page = self.page(&request).await?;
         let is_it = |letter: &v1::DeadLetter| letter.stored_offset == stored_offset.get() as i64;
-        page.dead_letters.into_iter().find(is_it).map(DeadLetter::with_times).ok_or_else(|| {
+        page.dead_letters.into_iter().find(is_it).map(DeadLetterDetails::from_wire).ok_or_else(|| {
             let message = format!("group {group} has no dead letter {stored_offset} of topic {topic}");
             Error::fatal(Reason::NotFound, message).with("resource", "dead letter")
         })

@@ -128,6 +128,7 @@ pub fn list(wire: v1::ListDeadLettersRequest) -> Result<(GroupId, TopicName, Lis
 }
 
 pub fn letter_to_wire(letter: DeadLetter) -> v1::DeadLetter {
+    let correlation_id = letter.correlation_id().unwrap_or_default();
     let cause = letter.known_cause().map_or(0, |cause| cause as i32);
     let (stored_in, partition) = letter.stored_in;
     v1::DeadLetter {
@@ -141,6 +142,7 @@ pub fn letter_to_wire(letter: DeadLetter) -> v1::DeadLetter {
         first_delivery: letter.first_delivery.map(timestamp_to_wire),
         dead_lettered: Some(timestamp_to_wire(letter.at)),
         trace_id: letter.trace_id,
+        correlation_id,
         timestamp_ms: Some(letter.timestamp),
         deliver_at_ms: letter.deliver_at,
         expire_at_ms: letter.expire_at,
