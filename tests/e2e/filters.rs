@@ -3,6 +3,7 @@
 use flotilla_client::{ConsumerOptions, Filter, Position};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
+use flotilla_tests::workload::client;
 use flotilla_types::PartitionId;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,7 +30,7 @@ async fn readers_receive_only_matching_records_and_reach_the_end() {
     }
 
     // A new filter also applies to what the previous one has prefetched or skipped.
-    let mut consumer = cluster.client().await.consumer(ConsumerOptions::default());
+    let mut consumer = client(&cluster).await.consumer(ConsumerOptions::default());
     consumer.set_filter(Some(Filter::keys(["a", "c"]).unwrap()));
     consumer.assign("orders", PartitionId(0), Position::Start).unwrap();
     assert_eq!(consumer.next().await.unwrap().offset.get(), 0);
