@@ -5672,12 +5672,13 @@ pub struct FetchRequest {
     pub max_wait_ms: i32,
     #[prost(enumeration = "IsolationLevel", tag = "5")]
     pub isolation_level: i32,
-    /// Not implemented: a non-empty filter fails with UNIMPLEMENTED.
+    /// Returns only matching records, so offsets have gaps at both isolation levels. After scanning
+    /// 8 MiB, the server responds with next_offset even if nothing matched.
     #[prost(message, optional, tag = "6")]
     pub filter: ::core::option::Option<Filter>,
     /// Set if the client reads Record.offset_delta and accepts gaps in offsets at both isolation
     /// levels. If unset, the records of each returned batch have consecutive offsets, and a read
-    /// uncommitted fetch fails with UNSUPPORTED_VERSION when it reaches a gap.
+    /// uncommitted fetch without a filter fails with UNSUPPORTED_VERSION at a gap.
     #[prost(bool, tag = "7")]
     pub sparse: bool,
 }
@@ -5702,18 +5703,22 @@ pub struct FetchPartition {
     #[prost(string, optional, tag = "7")]
     pub topic_id: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// Selects records on the leader. Not implemented: a request with a non-empty filter fails with
-/// UNIMPLEMENTED.
+/// Selects records on the leader. A record must match every field that is set. Together, the fields
+/// are limited to 4 KiB and 64 terms.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Filter {
+    /// The record's key is one of these.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The record has all of these headers.
     #[prost(map = "string, string", tag = "2")]
     pub header_equals: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
-    /// Reserved for a CEL expression over the headers, key and timestamp.
+    /// An expression in a subset of CEL over key, headers and timestamp. The function route matches
+    /// the header routing-key against AMQP patterns, as in
+    /// `route("eu.*.paid", "us.#") && headers\["tier"\] == "gold"`.
     #[prost(string, tag = "3")]
     pub expression: ::prost::alloc::string::String,
 }
@@ -5750,8 +5755,9 @@ pub struct FetchedPartition {
     /// next_offset equals this offset.
     #[prost(int64, optional, tag = "9")]
     pub diverging_offset: ::core::option::Option<i64>,
-    /// True if records between fetch_offset and next_offset may have been removed from the partition.
-    /// Set only if the request set sparse. If false, a gap in a read uncommitted fetch is an error.
+    /// True if records between fetch_offset and next_offset may have been filtered out or removed. Set
+    /// only if the request set sparse. If it did and this is false, a gap in a read uncommitted fetch
+    /// is an error.
     #[prost(bool, tag = "10")]
     pub sparse: bool,
     /// The epoch of the responding leader. Send it as last_fetched_epoch together with next_offset.
@@ -5766,6 +5772,7 @@ pub struct ConsumeRequest {
 }
 /// Nested message and enum types in `ConsumeRequest`.
 pub mod consume_request {
+    /// The first message of the stream.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Open {
         #[prost(message, repeated, tag = "1")]
@@ -5776,13 +5783,17 @@ pub mod consume_request {
         pub filter: ::core::option::Option<super::Filter>,
         #[prost(message, optional, tag = "4")]
         pub credit: ::core::option::Option<super::Credit>,
-        /// Set by group members, so that the leader can stop delivering to a fenced member.
+        /// These three fields are reserved and must be unset, because a partition's leader cannot verify
+        /// group membership. The coordinator fences a member's commits instead.
         #[prost(string, tag = "5")]
         pub group_id: ::prost::alloc::string::String,
         #[prost(string, tag = "6")]
         pub member_id: ::prost::alloc::string::String,
         #[prost(int64, tag = "7")]
         pub member_epoch: i64,
+        /// See FetchRequest.sparse.
+        #[prost(bool, tag = "8")]
+        pub sparse: bool,
     }
     /// Changes the position in partitions. Also adds, pauses (max_bytes 0) and removes partitions.
     #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5804,7 +5815,7 @@ pub mod consume_request {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Credit {
-    /// Bytes to add to the remaining credit.
+    /// Bytes to add to the remaining credit. For Log.Consume, a batch costs the size of its body.
     #[prost(int64, tag = "1")]
     pub bytes: i64,
     /// Records to add to the remaining credit. For Log.Consume, 0 means no record limit. Queue.Receive
@@ -5814,12 +5825,16 @@ pub struct Credit {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeResponse {
+    /// The number of Seek messages that the server had applied. After a seek, discard that partition's
+    /// responses with a lower count.
+    #[prost(uint64, tag = "3")]
+    pub seek_count: u64,
     #[prost(oneof = "consume_response::Response", tags = "1, 2")]
     pub response: ::core::option::Option<consume_response::Response>,
 }
 /// Nested message and enum types in `ConsumeResponse`.
 pub mod consume_response {
-    /// Sent while the stream is idle, and once when it reaches the end of the log.
+    /// Sent every 5 seconds while the stream is idle, and once when it reaches the end of the log.
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Keepalive {
         #[prost(message, repeated, tag = "1")]
@@ -5827,6 +5842,8 @@ pub mod consume_response {
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Response {
+        /// Has no batches if the position only advanced over filtered or aborted records. After an error
+        /// or a diverging offset, the partition is removed from the stream until a Seek adds it again.
         #[prost(message, tag = "1")]
         Batch(super::FetchedPartition),
         #[prost(message, tag = "2")]
@@ -6026,8 +6043,9 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("flotilla.v1.Log", "Fetch"));
             self.inner.unary(req, path, codec).await
         }
-        /// Streams record batches with credit-based flow control: the bytes in flight never exceed the
-        /// client's credit. Not implemented: returns UNIMPLEMENTED. Use Fetch instead.
+        /// Pushes record batches with credit-based flow control. A whole batch is sent whenever the credit
+        /// is positive, so the credit can be overdrawn by one batch. After a half-close, the stream ends
+        /// when it has no credit or no active partition left.
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ConsumeRequest>,
@@ -6115,8 +6133,9 @@ pub mod log_server {
             >
             + std::marker::Send
             + 'static;
-        /// Streams record batches with credit-based flow control: the bytes in flight never exceed the
-        /// client's credit. Not implemented: returns UNIMPLEMENTED. Use Fetch instead.
+        /// Pushes record batches with credit-based flow control. A whole batch is sent whenever the credit
+        /// is positive, so the credit can be overdrawn by one batch. After a half-close, the stream ends
+        /// when it has no credit or no active partition left.
         async fn consume(
             &self,
             request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
@@ -6533,7 +6552,9 @@ pub mod receive_request {
         /// The initial credit. If unset, no records are delivered until a Credit message arrives.
         #[prost(message, optional, tag = "5")]
         pub credit: ::core::option::Option<super::Credit>,
-        /// Not implemented: a non-empty filter fails with UNIMPLEMENTED.
+        /// If this stream creates the group, the group gets this filter, which requires feature level 6.
+        /// Otherwise the call fails with INVALID_ARGUMENT unless the group has the same filter. If
+        /// unset, the group's filter applies.
         #[prost(message, optional, tag = "6")]
         pub filter: ::core::option::Option<super::Filter>,
         /// When reopening a stream, the delivery IDs that are still in flight. The worker keeps these
@@ -6545,7 +6566,7 @@ pub mod receive_request {
         /// delivers one record at a time.
         #[prost(bool, tag = "8")]
         pub confirms_start: bool,
-        /// If true, the server sends GroupState first, and again whenever the policy changes.
+        /// If true, the server sends GroupState first, and again whenever it changes.
         #[prost(bool, tag = "9")]
         pub report_group: bool,
         /// If true and the group does not exist in any topic, fail with NOT_FOUND instead of creating it
@@ -6624,6 +6645,9 @@ pub mod receive_response {
         /// Unset if the group has the default policy.
         #[prost(message, optional, tag = "2")]
         pub custom_policy: ::core::option::Option<super::QueuePolicy>,
+        /// The group's filter, as a canonical expression. Unset if it has none.
+        #[prost(message, optional, tag = "3")]
+        pub filter: ::core::option::Option<super::Filter>,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Response {
@@ -7066,7 +7090,7 @@ pub mod stats_response {
         #[prost(string, tag = "13")]
         pub transactional_id: ::prost::alloc::string::String,
         /// Not a state: how many of the counted records the leader has not examined, so that they may be
-        /// in another state or aborted. The counts are exact if this is 0.
+        /// in another state, aborted or excluded by the filter. The counts are exact if this is 0.
         #[prost(int64, tag = "14")]
         pub unscanned: i64,
         /// Set while the group is paused. Available records are not delivered until then.
@@ -7874,6 +7898,20 @@ pub struct HeartbeatRequest {
     /// group. Older nodes ignore this field.
     #[prost(bool, tag = "11")]
     pub start_at_end: bool,
+    /// Set in every heartbeat of a client that applies Assignment.filter. A group with a filter rejects
+    /// other clients with UNSUPPORTED_VERSION.
+    #[prost(bool, tag = "12")]
+    pub supports_filter: bool,
+    /// The filter that a joining member requires. Requires supports_filter. It becomes the filter of a
+    /// group that has no members, offsets or filter. Otherwise, the join fails with INVALID_ARGUMENT
+    /// unless the group has the same filter. If unset, the member accepts the group's filter. Older
+    /// nodes ignore this field, so verify that the assignment has a filter.
+    #[prost(message, optional, tag = "13")]
+    pub filter: ::core::option::Option<Filter>,
+    /// If true, `filter` is used only if the group does not exist. A member that rejoins sets this and
+    /// sends the filter of its last assignment.
+    #[prost(bool, tag = "14")]
+    pub restore_filter: bool,
 }
 /// Nested message and enum types in `HeartbeatRequest`.
 pub mod heartbeat_request {
@@ -7958,6 +7996,10 @@ pub struct Assignment {
     pub group_epoch: i64,
     #[prost(message, repeated, tag = "2")]
     pub entries: ::prost::alloc::vec::Vec<assignment::Entry>,
+    /// The group's filter, if any, as an expression. Send it with every fetch. When it changes, discard
+    /// prefetched records and continue from the current positions.
+    #[prost(message, optional, tag = "3")]
+    pub filter: ::core::option::Option<Filter>,
 }
 /// Nested message and enum types in `Assignment`.
 pub mod assignment {
@@ -8085,6 +8127,10 @@ pub struct Group {
     /// Conflicting settings of a queue group. Not set by ListGroups.
     #[prost(message, repeated, tag = "16")]
     pub warnings: ::prost::alloc::vec::Vec<group::Warning>,
+    /// The group receives only the records that match. Responses contain it as an expression. With a
+    /// filter, lag is an upper bound. Not set by ListGroups.
+    #[prost(message, optional, tag = "17")]
+    pub filter: ::core::option::Option<Filter>,
 }
 /// Nested message and enum types in `Group`.
 pub mod group {
@@ -8284,7 +8330,8 @@ pub struct GetGroupRequest {
 pub struct UpdateGroupRequest {
     #[prost(message, optional, tag = "1")]
     pub group: ::core::option::Option<Group>,
-    /// The fields to update: queue_policy or paused_until.
+    /// The field to update: queue_policy, paused_until or filter. An unset filter is removed. Setting a
+    /// filter with GROUP_TYPE_CONSUMER creates the group if it does not exist.
     #[prost(message, optional, tag = "2")]
     pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
 }
@@ -8654,8 +8701,8 @@ pub mod groups_client {
                 .insert(GrpcMethod::new("flotilla.v1.Groups", "GetGroup"));
             self.inner.unary(req, path, codec).await
         }
-        /// Pauses or resumes a group, or sets the policy of a queue group. Pausing a queue group requires
-        /// feature level 5.
+        /// Pauses or resumes a group, sets its filter, or sets the policy of a queue group. Pausing a queue
+        /// group requires feature level 5, and filters require feature level 6.
         pub async fn update_group(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateGroupRequest>,
@@ -8836,8 +8883,8 @@ pub mod groups_server {
             &self,
             request: tonic::Request<super::GetGroupRequest>,
         ) -> std::result::Result<tonic::Response<super::Group>, tonic::Status>;
-        /// Pauses or resumes a group, or sets the policy of a queue group. Pausing a queue group requires
-        /// feature level 5.
+        /// Pauses or resumes a group, sets its filter, or sets the policy of a queue group. Pausing a queue
+        /// group requires feature level 5, and filters require feature level 6.
         async fn update_group(
             &self,
             request: tonic::Request<super::UpdateGroupRequest>,
