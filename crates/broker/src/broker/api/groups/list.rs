@@ -98,6 +98,7 @@ mod tests {
                     lag: None,
                     topics: Vec::new(),
                     paused_until: None,
+                    filter: None,
                 }),
                 GroupType::Queue => ListedGroup::Queue(ListedQueue {
                     group: id,
