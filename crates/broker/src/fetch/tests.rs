@@ -178,7 +178,7 @@ async fn what_was_read_before_a_trim_is_handed_out() {
     let mut answer = empty(&asked);
     let mut reading = reader.begin_reading(&asked, &mut answer).await.expect("it is led here");
     let mut read_on = async |one_fits| {
-        reader.read_on(&mut reading, &mut answer, &request, 1 << 20, one_fits).await.unwrap()
+        reader.read_on(&mut reading, &mut answer, &request, &mut None, 1 << 20, one_fits).await.unwrap()
     };
     assert!(read_on(true).await > 0);
     node.produce(batch(&topic, &["c", "d"], None)).await.unwrap();
