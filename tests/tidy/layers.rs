@@ -10,6 +10,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("otlp", &["tls", "types"]),
     ("tls", &["types"]),
     ("http-client", &["tls", "types"]),
+    ("schema", &[]),
     ("store", &["types"]),
     ("machine", &["types"]),
     ("raft", &["machine", "store", "types"]),

@@ -13,6 +13,8 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("tokio-rustls", &["tls"]),
     ("rcgen", &["tls"]),
     ("x509-parser", &["tls"]),
+    ("jsonschema", &["schema"]),
+    ("prost-reflect", &["schema"]),
     ("config", &["server"]),
     ("clap", &["server", "cli"]),
     ("axum", &["server"]),

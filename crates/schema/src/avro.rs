@@ -1,0 +1,90 @@
+//! Avro schemas as a table of types, following version 1.12 of the specification.
+
+mod parse;
+
+mod compare;
+mod read;
+mod write;
+
+pub(crate) use compare::compare;
+pub(crate) use parse::parse;
+pub(crate) use read::{decode, validate};
+pub(crate) use write::encode;
+
+use serde_json::Value;
+
+/// An index into [`Schema::types`].
+type TypeId = usize;
+
+pub(crate) struct Schema {
+    types: Vec<Type>,
+    root: TypeId,
+}
+
+#[derive(Default)]
+struct Type {
+    kind: Kind,
+    /// The full name of a named type, or a keyword such as `int` or `array`.
+    name: String,
+    /// Full names.
+    aliases: Vec<String>,
+    /// The logical type with its parameters, such as `decimal(9, 2)`.
+    logical: Option<String>,
+}
+
+#[derive(Default)]
+enum Kind {
+    #[default]
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Fixed(u64),
+    Enum {
+        symbols: Vec<String>,
+        has_default: bool,
+    },
+    Array(TypeId),
+    Map(TypeId),
+    Union(Vec<TypeId>),
+    Record(Vec<Field>),
+}
+
+struct Field {
+    name: String,
+    aliases: Vec<String>,
+    type_id: TypeId,
+    default: Option<Value>,
+}
+
+impl Schema {
+    /// Whether the JSON form of a union needs the name of the branch.
+    fn is_ambiguous(&self, branches: &[TypeId]) -> bool {
+        branches.iter().filter(|&&branch| !matches!(self.types[branch].kind, Kind::Null)).nth(1).is_some()
+    }
+
+    /// A type as messages show it.
+    fn describe(&self, id: TypeId) -> String {
+        const BRANCHES_SHOWN: usize = 8;
+        let Type { kind, name, .. } = &self.types[id];
+        match kind {
+            Kind::Union(branches) => {
+                let names: Vec<_> =
+                    branches.iter().take(BRANCHES_SHOWN).map(|&id| self.types[id].name.as_str()).collect();
+                format!(
+                    "[{}{}]",
+                    names.join(", "),
+                    if branches.len() > BRANCHES_SHOWN { ", ..." } else { "" }
+                )
+            }
+            Kind::Record(_) => format!("record {name}"),
+            Kind::Enum { .. } => format!("enum {name}"),
+            Kind::Fixed(_) => format!("fixed {name}"),
+            _ => name.clone(),
+        }
+    }
+}

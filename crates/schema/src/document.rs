@@ -1,0 +1,139 @@
+//! JSON documents that can report the line and column of each of their values.
+
+use crate::error::{ParseError, ValueError, too_deep};
+use crate::limits::DEPTH_MAX;
+use crate::source::Source;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
+pub(crate) struct Document<'a> {
+    pub source: Source<'a>,
+    pub root: Value,
+}
+
+#[derive(PartialEq)]
+enum Segment {
+    Key(String),
+    Index(usize),
+}
+
+impl<'a> Document<'a> {
+    /// Also refuses duplicate keys, because `serde_json` would silently drop one of them.
+    pub fn parse(source: Source<'a>) -> Result<Self, ParseError> {
+        if let Some(offset) = excess_nesting(source.text.as_bytes()) {
+            return Err(source.error_at(offset, too_deep()));
+        }
+        let root = serde_json::from_str(source.text).map_err(|error| {
+            let offset = source.offset(error.line().saturating_sub(1), error.column().saturating_sub(1));
+            source.error_at(offset, format!("invalid JSON: {}", without_position(&error)))
+        })?;
+        let mut keys: Vec<BTreeSet<String>> = Vec::new();
+        let duplicate = find_value(source.text, |path| {
+            keys.resize_with(path.len(), BTreeSet::new);
+            matches!(path.last(), Some(Segment::Key(key)) if !keys[path.len() - 1].insert(key.clone()))
+        });
+        match duplicate {
+            Some(offset) => Err(source.error_at(offset, "duplicate key")),
+            None => Ok(Self { source, root }),
+        }
+    }
+
+    /// An error at `value`, which must be borrowed from this document.
+    pub fn error(&self, value: &Value, message: impl Display) -> ParseError {
+        let offset =
+            path_to(&self.root, value).and_then(|target| find_value(self.source.text, |path| path == target));
+        self.source.error_at(offset.unwrap_or(0), message)
+    }
+}
+
+/// Parses the JSON form of a record value.
+pub(crate) fn parse_value(json: &[u8]) -> Result<Value, ValueError> {
+    let text = str::from_utf8(json).map_err(|error| ValueError::new(format!("invalid JSON: {error}")))?;
+    Ok(Document::parse(Source { name: None, text }).map_err(ValueError::new)?.root)
+}
+
+/// The offset of the first bracket that is nested too deeply.
+pub(crate) fn excess_nesting(json: &[u8]) -> Option<usize> {
+    // Most values have few brackets. The compiler vectorizes this count.
+    let count = |chunk: &[u8]| chunk.iter().map(|&byte| u8::from(byte | 0x20 == b'{')).sum::<u8>();
+    if json.chunks(128).map(|chunk| usize::from(count(chunk))).sum::<usize>() <= DEPTH_MAX {
+        return None;
+    }
+    let (mut offset, mut depth) = (0, 0);
+    while let Some(byte) = json.get(offset) {
+        match byte {
+            b'"' => offset = closing_quote(json, offset),
+            b'{' | b'[' if depth == DEPTH_MAX => return Some(offset),
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        offset += 1;
+    }
+    None
+}
+
+/// The offset of the quote that matches the one at `start`. It is past the end if the string is unterminated.
+pub(crate) fn closing_quote(text: &[u8], start: usize) -> usize {
+    let mut offset = start + 1;
+    while offset < text.len() && text[offset] != text[start] {
+        offset += if text[offset] == b'\\' { 2 } else { 1 };
+    }
+    offset
+}
+
+fn without_position(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    text.rsplit_once(" at line ").map_or(text.as_str(), |(message, _)| message).to_owned()
+}
+
+fn path_to(from: &Value, target: &Value) -> Option<Vec<Segment>> {
+    let (mut path, segment) = match from {
+        _ if std::ptr::eq(from, target) => return Some(Vec::new()),
+        Value::Object(members) => members
+            .iter()
+            .find_map(|(key, value)| Some((path_to(value, target)?, Segment::Key(key.clone()))))?,
+        Value::Array(items) => items
+            .iter()
+            .enumerate()
+            .find_map(|(index, item)| Some((path_to(item, target)?, Segment::Index(index))))?,
+        _ => return None,
+    };
+    path.insert(0, segment);
+    Some(path)
+}
+
+/// The offset of the first value whose path matches. `text` must be valid JSON.
+fn find_value(text: &str, mut matches: impl FnMut(&[Segment]) -> bool) -> Option<usize> {
+    let bytes = text.as_bytes();
+    let (mut offset, mut path, mut expects_value) = (0, Vec::new(), true);
+    while let Some(&byte) = bytes.get(offset) {
+        let is_value = !byte.is_ascii_whitespace() && std::mem::take(&mut expects_value) && byte != b']';
+        if is_value && matches(&path) {
+            return Some(offset);
+        }
+        match (byte, path.last_mut()) {
+            (b'"', Some(Segment::Key(key))) if !is_value => {
+                let end = closing_quote(bytes, offset);
+                *key = serde_json::from_str(&text[offset..=end]).ok()?;
+                offset = end;
+            }
+            (b'"', _) => offset = closing_quote(bytes, offset),
+            (b':', _) => expects_value = true,
+            (b',', Some(Segment::Index(index))) => {
+                *index += 1;
+                expects_value = true;
+            }
+            (b'[', _) => {
+                path.push(Segment::Index(0));
+                expects_value = true;
+            }
+            (b'{', _) => path.push(Segment::Key(String::new())),
+            (b']' | b'}', _) => drop(path.pop()),
+            _ => {}
+        }
+        offset += 1;
+    }
+    None
+}

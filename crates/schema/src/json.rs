@@ -1,0 +1,106 @@
+//! JSON Schema. The `jsonschema` crate validates values and decides containment.
+//!
+//! A schema and its references are first translated to one [`Graph`] with the keywords of draft 2020-12. The library
+//! sees only self-contained documents that are generated from that graph.
+
+mod graph;
+mod keywords;
+mod resolve;
+
+mod close;
+mod compare;
+mod emit;
+
+pub(crate) use compare::compare;
+
+use crate::document::{Document, excess_nesting};
+use crate::error::{ParseError, ValueError};
+use crate::source::{Normalized, Source};
+use graph::{Graph, ROOT};
+use jsonschema::error::ValidationErrorKind;
+use jsonschema::json::JsonText;
+use jsonschema::paths::LocationSegment;
+use jsonschema::{Draft, PatternCache, PatternOptions, ValidationError, Validator};
+use serde_json::Value;
+use std::sync::OnceLock;
+
+const PATTERN_COMPILED_MAX_BYTES: usize = 2 << 20;
+
+pub(crate) struct Schema {
+    graph: Graph,
+    patterns: PatternCache,
+    validator: Validator<JsonText>,
+    /// Locates the mismatch in an invalid value. Compiled on first use.
+    diagnostic: OnceLock<Option<Validator<JsonText>>>,
+}
+
+pub(crate) fn parse(sources: &[Source<'_>]) -> Result<(Schema, Normalized), ParseError> {
+    let documents = sources.iter().copied().map(Document::parse).collect::<Result<Vec<_>, _>>()?;
+    let patterns = PatternCache::new();
+    let (graph, used) = resolve::resolve(&documents, &patterns)?;
+    let validator =
+        compile(&emit::document(&graph, ROOT), &patterns).map_err(|error| sources[0].error(error))?;
+    let normalized = used.into_iter().map(|index| (index, documents[index].root.to_string())).collect();
+    Ok((Schema { graph, patterns, validator, diagnostic: OnceLock::new() }, normalized))
+}
+
+impl Schema {
+    pub fn validate(&self, value: &[u8]) -> Result<(), ValueError> {
+        if excess_nesting(value).is_some() {
+            return Err(ValueError::too_deep());
+        }
+        let document =
+            JsonText::parse(value).map_err(|error| ValueError::new(format!("invalid JSON: {error}")))?;
+        if self.validator.is_valid(document.root()) {
+            return Ok(());
+        }
+        let diagnostic =
+            self.diagnostic.get_or_init(|| compile(&emit::diagnostic(&self.graph), &self.patterns).ok());
+        match diagnostic.as_ref().and_then(|validator| validator.validate(document.root()).err()) {
+            Some(error) => Err(value_error(&error)),
+            None => Err(ValueError::new("value does not match the schema")),
+        }
+    }
+}
+
+/// The `regex` engine matches in linear time, unlike the default engine.
+fn pattern_options() -> PatternOptions<jsonschema::Regex> {
+    PatternOptions::regex().size_limit(PATTERN_COMPILED_MAX_BYTES)
+}
+
+fn compile(
+    document: &Value,
+    patterns: &PatternCache,
+) -> Result<Validator<JsonText>, ValidationError<'static>> {
+    jsonschema::options_for::<JsonText>()
+        .offline()
+        .with_draft(Draft::Draft202012)
+        .should_validate_formats(true)
+        .with_pattern_options(pattern_options())
+        .with_pattern_cache(patterns.clone())
+        .build(document)
+}
+
+/// Messages do not quote the value, which may be large or confidential.
+fn value_error(error: &ValidationError<'_>) -> ValueError {
+    let innermost = match error.kind() {
+        ValidationErrorKind::Required { property: Value::String(name) } => ValueError::missing(name),
+        ValidationErrorKind::AdditionalProperties { unexpected }
+        | ValidationErrorKind::UnevaluatedProperties { unexpected }
+            if !unexpected.is_empty() =>
+        {
+            ValueError::new("the schema does not allow this field").in_field(&unexpected[0])
+        }
+        ValidationErrorKind::OneOfNotValid { .. } => {
+            ValueError::new("value does not match exactly one branch of oneOf")
+        }
+        ValidationErrorKind::AnyOf { .. } => ValueError::new("value does not match any branch of anyOf"),
+        ValidationErrorKind::Not { .. } => ValueError::new("value matches a schema that \"not\" excludes"),
+        ValidationErrorKind::FalseSchema => ValueError::new("the schema does not allow this value"),
+        _ => ValueError::new(error.masked()),
+    };
+    error.instance_path().iter().rev().fold(innermost, |error, segment| match segment {
+        LocationSegment::Property(name) => error.in_field(&name),
+        LocationSegment::Index(index) => error.in_item(index),
+    })
+}

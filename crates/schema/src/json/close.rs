@@ -1,0 +1,117 @@
+//! Restricts a writer's objects to their declared properties, so that a reader may add an optional one.
+//!
+//! The parts of an `allOf` describe one object together, and closing each part would exclude the properties of the
+//! others. An object is therefore closed once, at its outermost schema, with the names from all parts. Leaving an
+//! object open is always safe: it can only turn a compatible verdict into a refusal.
+
+use super::graph::{ANY, Edge, Graph, NEVER, Node, NodeId, ROOT, strings};
+use super::keywords::members;
+use std::collections::BTreeSet;
+
+/// Many objects can inherit from one large definition. After this many bytes of names, the remaining objects stay open.
+const NAMES_MAX_BYTES: usize = 2 << 20;
+
+/// Appends a closed copy of each node, and returns the copy of the root.
+pub(super) fn close(open: &Graph) -> (Graph, NodeId) {
+    let mut closer = Closer { open, bytes_left: NAMES_MAX_BYTES };
+    let mut graph = open.clone();
+    graph.nodes.extend(open.nodes.iter().map(|node| closer.close(node).unwrap_or_else(|| node.clone())));
+    (graph, closer.closed(ROOT))
+}
+
+struct Closer<'a> {
+    open: &'a Graph,
+    bytes_left: usize,
+}
+
+impl<'a> Closer<'a> {
+    fn closed(&self, id: NodeId) -> NodeId {
+        if id < ROOT { id } else { id + self.open.nodes.len() }
+    }
+
+    fn close(&mut self, node: &'a Node) -> Option<Node> {
+        let mut closed = node.clone();
+        if only_delegates(node) {
+            closed.edges.iter_mut().for_each(|edge| edge.target = self.closed(edge.target));
+            return Some(closed);
+        }
+        let parts = self.parts(node)?;
+        if parts.iter().any(|part| part.has_any(&["const", "enum"])) {
+            return None;
+        }
+        // A child can be closed only if no other subschema may describe the same property or item.
+        let inherited = || parts[1..].iter().flat_map(|part| &part.edges).filter(|edge| !edge.is_in_place());
+        let inherited_names: BTreeSet<_> = inherited().map(|edge| &edge.key).collect();
+        let has_overlap = inherited().any(|edge| edge.keyword != "properties") || node.has_any(&["contains"]);
+        let (patterns, has_properties) =
+            (node.edges("patternProperties").count(), node.has_any(&["properties"]));
+        for edge in &mut closed.edges {
+            let is_sole = match edge.keyword {
+                "properties" => patterns == 0 && !inherited_names.contains(&edge.key),
+                "patternProperties" => patterns == 1 && !has_properties && inherited_names.is_empty(),
+                "additionalProperties" => inherited_names.is_empty(),
+                keyword => matches!(keyword, "items" | "prefixItems"),
+            };
+            if is_sole && !has_overlap {
+                edge.target = self.closed(edge.target);
+            }
+        }
+        let mut names: BTreeSet<_> = parts.iter().copied().flat_map(declared).collect();
+        if parts.iter().any(|part| part.has_any(&["properties"]))
+            && !parts.iter().any(|part| covers_undeclared(part, names.len()))
+        {
+            for edge in &node.edges {
+                names.remove(&(edge.keyword, edge.key.as_str()));
+            }
+            closed.edges.extend(names.into_iter().map(|(keyword, key)| Edge::new(keyword, key, ANY)));
+            closed.edges.push(Edge::new("additionalProperties", "", NEVER));
+        }
+        Some(closed)
+    }
+
+    /// The node, followed by all subschemas that apply to the same value.
+    fn parts(&mut self, node: &'a Node) -> Option<Vec<&'a Node>> {
+        let (mut parts, mut seen, mut next) = (vec![node], BTreeSet::new(), 0);
+        while let Some(&part) = parts.get(next) {
+            let bytes = part.edges.len() + declared(part).map(|(_, name)| name.len() + 8).sum::<usize>();
+            self.bytes_left = self.bytes_left.saturating_sub(bytes);
+            if self.bytes_left == 0 {
+                return None;
+            }
+            let unseen = part.edges.iter().filter(|edge| edge.is_in_place() && seen.insert(edge.target));
+            parts.extend(unseen.map(|edge| &self.open.nodes[edge.target]));
+            next += 1;
+        }
+        Some(parts)
+    }
+}
+
+/// Whether each value is completely described by one of the node's targets.
+fn only_delegates(node: &Node) -> bool {
+    let is_union = |keyword| node.edges.iter().all(|edge| edge.keyword == keyword);
+    node.assertions.keys().all(|keyword| keyword == "type")
+        && (is_union("anyOf")
+            || is_union("oneOf")
+            || matches!(node.edges[..], [Edge { keyword: "$ref" | "allOf", .. }]))
+}
+
+/// Whether the schema has its own rule for undeclared properties, or needs some.
+fn covers_undeclared(node: &Node, declared: usize) -> bool {
+    let minimum = node.assertions.get("minProperties").and_then(|minimum| minimum.as_f64());
+    node.has_any(&["additionalProperties", "unevaluatedProperties", "propertyNames"])
+        || minimum > Some(declared as f64)
+}
+
+/// Each property name or pattern that a node mentions, with the keyword that would declare it.
+fn declared(node: &Node) -> impl Iterator<Item = (&'static str, &str)> {
+    let dependent = node.assertions.get("dependentRequired").into_iter().flat_map(members);
+    let keys = |keyword| node.edges(keyword).map(|edge| edge.key.as_str());
+    let names = dependent
+        .flat_map(|(name, others)| strings(others).chain([name]))
+        .chain(node.required())
+        .chain(keys("properties"))
+        .chain(keys("dependentSchemas"));
+    names
+        .map(|name| ("properties", name))
+        .chain(keys("patternProperties").map(|pattern| ("patternProperties", pattern)))
+}

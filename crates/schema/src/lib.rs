@@ -1,0 +1,50 @@
+//! JSON Schema, Protobuf and Avro: parsing, compatibility checks, validation and conversion to and from JSON.
+//!
+//! ```
+//! use flotilla_schema::{Compatibility, Format, Schema, Strictness};
+//!
+//! let parse = |text| Schema::parse(Format::Protobuf, text, &[]);
+//! let old = parse("syntax = 'proto3'; message Order { int64 id = 1; }")?;
+//! let new = parse("syntax = 'proto3'; message Order { string id = 1; }")?;
+//!
+//! let value = old.codec(&[])?.encode(br#"{"id": 7}"#)?;
+//! assert_eq!(new.codec(&[])?.validate(&value).unwrap_err().path(), "$.id");
+//!
+//! let changes = new.check(&[old], Compatibility::Backward, Strictness::Lenient);
+//! assert_eq!(changes[0].path, "Order.id");
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! Start with [`Schema`]. Parsing and comparing large schemas can take seconds, so a server calls them on a blocking
+//! pool. Verdicts and normalized forms may change with a library upgrade, so a state machine must not compute them.
+//!
+//! # Invariants
+//!
+//! - The crate does no I/O. The caller supplies every [`Reference`] (`tests::refused`).
+//! - Recursion and work are bounded for every schema and value (`tests::bounds`).
+//! - A reader that is reported compatible accepts the writer's values, as [`Strictness`] defines them. An undecided
+//!   comparison is reported as a breaking change (`tests::property`).
+
+mod schema;
+
+mod codec;
+mod compatibility;
+mod error;
+pub mod limits;
+mod source;
+pub mod wire;
+
+mod avro;
+mod json;
+mod protobuf;
+
+mod cursor;
+mod document;
+#[cfg(test)]
+mod tests;
+
+pub use codec::Codec;
+pub use compatibility::{BreakingChange, Compatibility, Direction, Strictness};
+pub use error::{ParseError, Position, ValueError};
+pub use schema::{Fingerprint, Format, Schema};
+pub use source::Reference;
