@@ -21,7 +21,7 @@ enum Segment {
 impl<'a> Document<'a> {
     /// Also refuses duplicate keys, because `serde_json` would silently drop one of them.
     pub fn parse(source: Source<'a>) -> Result<Self, ParseError> {
-        if let Some(offset) = excess_nesting(source.text.as_bytes()) {
+        if let Some(offset) = excess_nesting(source.text.as_bytes(), DEPTH_MAX) {
             return Err(source.error_at(offset, too_deep()));
         }
         let root = serde_json::from_str(source.text).map_err(|error| {
@@ -54,17 +54,17 @@ pub(crate) fn parse_value(json: &[u8]) -> Result<Value, ValueError> {
 }
 
 /// The offset of the first bracket that is nested too deeply.
-pub(crate) fn excess_nesting(json: &[u8]) -> Option<usize> {
+pub(crate) fn excess_nesting(json: &[u8], depth_max: usize) -> Option<usize> {
     // Most values have few brackets. The compiler vectorizes this count.
     let count = |chunk: &[u8]| chunk.iter().map(|&byte| u8::from(byte | 0x20 == b'{')).sum::<u8>();
-    if json.chunks(128).map(|chunk| usize::from(count(chunk))).sum::<usize>() <= DEPTH_MAX {
+    if json.chunks(128).map(|chunk| usize::from(count(chunk))).sum::<usize>() <= depth_max {
         return None;
     }
     let (mut offset, mut depth) = (0, 0);
     while let Some(byte) = json.get(offset) {
         match byte {
             b'"' => offset = closing_quote(json, offset),
-            b'{' | b'[' if depth == DEPTH_MAX => return Some(offset),
+            b'{' | b'[' if depth == depth_max => return Some(offset),
             b'{' | b'[' => depth += 1,
             b'}' | b']' => depth = depth.saturating_sub(1),
             _ => {}

@@ -1,4 +1,4 @@
-//! JSON Schema. The `jsonschema` crate validates values and decides containment.
+//! JSON Schema. The `jsonschema` crate validates values and compares small subschemas.
 //!
 //! A schema and its references are first translated to one [`Graph`] with the keywords of draft 2020-12. The library
 //! sees only self-contained documents that are generated from that graph.
@@ -6,15 +6,20 @@
 mod graph;
 mod keywords;
 mod resolve;
+mod unevaluated;
 
 mod close;
 mod compare;
+mod containment;
 mod emit;
+mod prove;
+mod view;
 
 pub(crate) use compare::compare;
 
 use crate::document::{Document, excess_nesting};
 use crate::error::{ParseError, ValueError};
+use crate::limits::DEPTH_MAX;
 use crate::source::{Normalized, Source};
 use graph::{Graph, ROOT};
 use jsonschema::error::ValidationErrorKind;
@@ -25,6 +30,8 @@ use serde_json::Value;
 use std::sync::OnceLock;
 
 const PATTERN_COMPILED_MAX_BYTES: usize = 2 << 20;
+/// Locating a mismatch needs much more stack than detecting it. This limits the nested subschemas that it may visit.
+const DIAGNOSTIC_LEVELS_MAX: usize = 256;
 
 pub(crate) struct Schema {
     graph: Graph,
@@ -32,6 +39,8 @@ pub(crate) struct Schema {
     validator: Validator<JsonText>,
     /// Locates the mismatch in an invalid value. Compiled on first use.
     diagnostic: OnceLock<Option<Validator<JsonText>>>,
+    /// A mismatch in a deeper value is reported without its path.
+    diagnostic_depth: usize,
 }
 
 pub(crate) fn parse(sources: &[Source<'_>]) -> Result<(Schema, Normalized), ParseError> {
@@ -41,12 +50,13 @@ pub(crate) fn parse(sources: &[Source<'_>]) -> Result<(Schema, Normalized), Pars
     let validator =
         compile(&emit::document(&graph, ROOT), &patterns).map_err(|error| sources[0].error(error))?;
     let normalized = used.into_iter().map(|index| (index, documents[index].root.to_string())).collect();
-    Ok((Schema { graph, patterns, validator, diagnostic: OnceLock::new() }, normalized))
+    let diagnostic_depth = graph.in_place_depth().map_or(0, |depth| DIAGNOSTIC_LEVELS_MAX / (depth + 1));
+    Ok((Schema { graph, patterns, validator, diagnostic: OnceLock::new(), diagnostic_depth }, normalized))
 }
 
 impl Schema {
     pub fn validate(&self, value: &[u8]) -> Result<(), ValueError> {
-        if excess_nesting(value).is_some() {
+        if excess_nesting(value, DEPTH_MAX).is_some() {
             return Err(ValueError::too_deep());
         }
         let document =
@@ -56,7 +66,9 @@ impl Schema {
         }
         let diagnostic =
             self.diagnostic.get_or_init(|| compile(&emit::diagnostic(&self.graph), &self.patterns).ok());
-        match diagnostic.as_ref().and_then(|validator| validator.validate(document.root()).err()) {
+        let diagnostic =
+            diagnostic.as_ref().filter(|_| excess_nesting(value, self.diagnostic_depth).is_none());
+        match diagnostic.and_then(|validator| validator.validate(document.root()).err()) {
             Some(error) => Err(value_error(&error)),
             None => Err(ValueError::new("value does not match the schema")),
         }
@@ -85,10 +97,7 @@ fn compile(
 fn value_error(error: &ValidationError<'_>) -> ValueError {
     let innermost = match error.kind() {
         ValidationErrorKind::Required { property: Value::String(name) } => ValueError::missing(name),
-        ValidationErrorKind::AdditionalProperties { unexpected }
-        | ValidationErrorKind::UnevaluatedProperties { unexpected }
-            if !unexpected.is_empty() =>
-        {
+        ValidationErrorKind::AdditionalProperties { unexpected } if !unexpected.is_empty() => {
             ValueError::new("the schema does not allow this field").in_field(&unexpected[0])
         }
         ValidationErrorKind::OneOfNotValid { .. } => {

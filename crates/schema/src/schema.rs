@@ -182,7 +182,7 @@ impl Schema {
                     _ if report.is_full() => return changes,
                     (Model::Json(reader), Model::Json(writer)) => json::compare(reader, writer, report),
                     (Model::Protobuf(reader), Model::Protobuf(writer)) => {
-                        protobuf::compare(&reader.file, &writer.file, report)
+                        protobuf::compare(&reader.file, &writer.file, report);
                     }
                     (Model::Avro(reader), Model::Avro(writer)) => avro::compare(reader, writer, report),
                     _ => report.changed("$", "format", reader.format().name(), writer.format().name()),

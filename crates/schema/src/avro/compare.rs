@@ -41,7 +41,7 @@ impl Comparison<'_, '_> {
             match candidates.iter().filter_map(ranked).min_by_key(|&(rank, _)| rank) {
                 Some((_, read)) => self.matched(read, written, path),
                 None if written == writer_id => {
-                    self.report.changed(path, "type", reader.describe(reader_id), writer.describe(writer_id))
+                    self.report.changed(path, "type", reader.describe(reader_id), writer.describe(writer_id));
                 }
                 None => {
                     let (role, _) = self.report.roles();
@@ -66,10 +66,10 @@ impl Comparison<'_, '_> {
             (Kind::Array(read), Kind::Array(written)) => self.types(*read, *written, &format!("{path}[*]")),
             (Kind::Map(read), Kind::Map(written)) => self.types(*read, *written, &format!("{path}.*")),
             (Kind::Fixed(read), Kind::Fixed(written)) if read != written => {
-                self.report.changed(path, "size", read, written)
+                self.report.changed(path, "size", read, written);
             }
             (Kind::Record(_) | Kind::Enum { .. }, _) if self.seen.insert((reader_id, writer_id)) => {
-                self.pending.push_back((reader_id, writer_id))
+                self.pending.push_back((reader_id, writer_id));
             }
             _ => {}
         }
@@ -105,10 +105,10 @@ impl Comparison<'_, '_> {
                 field.aliases.iter().chain([&field.name]).filter(|name| written.contains_key(name)).collect();
             match names.first() {
                 Some(&name) if names.len() == 1 && used.insert(name) => {
-                    self.types(field.type_id, written[name], &path)
+                    self.types(field.type_id, written[name], &path);
                 }
                 Some(_) => {
-                    self.report.add(&path, format!("aliases match the fields of {writer_role} ambiguously"))
+                    self.report.add(&path, format!("aliases match the fields of {writer_role} ambiguously"));
                 }
                 None if field.default.is_some() => {}
                 None => self.report.add(

@@ -63,7 +63,7 @@ impl<'a, const JSON: bool> Reader<'a, JSON> {
             Kind::Fixed(size) => self.input.take(*size).map(|bytes| self.emit_bytes(bytes))?,
             Kind::String => self.string().map(drop)?,
             Kind::Enum { symbols, .. } => {
-                self.select("enum", symbols).map(|symbol| self.emit(format_args!("\"{symbol}\"")))?
+                self.select("enum", symbols).map(|symbol| self.emit(format_args!("\"{symbol}\"")))?;
             }
             Kind::Union(branches) => self.union(branches, depth)?,
             _ if depth == DEPTH_MAX => return Err(ValueError::too_deep()),

@@ -54,7 +54,7 @@ impl<'a> Writer<'a> {
             (Kind::Null, Value::Null) => {}
             (Kind::Boolean, Value::Bool(flag)) => self.out.push(u8::from(*flag)),
             (Kind::Int, _) => {
-                self.long(value.as_i64().filter(|&n| i32::try_from(n).is_ok()).ok_or_else(mismatch)?)
+                self.long(value.as_i64().filter(|&n| i32::try_from(n).is_ok()).ok_or_else(mismatch)?);
             }
             (Kind::Long, _) => self.long(value.as_i64().ok_or_else(mismatch)?),
             (Kind::Float, _) => {
@@ -85,14 +85,14 @@ impl<'a> Writer<'a> {
             (Kind::Array(item), Value::Array(items)) => {
                 self.block(items.iter().enumerate(), |writer, (index, value)| {
                     writer.value(*item, value, depth + 1).map_err(|error| error.in_item(index))
-                })?
+                })?;
             }
             (Kind::Map(item), Value::Object(members)) => {
                 self.block(members.iter(), |writer, (key, value)| {
                     writer.spend(key.len())?;
                     writer.bytes(key.as_bytes());
                     writer.value(*item, value, depth + 1).map_err(|error| error.in_field(key))
-                })?
+                })?;
             }
             _ => return Err(mismatch()),
         }

@@ -15,7 +15,9 @@ const NAMES_MAX_BYTES: usize = 2 << 20;
 pub(super) fn close(open: &Graph) -> (Graph, NodeId) {
     let mut closer = Closer { open, bytes_left: NAMES_MAX_BYTES };
     let mut graph = open.clone();
-    graph.nodes.extend(open.nodes.iter().map(|node| closer.close(node).unwrap_or_else(|| node.clone())));
+    for (id, node) in open.nodes.iter().enumerate() {
+        graph.nodes.push(Node { original: Some(id), ..closer.close(id).unwrap_or_else(|| node.clone()) });
+    }
     (graph, closer.closed(ROOT))
 }
 
@@ -29,13 +31,14 @@ impl<'a> Closer<'a> {
         if id < ROOT { id } else { id + self.open.nodes.len() }
     }
 
-    fn close(&mut self, node: &'a Node) -> Option<Node> {
+    fn close(&mut self, id: NodeId) -> Option<Node> {
+        let node = &self.open.nodes[id];
         let mut closed = node.clone();
         if only_delegates(node) {
             closed.edges.iter_mut().for_each(|edge| edge.target = self.closed(edge.target));
             return Some(closed);
         }
-        let parts = self.parts(node)?;
+        let parts = self.parts(id)?;
         if parts.iter().any(|part| part.has_any(&["const", "enum"])) {
             return None;
         }
@@ -70,18 +73,11 @@ impl<'a> Closer<'a> {
     }
 
     /// The node, followed by all subschemas that apply to the same value.
-    fn parts(&mut self, node: &'a Node) -> Option<Vec<&'a Node>> {
-        let (mut parts, mut seen, mut next) = (vec![node], BTreeSet::new(), 0);
-        while let Some(&part) = parts.get(next) {
-            let bytes = part.edges.len() + declared(part).map(|(_, name)| name.len() + 8).sum::<usize>();
-            self.bytes_left = self.bytes_left.saturating_sub(bytes);
-            if self.bytes_left == 0 {
-                return None;
-            }
-            let unseen = part.edges.iter().filter(|edge| edge.is_in_place() && seen.insert(edge.target));
-            parts.extend(unseen.map(|edge| &self.open.nodes[edge.target]));
-            next += 1;
-        }
+    fn parts(&mut self, id: NodeId) -> Option<Vec<&'a Node>> {
+        let parts = (self.bytes_left > 0).then(|| self.open.reachable(id, Edge::is_in_place))?;
+        let bytes =
+            |part: &&Node| part.edges.len() + declared(part).map(|(_, name)| name.len() + 8).sum::<usize>();
+        self.bytes_left = self.bytes_left.saturating_sub(parts.iter().map(bytes).sum());
         Some(parts)
     }
 }
@@ -98,8 +94,7 @@ fn only_delegates(node: &Node) -> bool {
 /// Whether the schema has its own rule for undeclared properties, or needs some.
 fn covers_undeclared(node: &Node, declared: usize) -> bool {
     let minimum = node.assertions.get("minProperties").and_then(|minimum| minimum.as_f64());
-    node.has_any(&["additionalProperties", "unevaluatedProperties", "propertyNames"])
-        || minimum > Some(declared as f64)
+    node.has_any(&["additionalProperties", "propertyNames"]) || minimum > Some(declared as f64)
 }
 
 /// Each property name or pattern that a node mentions, with the keyword that would declare it.

@@ -26,9 +26,7 @@ pub(super) fn diagnostic(graph: &Graph) -> Value {
 pub(super) fn selector(graph: &Graph, node: &Node) -> Value {
     let mut selector = node.assertions.get("type").map_or_else(|| json!({}), |kind| json!({ "type": kind }));
     for edge in node.edges("properties") {
-        let assertions = &graph.nodes[edge.target].assertions;
-        let single = || assertions.get("enum")?.as_array().filter(|values| values.len() == 1)?.first();
-        if let Some(constant) = assertions.get("const").or_else(single) {
+        if let Some(constant) = graph.nodes[edge.target].constant() {
             selector["properties"][&edge.key] = json!({ "const": constant });
         }
     }
@@ -38,7 +36,7 @@ pub(super) fn selector(graph: &Graph, node: &Node) -> Value {
 struct Emitter<'a> {
     graph: &'a Graph,
     is_diagnostic: bool,
-    /// Definitions are numbered in order of first use, so that equal subschemas of two graphs yield equal documents.
+    /// The number of each node's definition.
     numbers: BTreeMap<NodeId, usize>,
     pending: Vec<NodeId>,
     /// The selector of each union branch, and the number of each distinct selector.

@@ -1,6 +1,7 @@
 //! A JSON Schema as a graph of subschemas, with references resolved and annotations removed.
 
 use serde_json::{Map, Value};
+use std::collections::BTreeSet;
 
 pub(super) type NodeId = usize;
 
@@ -10,7 +11,7 @@ pub(super) const NEVER: NodeId = 1;
 pub(super) const ROOT: NodeId = 2;
 
 /// The validator recurses once for each in-place edge, at each level of a value.
-const IN_PLACE_DEPTH_MAX: usize = 24;
+const IN_PLACE_DEPTH_MAX: usize = 16;
 
 #[derive(Clone)]
 pub(super) struct Graph {
@@ -24,6 +25,8 @@ pub(super) struct Node {
     pub edges: Vec<Edge>,
     /// Whether a `$ref` points here. Other nodes form trees.
     pub is_shared: bool,
+    /// For a closed copy, the node that it restricts.
+    pub original: Option<NodeId>,
 }
 
 #[derive(Clone)]
@@ -37,6 +40,11 @@ pub(super) struct Edge {
 impl Edge {
     pub fn new(keyword: &'static str, key: &str, target: NodeId) -> Self {
         Self { keyword, key: key.to_owned(), target }
+    }
+
+    /// Whether every value must match the target.
+    pub fn is_conjunct(&self) -> bool {
+        matches!(self.keyword, "$ref" | "allOf")
     }
 
     /// Whether the target applies to the same value, not to a property or an item.
@@ -61,12 +69,45 @@ impl Node {
         keywords.iter().any(|keyword| self.assertions.contains_key(*keyword) || self.child(keyword).is_some())
     }
 
+    /// The only value that the node can accept.
+    pub fn constant(&self) -> Option<&Value> {
+        let single = || self.assertions.get("enum")?.as_array().filter(|values| values.len() == 1)?.first();
+        self.assertions.get("const").or_else(single)
+    }
+
     pub fn required(&self) -> impl Iterator<Item = &str> {
         self.assertions.get("required").into_iter().flat_map(strings)
     }
 }
 
 impl Graph {
+    /// Adds the nodes of another graph, and returns the new id of its root.
+    pub fn append(&mut self, other: &Self) -> NodeId {
+        let shift = self.nodes.len();
+        self.nodes.extend_from_slice(&other.nodes);
+        for edge in
+            self.nodes[shift..].iter_mut().flat_map(|node| &mut node.edges).filter(|edge| edge.target >= ROOT)
+        {
+            edge.target += shift;
+        }
+        ROOT + shift
+    }
+
+    /// A node, followed by the nodes that the selected edges lead to.
+    pub fn reachable(&self, id: NodeId, follows: impl Fn(&Edge) -> bool) -> Vec<&Node> {
+        let (mut found, mut seen, mut pending) = (Vec::new(), BTreeSet::new(), vec![id]);
+        while let Some(node) = pending.pop().map(|id| &self.nodes[id]) {
+            found.push(node);
+            pending.extend(
+                node.edges
+                    .iter()
+                    .filter(|edge| follows(edge) && seen.insert(edge.target))
+                    .map(|edge| edge.target),
+            );
+        }
+        found
+    }
+
     /// Skips nodes that only wrap one other node.
     pub fn unwrap_aliases(&self, mut id: NodeId) -> NodeId {
         while let [Edge { keyword: "$ref" | "allOf" | "anyOf" | "oneOf", target, .. }] =
@@ -78,15 +119,19 @@ impl Graph {
         id
     }
 
-    /// Refuses cycles and long chains of in-place edges, and returns the node at which they start.
-    pub fn check_in_place_depth(&self) -> Result<(), (NodeId, String)> {
+    /// The longest chain of in-place edges. For a cycle or too long a chain, the error has the node at its start.
+    pub fn in_place_depth(&self) -> Result<usize, (NodeId, String)> {
         // After n rounds, this marks the nodes that start a chain of n edges.
         let mut starts_chain = vec![true; self.nodes.len()];
-        for _ in 0..=IN_PLACE_DEPTH_MAX {
+        let mut id = ROOT;
+        for depth in 0..=IN_PLACE_DEPTH_MAX {
             let continues = |edge: &Edge| starts_chain[edge.target] && edge.is_in_place();
             starts_chain = self.nodes.iter().map(|node| node.edges.iter().any(continues)).collect();
+            match starts_chain.iter().position(|&starts| starts) {
+                Some(start) => id = start,
+                None => return Ok(depth),
+            }
         }
-        let Some(id) = starts_chain.iter().position(|&starts| starts) else { return Ok(()) };
         Err((
             id,
             format!(

@@ -151,7 +151,7 @@ pub(super) fn subschemas(schema: &Value, draft: Draft) -> Vec<(&'static str, &st
         match shape(keyword) {
             Shape::Single => found.push((keyword, "", value)),
             Shape::List => {
-                found.extend(value.as_array().into_iter().flatten().map(|item| (keyword, "", item)))
+                found.extend(value.as_array().into_iter().flatten().map(|item| (keyword, "", item)));
             }
             Shape::Map => {
                 let schemas =

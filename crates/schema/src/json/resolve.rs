@@ -2,7 +2,7 @@
 
 use super::graph::{ANY, Edge, Graph, NEVER, Node, NodeId, ROOT};
 use super::keywords::{self, UNDECLARED};
-use super::{PATTERN_COMPILED_MAX_BYTES, compile};
+use super::{PATTERN_COMPILED_MAX_BYTES, compile, unevaluated};
 use crate::document::Document;
 use crate::error::ParseError;
 use crate::source::{check_name_length, unresolved};
@@ -37,10 +37,12 @@ pub(super) fn resolve(documents: &[Document<'_>], cache: &PatternCache) -> Resul
         resolver.graph.nodes[target].is_shared = true;
         resolver.graph.nodes[id].edges.push(Edge::new("$ref", "", target));
     }
-    resolver.graph.check_in_place_depth().map_err(|(id, message)| {
-        let origin = &resolver.origins[&id];
-        resolver.error(origin, origin.value, message)
-    })?;
+    resolver.graph.in_place_depth().and_then(|_| unevaluated::replace(&mut resolver.graph)).map_err(
+        |(id, message)| {
+            let origin = &resolver.origins[&id];
+            resolver.error(origin, origin.value, message)
+        },
+    )?;
     Ok((resolver.graph, used))
 }
 
@@ -109,7 +111,7 @@ impl<'a> Resolver<'a> {
         origin.draft = self.draft(&origin)?;
         match value {
             Value::Bool(accepts) => {
-                self.graph.nodes[id].edges.push(Edge::new("allOf", "", if *accepts { ANY } else { NEVER }))
+                self.graph.nodes[id].edges.push(Edge::new("allOf", "", if *accepts { ANY } else { NEVER }));
             }
             Value::Object(_) if keywords::is_only_reference(value, origin.draft) => {}
             Value::Object(_) => {

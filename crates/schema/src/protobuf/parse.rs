@@ -112,11 +112,25 @@ fn read(source: Source<'_>, name: &str) -> Result<(FileDescriptorProto, Option<V
     }
     precheck::text(source.text).map_err(|(offset, message)| source.error_at(offset, message))?;
     let file = protox_parse::parse(name, source.text).map_err(|error| {
-        let offset = error.span().map_or(source.text.len(), |span| span.start);
-        let is_edition = source.text.get(offset..).is_some_and(|rest| rest.starts_with("edition"));
-        source.error_at(offset, if is_edition { precheck::EDITIONS.to_owned() } else { error.to_string() })
+        let span = error.span().unwrap_or(source.text.len()..source.text.len());
+        source.error_at(span.start, reword(error.to_string(), source.text.get(span).unwrap_or_default()))
     })?;
     Ok((file, None))
+}
+
+/// Replaces the parser's messages that do not name the cause or the limit.
+fn reword(message: String, token: &str) -> String {
+    if token == "edition" {
+        precheck::EDITIONS.to_owned()
+    } else if message == "invalid group name" && token.starts_with(['"', '\'']) {
+        format!(
+            "cannot import {token}: URLs and files are never fetched; use a relative name without \"..\", and add a reference"
+        )
+    } else if message.contains("maximum recursion limit") {
+        "nested messages exceed the limit of 31 levels".to_owned()
+    } else {
+        message
+    }
 }
 
 /// An error at the innermost element that contains `path`.

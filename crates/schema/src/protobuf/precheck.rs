@@ -106,7 +106,7 @@ fn message(scope: &str, item: &DescriptorProto) -> Checked {
             .uninterpreted_option
             .iter()
             .filter(|option| option.identifier_value() == "true")
-            .flat_map(|option| option.name.first());
+            .filter_map(|option| option.name.first());
         let is_entry =
             options.map_entry() || written.any(|part| !part.is_extension && part.name_part == "map_entry");
         ensure(

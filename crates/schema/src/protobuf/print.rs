@@ -85,7 +85,7 @@ impl Printer {
         let suffix = field_suffix(proto, &field.kind(), &field.default_value(), &field.options())?;
         match implicit_message(field).and_then(|implicit| nested.pop_front_if(|next| *next == implicit)) {
             Some(group) if field.is_group() => {
-                self.block(format!("{label}group {}{suffix}", group.name()), |printer| printer.body(&group))?
+                self.block(format!("{label}group {}{suffix}", group.name()), |printer| printer.body(&group))?;
             }
             Some(entry) => {
                 let [key, value] = [entry.map_entry_key_field(), entry.map_entry_value_field()]

@@ -41,6 +41,11 @@ fn long_and_branching_chains_of_types_are_compared() {
         joined(2000, "", |n| format!("message M{n} {{ optional M{0} a = 1; optional M{0} b = 2; }}", n + 1));
     for (format, text, other) in [
         (Protobuf, messages + "message M2000 { optional string a = 1; }", "bool"),
+        (
+            JsonSchema,
+            json_chain(30, &format!("{{'not':{}}}", object("'a':NEXT,'b':NEXT")), "{'type':'string'}"),
+            "null",
+        ),
         (Avro, avro_chain(500, "string"), "int"),
         (JsonSchema, json_chain(40, &object("'a':NEXT,'b':NEXT"), "{'type':'string'}"), "null"),
         (JsonSchema, json_chain(2000, "{'items':NEXT}", "{'type':'string'}"), "null"),
@@ -59,9 +64,10 @@ fn deep_and_explosive_values_are_refused() {
     let cases: &[(Format, &str, &[u8], &str)] = &[
         (JsonSchema, "true", &arrays(65), "64 levels"),
         (JsonSchema, &format!("{{'anyOf':[{recursive},{recursive}]}}"), &arrays(64), "anyOf"),
-        (JsonSchema, &json_chain(11, "{'allOf':[NEXT,NEXT,NEXT]}", recursive), &arrays(64), "array"),
-        (JsonSchema, &json_chain(22, "NEXT", recursive), &arrays(64), "array"),
-        (JsonSchema, &nested("{'anyOf':[{'type':'null'},", recursive, "]}", 23), &arrays(64), "anyOf"),
+        (JsonSchema, &json_chain(7, "{'allOf':[NEXT,NEXT,NEXT]}", recursive), &arrays(15), "array"),
+        (JsonSchema, &json_chain(14, "NEXT", recursive), &arrays(64), "does not match"),
+        (JsonSchema, &nested("{'anyOf':[{'type':'null'},", recursive, "]}", 15), &arrays(15), "anyOf"),
+        (JsonSchema, &nested("{'unevaluatedItems':false,'allOf':[true,", recursive, "]}", 15), &format!("[{},1]", nested("[", "", "]", 63)).into_bytes(), "does not match"),
         (JsonSchema, "{'pattern':'^(a+)+$'}", &format!("\"{}b\"", "a".repeat(999)).into_bytes(), "does not match"),
         (Protobuf, &message("M a = 1;"), &delimited(b"", 1, 64), "64 levels"),
         (Protobuf, &message(""), &vec![0x0b; 100_000], "64 levels"),

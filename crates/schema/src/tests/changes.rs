@@ -11,6 +11,14 @@ fn backward_incompatible_changes_are_named() {
         format!("{{'items':{{'anyOf':[{{'type':'null'}},{}]}}}}", object(&format!("'a':{{'type':'{kind}'}}")))
     };
     let list = |more| object(&format!("'next':{{'$ref':'#'}}{more}"));
+    let events = |kind| {
+        let event = |n| {
+            format!(
+                "{{'type':'object','required':['tag'],'properties':{{'tag':{{'const':{n}}},'a':{{'type':'{kind}'}}}}}}"
+            )
+        };
+        format!("{{'oneOf':[{}]}}", joined(50, ",", event))
+    };
     let symbols = |rest| format!("{{'type':'enum','name':'E','symbols':{rest}}}");
     let decimal = |scale| format!("{{'type':'bytes','logicalType':'decimal','precision':9,'scale':{scale}}}");
     #[rustfmt::skip]
@@ -19,6 +27,9 @@ fn backward_incompatible_changes_are_named() {
         (JsonSchema, &inherited("'b':{}"), &inherited("'b':{},'c':{'type':'null'}"), &[]),
         (JsonSchema, &inherited("'b':{'maximum':2}"), &inherited("'b':{'maximum':1}"), &["$.b: maximum changed from 2 to 1"]),
         (JsonSchema, &list(",'a':{'enum':[1,2]}"), &list(",'a':{'enum':[1]}"), &["$.a: the enum of the new schema lacks 2"]),
+        (JsonSchema, &events("integer"), &events("number"), &[]),
+        (JsonSchema, &events("number"), &events("null"), &["$.a: type changed from 'number' to 'null'"]),
+        (JsonSchema, &nullable("null"), "{'items':{'anyOf':[{'type':'object'},{'type':'array'}]}}", &["$[*]: the anyOf of the new schema has no branch for {'type':'null'}"]),
         (JsonSchema, &nullable("number"), &nullable("integer"), &["$[*].a: type changed from 'number' to 'integer'"]),
         (JsonSchema, "{'type':'object'}", &object("'a':{'type':'null'}"), &["$.a: the old schema allows any value here, but the new schema does not"]),
         (JsonSchema, &object("'a':{},'b':{}"), "{'properties':{'a':{'maxLength':1}},'required':['a'],'additionalProperties':false}", &[
@@ -56,6 +67,34 @@ fn backward_incompatible_changes_are_named() {
             parse(format, new).check(&[parse(format, old)], Compatibility::Backward, Strictness::Lenient);
         let changes: Vec<_> = changes.iter().map(|change| change.to_string().replace('"', "'")).collect();
         assert_eq!(changes, expected, "{old} -> {new}");
+    }
+}
+
+/// Each schema is recursive, so that the library cannot decide it and only the crate's own rules apply.
+#[test]
+fn each_json_schema_keyword_is_compared_in_the_right_direction() {
+    for (keywords, widening, narrowing) in [
+        ("'patternProperties':{'^a':X}", true, false),
+        ("'additionalProperties':X", true, false),
+        ("'unevaluatedProperties':X", true, false),
+        ("'propertyNames':X", true, false),
+        ("'prefixItems':[X]", true, false),
+        ("'dependentSchemas':{'a':{'properties':{'b':X}}}", true, false),
+        ("'if':{'minLength':1},'then':X", true, false),
+        ("'if':{'minLength':9},'else':X", true, false),
+        ("'anyOf':[X,{'minLength':9}]", true, false),
+        ("'not':X", false, true),
+        ("'if':X,'then':{'pattern':'a'},'else':{'pattern':'b'}", false, false),
+        ("'oneOf':[X,{'pattern':'a'}]", false, false),
+        ("'contains':X,'maxContains':1", false, false),
+    ] {
+        let schema = |max| {
+            let keywords = keywords.replace('X', &format!("{{'maxLength':{max}}}"));
+            parse(JsonSchema, &format!("{{'items':{{'$ref':'#'}},{keywords}}}"))
+        };
+        let reads =
+            |reader, writer| schema(reader).check_reader(&[schema(writer)], Strictness::Strict).is_empty();
+        assert_eq!((reads(2, 1), reads(1, 2)), (widening, narrowing), "{keywords}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::Format::{Avro, JsonSchema, Protobuf};
+use base64::prelude::{BASE64_STANDARD, Engine};
 
 /// Uses every construct that the printer handles.
 pub(super) const PROTO: &str = r"
@@ -23,6 +24,11 @@ pub(super) const PROTO: &str = r"
     extend google.protobuf.FieldOptions { optional Rule rule = 5000; }
     service Orders { rpc Watch(Rule) returns (stream Order) { option deprecated = true; } }";
 
+fn decoded(schema: &Schema) -> prost_types::FileDescriptorProto {
+    let bytes = BASE64_STANDARD.decode(schema.descriptor("a").unwrap()).unwrap();
+    prost::Message::decode(bytes.as_slice()).unwrap()
+}
+
 #[test]
 fn text_descriptor_and_printed_form_of_a_file_are_equal() {
     for text in [PROTO, &message("optional int32 a = 2; oneof b { M c = 1; } map<bool, M> d = 3;")] {
@@ -33,7 +39,7 @@ fn text_descriptor_and_printed_form_of_a_file_are_equal() {
                 (again.normalized(), again.fingerprint()),
                 (schema.normalized(), schema.fingerprint())
             );
-            assert_eq!(again.descriptor("a"), schema.descriptor("a"));
+            assert_eq!(decoded(&again), decoded(&schema));
         }
     }
 }
@@ -61,7 +67,10 @@ fn only_the_content_affects_the_fingerprint() {
 fn fingerprints_are_stable() {
     let schemas =
         [parse(JsonSchema, &object("'a':{'minimum':1.5}")), parse(Protobuf, PROTO), parse(Avro, &record(""))];
-    assert_eq!(schemas.map(|schema| schema.fingerprint().to_string()[..16].to_owned()), ["PIN"; 3]);
+    assert_eq!(
+        schemas.map(|schema| schema.fingerprint().to_string()[..16].to_owned()),
+        ["549b9d3eca875aee", "3764f4f7694a8858", "b9f22fc7c3cf438f"]
+    );
 }
 
 #[test]
