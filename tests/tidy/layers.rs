@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("broker", &["raft", "machine", "store", "filter", "types"]),
     ("server", &["broker", "raft", "filter", "otlp", "proto", "tls", "types", "http-client"]),
     ("client", &["filter", "otlp", "proto", "tls", "types"]),
-    ("cli", &["client", "tls", "types", "http-client"]),
+    ("cli", &["client", "schema", "tls", "types", "http-client"]),
 ];
 
 /// Every crate is in the table and has no edge that is not; every crate of the table is there.

@@ -9,7 +9,7 @@ use crate::session::Session;
 use crate::warnings::warn;
 use crate::{
     access, cert, cluster, completion_script, consume, dead_letters, groups, load, node, produce, profile,
-    queue, quota, retries, token, topics, trace, transactions,
+    queue, quota, retries, schema, token, topics, trace, transactions,
 };
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory, Parser, Subcommand};
@@ -53,6 +53,9 @@ pub enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(transactions::Command),
+    /// Check JSON Schema, Protobuf and Avro schemas
+    #[command(subcommand)]
+    Schema(schema::Command),
     /// Show the trace of a request or record across all nodes
     Trace(trace::Arguments),
     /// Check cluster health and manage partition leaders, replicas and upgrades
@@ -93,6 +96,7 @@ impl Command {
             Self::Profile(profile::Command::Current { .. }) => option != "--profile",
             Self::Profile(_)
             | Self::Cert(_)
+            | Self::Schema(_)
             | Self::Completion(_)
             | Self::Token(token::Command::Generate) => true,
             _ => false,
@@ -159,6 +163,7 @@ async fn dispatch(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Queue(command) => queue::run(session, command).await,
         Command::DeadLetter(command) => dead_letters::run(session, command).await,
         Command::Txn(command) => transactions::run(session, command).await,
+        Command::Schema(command) => schema::run(command),
         Command::Trace(arguments) => trace::run(session, arguments).await,
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Node(command) => node::run(session, command).await,

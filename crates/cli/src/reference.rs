@@ -45,6 +45,7 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
         &["dead-letter replay", "dead-letter purge"],
     ),
     ("Transaction", &crate::transactions::TRANSACTION, &["txn"]),
+    ("Schema problem", &crate::schema::check::PROBLEM, &["schema check"]),
     ("Span", &crate::trace::SPAN, &["trace"]),
     ("Health check", &crate::cluster::HEALTH, &["cluster health"]),
     ("Node", &crate::cluster::nodes::NODE, &["cluster nodes"]),

@@ -28,6 +28,10 @@ impl FileKind {
     pub const PEM: Self = Self { max_bytes: 16 << 20, content: "a PEM file" };
     /// The offsets of a consumer group.
     pub const OFFSETS: Self = Self { max_bytes: 32 << 20, content: "a list with one line per partition" };
+    /// A schema. The parser has a lower limit, which applies after decoding to UTF-8.
+    pub const SCHEMA: Self = Self { max_bytes: 1 << 20, content: "a schema" };
+    /// Example values for a schema.
+    pub const EXAMPLES: Self = Self { max_bytes: 8 << 20, content: "a JSON or JSON Lines file" };
 
     /// Reads a file. A pipe delivers its content only once, so later calls return a cached copy.
     pub fn read(self, path: &Path) -> io::Result<Vec<u8>> {

@@ -38,6 +38,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("txn list", ""),
     ("txn describe", "transfers-1"),
     ("txn abort", "transfers-1"),
+    ("schema check", "order.proto"),
     ("trace", "orders/0@42"),
     ("cluster health", ""),
     ("cluster nodes", ""),
