@@ -23,8 +23,7 @@ use crate::limits::DEPTH_MAX;
 use crate::source::{Normalized, Source};
 use graph::{Graph, ROOT};
 use jsonschema::error::ValidationErrorKind;
-use jsonschema::json::JsonText;
-use jsonschema::paths::LocationSegment;
+use jsonschema::json::{Array, Json, JsonText, JsonTextNode, Node, Object};
 use jsonschema::{Draft, PatternCache, PatternOptions, ValidationError, Validator};
 use serde_json::Value;
 use std::sync::OnceLock;
@@ -69,7 +68,7 @@ impl Schema {
         let diagnostic =
             diagnostic.as_ref().filter(|_| excess_nesting(value, self.diagnostic_depth).is_none());
         match diagnostic.and_then(|validator| validator.validate(document.root()).err()) {
-            Some(error) => Err(value_error(&error)),
+            Some(error) => Err(value_error(&error, document.root())),
             None => Err(ValueError::new("value does not match the schema")),
         }
     }
@@ -94,7 +93,7 @@ fn compile(
 }
 
 /// Messages do not quote the value, which may be large or confidential.
-fn value_error(error: &ValidationError<'_>) -> ValueError {
+fn value_error(error: &ValidationError<'_>, root: JsonTextNode<'_>) -> ValueError {
     let innermost = match error.kind() {
         ValidationErrorKind::Required { property: Value::String(name) } => ValueError::missing(name),
         ValidationErrorKind::AdditionalProperties { unexpected } if !unexpected.is_empty() => {
@@ -108,8 +107,20 @@ fn value_error(error: &ValidationError<'_>) -> ValueError {
         ValidationErrorKind::FalseSchema => ValueError::new("the schema does not allow this value"),
         _ => ValueError::new(error.masked()),
     };
-    error.instance_path().iter().rev().fold(innermost, |error, segment| match segment {
-        LocationSegment::Property(name) => error.in_field(&name),
-        LocationSegment::Index(index) => error.in_item(index),
-    })
+    locate(innermost, Some(root), error.instance_path().as_str().split('/').skip(1))
+}
+
+/// Follows a JSON Pointer through the value, because the pointer alone does not distinguish an index from a numeric key.
+fn locate<'a>(
+    error: ValueError,
+    node: Option<JsonTextNode<'_>>,
+    mut pointer: impl Iterator<Item = &'a str>,
+) -> ValueError {
+    let Some(segment) = pointer.next() else { return error };
+    if let (Some(array), Ok(index)) = (node.and_then(|node| node.as_array()), segment.parse()) {
+        return locate(error, array.elements().nth(index), pointer).in_item(index);
+    }
+    let name = segment.replace("~1", "/").replace("~0", "~");
+    let member = node.and_then(|node| node.as_object()?.get(&JsonText::prepare_key(&name)));
+    locate(error, member, pointer).in_field(&name)
 }

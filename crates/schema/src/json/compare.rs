@@ -4,13 +4,12 @@
 
 use super::containment::Verdict;
 use super::graph::{ANY, Graph, NEVER, Node, NodeId, ROOT};
-use super::prove::Prover;
+use super::prove::{Prover, missing_values};
 use super::view::{Segment, View};
 use super::{Schema, close, emit};
 use crate::compatibility::{Report, Strictness};
 use crate::error::field_segment;
 use crate::limits::DEPTH_MAX;
-use serde_json::Value;
 use std::collections::BTreeSet;
 
 const UNIONS: [&str; 2] = ["anyOf", "oneOf"];
@@ -126,9 +125,8 @@ impl<'a> Search<'a, '_, '_> {
             if self.prover.implies(writer, keyword, value) || self.prover.is_exhausted() {
                 continue;
             }
-            match (keyword.as_str(), value, writer.parts.iter().find_map(|part| part.assertions.get(keyword)))
-            {
-                ("required", ..) => {
+            match (keyword.as_str(), writer.parts.iter().find_map(|part| part.assertions.get(keyword))) {
+                ("required", _) => {
                     for name in reader.required().filter(|name| !writer.required.contains(name)) {
                         self.add(
                             &(path.to_owned() + &field_segment(name)),
@@ -136,20 +134,15 @@ impl<'a> Search<'a, '_, '_> {
                         );
                     }
                 }
-                ("enum", Value::Array(accepted), Some(Value::Array(written))) => {
-                    let accepted: BTreeSet<_> = accepted.iter().map(Value::to_string).collect();
-                    let missing: Vec<_> = written
-                        .iter()
-                        .map(Value::to_string)
-                        .filter(|value| !accepted.contains(value))
-                        .collect();
+                ("enum", Some(written)) => {
+                    let missing = missing_values(value, written);
                     self.add(path, format!("the enum of {reader_role} lacks {}", missing.join(", ")));
                 }
-                (_, _, Some(written)) => {
+                (_, Some(written)) => {
                     self.found += 1;
                     self.report.changed(path, keyword, value, written);
                 }
-                (_, _, None) => self.add(path, format!("only {reader_role} has {keyword} {value}")),
+                (_, None) => self.add(path, format!("only {reader_role} has {keyword} {value}")),
             }
         }
     }

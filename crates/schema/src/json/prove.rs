@@ -10,7 +10,7 @@ use super::graph::{ANY, Edge, Graph, NEVER, Node, NodeId, strings};
 use super::keywords::members;
 use super::view::{ChildPair, Patterns, View};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// A step is roughly one edge or one byte of a subschema. At the limit, all open goals fail.
@@ -19,6 +19,9 @@ const STEPS_PER_GOAL: usize = 16;
 const STEPS_PER_LIBRARY_CALL: usize = 1000;
 /// For each unit of [`containment::cost`].
 const STEPS_PER_CASE: usize = 16;
+/// The library's time is quadratic in the length of lists such as `enum`.
+const LIBRARY_INPUT_MAX_BYTES: usize = 16 << 10;
+const SQUARE_BYTES_PER_STEP: usize = 512;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Goal {
@@ -113,11 +116,18 @@ impl<'a> Prover<'a> {
         } else if written().any(|written| written == value) {
             return true;
         }
+        let is_subset = match keyword {
+            "required" => strings(value).all(|name| writer.required.contains(name)),
+            "enum" => written().next().is_some_and(|written| missing_values(value, written).is_empty()),
+            _ => false,
+        };
+        if is_subset {
+            return true;
+        }
         // The library would expand each dependency into two cases.
         if keyword == "dependentRequired" {
             return members(value).all(|(name, others)| {
-                let known: std::collections::BTreeSet<_> =
-                    written().flat_map(|written| strings(&written[name])).collect();
+                let known: BTreeSet<_> = written().flat_map(|written| strings(&written[name])).collect();
                 strings(others).all(|other| known.contains(other) || writer.required.contains(other))
             });
         }
@@ -280,7 +290,9 @@ impl<'a> Prover<'a> {
     }
 
     fn call_library(&mut self, reader: &Value, writer: &Value) -> Option<Verdict> {
-        self.spend(STEPS_PER_LIBRARY_CALL + reader.to_string().len() + writer.to_string().len())?;
+        let bytes = reader.to_string().len() + writer.to_string().len();
+        self.spend(bytes).filter(|()| bytes <= LIBRARY_INPUT_MAX_BYTES)?;
+        self.spend(STEPS_PER_LIBRARY_CALL + bytes * bytes / SQUARE_BYTES_PER_STEP)?;
         Some(containment::covers(reader, writer))
     }
 
@@ -288,6 +300,14 @@ impl<'a> Prover<'a> {
         self.steps = self.steps.saturating_add(steps);
         (!self.is_exhausted()).then_some(())
     }
+}
+
+/// The values of the writer's `enum` that the reader's does not list, as JSON.
+pub(super) fn missing_values(reader: &Value, writer: &Value) -> Vec<String> {
+    let [accepted, written] =
+        [reader, writer].map(|list| list.as_array().into_iter().flatten().map(Value::to_string));
+    let accepted: BTreeSet<_> = accepted.collect();
+    written.filter(|value| !accepted.contains(value)).collect()
 }
 
 /// One alternative for each union of the writer, with a goal for each of its branches.

@@ -4,7 +4,7 @@ use super::generators::Choices;
 use super::property::{generate, seeded};
 use super::*;
 use crate::Format::{Avro, JsonSchema, Protobuf};
-use crate::{Compatibility, Strictness};
+use crate::{Compatibility, Direction, Strictness};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use fastrand::Rng;
 
@@ -80,6 +80,20 @@ fn deep_and_explosive_values_are_refused() {
         println!("{text:.100}");
         let error = parse(format, text).codec(&[]).unwrap().decode(value).unwrap_err();
         assert!(error.message().contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn long_lists_are_compared() {
+    for (keyword, expected) in [("enum", Direction::Forward), ("required", Direction::Backward)] {
+        let [old, new] = [10_000, 10_001].map(|count| {
+            parse(JsonSchema, &format!("{{'{keyword}':[{}]}}", joined(count, ",", |n| format!("'{n}'"))))
+        });
+        let changes = new.check(&[old], Compatibility::Full, Strictness::Strict);
+        assert!(
+            matches!(&changes[..], [change] if change.direction == expected && change.to_string().contains("10000")),
+            "{changes:?}"
+        );
     }
 }
 

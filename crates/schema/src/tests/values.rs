@@ -38,6 +38,7 @@ fn invalid_values_are_reported_with_the_path_of_the_field() {
         (JsonSchema, "{'items':[{}],'additionalItems':{'format':'date'}}", br#"["a","b"]"#, "$[1]: value is not a 'date'"),
         (JsonSchema, "{'allOf':[{'properties':{'a':{}}}],'unevaluatedProperties':false}", br#"{"a":1,"b":1}"#, "$.b: the schema does not allow this field"),
         (JsonSchema, "{'allOf':[{'prefixItems':[{}]}],'unevaluatedItems':{'type':'null'}}", b"[1,2]", "$[1]: value is not of type 'null'"),
+        (JsonSchema, "{'additionalProperties':{'items':{'type':'null'}}}", br#"{"007":[1]}"#, "$.007[0]: value is not of type 'null'"),
         (JsonSchema, "true", b"1 2", "$: invalid JSON: trailing characters at line 1 column 3"),
     ];
     for &(format, text, value, expected) in cases {
