@@ -1,5 +1,6 @@
 //! ACLs: which operations are allowed on which resources.
 
+use crate::SubjectName;
 use crate::name::{self, InvalidName};
 use std::fmt;
 use std::str::FromStr;
@@ -150,7 +151,39 @@ impl From<Operations> for String {
     }
 }
 
-/// The kinds of resource that an ACL can apply to, in alphabetical order.
+/// The kinds of resource that an ACL can apply to, in alphabetical order. Any release may add variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ResourceClass {
+    /// The cluster as a whole: nodes, health, leaders, events, traces.
+    Cluster,
+    /// Consumer groups and queue groups.
+    Group,
+    /// Subjects of the schema registry.
+    Subject,
+    /// Topics.
+    Topic,
+    /// Transactional ids.
+    TransactionalId,
+}
+
+impl ResourceClass {
+    /// Every kind.
+    pub const ALL: [Self; 5] =
+        [Self::Cluster, Self::Group, Self::Subject, Self::Topic, Self::TransactionalId];
+
+    /// The name used in text, such as `topic`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Group => "group",
+            Self::Subject => "subject",
+            Self::Topic => "topic",
+            Self::TransactionalId => "transactional_id",
+        }
+    }
+}
+
+/// The kinds of resource of feature level 0. Callers may match all variants, so only [`ResourceClass`] is extended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourceKind {
     /// The cluster as a whole: nodes, health, leaders, events, traces.
@@ -169,11 +202,15 @@ impl ResourceKind {
 
     /// The name used in text, such as `topic`.
     pub const fn name(self) -> &'static str {
+        self.class().name()
+    }
+
+    const fn class(self) -> ResourceClass {
         match self {
-            Self::Cluster => "cluster",
-            Self::Group => "group",
-            Self::Topic => "topic",
-            Self::TransactionalId => "transactional_id",
+            Self::Cluster => ResourceClass::Cluster,
+            Self::Group => ResourceClass::Group,
+            Self::Topic => ResourceClass::Topic,
+            Self::TransactionalId => ResourceClass::TransactionalId,
         }
     }
 }
@@ -181,7 +218,7 @@ impl ResourceKind {
 /// The resource that a request accesses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resource<'a> {
-    kind: ResourceKind,
+    kind: ResourceClass,
     /// Empty for the cluster.
     name: &'a str,
     /// It stands for every resource whose name begins so.
@@ -191,11 +228,11 @@ pub struct Resource<'a> {
 impl<'a> Resource<'a> {
     /// The cluster as a whole.
     pub const CLUSTER: Resource<'static> =
-        Resource { kind: ResourceKind::Cluster, name: "", is_prefix: false };
+        Resource { kind: ResourceClass::Cluster, name: "", is_prefix: false };
 
     /// A topic. The name is only compared, so it is not validated.
     pub fn topic(name: &'a str) -> Self {
-        Self { kind: ResourceKind::Topic, name, is_prefix: false }
+        Self { kind: ResourceClass::Topic, name, is_prefix: false }
     }
 
     /// All topics whose names start with `prefix`, whether or not they exist.
@@ -205,12 +242,17 @@ impl<'a> Resource<'a> {
 
     /// A consumer group or queue group.
     pub fn group(name: &'a str) -> Self {
-        Self { kind: ResourceKind::Group, name, is_prefix: false }
+        Self { kind: ResourceClass::Group, name, is_prefix: false }
+    }
+
+    /// A subject of the schema registry.
+    pub fn subject(name: &'a str) -> Self {
+        Self { kind: ResourceClass::Subject, name, is_prefix: false }
     }
 
     /// A transactional id.
     pub fn transactional_id(name: &'a str) -> Self {
-        Self { kind: ResourceKind::TransactionalId, name, is_prefix: false }
+        Self { kind: ResourceClass::TransactionalId, name, is_prefix: false }
     }
 }
 
@@ -222,9 +264,9 @@ impl fmt::Display for Resource<'_> {
     }
 }
 
-fn write_resource(f: &mut fmt::Formatter<'_>, kind: ResourceKind, name: &str, end: &str) -> fmt::Result {
+fn write_resource(f: &mut fmt::Formatter<'_>, kind: ResourceClass, name: &str, end: &str) -> fmt::Result {
     match kind {
-        ResourceKind::Cluster => f.write_str(kind.name()),
+        ResourceClass::Cluster => f.write_str(kind.name()),
         _ => write!(f, "{}:{name}{end}", kind.name()),
     }
 }
@@ -234,25 +276,32 @@ fn write_resource(f: &mut fmt::Formatter<'_>, kind: ResourceKind, name: &str, en
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ResourcePattern {
-    kind: ResourceKind,
+    kind: ResourceClass,
     /// With a `*` at the end for a prefix. Empty for the cluster.
     name: String,
 }
 
 impl ResourcePattern {
-    /// Creates a pattern. Fails if the name is not valid for this kind of resource.
+    /// Like [`ResourcePattern::of`], for a [`ResourceKind`].
     pub fn new(kind: ResourceKind, name: &str) -> Result<Self, String> {
-        if kind == ResourceKind::Cluster {
+        Self::of(kind.class(), name)
+    }
+
+    /// Creates a pattern. Fails if the name is not valid for this kind of resource.
+    pub fn of(kind: ResourceClass, name: &str) -> Result<Self, String> {
+        if kind == ResourceClass::Cluster {
             return match name {
                 "" => Ok(Self { kind, name: String::new() }),
                 _ => Err("the cluster resource takes no name".to_owned()),
             };
         }
         let checked = match name.strip_suffix('*') {
-            None => name::check(name),
+            Some("") => Ok(()),
+            prefix if kind == ResourceClass::Subject => SubjectName::new(prefix.unwrap_or(name)).map(drop),
+            None => name::check(name).map_err(|error| error.to_string()),
             Some(prefix) => match name::check(prefix) {
-                Err(InvalidName::Empty | InvalidName::Reserved { .. }) => Ok(()),
-                checked => checked,
+                Err(InvalidName::Reserved { .. }) => Ok(()),
+                checked => checked.map_err(|error| error.to_string()),
             },
         };
         checked.map_err(|error| {
@@ -262,8 +311,14 @@ impl ResourcePattern {
     }
 
     /// The kind of resource.
-    pub fn kind(&self) -> ResourceKind {
+    pub fn class(&self) -> ResourceClass {
         self.kind
+    }
+
+    /// Like [`ResourcePattern::class`], but reports a subject as a named part of the cluster.
+    #[deprecated(note = "use `class`, which distinguishes subjects")]
+    pub fn kind(&self) -> ResourceKind {
+        ResourceKind::ALL.into_iter().find(|kind| kind.class() == self.kind).unwrap_or(ResourceKind::Cluster)
     }
 
     /// The name, or a prefix and `*`; empty for the cluster.
@@ -297,19 +352,19 @@ impl FromStr for ResourcePattern {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let named = |kind: &ResourceKind| match (kind, text.strip_prefix(kind.name())) {
-            (ResourceKind::Cluster, Some("")) => Some((*kind, "")),
-            (ResourceKind::Cluster, _) | (_, None) => None,
+        let named = |kind: &ResourceClass| match (kind, text.strip_prefix(kind.name())) {
+            (ResourceClass::Cluster, Some("")) => Some((*kind, "")),
+            (ResourceClass::Cluster, _) | (_, None) => None,
             (_, Some(rest)) => Some((*kind, rest.strip_prefix(':')?)),
         };
-        let Some((kind, name)) = ResourceKind::ALL.iter().find_map(named) else {
+        let Some((kind, name)) = ResourceClass::ALL.iter().find_map(named) else {
             let text: String = text.chars().take(80).collect();
             return Err(format!(
-                "{text:?} is not a valid resource, expected cluster, topic:NAME, group:NAME or \
+                "{text:?} is not a valid resource, expected cluster, topic:NAME, group:NAME, subject:NAME or \
                  transactional_id:NAME, with a * at the end for a prefix"
             ));
         };
-        Self::new(kind, name)
+        Self::of(kind, name)
     }
 }
 
@@ -333,14 +388,31 @@ mod tests {
 
     #[test]
     fn patterns_read_as_they_print() {
-        for text in
-            ["cluster", "topic:orders", "topic:*", "topic:.*", "group:a-*", "transactional_id:copier-1"]
-        {
+        for text in [
+            "cluster",
+            "topic:orders",
+            "topic:*",
+            "topic:.*",
+            "group:a-*",
+            "subject:*",
+            "subject:shop/money.proto",
+            "transactional_id:copier-1",
+        ] {
             assert_eq!(text.parse::<ResourcePattern>().unwrap().to_string(), text);
         }
-        for bad in
-            ["", "orders", "topic", "topic:", "topic:a/b", "topic:a*b", "topic:**", "cluster:", "cluster:a"]
-        {
+        for bad in [
+            "",
+            "orders",
+            "topic",
+            "topic:",
+            "topic:a/b",
+            "topic:a*b",
+            "topic:**",
+            "subject:",
+            "subject:a b*",
+            "cluster:",
+            "cluster:a",
+        ] {
             assert!(bad.parse::<ResourcePattern>().is_err(), "{bad}");
         }
     }

@@ -29,8 +29,10 @@ impl FeatureLevel {
     pub const FILTERS: Self = Self(6);
     /// Topics can limit the backlog of their groups, and queue groups can have a rate limit and a canary.
     pub const ROLLOUT: Self = Self(7);
+    /// The controller stores schemas, topics can require them, and ACLs can apply to subjects.
+    pub const SCHEMAS: Self = Self(8);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::ROLLOUT;
+    pub const LATEST: Self = Self::SCHEMAS;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

@@ -1,12 +1,14 @@
 //! A topic's configuration. Each setting is declared once, in [`crate::topic_settings!`].
 
 mod base;
+mod inline_name;
 mod setting;
 
 pub use base::{Resolved, TopicConfig};
+pub use inline_name::InlineName;
 pub use setting::{Entry, Kind, Retention, Setting, Value, required_level};
 
-use crate::{FeatureLevel, limits};
+use crate::{FeatureLevel, SchemaCheck, SubjectName, limits};
 use std::time::Duration;
 
 /// The table of topic settings. Passes its entries to the macro `$generate`.
@@ -119,6 +121,36 @@ macro_rules! topic_settings {
                 help: "Throttle producers while a group has this many unconsumed records in a partition",
                 summary: "backlog per partition at which producers are throttled; empty if unlimited",
             }
+            /// Record values must use a schema of this subject. By default, values are not checked.
+            schema_subject {
+                value: Subject(SubjectName),
+                /// Whether the topic has a subject.
+                resolved: bool = |subject| subject.is_some(),
+                default: None,
+                min: Value::Subject(InlineName::MIN),
+                max: None,
+                parse_checks_bounds: false,
+                must_fit_message: false,
+                expected: "expected the name of a subject",
+                level: FeatureLevel::SCHEMAS,
+                help: "Require record values to use a schema of this subject",
+                summary: "subject whose schemas record values must use; empty if values are not checked",
+            }
+            /// What is checked if the topic has a subject. The default is the body.
+            schema_check {
+                value: SchemaCheck(SchemaCheck),
+                /// What is checked if the topic has a subject.
+                resolved: SchemaCheck = Option::unwrap_or_default,
+                default: None,
+                min: Value::SchemaCheck(SchemaCheck::Id),
+                max: None,
+                parse_checks_bounds: false,
+                must_fit_message: false,
+                expected: "expected id or body",
+                level: FeatureLevel::SCHEMAS,
+                help: "Check only the schema id of each value, or by default also its body",
+                summary: "what is checked against the subject, id or body; empty if there is no subject",
+            }
         }
     };
 }
@@ -167,7 +199,7 @@ macro_rules! declare {
             /// Returns the value of a setting, or `None` if it is not set.
             pub fn get(&self, setting: &Setting) -> Option<Value> {
                 match setting.name {
-                    $(stringify!($name) => self.$name.map(Value::$kind),)*
+                    $(stringify!($name) => Option::clone(&self.$name).map(|value| Value::$kind(value.into())),)*
                     _ => None,
                 }
             }
@@ -176,7 +208,7 @@ macro_rules! declare {
             pub fn set(&mut self, setting: &Setting, value: Option<Value>) {
                 match (setting.name, value) {
                     $(
-                        (stringify!($name), Some(Value::$kind(value))) => self.$name = Some(value),
+                        (stringify!($name), Some(Value::$kind(value))) => self.$name = Some(value.into()),
                         (stringify!($name), _) => self.$name = None,
                     )*
                     _ => {}
@@ -218,7 +250,10 @@ impl TopicSettings {
 
     /// Returns a copy in which each unset setting has its default, if it has one.
     pub fn with_defaults(&self) -> Self {
-        SETTINGS.iter().map(|setting| (setting, self.get(setting).or(setting.default))).collect()
+        let schema_check = self.schema_check.or(self.schema_subject.as_ref().map(|_| SchemaCheck::default()));
+        let config: Self =
+            SETTINGS.iter().map(|setting| (setting, self.get(setting).or(setting.default))).collect();
+        Self { schema_check, ..config }
     }
 
     /// Validates the settings.

@@ -38,6 +38,7 @@ pub(super) mod config {
                 Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => Json::from(limit),
                 Some(Value::Size(bytes)) => Json::from(bytes),
                 Some(Value::Ratio(ratio)) => Json::from(ratio),
+                Some(text @ (Value::Subject(_) | Value::SchemaCheck(_))) => Json::from(text.to_string()),
             };
             fields.push((key(setting), json));
             if setting.kind == Kind::Retention {
@@ -61,13 +62,21 @@ pub(super) mod config {
             Kind::CountLimit => Value::CountLimit(u64::deserialize(json)?),
             Kind::Size => Value::Size(u32::deserialize(json)?),
             Kind::Ratio => Value::Ratio(f64::deserialize(json)?),
+            Kind::Subject | Kind::SchemaCheck => {
+                return setting.parse(&String::deserialize(json)?).map_err(serde::de::Error::custom);
+            }
         }))
     }
 
     fn key(setting: &Setting) -> String {
         match setting.kind {
             Kind::Retention | Kind::Duration => format!("{}_ms", setting.name),
-            Kind::SizeLimit | Kind::Size | Kind::Ratio | Kind::CountLimit => setting.name.to_owned(),
+            Kind::SizeLimit
+            | Kind::Size
+            | Kind::Ratio
+            | Kind::CountLimit
+            | Kind::Subject
+            | Kind::SchemaCheck => setting.name.to_owned(),
         }
     }
 

@@ -4,10 +4,10 @@
 //! set. A level above the base level is written first. A new setting therefore changes no bytes until it is set.
 
 use crate::encoding::{Bad, Field, Reader};
-use flotilla_types::FeatureLevel;
 use flotilla_types::topic::{
     Entry, Kind, Retention, SETTINGS, Setting, TopicSettings, Value, required_level,
 };
+use flotilla_types::{FeatureLevel, SchemaCheck, SubjectName};
 use std::time::Duration;
 
 /// Precedes the level. Without it, the first byte is the presence flag of the first setting, 0 or 1.
@@ -46,6 +46,8 @@ fn put(entries: &[Entry], out: &mut Vec<u8>) {
             Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => limit.put(out),
             Some(Value::Size(bytes)) => bytes.put(out),
             Some(Value::Ratio(ratio)) => ratio.put(out),
+            Some(Value::Subject(name)) => SubjectName::from(name).put(out),
+            Some(Value::SchemaCheck(check)) => (check == SchemaCheck::Body).put(out),
         }
     }
 }
@@ -80,6 +82,10 @@ fn take_value(kind: Kind, reader: &mut Reader<'_>) -> Result<Value, Bad> {
         Kind::CountLimit => Value::CountLimit(Field::take(reader)?),
         Kind::Size => Value::Size(Field::take(reader)?),
         Kind::Ratio => Value::Ratio(Field::take(reader)?),
+        Kind::Subject => Value::Subject(SubjectName::take(reader)?.into()),
+        Kind::SchemaCheck => {
+            Value::SchemaCheck(if bool::take(reader)? { SchemaCheck::Body } else { SchemaCheck::Id })
+        }
     })
 }
 

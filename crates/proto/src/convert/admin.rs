@@ -4,6 +4,7 @@ use crate::convert::{Invalid, duration_from_wire, duration_to_wire};
 use crate::v1;
 use crate::v1::topic_config::{Cleanup, Flush, SchemaCheck};
 use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicSettings};
+use flotilla_types::{SubjectName, schema};
 use std::time::Duration;
 
 /// Converts each setting from and to the protobuf field with the same name. If a field is reported as unknown here,
@@ -15,17 +16,15 @@ macro_rules! conversions {
         pub fn config_from_wire(wire: &v1::TopicConfig) -> Result<TopicSettings, Invalid> {
             refuse_later_settings(wire)?;
             let [$($name),*] = SETTINGS;
-            Ok(TopicSettings { $($name: WireValue::read($name, wire.$name)?,)* non_exhaustive: () })
+            Ok(TopicSettings { $($name: WireValue::read($name, Clone::clone(&wire.$name))?,)* non_exhaustive: () })
         }
 
         /// Writes a configuration as it was set: what was left to the defaults stays absent.
         pub fn config_to_wire(config: &TopicSettings) -> v1::TopicConfig {
             v1::TopicConfig {
-                $($name: WireValue::write(config.$name),)*
+                $($name: WireValue::write(Option::clone(&config.$name)),)*
                 cleanup: Cleanup::Delete as i32,
                 flush: Flush::BeforeAck as i32,
-                schema_subject: String::new(),
-                schema_check: SchemaCheck::Unspecified as i32,
             }
         }
     };
@@ -114,6 +113,40 @@ impl WireValue for f64 {
     }
 }
 
+impl WireValue for SubjectName {
+    type Wire = String;
+
+    fn read(setting: &Setting, wire: String) -> Result<Option<Self>, Invalid> {
+        let name = (!wire.is_empty()).then(|| Self::new(&wire));
+        name.transpose().map_err(|why| Invalid::new(setting.path, format!("is invalid: {why}")))
+    }
+
+    fn write(value: Option<Self>) -> String {
+        value.map(String::from).unwrap_or_default()
+    }
+}
+
+impl WireValue for schema::SchemaCheck {
+    type Wire = i32;
+
+    fn read(setting: &Setting, wire: i32) -> Result<Option<Self>, Invalid> {
+        match SchemaCheck::try_from(wire) {
+            Ok(SchemaCheck::Unspecified) => Ok(None),
+            Ok(SchemaCheck::Id) => Ok(Some(Self::Id)),
+            Ok(SchemaCheck::Body) => Ok(Some(Self::Body)),
+            Err(_) => Err(Invalid::unknown(setting.path, wire)),
+        }
+    }
+
+    fn write(value: Option<Self>) -> i32 {
+        i32::from(match value {
+            None => SchemaCheck::Unspecified,
+            Some(Self::Id) => SchemaCheck::Id,
+            Some(Self::Body) => SchemaCheck::Body,
+        })
+    }
+}
+
 fn refuse_later_settings(wire: &v1::TopicConfig) -> Result<(), Invalid> {
     let later = |field| {
         Err(Invalid {
@@ -131,11 +164,7 @@ fn refuse_later_settings(wire: &v1::TopicConfig) -> Result<(), Invalid> {
         Ok(Flush::Periodic) => return later("config.flush"),
         Err(_) => return Err(Invalid::unknown("config.flush", wire.flush)),
     }
-    match SchemaCheck::try_from(wire.schema_check) {
-        Ok(SchemaCheck::Unspecified) if wire.schema_subject.is_empty() => Ok(()),
-        Ok(_) => later("config.schema_check"),
-        Err(_) => Err(Invalid::unknown("config.schema_check", wire.schema_check)),
-    }
+    Ok(())
 }
 
 /// Reads an update's mask: which fields are taken from the rest of the message. An absent or empty one is
@@ -156,6 +185,8 @@ mod tests {
             max_batch_bytes: Some(4096),
             dedup_window: Some(Duration::from_secs(60)),
             trace_sample_ratio: Some(0.25),
+            schema_subject: SubjectName::new("orders").ok(),
+            schema_check: Some(schema::SchemaCheck::Id),
             ..TopicSettings::default()
         }
     }
@@ -177,7 +208,7 @@ mod tests {
         };
         assert_eq!(with(|c| c.cleanup = Cleanup::Compact as i32), "config.cleanup");
         assert_eq!(with(|c| c.flush = Flush::Periodic as i32), "config.flush");
-        assert_eq!(with(|c| c.schema_subject = "s".to_owned()), "config.schema_check");
+        assert_eq!(with(|c| c.schema_subject = "a b".to_owned()), "config.schema_subject");
         assert_eq!(with(|c| c.flush = 44), "config.flush");
         assert_eq!(with(|c| c.retention_bytes = -2), "config.retention_bytes");
         assert_eq!(with(|c| c.max_batch_bytes = -1), "config.max_batch_bytes");

@@ -1,7 +1,8 @@
 //! The description of a topic setting, and its values as users write them.
 
+use super::InlineName;
 use crate::bytesize::ByteSize;
-use crate::{FeatureLevel, duration};
+use crate::{FeatureLevel, SchemaCheck, SubjectName, duration};
 use std::fmt;
 use std::time::Duration;
 
@@ -51,10 +52,15 @@ pub enum Kind {
     Ratio,
     /// A number of records. Unlimited means not set.
     CountLimit,
+    /// The name of a subject.
+    Subject,
+    /// `id` or `body`.
+    SchemaCheck,
 }
 
 /// The value of a setting. Only values of the same kind are meaningfully ordered.
 #[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
+#[expect(clippy::large_enum_variant, reason = "callers rely on `Copy`")]
 pub enum Value {
     /// See [`Kind::Retention`].
     Retention(Retention),
@@ -68,6 +74,10 @@ pub enum Value {
     Ratio(f64),
     /// See [`Kind::CountLimit`].
     CountLimit(u64),
+    /// See [`Kind::Subject`].
+    Subject(InlineName),
+    /// See [`Kind::SchemaCheck`].
+    SchemaCheck(SchemaCheck),
 }
 
 /// How long records are kept.
@@ -106,6 +116,8 @@ impl Setting {
             Kind::Duration | Kind::Size if self.default.is_some() => ", or 0 for the default",
             Kind::Duration | Kind::Size => ", or 0 to disable",
             Kind::Ratio => "",
+            Kind::Subject => return "a registered subject".to_owned(),
+            Kind::SchemaCheck => return "id or body".to_owned(),
         };
         match self.max {
             Some(max) => format!("{} to {max}{special}", self.min),
@@ -119,6 +131,7 @@ impl Setting {
         match self.kind.parse(text) {
             Ok(Some(value)) if self.parse_checks_bounds && !self.accepts(value) => Err(expected),
             Ok(value) => Ok(value),
+            Err(why) if self.kind == Kind::Subject => Err(why),
             Err(_) if self.kind.is_well_formed(text) => {
                 Err(format!("{} is too large; {expected}", text.trim()))
             }
@@ -155,6 +168,13 @@ impl Kind {
                 // The field in the API is signed.
                 let bytes = i32::try_from(text.parse::<ByteSize>()?.0).map_err(|error| error.to_string())?;
                 (bytes != 0).then_some(Value::Size(bytes as u32))
+            }
+            Self::Subject => Some(Value::Subject(SubjectName::new(text)?.into())),
+            Self::SchemaCheck => {
+                let check = [SchemaCheck::Id, SchemaCheck::Body]
+                    .into_iter()
+                    .find(|check| check.name().eq_ignore_ascii_case(text));
+                Some(Value::SchemaCheck(check.ok_or_else(|| format!("{text:?} is not a schema check"))?))
             }
             Self::Ratio => {
                 let invalid =
@@ -202,6 +222,8 @@ impl fmt::Display for Value {
             Self::Size(bytes) => write!(f, "{}", ByteSize(bytes.into())),
             Self::CountLimit(count) => write!(f, "{count}"),
             Self::Ratio(ratio) => write!(f, "{ratio}"),
+            Self::Subject(name) => f.write_str(name.as_str()),
+            Self::SchemaCheck(check) => f.write_str(check.name()),
         }
     }
 }

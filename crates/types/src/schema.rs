@@ -1,0 +1,126 @@
+//! Names, ids and error reasons of the schema registry.
+
+use crate::error::{Failure, Reason};
+use crate::id::number;
+use crate::limits::NAME_MAX_LEN;
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+number! {
+    /// A definition with its references. From 1 to `i32::MAX`, and never reused.
+    SchemaId(u32)
+}
+number! {
+    /// A version of a subject. From 1 to `i32::MAX`, and never reused.
+    SchemaVersion(u32)
+}
+
+/// The name of a subject: `[A-Za-z0-9._/:-]{1,249}`. Serializers use import paths as names.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct SubjectName(Arc<str>);
+
+impl SubjectName {
+    /// Validates the name and wraps it.
+    pub fn new(name: &str) -> Result<Self, String> {
+        if name.is_empty() || name.len() > NAME_MAX_LEN {
+            return Err(format!("name has {} bytes, expected 1 to {NAME_MAX_LEN}", name.len()));
+        }
+        match name.char_indices().find(|(_, c)| !c.is_ascii_alphanumeric() && !"._-/:".contains(*c)) {
+            Some((at, c)) => {
+                Err(format!("name {name:?} has {c:?} at byte {at}, expected only A-Z a-z 0-9 . _ - / :"))
+            }
+            None => Ok(Self(name.into())),
+        }
+    }
+
+    /// The name.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for SubjectName {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        Self::new(name)
+    }
+}
+
+impl TryFrom<String> for SubjectName {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        Self::new(&name)
+    }
+}
+
+impl From<SubjectName> for String {
+    fn from(name: SubjectName) -> Self {
+        name.as_str().to_owned()
+    }
+}
+
+impl fmt::Display for SubjectName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// What a topic with a subject checks in each record.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd)]
+pub enum SchemaCheck {
+    /// The value has the schema id of a version of the subject.
+    Id,
+    /// The value matches the version with its schema id, or the latest version if it has no id.
+    #[default]
+    Body,
+}
+
+impl SchemaCheck {
+    /// `id` or `body`.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Id => "id",
+            Self::Body => "body",
+        }
+    }
+}
+
+/// A more specific form of [`Reason::InvalidArgument`]. The gRPC API has its own numbers for these, but [`Reason`] is
+/// exhaustive and cannot be extended, so a [`Failure`] carries them as metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(i32)]
+pub enum SchemaReason {
+    /// A record has no schema id, or one that the topic does not accept.
+    Unknown = 80,
+    /// A schema has breaking changes.
+    Incompatible = 82,
+}
+
+impl SchemaReason {
+    /// Every reason.
+    pub const ALL: [Self; 2] = [Self::Unknown, Self::Incompatible];
+    const KEY: &str = "schema_error";
+
+    /// The name in the gRPC API, without the enum's prefix.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Unknown => "UNKNOWN_SCHEMA",
+            Self::Incompatible => "INCOMPATIBLE_SCHEMA",
+        }
+    }
+
+    /// Creates a failure with this reason.
+    pub fn failure(self, message: impl Into<String>) -> Failure {
+        Failure::new(Reason::InvalidArgument, message).with(Self::KEY, self.name())
+    }
+
+    /// Returns the reason of a failure that [`SchemaReason::failure`] created.
+    pub fn of(failure: &Failure) -> Option<Self> {
+        let (_, name) = failure.metadata.iter().find(|(key, _)| *key == Self::KEY)?;
+        Self::ALL.into_iter().find(|reason| reason.name() == name)
+    }
+}
