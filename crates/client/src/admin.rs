@@ -27,6 +27,7 @@ mod log_time;
 mod moves;
 mod nodes;
 mod recovery;
+mod schemas;
 mod scrub;
 mod traces;
 mod view;
@@ -38,6 +39,10 @@ pub use log_time::LogTimeReset;
 pub use moves::{MoveProgress, MoveScope, Moves, PartitionMove};
 pub use nodes::{ControllerRole, NodeDescription, NodeState, StopCheck};
 pub use recovery::{EndedTransaction, GroupRewind, PartitionLoss, RecoveryPlan, ShardRecovery, SkippedShard};
+pub use schemas::{
+    BreakingChange, Compatibility, CompatibilityCheck, CompatibilityReport, Deletion, NewSchema,
+    RegisteredSchema, SchemaFormat, SchemaReference, Subject, SubjectUpdate,
+};
 pub use scrub::{ScrubReport, ScrubbedReplica};
 pub use traces::{KeptTrace, NodeKept, NodeTrace, TraceEvent, TraceSpan};
 pub use view::{

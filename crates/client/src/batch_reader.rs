@@ -2,6 +2,7 @@
 
 use crate::error::{Error, Result};
 use crate::record::{ConsumedRecord, Header, RecordTimes};
+use crate::traces::Received;
 use bytes::Bytes;
 use flotilla_proto::convert::records::{Fetched, fetched_from_wire};
 use flotilla_proto::v1;
@@ -124,7 +125,10 @@ fn consumed(
         headers: headers.into_iter().map(|h| Header { key: h.key, value: h.value }).collect(),
         message_id,
         producer: header.producer.map(|stamp| (stamp.id, stamp.epoch)),
-        received: RecordTimes { deliver_at: deliver_at_ms, expire_at: expire_at_ms }.into(),
+        received: Received::new(
+            RecordTimes { deliver_at: deliver_at_ms, expire_at: expire_at_ms },
+            header.schema_id,
+        ),
     }
 }
 

@@ -70,6 +70,7 @@ pub(crate) struct PendingBatch {
     /// Records that have a message id.
     pub(crate) with_id: u32,
     pub(crate) base_timestamp: TimestampMs,
+    pub(crate) schema_id: Option<i32>,
     /// When its first record came.
     pub(crate) since: Monotonic,
     /// Bytes of the producer's buffer that it holds.
@@ -102,6 +103,7 @@ impl PendingBatch {
             count: 0,
             with_id: 0,
             base_timestamp,
+            schema_id: None,
             since,
             held: 0,
             atomic: false,
@@ -115,12 +117,15 @@ impl PendingBatch {
     fn add(&mut self, record: Encodable) {
         self.held += record.max_len();
         self.count += 1;
+        self.schema_id = record.schema_id;
         self.with_id += u32::from(record.has_message_id());
         record.put(&mut self.body, self.base_timestamp);
     }
 
-    fn has_room(&self, more: usize, bounds: Bounds) -> bool {
-        self.count < bounds.records && self.body.len() + more <= bounds.bytes
+    fn accepts(&self, record: &Encodable, bounds: Bounds) -> bool {
+        self.schema_id == record.schema_id
+            && self.count < bounds.records
+            && self.body.len() + record.max_len() <= bounds.bytes
     }
 }
 
@@ -186,7 +191,7 @@ impl Batcher {
         mut join_trace: impl JoinTrace,
     ) -> Added {
         let mut filled = false;
-        if let Some(open) = self.open.take_if(|open| !open.has_room(record.max_len(), bounds)) {
+        if let Some(open) = self.open.take_if(|open| !open.accepts(&record, bounds)) {
             self.full.push_back(open);
             filled = true;
         }

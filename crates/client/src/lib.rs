@@ -85,7 +85,7 @@ pub use groups::{GroupConsumer, GroupHandle, GroupOptions};
 pub use offsets::{ListedOffset, OffsetQuery};
 pub use producer::{Delivered, Delivery, Producer};
 pub use queue::{QueueConsumer, QueueOptions};
-pub use record::{ConsumedRecord, Header, Record, RecordTimes, TimedRecord};
+pub use record::{ConsumedRecord, Header, ProducerRecord, Record, RecordTimes, TimedRecord};
 pub use retry::RETRIES;
 pub use token::Token;
 pub use traces::Traces;

@@ -317,7 +317,7 @@ impl Pipeline {
             producer: self.is_stamped().then(|| self.identity.stamp(pending.count)),
             transactional: self.scope.is_some(),
             compression,
-            schema_id: None,
+            schema_id: pending.schema_id,
             crc32c: 0,
         };
         let header = header.with_checksum(&body);

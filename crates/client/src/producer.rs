@@ -9,6 +9,8 @@
 //!   stored, or with an error whose class indicates an unknown outcome.
 //! - In a topic with a deduplication window, a record with a repeated message ID is reported as a duplicate,
 //!   even if the original is in the same batch or still in flight.
+//! - A record that does not match the topic's schema fails with `INVALID_RECORD`, and with the path of its field in the
+//!   metadata entry `path`. The other records are stored, unless they share an atomic batch or a transaction with it.
 //! - A field that has no effect, such as a message ID in a topic without a deduplication window, causes a
 //!   [`Warning`].
 //! - Records that the producer batches automatically are not guaranteed to be stored atomically. Use
@@ -25,7 +27,7 @@ use crate::error::{Error, Result};
 use crate::identity::Identities;
 use crate::pipeline::{PartitionQueue, Pipeline};
 use crate::produce_stream::ProduceStreams;
-use crate::record::{Encodable, InvalidRecord, Record, TimedRecord};
+use crate::record::{Encodable, InvalidRecord, ProducerRecord, Record};
 use crate::retry::Budget;
 use crate::task::Group;
 use crate::traces::{BatchParent, SendTrace};
@@ -214,7 +216,7 @@ impl Producer {
 
     /// Queues a record for the partition that [`crate::partitioner`] selects. If the buffer is full, waits
     /// for up to the delivery timeout. Await the returned [`Delivery`] for the outcome.
-    pub async fn send(&self, topic: &str, record: impl Into<TimedRecord>) -> Result<Delivery> {
+    pub async fn send(&self, topic: &str, record: impl Into<ProducerRecord>) -> Result<Delivery> {
         self.take(topic, None, record.into()).await
     }
 
@@ -223,7 +225,7 @@ impl Producer {
         &self,
         topic: &str,
         partition: PartitionId,
-        record: impl Into<TimedRecord>,
+        record: impl Into<ProducerRecord>,
     ) -> Result<Delivery> {
         self.take(topic, Some(partition), record.into()).await
     }
@@ -232,7 +234,7 @@ impl Producer {
         &self,
         topic: &str,
         partition: Option<PartitionId>,
-        record: TimedRecord,
+        record: ProducerRecord,
     ) -> Result<Delivery> {
         let record = self.measure(record)?;
         let topic = self.topic(topic).await?;
@@ -274,6 +276,23 @@ impl Producer {
         records: Vec<Record>,
         expected_offset: Option<Offset>,
     ) -> Result<Vec<Delivery>> {
+        self.send_batch_with(topic, partition, records.into_iter().map(Into::into).collect(), expected_offset)
+            .await
+    }
+
+    /// Like [`Self::send_batch`], for records with times or a schema ID. All must have the same schema ID.
+    pub async fn send_batch_with(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        records: Vec<ProducerRecord>,
+        expected_offset: Option<Offset>,
+    ) -> Result<Vec<Delivery>> {
+        if records.windows(2).any(|pair| pair[0].schema_id != pair[1].schema_id) {
+            return Err(Error::invalid(
+                "the records of an atomic batch have different schema IDs; use a transaction instead",
+            ));
+        }
         let mut records = records.into_iter().map(|r| self.measure(r)).collect::<Result<Vec<_>>>()?;
         let topic = self.topic(topic).await?;
         let partitions = self.partition_count(&topic, Some(partition))?;
@@ -362,7 +381,7 @@ impl Producer {
         }
     }
 
-    fn measure(&self, record: impl Into<TimedRecord>) -> Result<Encodable> {
+    fn measure(&self, record: impl Into<ProducerRecord>) -> Result<Encodable> {
         let client = &self.shared.client;
         Encodable::new(record, client.options.clock.wall(), client.tracing.is_on()).map_err(|error| {
             // The reasons with which a node rejects the same records.

@@ -105,6 +105,11 @@ impl Record {
     pub fn expire_at(self, at: TimestampMs) -> TimedRecord {
         TimedRecord { expire_at: Some(at), ..self.into() }
     }
+
+    /// Declares the registered schema in which the value is encoded. Call it after the other setters.
+    pub fn schema_id(self, id: impl Into<Option<i32>>) -> ProducerRecord {
+        TimedRecord::from(self).schema_id(id)
+    }
 }
 
 /// A record with a delivery time or expiry time for [queues](crate::queue). Consumers ignore both times.
@@ -136,11 +141,32 @@ impl TimedRecord {
         self.expire_at = Some(at);
         self
     }
+
+    /// See [`Record::schema_id`].
+    pub fn schema_id(self, id: impl Into<Option<i32>>) -> ProducerRecord {
+        ProducerRecord { timed: self, schema_id: id.into() }
+    }
 }
 
 impl From<Record> for TimedRecord {
     fn from(record: Record) -> Self {
         Self { record, deliver_at: None, expire_at: None }
+    }
+}
+
+/// A record with all the attributes that a producer accepts. [`Record`] and [`TimedRecord`] convert into it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProducerRecord {
+    /// The record and its times.
+    pub timed: TimedRecord,
+    /// The schema of the value. It is stored once per batch, so a different ID starts a new batch.
+    pub schema_id: Option<i32>,
+}
+
+impl<R: Into<TimedRecord>> From<R> for ProducerRecord {
+    fn from(record: R) -> Self {
+        Self { timed: record.into(), schema_id: None }
     }
 }
 
@@ -191,8 +217,19 @@ impl ConsumedRecord {
         self.received.times
     }
 
+    /// Returns the ID that the producer set with [`Record::schema_id`]. An ID in Confluent's wire format is part of the
+    /// value, and is not returned.
+    pub fn schema_id(&self) -> Option<i32> {
+        self.received.schema_id
+    }
+
     /// Returns a copy for a producer, with every field that the original producer set. The trace context is in
     /// the headers.
+    pub fn to_producer_record(&self) -> ProducerRecord {
+        self.to_record().schema_id(self.schema_id())
+    }
+
+    /// Like [`Self::to_producer_record`], without the schema ID.
     pub fn to_record(&self) -> TimedRecord {
         let RecordTimes { deliver_at, expire_at } = self.times();
         let record = Record {
@@ -226,6 +263,7 @@ pub(crate) struct Encodable {
     wire: v1::Record,
     len: usize,
     timestamp: TimestampMs,
+    pub(crate) schema_id: Option<i32>,
     given: Given,
     /// Bytes that the headers of its trace may take; 0 = it gets none.
     room: usize,
@@ -249,11 +287,12 @@ impl Encodable {
     /// Measures and checks a record; `now` is its time if it has none. `traced` = it may get the headers of a trace,
     /// where it has room for them.
     pub(crate) fn new(
-        record: impl Into<TimedRecord>,
+        record: impl Into<ProducerRecord>,
         now: TimestampMs,
         traced: bool,
     ) -> Result<Self, InvalidRecord> {
-        let TimedRecord { record, deliver_at, expire_at } = record.into();
+        let ProducerRecord { timed: TimedRecord { record, deliver_at, expire_at }, schema_id } =
+            record.into();
         let given = if traced { Given::of(&record) } else { Given::Nothing };
         let has_place = record.headers.len() < limits::RECORD_MAX_HEADERS;
         let room = if traced && has_place && given.takes_header() { TRACEPARENT_BYTES } else { 0 };
@@ -277,7 +316,7 @@ impl Encodable {
         }
         let room = if bytes + room > limits::RECORD_MAX_BYTES { 0 } else { room };
         let len = wire.encoded_len();
-        Ok(Self { wire, len, timestamp: record.timestamp.unwrap_or(now), given, room })
+        Ok(Self { wire, len, timestamp: record.timestamp.unwrap_or(now), schema_id, given, room })
     }
 
     /// The trace context that the application gave it, once.

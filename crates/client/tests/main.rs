@@ -29,6 +29,7 @@ mod queue_faults;
 mod queue_patterns;
 mod queue_timeouts;
 mod recovery;
+mod schemas;
 mod tls;
 mod topic_changes;
 mod traces;

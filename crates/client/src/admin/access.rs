@@ -9,7 +9,7 @@ use flotilla_proto::convert::{duration_to_wire, timestamp_from_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::acl::ResourceType;
 use flotilla_types::{
-    NodeId, Operation, Operations, Quota, Reason, ResourceKind, ResourcePattern, TimestampMs,
+    NodeId, Operation, Operations, Quota, Reason, ResourceClass, ResourcePattern, TimestampMs,
 };
 use std::fmt;
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl AccessRule {
         v1::Acl {
             acl_id: String::new(),
             principal: self.principal.clone(),
-            resource_type: kind_to_wire(self.resource.kind()).into(),
+            resource_type: kind_to_wire(self.resource.class()).into(),
             resource: self.resource.name().to_owned(),
             operations: names(self.operations),
             deny: false,
@@ -82,8 +82,8 @@ impl AccessRule {
 
     /// A rule is shown as it is or not at all.
     fn from_wire(wire: &v1::Acl) -> Result<Self> {
-        let kind = ResourceKind::ALL.into_iter().find(|kind| wire.resource_type() == kind_to_wire(*kind));
-        let resource = kind.and_then(|kind| ResourcePattern::new(kind, &wire.resource).ok());
+        let kind = ResourceClass::ALL.into_iter().find(|kind| wire.resource_type() == kind_to_wire(*kind));
+        let resource = kind.and_then(|kind| ResourcePattern::of(kind, &wire.resource).ok());
         let operations = wire.operations.iter().map(|name| name.parse::<Operation>());
         match (resource, operations.collect::<std::result::Result<Operations, String>>()) {
             (Some(resource), Ok(operations)) if !wire.deny => {
@@ -104,12 +104,13 @@ fn names(operations: Operations) -> Vec<String> {
     operations.each().map(|operation| operation.name().to_owned()).collect()
 }
 
-fn kind_to_wire(kind: ResourceKind) -> ResourceType {
+fn kind_to_wire(kind: ResourceClass) -> ResourceType {
     match kind {
-        ResourceKind::Cluster => ResourceType::Cluster,
-        ResourceKind::Group => ResourceType::Group,
-        ResourceKind::Topic => ResourceType::Topic,
-        ResourceKind::TransactionalId => ResourceType::TransactionalId,
+        ResourceClass::Cluster => ResourceType::Cluster,
+        ResourceClass::Group => ResourceType::Group,
+        ResourceClass::Subject => ResourceType::Subject,
+        ResourceClass::Topic => ResourceType::Topic,
+        ResourceClass::TransactionalId => ResourceType::TransactionalId,
     }
 }
 
@@ -205,7 +206,7 @@ impl Admin {
     /// the old ACL until they are reachable again.
     pub async fn revoke(&self, rule: &AccessRule) -> Result<Vec<NodeId>> {
         let rules = self.acls(Some(&rule.principal)).await?;
-        let kind = kind_to_wire(rule.resource.kind());
+        let kind = kind_to_wire(rule.resource.class());
         let is_meant = |acl: &v1::Acl| acl.resource_type() == kind && acl.resource == rule.resource.name();
         let Some(acl) = rules.into_iter().find(is_meant) else {
             let message = format!("{} has no ACL for {}", rule.principal, rule.resource);
@@ -296,7 +297,7 @@ impl Admin {
     ) -> Result<Option<AccessRule>> {
         let request = v1::CheckAccessRequest {
             principal: principal.to_owned(),
-            resource_type: kind_to_wire(resource.kind()).into(),
+            resource_type: kind_to_wire(resource.class()).into(),
             resource: resource.name().to_owned(),
             operation: operation.name().to_owned(),
         };

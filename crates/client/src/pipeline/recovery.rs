@@ -1,6 +1,6 @@
 //! After a failure: what is tried again, what ends and how, and with which stamps the rest goes on.
 
-use super::remainder::{Division, exceeded_limit};
+use super::remainder::{Division, exceeded_limit, is_schema_refusal};
 use super::{Pipeline, Sent, State, unanswered};
 use crate::addresses::ADVERTISED_BY;
 use crate::batcher::Stored;
@@ -82,9 +82,10 @@ impl Pipeline {
                 }
             };
             // A partition checks the sequence before the message ids, so a refusal for the ids proves that no earlier
-            // attempt was stored. A delayed copy is refused for the same ids.
+            // attempt was stored. A delayed copy is refused for the same ids. Schemas are checked before the sequence, and
+            // validation may have been enabled since an earlier attempt.
             let for_ids = matches!(error.reason(), Some(Reason::AlreadyExists | Reason::InvalidRecord));
-            if for_ids && !records.is_empty() && self.is_stamped() {
+            if for_ids && !is_schema_refusal(&error) && !records.is_empty() && self.is_stamped() {
                 sent.outcome_unknown = false;
             }
             sent.outcome_unknown |= error.is_outcome_unknown();
@@ -100,7 +101,14 @@ impl Pipeline {
                     if let Some(trace) = &mut sent.trace {
                         trace.retried(&self.shared.client.tracing, &error);
                     }
-                    first.get_or_insert(error);
+                    // A batch that only followed a refused one needs no backoff.
+                    let is_gap = matches!(
+                        error.reason(),
+                        Some(Reason::OutOfOrderSequence | Reason::ProducerStateExpired)
+                    );
+                    if !is_gap || damage.hole.is_none() {
+                        first.get_or_insert(error);
+                    }
                     if planted(Mutant::RetryWithoutSequence) && self.is_stamped() {
                         self.stamp(&mut sent);
                     }

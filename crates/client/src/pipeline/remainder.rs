@@ -79,14 +79,23 @@ impl Division {
         }
         let records = decode(sent)?;
         // The node names one repeat only, so all of them are found here.
-        let repeats =
-            if error.reason() == Some(Reason::InvalidRecord) { repeats(&records) } else { Vec::new() };
+        let has_repeats = error.reason() == Some(Reason::InvalidRecord) && !is_schema_refusal(error);
+        let repeats = if has_repeats { repeats(&records) } else { Vec::new() };
         if !repeats.is_empty() {
             return Some(Self::without(records, Vec::new(), repeats));
         }
         let named = record_errors.iter().map(|(index, error)| (*index as usize, record_outcome(error)));
         let ended: Vec<_> = named.filter(|(index, _)| *index < records.len()).collect();
-        (!sent.atomic && !ended.is_empty()).then(|| Self::without(records, ended, Vec::new()))
+        if ended.is_empty() || (sent.atomic && !is_schema_refusal(error)) {
+            return None;
+        }
+        let mut division = Self::without(records, ended, Vec::new());
+        if sent.atomic {
+            let error = error.clone().context("another record of the atomic batch is invalid");
+            let rest = division.parts.drain(..).flatten();
+            division.ended.extend(rest.map(|index| (index, Err(error.clone()))));
+        }
+        Some(division)
     }
 
     /// For an acknowledged batch; `None` unless [`Sent::is_partial_duplicate`].
@@ -223,6 +232,11 @@ impl Pipeline {
             self.shared.settled(id, held);
         }
     }
+}
+
+/// Whether the batch failed the topic's schema check.
+pub(super) fn is_schema_refusal(error: &Error) -> bool {
+    error.metadata().contains_key("subject")
 }
 
 /// The limit in bytes, if the batch was refused for its size.

@@ -4,7 +4,7 @@ use super::Key;
 use super::leases::{Arrival, Start};
 use crate::connection::DECODE_MAX_BYTES;
 use crate::record::{ConsumedRecord, Header, RecordTimes};
-use crate::traces::TracedChannel;
+use crate::traces::{Received, TracedChannel};
 use flotilla_proto::convert::{partition_id, timestamp_from_wire, topic_name};
 use flotilla_proto::v1;
 use flotilla_proto::v1::queue_client::QueueClient;
@@ -38,7 +38,10 @@ pub(super) fn arrival(key: &Key, delivery: v1::Delivery, now: TimestampMs) -> Op
         headers: headers(content.headers),
         message_id: content.message_id,
         producer: None,
-        received: RecordTimes { deliver_at: content.deliver_at_ms, expire_at: content.expire_at_ms }.into(),
+        received: Received::new(
+            RecordTimes { deliver_at: content.deliver_at_ms, expire_at: content.expire_at_ms },
+            delivery.schema_id,
+        ),
     };
     Some(Arrival {
         record,

@@ -28,13 +28,21 @@ pub(crate) struct Trail {
 #[derive(Clone, Debug, Default)]
 pub struct Received {
     pub(crate) times: RecordTimes,
+    pub(crate) schema_id: Option<i32>,
     /// `None` if tracing is disabled.
     way: Option<Arc<Way>>,
 }
 
+impl Received {
+    /// Creates the state of a record that is not traced.
+    pub fn new(times: RecordTimes, schema_id: Option<i32>) -> Self {
+        Self { times, schema_id, way: None }
+    }
+}
+
 impl From<RecordTimes> for Received {
     fn from(times: RecordTimes) -> Self {
-        Self { times, way: None }
+        Self::new(times, None)
     }
 }
 
@@ -60,7 +68,7 @@ impl Drop for Way {
 /// Tracing state is ignored when records are compared.
 impl PartialEq for Received {
     fn eq(&self, other: &Self) -> bool {
-        self.times == other.times
+        self.times == other.times && self.schema_id == other.schema_id
     }
 }
 

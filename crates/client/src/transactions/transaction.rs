@@ -9,7 +9,7 @@ use crate::groups::shared::Shared;
 use crate::groups::subscription_state::{Pending, SubscriptionState};
 use crate::groups::{CommitOffset, GroupHandle, commits};
 use crate::producer::{Delivery, Warning};
-use crate::record::{Record, TimedRecord};
+use crate::record::{ProducerRecord, Record};
 use crate::retry::Backoff;
 use crate::task;
 use flotilla_proto::v1;
@@ -68,7 +68,7 @@ impl Transaction<'_> {
     ///
     /// A retriable error means that the buffer stayed full and the record was not queued. Any other error
     /// fails the transaction.
-    pub async fn send(&self, topic: &str, record: impl Into<TimedRecord>) -> Result<Delivery> {
+    pub async fn send(&self, topic: &str, record: impl Into<ProducerRecord>) -> Result<Delivery> {
         self.open()?;
         self.taken(self.core.producer.send(topic, record).await)
     }
@@ -78,7 +78,7 @@ impl Transaction<'_> {
         &self,
         topic: &str,
         partition: PartitionId,
-        record: impl Into<TimedRecord>,
+        record: impl Into<ProducerRecord>,
     ) -> Result<Delivery> {
         self.open()?;
         self.taken(self.core.producer.send_to(topic, partition, record).await)
@@ -92,8 +92,20 @@ impl Transaction<'_> {
         records: Vec<Record>,
         expected_offset: Option<Offset>,
     ) -> Result<Vec<Delivery>> {
+        self.send_batch_with(topic, partition, records.into_iter().map(Into::into).collect(), expected_offset)
+            .await
+    }
+
+    /// Like [`Self::send_batch`], for records with times or a schema ID. All must have the same schema ID.
+    pub async fn send_batch_with(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+        records: Vec<ProducerRecord>,
+        expected_offset: Option<Offset>,
+    ) -> Result<Vec<Delivery>> {
         self.open()?;
-        self.taken(self.core.producer.send_batch(topic, partition, records, expected_offset).await)
+        self.taken(self.core.producer.send_batch_with(topic, partition, records, expected_offset).await)
     }
 
     /// Adds a group consumer's current positions to the transaction. If the transaction commits, all records

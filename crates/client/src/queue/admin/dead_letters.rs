@@ -93,13 +93,15 @@ pub struct DeadLetterDetails {
     pub times: RecordTimes,
     /// The record's `correlation-id` header, even if the dead letter has no copy of the record.
     pub correlation_id: Option<String>,
+    /// The schema ID of the original record.
+    pub schema_id: Option<i32>,
 }
 
 impl DeadLetterDetails {
     fn from_wire(wire: v1::DeadLetter) -> Self {
         let times = RecordTimes { deliver_at: wire.deliver_at_ms, expire_at: wire.expire_at_ms };
         let correlation_id = Some(wire.correlation_id.clone()).filter(|id| !id.is_empty());
-        Self { letter: DeadLetter::from_wire(wire), times, correlation_id }
+        Self { schema_id: wire.schema_id, letter: DeadLetter::from_wire(wire), times, correlation_id }
     }
 }
 
