@@ -64,6 +64,7 @@ mod record_fields;
 mod recovery;
 mod repair;
 mod restart;
+mod schemas;
 mod shipped;
 mod stop;
 mod storage;

@@ -8,7 +8,7 @@ use prost_types::{FieldDescriptorProto, FileDescriptorSet};
 
 const PAGE: &str = "docs/using/topics.md";
 /// Fields of the protobuf message that are reserved for features that are not implemented.
-const NOT_IMPLEMENTED: [&str; 4] = ["cleanup", "flush", "schema_subject", "schema_check"];
+const NOT_IMPLEMENTED: [&str; 2] = ["cleanup", "flush"];
 
 /// Reports each field that differs from the table, and an outdated table in the manual.
 pub fn check(repository: &Repository) -> Vec<String> {
@@ -51,6 +51,8 @@ fn proto_type(kind: Kind) -> &'static str {
         Kind::SizeLimit | Kind::CountLimit => "int64",
         Kind::Size => "int32",
         Kind::Ratio => "double",
+        Kind::Subject => "string",
+        Kind::SchemaCheck => "flotilla.v1.TopicConfig.SchemaCheck",
     }
 }
 
@@ -66,11 +68,15 @@ fn table() -> String {
     let mut table =
         "| Setting | Flag | Default | Values | Description |\n| --- | --- | --- | --- | --- |\n".to_owned();
     for setting in SETTINGS {
-        let unset =
-            if matches!(setting.kind, Kind::SizeLimit | Kind::CountLimit) { "unlimited" } else { "0" };
-        let default = setting.default.map_or(unset.to_owned(), |value| value.to_string());
+        let unset = match setting.kind {
+            Kind::SizeLimit | Kind::CountLimit => "`unlimited`",
+            Kind::Subject => "none",
+            Kind::SchemaCheck => "`body`",
+            _ => "`0`",
+        };
+        let default = setting.default.map_or(unset.to_owned(), |value| format!("`{value}`"));
         let (name, flag, values, help) = (setting.name, setting.flag(), setting.valid_values(), setting.help);
-        table += &format!("| `{name}` | `--{flag}` | `{default}` | {values} | {help} |\n");
+        table += &format!("| `{name}` | `--{flag}` | {default} | {values} | {help} |\n");
     }
     table
 }

@@ -29,7 +29,7 @@ pub enum Command {
         /// Comma-separated operations: read, write, create, delete, alter, describe, admin
         #[arg(value_parser = operations)]
         operations: Operations,
-        /// Resource: cluster, topic:NAME, group:NAME or transactional_id:NAME. A trailing '*' matches a prefix
+        /// Resource: cluster, topic:NAME, group:NAME, subject:NAME or transactional_id:NAME. A trailing '*' matches a prefix
         #[arg(value_parser = resource)]
         resource: ResourcePattern,
         #[command(flatten)]
@@ -63,7 +63,7 @@ pub enum Command {
         /// Operation: read, write, create, delete, alter, describe or admin
         #[arg(value_parser = operation)]
         operation: Operation,
-        /// Resource: cluster, topic:NAME, group:NAME or transactional_id:NAME
+        /// Resource: cluster, topic:NAME, group:NAME, subject:NAME or transactional_id:NAME
         #[arg(value_parser = resource)]
         resource: ResourcePattern,
         #[command(flatten)]

@@ -53,7 +53,7 @@ pub enum Command {
     /// List, describe and abort transactions
     #[command(subcommand)]
     Txn(transactions::Command),
-    /// Check JSON Schema, Protobuf and Avro schemas
+    /// Register, inspect and check JSON Schema, Protobuf and Avro schemas
     #[command(subcommand)]
     Schema(schema::Command),
     /// Show the trace of a request or record across all nodes
@@ -94,9 +94,9 @@ impl Command {
                 matches!(option, "--verbose" | "-X call_timeout" | "-X connect_timeout")
             }
             Self::Profile(profile::Command::Current { .. }) => option != "--profile",
+            Self::Schema(command) => command.is_local(),
             Self::Profile(_)
             | Self::Cert(_)
-            | Self::Schema(_)
             | Self::Completion(_)
             | Self::Token(token::Command::Generate) => true,
             _ => false,
@@ -163,7 +163,7 @@ async fn dispatch(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Queue(command) => queue::run(session, command).await,
         Command::DeadLetter(command) => dead_letters::run(session, command).await,
         Command::Txn(command) => transactions::run(session, command).await,
-        Command::Schema(command) => schema::run(command),
+        Command::Schema(command) => schema::run(session, command).await,
         Command::Trace(arguments) => trace::run(session, arguments).await,
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Node(command) => node::run(session, command).await,

@@ -18,6 +18,15 @@ pub fn topics() -> ArgValueCandidates {
     })
 }
 
+/// The subjects of the schema registry.
+pub fn subjects() -> ArgValueCandidates {
+    ArgValueCandidates::new(|| {
+        names(async |admin: Admin| {
+            Ok(admin.subjects(false).await?.into_iter().map(|subject| subject.subject).collect())
+        })
+    })
+}
+
 /// The groups there are.
 pub fn groups() -> ArgValueCandidates {
     ArgValueCandidates::new(|| group_names(&[GroupType::Consumer, GroupType::Queue]))

@@ -5,13 +5,15 @@
 //! The format is lossless, so a field that is unsafe in a spreadsheet or terminal is written in base64, not altered.
 
 use crate::encoding::base64;
+use crate::warnings::warn;
 use crate::{escape, json};
 use bytes::Bytes;
 use flotilla_client::{ConsumedRecord, TimedRecord};
 use serde_json::{Map, Value};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const COLUMNS: [&str; 15] = [
+/// The last column is printed only for records with schemas, because earlier versions reject unknown columns.
+const COLUMNS: [&str; 16] = [
     "topic",
     "partition",
     "offset",
@@ -27,6 +29,7 @@ const COLUMNS: [&str; 15] = [
     "leader_epoch",
     "producer_id",
     "producer_epoch",
+    "schema_id",
 ];
 /// The columns that may be in base64, each with the column that indicates it.
 const ENCODED_COLUMNS: [(&str, &str); 2] = [("key", "key_encoding"), ("value", "value_encoding")];
@@ -42,19 +45,46 @@ type Cell = Option<String>;
 #[derive(Debug)]
 pub(crate) struct CsvWriter {
     needs_header: AtomicBool,
+    has_schema_column: AtomicBool,
+    has_warned: AtomicBool,
     /// A job reads the output: each record has its own header row, and unsafe text is not encoded.
     is_job_input: bool,
 }
 
 impl CsvWriter {
     pub(crate) fn new(is_job_input: bool) -> Self {
-        Self { needs_header: AtomicBool::new(true), is_job_input }
+        Self {
+            needs_header: AtomicBool::new(true),
+            has_schema_column: AtomicBool::new(false),
+            has_warned: AtomicBool::new(false),
+            is_job_input,
+        }
+    }
+
+    /// Whether the next record is preceded by a header row.
+    pub(crate) fn needs_header(&self) -> bool {
+        self.needs_header.load(Ordering::Relaxed)
+    }
+
+    /// Must be called before the header row is written.
+    pub(crate) fn add_schema_column(&self) {
+        self.has_schema_column.store(true, Ordering::Relaxed);
     }
 
     /// Appends a record to `out`, after the header row if that is due.
     pub(crate) fn write(&self, record: &ConsumedRecord, out: &mut Vec<u8>) {
+        let has_schema_column = self.has_schema_column.load(Ordering::Relaxed);
+        if !has_schema_column
+            && record.schema_id().is_some()
+            && !self.has_warned.swap(true, Ordering::Relaxed)
+        {
+            warn(
+                "schema ids are omitted, because the header row has no column for them; use --decode or JSON output",
+            );
+        }
+        let width = COLUMNS.len() - usize::from(!has_schema_column);
         if self.needs_header.swap(self.is_job_input, Ordering::Relaxed) {
-            out.extend_from_slice(COLUMNS.join(",").as_bytes());
+            out.extend_from_slice(COLUMNS[..width].join(",").as_bytes());
             out.push(b'\n');
         }
         let mut fields = json::to_json(record);
@@ -83,7 +113,7 @@ impl CsvWriter {
             Value::String(text) => quote(text),
             other => quote(&escape::json(&other.to_string())),
         });
-        out.extend_from_slice(cells.join(",").as_bytes());
+        out.extend_from_slice(cells[..width].join(",").as_bytes());
         out.push(b'\n');
     }
 }
@@ -139,7 +169,7 @@ impl CsvReader {
         Ok(Row::Skipped)
     }
 
-    pub(crate) fn record(&self, cells: Vec<Cell>) -> Result<TimedRecord, String> {
+    pub(crate) fn record(&self, cells: Vec<Cell>) -> Result<(TimedRecord, json::ValueInfo), String> {
         if cells.len() != self.columns.len() {
             return Err(format!(
                 "the row has {} cells, but the header has {}",

@@ -244,6 +244,19 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
         Reason::BatchTooLarge if metadata.contains_key("limit") => Some(
             "send smaller records, or raise the topic's limit with `flotilla topic update TOPIC --max-batch-bytes SIZE`",
         ),
+        _ if metadata.get("schema_error").is_some_and(|name| name == "INCOMPATIBLE_SCHEMA") => {
+            Some("`flotilla schema check SUBJECT FILE` lists the breaking changes")
+        }
+        Reason::InvalidArgument | Reason::InvalidRecord
+            if metadata.contains_key("subject") && metadata.contains_key("path") =>
+        {
+            Some(
+                "copied and raw values are sent unchanged; --schema SUBJECT converts them from JSON, or with --raw sets only their schema id",
+            )
+        }
+        Reason::NotFound if is_about("subject") || is_about("schema") => Some(
+            "`flotilla schema list` lists the subjects, and `flotilla schema list SUBJECT` their versions",
+        ),
         Reason::OffsetOutOfRange => Some("`flotilla topic offsets TOPIC` shows the available offsets"),
         Reason::NotFound if is_about("drain") => {
             Some("`flotilla cluster nodes` shows the state of each node")

@@ -90,6 +90,12 @@ impl Format {
         self.pieces.iter().find_map(letter)
     }
 
+    /// Whether it prints the value, and never in hex or base64.
+    pub(crate) fn has_text_value(&self) -> bool {
+        let is_binary = |piece: &Piece| matches!(piece, Piece::Field('v', Style::Hex | Style::Base64));
+        self.uses(&['v']).is_some() && !self.pieces.iter().any(is_binary)
+    }
+
     /// Prints a record into `out`.
     pub fn print(&self, record: &ConsumedRecord, out: &mut Vec<u8>) {
         for piece in &self.pieces {

@@ -14,7 +14,7 @@ mod transcode;
 pub use format::InputFormat;
 
 use crate::csv::{CsvReader, Row};
-use crate::json;
+use crate::json::{self, ENCODED_MAX_BYTES, ValueInfo};
 use bytes::{Buf, Bytes, BytesMut};
 use flotilla_client::{Record, TimedRecord};
 use flotilla_types::bytesize::ByteSize;
@@ -26,8 +26,6 @@ use memchr::{memchr, memchr_iter};
 use scanner::{Frame, Scanner};
 use transcode::Utf16;
 
-/// Maximum size of a record before decoding. The largest record fits even if all of its bytes are escaped in JSON.
-const ENCODED_MAX_BYTES: usize = 8 << 20;
 /// An error may quote a field of any size.
 const ERROR_MAX_BYTES: usize = 400;
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -67,6 +65,8 @@ pub struct Records {
     /// Each distinct warning with the line of its first occurrence.
     warnings: Vec<(usize, &'static str)>,
     reported_warnings: usize,
+    has_json_values: bool,
+    value_info: ValueInfo,
 }
 
 impl Records {
@@ -85,7 +85,15 @@ impl Records {
             removed: None,
             warnings: Vec::new(),
             reported_warnings: 0,
+            has_json_values: false,
+            value_info: ValueInfo::default(),
         }
+    }
+
+    /// Declares that values are JSON documents. Blank lines are then skipped, and in the JSON format a value does not
+    /// have to be a string.
+    pub fn expect_json_values(&mut self) {
+        self.has_json_values = true;
     }
 
     /// Takes the next record from the front of `buffer`, or returns `None` if it is incomplete. Between calls, the caller
@@ -113,6 +121,11 @@ impl Records {
     /// The line on which the record that [`Self::next`] has just returned starts.
     pub fn line(&self) -> usize {
         self.line
+    }
+
+    /// Describes the value of the record that [`Self::next`] has just returned.
+    pub fn take_value_info(&mut self) -> ValueInfo {
+        std::mem::take(&mut self.value_info)
     }
 
     /// What was removed from the input. Returned once.
@@ -186,15 +199,25 @@ impl Records {
     fn decode(&mut self, mut bytes: Bytes, frame: Frame) -> Result<Option<TimedRecord>, String> {
         let content = &bytes[..frame.len];
         match &self.format.0 {
+            Shape::Lines if self.has_json_values && content.trim_ascii().is_empty() => Ok(None),
             Shape::Lines => {
                 let len = self.endings.content_len(content, frame.terminator > 0);
                 bytes.truncate(len);
                 Ok(Some(Record::new(bytes).into()))
             }
             Shape::Json if content.trim_ascii().is_empty() => Ok(None),
-            Shape::Json => json::from_json(content).map(Some),
+            Shape::Json => {
+                let quoted = if self.has_json_values { json::quote_value(content) } else { None };
+                let (record, info) = json::from_json(quoted.as_deref().unwrap_or(content))?;
+                self.value_info = info;
+                Ok(Some(record))
+            }
             Shape::Csv => match self.csv.parse(content)? {
-                Row::Cells(cells) => self.csv.record(cells).map(Some),
+                Row::Cells(cells) => {
+                    let (record, info) = self.csv.record(cells)?;
+                    self.value_info = info;
+                    Ok(Some(record))
+                }
                 Row::AllNull => {
                     self.warn(EMPTY_ROW);
                     Ok(None)
@@ -256,7 +279,8 @@ impl Records {
         InputError { line: self.line, cause, is_too_large: true }
     }
 
-    fn invalid(&self, cause: &str) -> InputError {
+    /// An error in the current record.
+    pub fn invalid(&self, cause: &str) -> InputError {
         InputError { line: self.line, cause: abbreviate(cause, ERROR_MAX_BYTES), is_too_large: false }
     }
 }

@@ -5,6 +5,8 @@
 //! on) is printed, and passed over when read. The delivery and expiry times are printed only if they are set, because
 //! earlier versions reject fields that they do not know.
 
+pub(crate) mod embedded;
+
 use crate::encoding::{base64, from_base64};
 use bytes::Bytes;
 use flotilla_client::{ConsumedRecord, Header, Record, RecordTimes, TimedRecord};
@@ -13,7 +15,7 @@ use flotilla_types::limits::RECORD_MAX_HEADERS;
 use serde_json::{Map, Value, json};
 
 /// What is read of a line.
-const READ: &str = "key, value, headers, timestamp_ms, message_id, deliver_at_ms, expire_at_ms, key_encoding, value_encoding";
+const READ: &str = "key, value, headers, timestamp_ms, message_id, deliver_at_ms, expire_at_ms, key_encoding, value_encoding, schema_id";
 /// What is printed besides; the last two of records from a queue.
 const STORED: [&str; 8] = [
     "topic",
@@ -25,6 +27,22 @@ const STORED: [&str; 8] = [
     "delivery_count",
     "acquire_count",
 ];
+
+/// The field with the value as JSON, if it has a schema. `value` always has the stored bytes.
+pub(crate) const DECODED: &str = "decoded";
+
+/// Maximum size of a record before decoding. The largest record fits even if all of its bytes are escaped in JSON.
+pub(crate) const ENCODED_MAX_BYTES: usize = 8 << 20;
+
+/// What a JSON line or a CSV row specifies about the schema of its value.
+#[derive(Debug, Default)]
+pub struct ValueInfo {
+    pub schema_id: Option<i32>,
+    /// The text of the field `decoded`.
+    pub decoded: Option<Bytes>,
+    /// Whether the record was read from a topic.
+    pub is_copy: bool,
+}
 
 /// Maximum number of JSON values in a record. A parsed value can take a hundred times the memory of its text.
 const VALUES_MAX: usize = 20 * RECORD_MAX_HEADERS;
@@ -125,12 +143,28 @@ pub fn to_json(record: &ConsumedRecord) -> Value {
             json[name] = json!(ms);
         }
     }
+    if let Some(id) = record.schema_id() {
+        json["schema_id"] = json!(id);
+    }
     json
 }
 
+/// Returns the line with its value as a string, if the value is an object, an array, a number or a boolean.
+pub(crate) fn quote_value(line: &[u8]) -> Option<Vec<u8>> {
+    let range = embedded::find(line, "value")?;
+    let document =
+        std::str::from_utf8(&line[range.clone()]).ok().filter(|text| !text.starts_with(['"', 'n']))?;
+    let is_bytes = embedded::find(document.as_bytes(), "base64").is_some()
+        && parse(document.as_bytes()).is_ok_and(|value| base64_object(&value).is_some());
+    (!is_bytes).then(|| embedded::replace(line, range, &Value::from(document).to_string()))
+}
+
 /// Reads a record from a line of JSON, which may also be a dead letter as `dead-letter list` prints it.
-pub fn from_json(line: &[u8]) -> Result<TimedRecord, String> {
-    let parsed = parse(line).map_err(|error| {
+pub fn from_json(line: &[u8]) -> Result<(TimedRecord, ValueInfo), String> {
+    let range = memchr::memmem::find(line, DECODED.as_bytes()).and_then(|_| embedded::find(line, DECODED));
+    let decoded = range.clone().map(|range| Bytes::copy_from_slice(&line[range]));
+    let shortened = range.map(|range| embedded::replace(line, range, "null"));
+    let parsed = parse(shortened.as_deref().unwrap_or(line)).map_err(|error| {
         let hint =
             if error.is_eof() { "; each record must be on one line, which `jq -c .` ensures" } else { "" };
         format!("invalid JSON: {error}{hint}")
@@ -138,19 +172,32 @@ pub fn from_json(line: &[u8]) -> Result<TimedRecord, String> {
     let Value::Object(mut fields) = parsed else {
         return Err(format!("expected a record object with the fields {READ}, found {}", kind(&parsed)));
     };
+    fields.remove(DECODED);
     if !fields.contains_key("stored_offset") {
-        return from_fields(fields);
+        return from_fields(fields).map(|(record, info)| (record, ValueInfo { decoded, ..info }));
     }
+    let decoded = decoded.filter(|text| text != "null");
+    let info = ValueInfo { schema_id: read_schema_id(&mut fields)?, decoded, is_copy: true };
     match fields.remove("record") {
-        Some(Value::Object(record)) => read_record(record, true),
+        Some(Value::Object(record)) => Ok((read_record(record, true)?, info)),
         _ => Err("the dead letter has no copy of its record".to_owned()),
     }
 }
 
 /// Reads a record from the fields of a JSON object or the columns of a CSV row.
-pub(crate) fn from_fields(fields: Map<String, Value>) -> Result<TimedRecord, String> {
+pub(crate) fn from_fields(mut fields: Map<String, Value>) -> Result<(TimedRecord, ValueInfo), String> {
     let is_copy = fields.contains_key("offset");
-    read_record(fields, is_copy)
+    let info = ValueInfo { schema_id: read_schema_id(&mut fields)?, decoded: None, is_copy };
+    Ok((read_record(fields, is_copy)?, info))
+}
+
+fn read_schema_id(fields: &mut Map<String, Value>) -> Result<Option<i32>, String> {
+    let text = match fields.remove("schema_id") {
+        None | Some(Value::Null) => return Ok(None),
+        Some(Value::String(text)) => text,
+        Some(other) => other.to_string(),
+    };
+    text.parse().map(Some).map_err(|_| format!("schema_id {text:?} is not a 32-bit integer"))
 }
 
 /// The times of a copy of a stored record are kept even if they appear to be in another unit.
@@ -306,12 +353,12 @@ pub(crate) mod tests {
             },
             ConsumedRecord { value: Some("line\r\n\t\u{feff}é".into()), headers: Vec::new(), ..record() },
         ] {
-            let read = from_json(to_json(&printed).to_string().as_bytes()).unwrap().record;
+            let read = from_json(to_json(&printed).to_string().as_bytes()).unwrap().0.record;
             assert_eq!((&read.key, &read.value), (&printed.key, &printed.value));
             assert_eq!((&read.headers, &read.message_id), (&printed.headers, &printed.message_id));
             assert_eq!(read.timestamp, Some(printed.timestamp));
         }
-        let typed = from_json(br#" {"value": "v", "headers": {"a": "1"}} "#).unwrap().record;
+        let typed = from_json(br#" {"value": "v", "headers": {"a": "1"}} "#).unwrap().0.record;
         assert_eq!((typed.key, typed.timestamp, typed.headers.len()), (None, None, 1));
     }
 

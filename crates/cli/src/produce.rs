@@ -14,6 +14,7 @@ use crate::input::{InputFormat, Records};
 use crate::output::Output;
 use crate::plural::{counted, counted_as};
 use crate::progress::Progress;
+use crate::schema::encoder::Encoder;
 use crate::send_target::SendTarget;
 use crate::session::Session;
 use crate::signals::Signals;
@@ -40,7 +41,7 @@ const INTERRUPTED_WAIT: Duration = Duration::from_secs(5);
 pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&SUMMARY)?;
     let format = arguments.format.as_deref().map(InputFormat::parse).transpose().map_err(Failed::Usage)?;
-    let records = Records::new(format.unwrap_or_default(), arguments.raw);
+    let format = format.unwrap_or_default();
     let source = Source::open(&arguments).await?;
     let options = ProducerOptions {
         linger: arguments.linger,
@@ -51,16 +52,28 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
         ..ProducerOptions::default()
     };
     let client = session.connect(false).await?;
-    require_topics(&client.admin(), [&arguments.topic]).await?;
+    let admin = client.admin();
+    let is_raw = arguments.raw || format.has_binary_value();
+    let (exists, encoder) = tokio::join!(
+        require_topics(&admin, [&arguments.topic]),
+        Encoder::load(&admin, &arguments.topic, &arguments.encoding, is_raw)
+    );
+    let encoder = exists.and(encoder)?;
+    let keeps_blank_lines = arguments.tombstone && format.is_lines();
+    let mut records = Records::new(format, arguments.raw);
+    if encoder.is_some() && !is_raw && !keeps_blank_lines {
+        records.expect_json_values();
+    }
     warnings::of_batch_limits(&options);
     arguments.ineffective_options().iter().for_each(|warning| warn(warning));
     let mut sending = Sending {
-        times_check: Some(client.admin()),
+        times_check: Some(admin),
         clock: Arc::clone(&session.clock),
         partition: arguments.partition.map(PartitionId),
         headers: headers(&arguments.headers),
         source,
         records,
+        encoder,
         is_record_too_large: false,
         deliveries: Deliveries::new(arguments.print_deliveries, session.is_verbose()),
         progress: session.progress("produced"),
@@ -143,6 +156,7 @@ struct Sending {
     clock: Arc<dyn Clock>,
     source: Source,
     records: Records,
+    encoder: Option<Encoder>,
     /// Whether parsing stopped at a record that exceeds a size limit.
     is_record_too_large: bool,
     partition: Option<PartitionId>,
@@ -313,6 +327,13 @@ impl Sending {
         if self.arguments.tombstone {
             record.value.take_if(|value| value.is_empty());
         }
+        let info = self.records.take_value_info();
+        let schema_id = match &self.encoder {
+            Some(encoder) => encoder
+                .encode(record.value.as_mut(), info)
+                .map_err(|cause| Failed::Input(self.records.invalid(&cause).to_string()))?,
+            None => info.schema_id,
+        };
         record.headers.extend(self.headers.iter().cloned());
         if let Some(routing_key) = &self.arguments.routing_key {
             record = record.routing_key(routing_key);
@@ -322,7 +343,7 @@ impl Sending {
         let at = |after: Duration| now.saturating_add_unsigned(after.as_millis() as u64);
         let deliver_at = self.arguments.deliver_after.map(at).or(deliver_at);
         let expire_at = self.arguments.expire_after.map(at).or(expire_at);
-        let record = TimedRecord { record, deliver_at, expire_at };
+        let record = TimedRecord { record, deliver_at, expire_at }.schema_id(schema_id);
         let sent = target.send(&self.arguments.topic, self.partition, record).await;
         self.progress.count(bytes);
         let origin = Origin { number: self.progress.records, line: self.records.line() };

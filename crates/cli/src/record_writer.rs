@@ -4,12 +4,13 @@ use crate::csv::CsvWriter;
 use crate::escape;
 use crate::exit::Failed;
 use crate::format::Format;
-use crate::json::to_json;
+use crate::json::{DECODED, ENCODED_MAX_BYTES, embedded, to_json};
 use crate::output::Output;
+use crate::schema::decoder::{DecodeOptions, Decoder};
 use crate::warnings::warn;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
-use flotilla_client::ConsumedRecord;
+use flotilla_client::{Admin, ConsumedRecord};
 use serde_json::Value;
 use std::io::{IsTerminal, Write};
 
@@ -41,6 +42,8 @@ pub struct Printing {
     /// prints text as set by --format
     #[arg(long, value_parser = record_output(), ignore_case = true, default_value = "table", value_name = "FORMAT")]
     output: Output,
+    #[command(flatten)]
+    decoding: DecodeOptions,
 }
 
 /// Parses the output formats that apply to records.
@@ -55,6 +58,7 @@ const META: &str = "%t %p %o %d{rfc3339} %k %h %V\\n";
 pub(crate) struct Writer {
     layout: Layout,
     destination: Destination,
+    decoder: Decoder,
 }
 
 #[derive(Debug)]
@@ -91,11 +95,6 @@ impl Printing {
         if let Some(warning) = self.ignored_options() {
             warn(warning);
         }
-        match self.output {
-            Output::Json | Output::Jsonl => return Writer::parse("json", destination),
-            Output::Csv => return Writer::parse("csv", destination),
-            _ => {}
-        }
         let mut placeholders = String::new();
         for (is_set, placeholder) in [
             (self.print_partition, "%p\\t"),
@@ -107,12 +106,14 @@ impl Printing {
             placeholders.push_str(if is_set { placeholder } else { "" });
         }
         let format = match &self.format {
+            _ if self.output.is_json() => "json".to_owned(),
+            _ if self.output == Output::Csv => "csv".to_owned(),
             Some(format) => format.clone(),
             None if self.meta_only => META.to_owned(),
             None if destination == Destination::Job => placeholders + "%v",
             None => placeholders + "%v\\n",
         };
-        Writer::parse(&format, destination)
+        Ok(Writer::parse(&format, destination)?.with_decoder(Decoder::new(self.decoding)))
     }
 
     /// A warning if one option overrides others.
@@ -142,7 +143,25 @@ impl Writer {
             "csv" => Layout::Csv(CsvWriter::new(destination == Destination::Job)),
             _ => Layout::Format(Format::parse(format).map_err(Failed::Usage)?),
         };
-        Ok(Self { layout, destination })
+        Ok(Self { layout, destination, decoder: Decoder::default() })
+    }
+
+    pub(crate) fn with_decoder(self, decoder: Decoder) -> Self {
+        Self { decoder, ..self }
+    }
+
+    /// Fetches a record's schema, if the output needs it. It must precede [`Self::write`].
+    pub(crate) async fn prepare(&self, admin: &Admin, record: &ConsumedRecord) -> Result<(), Failed> {
+        match &self.layout {
+            Layout::Format(format) if !format.has_text_value() => Ok(()),
+            Layout::Format(_) | Layout::Json => self.decoder.prepare(admin, record).await,
+            Layout::Csv(csv) => {
+                if csv.needs_header() && self.decoder.has_schema(admin, record).await? {
+                    csv.add_schema_column();
+                }
+                Ok(())
+            }
+        }
     }
 
     /// The first of these placeholders that the format string contains.
@@ -162,16 +181,31 @@ impl Writer {
     pub(crate) fn write_with(&self, record: &ConsumedRecord, fields: &[(&str, Value)], out: &mut Vec<u8>) {
         let is_terminal = self.destination == Destination::Terminal;
         match &self.layout {
-            Layout::Format(format) if is_terminal => format.print_escaped(record, out),
-            Layout::Format(format) => format.print(record, out),
+            Layout::Format(format) => {
+                let json = if format.has_text_value() { self.decoder.decode(record) } else { None };
+                let decoded = json.map(|json| ConsumedRecord { value: Some(json.into()), ..record.clone() });
+                let print = if is_terminal { Format::print_escaped } else { Format::print };
+                print(format, decoded.as_ref().unwrap_or(record), out);
+            }
             Layout::Csv(csv) => csv.write(record, out),
             Layout::Json => {
                 let mut line = to_json(record);
                 for (name, value) in fields {
                     line[*name] = value.clone();
                 }
+                let mut line = line.to_string();
+                match self.decoder.decode(record) {
+                    Some(json) if line.len() + DECODED.len() + json.len() + 4 >= ENCODED_MAX_BYTES => {
+                        self.decoder.report(
+                            record,
+                            "the line would be too long for `flotilla produce`; use --format",
+                        );
+                    }
+                    Some(json) => embedded::append(&mut line, DECODED, &json),
+                    None => {}
+                }
                 let _ = if is_terminal {
-                    writeln!(out, "{}", escape::json(&line.to_string()))
+                    writeln!(out, "{}", escape::json(&line))
                 } else {
                     writeln!(out, "{line}")
                 };

@@ -1,7 +1,7 @@
 //! Sends a record with or without a transaction, for `flotilla produce` and `flotilla bench`.
 
 use flotilla_client::transactions::Transaction;
-use flotilla_client::{Delivery, Error, Producer, TimedRecord, TransactionError};
+use flotilla_client::{Delivery, Error, Producer, ProducerRecord, TransactionError};
 use flotilla_types::PartitionId;
 
 #[derive(Clone, Copy, Debug)]
@@ -15,7 +15,7 @@ impl SendTarget<'_> {
         self,
         topic: &str,
         to: Option<PartitionId>,
-        record: impl Into<TimedRecord>,
+        record: impl Into<ProducerRecord>,
     ) -> Result<Delivery, Error> {
         match (self, to) {
             (Self::Producer(producer), Some(partition)) => producer.send_to(topic, partition, record).await,

@@ -27,6 +27,8 @@ flotilla queue receive orders -g workers -n 1 --reject $TEXT
 flotilla access grant =1+1 read topic:orders
 flotilla quota set =1+1 --requests 10
 flotilla token create =1+1
+for type in int long string; do printf '\"%s\"' $type >$type.avsc; done
+for type in int long; do flotilla schema register numbers $type.avsc --description $TEXT; done
 flotilla cert ca
 mkdir endless; ln -s /dev/zero endless/ca.crt; ln -s /dev/zero endless/ca.key
 until flotilla dead-letter show orders 0 -g workers; do sleep 0.05; done";

@@ -6,7 +6,7 @@ use crate::warnings::{briefly, warn};
 use flotilla_client::Admin;
 use flotilla_client::admin::AccessRule;
 use flotilla_types::token::looks_like_jwt;
-use flotilla_types::{ResourceKind, Token};
+use flotilla_types::{ResourceClass, Token};
 
 /// Precedes the node ids in the detail of the `access` health check.
 const ANONYMOUS_NODES: &str = "nodes that accept anonymous clients: ";
@@ -69,10 +69,13 @@ pub(crate) async fn token_principal(admin: &Admin, name: &str) {
 pub(super) async fn resource(admin: &Admin, rule: &AccessRule) {
     warn_all(resources::inapplicable(rule));
     briefly("a misspelled resource", async {
-        let existing: Vec<String> = match rule.resource.kind() {
-            ResourceKind::Topic => admin.topics().await?.into_iter().map(|topic| topic.topic).collect(),
-            ResourceKind::Group => admin.groups("").await?.into_iter().map(|group| group.group_id).collect(),
-            ResourceKind::Cluster | ResourceKind::TransactionalId => Vec::new(),
+        let existing: Vec<String> = match rule.resource.class() {
+            ResourceClass::Topic => admin.topics().await?.into_iter().map(|topic| topic.topic).collect(),
+            ResourceClass::Group => admin.groups("").await?.into_iter().map(|group| group.group_id).collect(),
+            ResourceClass::Subject => {
+                admin.subjects(false).await?.into_iter().map(|subject| subject.subject).collect()
+            }
+            ResourceClass::Cluster | ResourceClass::TransactionalId => Vec::new(),
         };
         warn_all(resources::unmatched(&rule.resource, &existing));
         Ok(())

@@ -2,7 +2,7 @@
 
 use super::principals::EVERYONE;
 use flotilla_client::admin::{AccessRule, TokenInfo};
-use flotilla_types::{Operation, Operations, Quota, ResourceKind, TimestampMs};
+use flotilla_types::{Operation, Operations, Quota, ResourceClass, TimestampMs};
 
 /// Maximum number of ACLs, tokens or principals that are listed.
 const LISTED_MAX: usize = 10;
@@ -25,7 +25,7 @@ pub(super) fn after_revoke(before: &[AccessRule], revoked: &AccessRule) -> Vec<S
             name if name == revoked.principal || revoked.principal == EVERYONE => principal,
             _ => continue,
         };
-        let is_superuser = resource.kind() == ResourceKind::Cluster && granted.has(Operation::Admin);
+        let is_superuser = resource.class() == ResourceClass::Cluster && granted.has(Operation::Admin);
         let overlap = if is_superuser || resource.covers(&revoked.resource.resource()) {
             &revoked.resource
         } else if revoked.resource.covers(&resource.resource()) {

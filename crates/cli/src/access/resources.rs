@@ -3,18 +3,19 @@
 use super::principals::is_typo;
 use flotilla_client::admin::AccessRule;
 use flotilla_types::Operation::{Create, Delete, Read, Write};
-use flotilla_types::ResourceKind::{Cluster, Group, TransactionalId};
+use flotilla_types::ResourceClass::{Cluster, Group, Subject, TransactionalId};
 use flotilla_types::{Operation, ResourcePattern};
 
 /// One warning per operation that no request requires on this kind of resource.
 pub(super) fn inapplicable(rule: &AccessRule) -> Vec<String> {
     let warning = |operation: Operation| {
-        let advice = match (rule.resource.kind(), operation) {
+        let advice = match (rule.resource.class(), operation) {
             (Cluster, Read | Write | Create | Delete) => format!("did you mean {operation} 'topic:*'?"),
             (Group, Write | Create) => {
                 "joining a group and committing offsets require read, and configuring it requires alter"
                     .to_owned()
             }
+            (Subject, Create) => "registering a schema requires write".to_owned(),
             (TransactionalId, Read | Create | Delete) => {
                 "running transactions requires write, and aborting them requires alter".to_owned()
             }
@@ -41,6 +42,6 @@ pub(super) fn unmatched(pattern: &ResourcePattern, existing: &[String]) -> Optio
         None if name.ends_with(['.', '-', '_']) => format!("{name}*"),
         None => existing.iter().find(|other| is_typo(other, name))?.clone(),
     };
-    let kind = pattern.kind().name();
+    let kind = pattern.class().name();
     Some(format!("'{pattern}' matches no known {kind}; did you mean '{kind}:{likely}'?"))
 }

@@ -155,6 +155,7 @@ fn an_acl_that_matches_no_request_has_a_suggestion() {
         ("w create cluster", "mean create 'topic:*'?"),
         ("w write group:g", "require read"),
         ("w read transactional_id:t", "requires write"),
+        ("w create subject:s", "requires write"),
         ("w read topic:.*", "mean 'topic:*'?"),
         ("w read topic:orders.*", "mean 'topic:orders*'?"),
         ("w read topic:Logs.*", "mean 'topic:logs.*'?"),

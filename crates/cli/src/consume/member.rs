@@ -183,9 +183,15 @@ async fn follow(
             continue;
         }
         last_record = now;
+        // These records must not be committed after an error, or after a signal during a schema request.
+        printed.is_incomplete = true;
+        for record in &records {
+            writer.prepare(admin, record).await?;
+        }
         let processing: Vec<_> = records.iter().map(|record| record.process()).collect();
         records.iter().for_each(|record| writer.write(record, &mut out));
-        drain_records(&mut out).inspect_err(|_| printed.is_incomplete = true)?;
+        drain_records(&mut out)?;
+        printed.is_incomplete = false;
         printed.add(&records);
         drop(processing); // what is shown is processed
         if let Some(left) = &mut left {

@@ -17,7 +17,9 @@ use crate::stdout::drain_records;
 use crate::stop::{check_count, check_readable, requested};
 use crate::warnings::warn;
 use clap::{Args, ValueEnum};
-use flotilla_client::{Client, ConsumedRecord, Consumer, ConsumerOptions, Isolation, OutOfRange, Position};
+use flotilla_client::{
+    Admin, Client, ConsumedRecord, Consumer, ConsumerOptions, Isolation, OutOfRange, Position,
+};
 use flotilla_types::{Offset, PartitionId, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -178,9 +180,10 @@ async fn read(
         }
     }
     let mut progress = session.progress("consumed");
+    let admin = client.admin();
     let bounded = stop.ends.is_some() || stop.records.is_some();
     let ended = tokio::select! {
-        ended = follow(session, &mut consumer, &writer, &mut stop, &mut progress) => ended,
+        ended = follow(session, &mut consumer, &admin, &writer, &mut stop, &mut progress) => ended,
         stopped = requested(&mut signals) => Err(stopped),
     };
     match &ended {
@@ -252,6 +255,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 async fn follow(
     session: &Session,
     consumer: &mut Consumer,
+    admin: &Admin,
     writer: &Writer,
     stop: &mut Stop,
     progress: &mut crate::progress::Progress,
@@ -266,7 +270,7 @@ async fn follow(
             return Ok(());
         }
         let timeout = stop.idle.unwrap_or(LOOK_EVERY).min(LOOK_EVERY);
-        let records = consumer.poll_progress(timeout).await?.unwrap_or_default();
+        let mut records = consumer.poll_progress(timeout).await?.unwrap_or_default();
         for truncation in consumer.take_truncations() {
             warn(&truncation.to_string());
         }
@@ -287,13 +291,14 @@ async fn follow(
         } else {
             last_record = now;
         }
+        records.retain(|record| take(stop, record));
         for record in &records {
-            let wanted = take(stop, record);
-            if wanted {
-                processing.push(record.process());
-                writer.write(record, &mut out);
-                progress.count(record.value.as_ref().map_or(0, bytes::Bytes::len));
-            }
+            writer.prepare(admin, record).await?;
+        }
+        for record in &records {
+            processing.push(record.process());
+            writer.write(record, &mut out);
+            progress.count(record.value.as_ref().map_or(0, bytes::Bytes::len));
         }
         finish_partitions(consumer, stop);
         // What has come is shown before waiting for more.

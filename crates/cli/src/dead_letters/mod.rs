@@ -9,11 +9,13 @@ use crate::filter::DurationCondition;
 use crate::output::{Column, Output, Shape, timestamp};
 use crate::plural::{counted, counted_as};
 use crate::record_writer::{Destination, Writer};
+use crate::schema::decoder::{DecodeOptions, Decoder};
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::{Args, Subcommand, ValueEnum};
 use flotilla_client::queue::admin::{DeadLetter, DeadLetterDetails};
-use flotilla_client::{ConsumedRecord, RecordTimes};
+use flotilla_client::traces::Received;
+use flotilla_client::{Admin, ConsumedRecord, RecordTimes};
 use flotilla_types::{Offset, Term, TopicName};
 use serde_json::{Value, json};
 
@@ -41,6 +43,8 @@ pub enum Command {
         format: Option<String>,
         #[command(flatten)]
         output: OutputArgument,
+        #[command(flatten)]
+        decoding: DecodeOptions,
     },
     /// Show a dead letter and its record
     Show {
@@ -51,6 +55,8 @@ pub enum Command {
         stored_offset: u64,
         #[command(flatten)]
         output: OutputArgument,
+        #[command(flatten)]
+        decoding: DecodeOptions,
     },
     /// Replay dead letters, so that workers receive them again
     #[command(after_help = REPLAY_EXAMPLES)]
@@ -163,13 +169,15 @@ pub(crate) const DEAD_LETTER: Shape = Shape {
         Column::wide("record.deliver_at_ms", "delivery time that the producer set, in Unix milliseconds"),
         Column::wide("record.expire_at_ms", "expiry time that the producer set, in Unix milliseconds"),
         Column::wide("correlation_id", "correlation-id header of the record"),
+        Column::wide("schema_id", "schema id of the record, unless it is in a prefix of the value"),
+        Column::wide("decoded", "record value as JSON, if it has a schema"),
     ],
 };
 
 /// Runs the command.
 pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
     match command {
-        Command::List { of, filter, num, format, output } => {
+        Command::List { of, filter, num, format, output, decoding } => {
             let printer = output.printer(&DEAD_LETTER)?;
             let writer = format.as_deref().map(record_format).transpose()?;
             let admin = session.client().await?.admin();
@@ -180,16 +188,27 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
                 // The group may be misspelt.
                 admin.queue_group(&of.group).await?;
             }
+            let decoder = Decoder::new(decoding);
             match writer {
-                Some(writer) => print_records(&writer, &letters)?,
-                None => printer.list(letters.iter().map(detailed_row).collect())?,
+                Some(writer) => print_records(&admin, &writer.with_decoder(decoder), &letters).await?,
+                // The default table has no values.
+                None if printer.format == Output::Table => {
+                    printer.list(letters.iter().map(detailed_row).collect())?
+                }
+                None => {
+                    let mut rows = Vec::new();
+                    for details in &letters {
+                        rows.push(decoded_row(&admin, &decoder, details).await?);
+                    }
+                    printer.list(rows)?;
+                }
             }
             if shown >= num && total > shown as u64 && tells_more(session, printer.format) {
                 eprintln!("showing {shown} of {}; increase --num to see more", counted(total, "dead letter"));
             }
             Ok(())
         }
-        Command::Show { of, stored_offset, output } => {
+        Command::Show { of, stored_offset, output, decoding } => {
             let mut printer = output.printer(&DEAD_LETTER)?;
             let admin = session.client().await?.admin();
             let details = admin.describe_dead_letter(&of.group, &of.topic, Offset(stored_offset)).await?;
@@ -197,7 +216,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             if printer.format == Output::Table {
                 printer.format = Output::Wide;
             }
-            printer.one(detailed_row(&details))
+            printer.one(decoded_row(&admin, &Decoder::new(decoding), &details).await?)
         }
         Command::Replay(arguments) => changes::replay(session, &arguments).await,
         Command::Purge(arguments) => changes::purge(session, &arguments).await,
@@ -218,12 +237,15 @@ fn record_format(text: &str) -> Result<Writer, Failed> {
     Ok(writer)
 }
 
-fn print_records(writer: &Writer, letters: &[DeadLetterDetails]) -> Result<(), Failed> {
+async fn print_records(admin: &Admin, writer: &Writer, letters: &[DeadLetterDetails]) -> Result<(), Failed> {
     let mut out = Vec::new();
     let mut omitted = 0;
-    for DeadLetterDetails { letter, times, .. } in letters {
-        match copy(letter, *times) {
-            Some(record) => writer.write(&record, &mut out),
+    for DeadLetterDetails { letter, times, schema_id, .. } in letters {
+        match copy(letter, *times, *schema_id) {
+            Some(record) => {
+                writer.prepare(admin, &record).await?;
+                writer.write(&record, &mut out);
+            }
             None => omitted += 1,
         }
     }
@@ -241,7 +263,11 @@ fn print_records(writer: &Writer, letters: &[DeadLetterDetails]) -> Result<(), F
 }
 
 /// The original record, if the dead letter has a copy of it.
-pub(crate) fn copy(letter: &DeadLetter, times: RecordTimes) -> Option<ConsumedRecord> {
+pub(crate) fn copy(
+    letter: &DeadLetter,
+    times: RecordTimes,
+    schema_id: Option<i32>,
+) -> Option<ConsumedRecord> {
     let record = letter.record.clone()?;
     Some(ConsumedRecord {
         topic: TopicName::new(&letter.topic).ok()?,
@@ -255,8 +281,19 @@ pub(crate) fn copy(letter: &DeadLetter, times: RecordTimes) -> Option<ConsumedRe
         headers: record.headers,
         message_id: record.message_id,
         producer: None,
-        received: times.into(),
+        received: Received::new(times, schema_id),
     })
+}
+
+async fn decoded_row(admin: &Admin, decoder: &Decoder, details: &DeadLetterDetails) -> Result<Value, Failed> {
+    let mut row = detailed_row(details);
+    row["schema_id"] = json!(details.schema_id);
+    if let Some(record) = copy(&details.letter, details.times, details.schema_id) {
+        decoder.prepare(admin, &record).await?;
+        row["decoded"] =
+            decoder.decode(&record).and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default();
+    }
+    Ok(row)
 }
 
 fn detailed_row(details: &DeadLetterDetails) -> Value {
@@ -288,6 +325,8 @@ pub(crate) fn row(letter: &DeadLetter, times: RecordTimes, correlation_id: Optio
         "trace_id": letter.trace_id,
         "correlation_id": correlation_id,
         "record": record,
+        "schema_id": null,
+        "decoded": null,
         "stored_in": letter.stored_in.as_ref().map(|(topic, partition)| format!("{topic}/{partition}")),
         "stored_offset": letter.stored_offset,
     })

@@ -116,6 +116,18 @@ impl InputFormat {
         }
     }
 
+    /// Whether each line is a value.
+    pub fn is_lines(&self) -> bool {
+        self.0 == Shape::Lines
+    }
+
+    /// Whether values are written in hex or base64.
+    pub fn has_binary_value(&self) -> bool {
+        let is_binary =
+            |field: &Field| field.letter == 'v' && matches!(field.style, Style::Hex | Style::Base64);
+        matches!(&self.0, Shape::Fields(fields) if fields.iter().any(is_binary))
+    }
+
     pub(super) fn has_nul_delimiter(&self) -> bool {
         matches!(&self.0, Shape::Fields(fields) if fields.iter().any(|field| field.end.contains(&0)))
     }

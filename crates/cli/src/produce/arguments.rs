@@ -1,6 +1,7 @@
 //! The options of `flotilla produce`.
 
 use crate::args::{CompressionName, OutputArgument, duration, pair, positive_duration, size};
+use crate::schema::encoder::EncodeOptions;
 use clap::{Args, ValueEnum};
 use flotilla_client::partitioner::Partitioner;
 use flotilla_client::{ROUTING_KEY, TransactionOptions};
@@ -19,6 +20,9 @@ RFC 3339 with {rfc3339}. An empty %i, %D or %E is unset.
 
 The formats json and csv read the output of `flotilla consume --output jsonl` and `--output csv`, and keep every field \
 of each record.
+
+If the topic has a schema subject, values are JSON and are converted to its latest version. Values that already have a \
+schema id, copies of records, and values in %v{hex} or %v{base64}, are not converted.
 
 Examples:
   echo hello | flotilla produce orders
@@ -41,7 +45,7 @@ pub struct Arguments {
     #[arg(short = 'f', long, value_name = "FORMAT", allow_hyphen_values = true)]
     pub(super) format: Option<String>,
     /// Keep the input bytes unchanged. By default, a leading byte order mark and the \r of CRLF line endings are
-    /// removed
+    /// removed, and values are converted from JSON if the topic has a schema
     #[arg(long)]
     pub(super) raw: bool,
     /// Key to set on every record
@@ -96,6 +100,8 @@ pub struct Arguments {
     pub(super) print_deliveries: bool,
     #[command(flatten)]
     pub output: OutputArgument,
+    #[command(flatten)]
+    pub(super) encoding: EncodeOptions,
 }
 
 fn routing_key(text: &str) -> Result<String, String> {

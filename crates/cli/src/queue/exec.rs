@@ -50,7 +50,8 @@ pub(super) async fn run(
     };
     let signals = RunnerSignals::new(signals)?;
     let clock = Arc::clone(&session.clock);
-    let runner = Arc::new(Runner::start(command, writer, &arguments.jobs, arguments.num, clock)?);
+    let runner =
+        Arc::new(Runner::start(command, writer, admin.clone(), &arguments.jobs, arguments.num, clock)?);
     let shared = Arc::clone(&runner);
     let handler = move |record: LeasedRecord| {
         let runner = Arc::clone(&shared);
@@ -72,14 +73,14 @@ pub(super) async fn run(
     let closed = tokio::time::timeout(CLOSE_TIMEOUT, consumer.close()).await;
     print_notices(&handle);
     crate::warnings::of_dropped(&admin, &arguments.membership.group, &arguments.topics).await;
-    let state = runner.state();
+    let mut state = runner.state();
     if session.shows_progress() && (state.started > 0 || !has_failed(&ended)) {
         eprintln!("{}", summary(&handle.settlements()));
     }
     if let Some(why) = &state.unusable {
         return Err(Failed::Usage(format!("--exec {command:?}: {why}")));
     }
-    ended?;
+    state.schema_error.take().map_or(ended, Err)?;
     closed.unwrap_or(Ok(()))?;
     if runner.shutdown.has_started() {
         return Err(Failed::Interrupted);

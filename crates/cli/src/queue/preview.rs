@@ -62,6 +62,9 @@ pub(super) async fn run(
         if records.is_empty() {
             break;
         }
+        for record in &records {
+            writer.prepare(&client.admin(), record).await?;
+        }
         let mut out = Vec::new();
         records.iter().for_each(|record| write_record(writer, record, (1, 1), &mut out));
         print_records(&out)?;

@@ -185,13 +185,18 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         started = started => started?,
         () = signals.any() => return Err(Failed::Interrupted),
     };
-    let mut received = Received { writer, ending, left, shown: Vec::new(), records: previewed };
+    let mut received =
+        Received { writer, ending, left, pending: Vec::new(), shown: Vec::new(), records: previewed };
     let ended = tokio::select! {
         ended = follow(session, &mut consumer, &admin, arguments, &mut received) => ended,
         stopped = requested(&mut signals) => Err(stopped),
     };
     let given_back = received.shown.len();
-    received.shown.drain(..).for_each(|record| drop(record.release_unprocessed()));
+    received
+        .shown
+        .drain(..)
+        .chain(received.pending.drain(..))
+        .for_each(|record| drop(record.release_unprocessed()));
     let worker = consumer.handle();
     let closed = consumer.close().await;
     print_notices(&worker);
@@ -212,6 +217,8 @@ struct Received {
     ending: Ending,
     /// Records that may still be printed.
     left: Option<u64>,
+    /// Records that wait for their schemas. They are released if the command ends first.
+    pending: Vec<LeasedRecord>,
     /// Records that are given back at the end.
     shown: Vec<LeasedRecord>,
     records: u64,
@@ -247,14 +254,19 @@ async fn follow(
             continue;
         }
         last_record = now;
-        received.take(records).await?;
+        received.take(admin, records).await?;
     }
     Ok(())
 }
 
 impl Received {
     /// Prints records, and says what becomes of them once they are written.
-    async fn take(&mut self, records: Vec<LeasedRecord>) -> Result<(), Failed> {
+    async fn take(&mut self, admin: &Admin, records: Vec<LeasedRecord>) -> Result<(), Failed> {
+        self.pending = records;
+        for record in &self.pending {
+            self.writer.prepare(admin, record).await?;
+        }
+        let records = std::mem::take(&mut self.pending);
         let mut out = Vec::with_capacity(1 << 16);
         let processing: Vec<_> = records.iter().map(LeasedRecord::process).collect();
         records.iter().for_each(|record| write(&self.writer, record, &mut out));

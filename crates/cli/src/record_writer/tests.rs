@@ -100,7 +100,7 @@ fn every_field_survives_every_lossless_format() {
     assert_eq!(records.iter().map(ConsumedRecord::to_record).collect::<Vec<_>>(), samples);
     let letters: Vec<_> = samples.iter().map(dead_letter).collect();
     let copies: Vec<_> =
-        letters.iter().filter_map(|(letter, times)| dead_letters::copy(letter, *times)).collect();
+        letters.iter().filter_map(|(letter, times)| dead_letters::copy(letter, *times, None)).collect();
     for format in [
         "json",
         "jsonl",

@@ -1,20 +1,29 @@
 //! `flotilla schema check`: reports breaking changes and invalid examples.
 
 use super::examples::Examples;
-use super::files::{FormatName, LocalReference, detect_format, load, parse_reference};
+use super::files::{
+    FormatName, ReferenceArgument, new_schema, parse_reference, read, reject_file_as_subject, require_format,
+    resolve,
+};
+use super::registry::{api_level, parse};
 use crate::args::OutputArgument;
 use crate::escape::printable;
 use crate::exit::Failed;
 use crate::output::{Column, Output, Shape};
 use crate::plural::counted;
+use crate::session::Session;
 use crate::stdout::print_result;
 use crate::warnings::warn;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use clap::{Args, ValueHint};
+use clap::{ArgGroup, Args, ValueHint};
+use flotilla_client::Admin;
+use flotilla_client::admin::{CompatibilityCheck, NewSchema};
 use flotilla_schema::limits::CHANGES_MAX;
-use flotilla_schema::{BreakingChange, Compatibility, Format, Schema, Strictness};
+use flotilla_schema::{Compatibility, Schema, Strictness};
+use flotilla_types::SubjectName;
+use flotilla_types::file::FileKind;
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 pub(crate) const PROBLEM: Shape = Shape {
     what: "a breaking change or an invalid example",
@@ -27,31 +36,32 @@ pub(crate) const PROBLEM: Shape = Shape {
 };
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("history").args(["file", "against"]).multiple(true))]
 pub struct Arguments {
     /// Schema file, or the name of its subject if FILE follows
     #[arg(value_name = "SUBJECT_OR_FILE", value_hint = ValueHint::FilePath)]
     subject_or_file: PathBuf,
-    /// Schema file, after a subject; requires --against
-    #[arg(value_name = "FILE", requires = "against", value_hint = ValueHint::FilePath)]
+    /// Schema file, after a subject. It is compared with the subject's registered versions, unless --against is set
+    #[arg(value_name = "FILE", value_hint = ValueHint::FilePath)]
     file: Option<PathBuf>,
     /// Earlier version to compare with; repeat it from oldest to latest
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     against: Vec<PathBuf>,
-    /// Compatibility level [default: backward]
-    #[arg(long, value_name = "LEVEL", requires = "against", ignore_case = true, value_parser = level_parser())]
+    /// Compatibility level [default: the subject's level, or backward with --against]
+    #[arg(long, value_name = "LEVEL", requires = "history", ignore_case = true, value_parser = level_parser())]
     compatibility: Option<Compatibility>,
     /// Check that a consumer with this schema can read every earlier version
-    #[arg(long, requires = "against", conflicts_with = "compatibility")]
+    #[arg(long, requires = "history", conflicts_with = "compatibility")]
     reader: bool,
     /// Assume that JSON objects may have undeclared properties, and that Avro bytes may not be UTF-8
-    #[arg(long, requires = "against")]
+    #[arg(long, requires = "history")]
     strict: bool,
-    /// File for an import, a URI or an Avro type that the schema uses; repeatable
-    #[arg(long, value_name = "NAME=FILE", value_parser = parse_reference)]
-    reference: Vec<LocalReference>,
+    /// File or SUBJECT@VERSION for an import, a URI or an Avro type that the schema uses; repeatable
+    #[arg(long, value_name = "NAME=SOURCE", value_parser = parse_reference)]
+    reference: Vec<ReferenceArgument>,
     /// Add or replace a reference for the earlier versions only; repeatable
-    #[arg(long, value_name = "NAME=FILE", requires = "against", value_parser = parse_reference)]
-    against_reference: Vec<LocalReference>,
+    #[arg(long, value_name = "NAME=SOURCE", requires = "against", value_parser = parse_reference)]
+    against_reference: Vec<ReferenceArgument>,
     /// JSON or JSON Lines file with values that must be valid, or a directory of such files; repeatable
     #[arg(long, value_name = "PATH", value_hint = ValueHint::AnyPath)]
     examples: Vec<PathBuf>,
@@ -70,11 +80,22 @@ pub(super) struct Outcome {
     pub summary: String,
     pub problems: Vec<Value>,
     status: Value,
+    warning: Option<String>,
 }
 
-pub(super) fn run(arguments: &Arguments) -> Result<(), Failed> {
+/// The result of comparing the schema with earlier versions.
+struct Comparison {
+    level: Compatibility,
+    /// The number of earlier versions, including those that the level does not cover.
+    versions: usize,
+    problems: Vec<Value>,
+    warning: Option<String>,
+}
+
+pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&PROBLEM)?;
-    let Outcome { summary, problems, status } = check(arguments)?;
+    let admin = if arguments.is_local() { None } else { Some(session.client().await?.admin()) };
+    let Outcome { summary, problems, status, warning } = check(admin.as_ref(), arguments).await?;
     let has_passed = problems.is_empty();
     match printer.format {
         Output::Table | Output::Wide if has_passed => print_result(&(printable(&summary) + "\n"))?,
@@ -85,88 +106,121 @@ pub(super) fn run(arguments: &Arguments) -> Result<(), Failed> {
         return Err(Failed::Input(summary));
     }
     // After a failure, stderr may have to contain only the JSON error.
-    if arguments.versions_checked() == 1 && arguments.against.len() > 1 {
-        warn("only the last --against was compared; use a transitive --compatibility level to compare all");
+    if let Some(warning) = warning {
+        warn(&warning);
     }
     Ok(())
 }
 
-pub(super) fn check(arguments: &Arguments) -> Result<Outcome, Failed> {
+pub(super) async fn check(admin: Option<&Admin>, arguments: &Arguments) -> Result<Outcome, Failed> {
     let file = arguments.file.as_ref().unwrap_or(&arguments.subject_or_file);
-    let format = arguments.format_of(file).ok_or_else(|| {
-        Failed::Usage(format!(
-            "{}: the extension is not .json, .proto or .avsc; specify --format",
-            file.display()
-        ))
-    })?;
-    // A shell pattern that matches two schemas would otherwise leave the first one unchecked.
-    let subject = arguments.file.as_ref().map(|_| &arguments.subject_or_file);
-    if let Some(subject) =
-        subject.filter(|subject| *subject != file && detect_format(subject).is_some() && subject.is_file())
-    {
-        return Err(Failed::Usage(format!(
-            "{} is a file, not a subject; check one schema at a time",
-            subject.display()
-        )));
-    }
-    let schema = load(file, format, &arguments.reference)?;
-    let changes = arguments.breaking_changes(&schema)?;
+    let format = require_format(arguments.format, file)?;
+    reject_file_as_subject(&arguments.subject_or_file, file)?;
+    let subject = arguments.file.as_ref().map(|_| arguments.subject_or_file.display().to_string());
+    let definition = read(FileKind::SCHEMA, file)?;
+    let schema = parse(
+        &file.display().to_string(),
+        format,
+        &definition,
+        &resolve(admin, &arguments.reference).await?,
+    )?;
+    let comparison = match (admin, &subject) {
+        (Some(admin), Some(subject)) if arguments.against.is_empty() => {
+            let subject = SubjectName::new(subject).map_err(|why| Failed::Usage(format!("subject {why}")))?;
+            let new = new_schema(&subject, format, &definition, &arguments.reference)?;
+            arguments.compare_with_registry(admin, &new).await?
+        }
+        _ => arguments.compare_with_files(admin, &schema).await?,
+    };
     let examples = arguments.check_examples(&schema)?;
 
-    let changed = changes.iter().map(|change| {
-        let source = arguments.against[change.against].display().to_string();
-        problem(change.direction.name(), &source, &change.path, &change.message)
-    });
     let invalid = examples
         .listed
         .iter()
         .map(|(source, error)| problem("example", source, &error.path(), error.message()));
-    let problems: Vec<Value> = changed.chain(invalid).collect();
+    let problems: Vec<Value> = comparison.problems.iter().cloned().chain(invalid).collect();
     let status = json!({
         "passed": problems.is_empty(),
-        "subject": subject.map(|subject| subject.display().to_string()),
+        "subject": subject,
         "file": file.display().to_string(),
         "format": format.name(),
-        "compatibility": arguments.level().name(),
-        "versions_checked": arguments.versions_checked(),
+        "compatibility": comparison.level.name(),
+        "versions_checked": comparison.versions_checked(),
         "examples_checked": examples.checked,
     });
-    let summary = format!("{}: {}", file.display(), arguments.summarize(changes.len(), &examples));
-    Ok(Outcome { summary, problems, status })
+    let summary = format!("{}: {}", file.display(), comparison.summarize(&examples));
+    Ok(Outcome { summary, problems, status, warning: comparison.warning })
 }
 
 impl Arguments {
-    fn format_of(&self, file: &Path) -> Option<Format> {
-        self.format.map(Format::from).or_else(|| detect_format(file))
+    /// Whether the check needs no cluster.
+    pub(super) fn is_local(&self) -> bool {
+        (self.file.is_none() || !self.against.is_empty())
+            && self.reference.iter().chain(&self.against_reference).all(ReferenceArgument::is_local)
     }
 
-    fn level(&self) -> Compatibility {
-        if self.reader { Compatibility::BackwardTransitive } else { self.compatibility.unwrap_or_default() }
-    }
-
-    fn versions_checked(&self) -> usize {
-        match self.level() {
-            Compatibility::None => 0,
-            level if level.is_transitive() => self.against.len(),
-            _ => self.against.len().min(1),
-        }
-    }
-
-    fn breaking_changes(&self, schema: &Schema) -> Result<Vec<BreakingChange>, Failed> {
+    async fn compare_with_files(&self, admin: Option<&Admin>, schema: &Schema) -> Result<Comparison, Failed> {
         let mut references = self.reference.clone();
         references.retain(|shared| self.against_reference.iter().all(|own| own.name != shared.name));
         references.extend_from_slice(&self.against_reference);
+        let sources = if self.against.is_empty() { Vec::new() } else { resolve(admin, &references).await? };
         let mut history = Vec::new();
         for file in &self.against {
             // A pipe has no extension.
-            history.push(load(file, self.format_of(file).unwrap_or(schema.format()), &references)?);
+            let format = require_format(self.format, file).unwrap_or(schema.format());
+            history.push(parse(
+                &file.display().to_string(),
+                format,
+                &read(FileKind::SCHEMA, file)?,
+                &sources,
+            )?);
         }
         let strictness = if self.strict { Strictness::Strict } else { Strictness::Lenient };
-        Ok(if self.reader {
+        let level = if self.reader {
+            Compatibility::BackwardTransitive
+        } else {
+            self.compatibility.unwrap_or_default()
+        };
+        let changes = if self.reader {
             schema.check_reader(&history, strictness)
         } else {
-            schema.check(&history, self.level(), strictness)
-        })
+            schema.check(&history, level, strictness)
+        };
+        let problems = changes.iter().map(|change| {
+            let source = self.against[change.against].display().to_string();
+            problem(change.direction.name(), &source, &change.path, &change.message)
+        });
+        let skips_versions = history.len() > 1 && level != Compatibility::None && !level.is_transitive();
+        let warning = skips_versions.then(|| {
+            "only the last --against was compared; use a transitive --compatibility level to compare all"
+                .to_owned()
+        });
+        Ok(Comparison { level, versions: history.len(), problems: problems.collect(), warning })
+    }
+
+    async fn compare_with_registry(&self, admin: &Admin, new: &NewSchema) -> Result<Comparison, Failed> {
+        let mut options = CompatibilityCheck::default();
+        options.compatibility = self.compatibility.map(api_level);
+        options.reader = self.reader;
+        options.strict = self.strict;
+        let (report, subject) = (admin.check_schema(new, options).await?, &new.subject);
+        let missing = format!("subject {subject} has no versions, so nothing was compared");
+        let (versions, warning) = match report.latest_version {
+            Some(_) => (admin.schema_versions(subject, false).await?.len(), None),
+            None if self.reader => return Err(Failed::NotFound(missing)),
+            // The first version of a subject must pass in CI.
+            None => (0, Some(missing)),
+        };
+        let problems = report.breaking_changes.iter().map(|change| {
+            problem(
+                &change.direction,
+                &format!("{subject}@{}", change.version),
+                &change.path,
+                &change.message,
+            )
+        });
+        let level = report.compatibility.name().parse().map_err(Failed::Other)?;
+        Ok(Comparison { level, versions, problems: problems.collect(), warning })
     }
 
     fn check_examples(&self, schema: &Schema) -> Result<Examples, Failed> {
@@ -180,9 +234,19 @@ impl Arguments {
         }
         Ok(examples)
     }
+}
 
-    fn summarize(&self, changes: usize, examples: &Examples) -> String {
-        let level = self.level().name();
+impl Comparison {
+    fn versions_checked(&self) -> usize {
+        match self.level {
+            Compatibility::None => 0,
+            level if level.is_transitive() => self.versions,
+            _ => self.versions.min(1),
+        }
+    }
+
+    fn summarize(&self, examples: &Examples) -> String {
+        let (level, changes) = (self.level.name(), self.problems.len());
         let schema = match (changes, self.versions_checked()) {
             (0, 0) => "valid schema".to_owned(),
             (0, versions) => format!("compatible with {} ({level})", counted(versions, "version")),
@@ -197,7 +261,7 @@ impl Arguments {
     }
 }
 
-fn level_parser() -> impl TypedValueParser<Value = Compatibility> {
+pub(super) fn level_parser() -> impl TypedValueParser<Value = Compatibility> {
     PossibleValuesParser::new(Compatibility::ALL.map(Compatibility::name))
         .try_map(|name: String| name.parse::<Compatibility>())
 }

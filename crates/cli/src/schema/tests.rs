@@ -3,6 +3,7 @@
 use super::check::{Arguments, check};
 use crate::saved_files::saved_variants;
 use clap::Parser;
+use futures::FutureExt;
 use std::path::Path;
 
 #[derive(Parser)]
@@ -15,11 +16,12 @@ struct Line {
 fn outcome(directory: &Path, line: &str) -> String {
     let prefix = format!("{}/", directory.display());
     let words = std::iter::once("check").chain(line.split(' ')).map(|word| word.replace('%', &prefix));
-    let text = match Line::try_parse_from(words).map(|line| check(&line.arguments)) {
-        Ok(Ok(outcome)) => format!("{} {}", outcome.summary, serde_json::Value::Array(outcome.problems)),
-        Ok(Err(failed)) => format!("exit {}: {failed}", failed.code()),
-        Err(usage) => format!("{:?}", usage.kind()),
-    };
+    let text =
+        match Line::try_parse_from(words).map(|line| check(None, &line.arguments).now_or_never().unwrap()) {
+            Ok(Ok(outcome)) => format!("{} {}", outcome.summary, serde_json::Value::Array(outcome.problems)),
+            Ok(Err(failed)) => format!("exit {}: {failed}", failed.code()),
+            Err(usage) => format!("{:?}", usage.kind()),
+        };
     text.replace(&prefix, "")
 }
 
@@ -47,7 +49,7 @@ fn each_option_selects_its_check() {
         ("%pipe", "exit 2: pipe: the extension"),
         ("%pipe --format avro", "valid schema"),
         ("%missing.avsc", "exit 1: missing.avsc: "),
-        ("orders %long.avsc", "MissingRequiredArgument"),
+        ("%long.avsc --reader", "MissingRequiredArgument"),
         ("orders %long.avsc --against %pipe --against %int.avsc", "compatible with 1 version (backward) []"),
         ("%a.json %b.json --against %a.json", "exit 2: a.json is a file"),
         ("%long.avsc --against %int.avsc --compatibility FULL", r#""check":"forward""#),
@@ -57,7 +59,7 @@ fn each_option_selects_its_check() {
         ("%less.proto --against %m.proto --reader", "compatible with"),
         ("%order.proto", "exit 1: order.proto:1:1: cannot resolve"),
         ("%order.proto --reference m=%a.json", "exit 1: a.json:1:1: "),
-        ("%order.proto --reference m=money@1", "ValueValidation"),
+        ("%order.proto --reference m=money@0", "ValueValidation"),
         (
             "%order.proto --against %order.proto --reference m=%less.proto --against-reference m=%m.proto",
             "1 breaking change",

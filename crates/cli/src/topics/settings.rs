@@ -39,11 +39,13 @@ impl Args for Settings {
                 Kind::SizeLimit | Kind::Size => "SIZE",
                 Kind::Ratio => "RATIO",
                 Kind::CountLimit => "RECORDS",
+                Kind::Subject => "SUBJECT",
+                Kind::SchemaCheck => "CHECK",
             };
             Arg::new(setting.name)
                 .long(flag.as_str())
                 .value_name(value_name)
-                .allow_hyphen_values(true)
+                .allow_hyphen_values(setting.kind != Kind::Subject)
                 .value_parser(move |text: &str| setting.parse(text))
                 .help(format!("{} ({})", setting.help, setting.valid_values()))
         }))
@@ -93,6 +95,7 @@ pub(super) fn to_json(config: &TopicSettings) -> Json {
             Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => Json::from(limit),
             Some(Value::Size(bytes)) => Json::from(bytes),
             Some(Value::Ratio(ratio)) => Json::from(ratio),
+            Some(name @ (Value::Subject(_) | Value::SchemaCheck(_))) => Json::from(name.to_string()),
         };
         (setting.name.to_owned(), json)
     });

@@ -4,9 +4,11 @@ use super::job::Supervisor;
 use super::options::JobOptions;
 use super::shutdown::{Shutdown, Stage};
 use super::status::{Meaning, is_signalled, meaning};
+use crate::exit::Failed;
 use crate::queue::worker::write;
 use crate::record_writer::Writer;
 use crate::stdout::{self, is_closed};
+use flotilla_client::Admin;
 use flotilla_client::queue::{HandlerError, LeasedRecord};
 use flotilla_types::{Clock, Monotonic, duration};
 use std::io;
@@ -31,6 +33,7 @@ pub(super) struct Runner {
     pub(super) shutdown: Shutdown,
     command: String,
     writer: Writer,
+    admin: Admin,
     job_timeout: Option<Duration>,
     grace_period: Duration,
     /// The maximum number of jobs to start.
@@ -48,6 +51,8 @@ pub(super) struct State {
     pub(super) running: u64,
     /// Why the command cannot run for any record.
     pub(super) unusable: Option<String>,
+    /// Why the schema of a record could not be fetched.
+    pub(super) schema_error: Option<Failed>,
     /// The worker's stdout has no reader, or a job failed while its stderr had none.
     pub(super) is_output_closed: bool,
     /// When the last job ended.
@@ -61,12 +66,14 @@ enum End {
     TimedOut(Duration),
     LeaseLost,
     Shutdown,
+    NotStarted,
 }
 
 impl Runner {
     pub(super) fn start(
         command: &str,
         writer: Writer,
+        admin: Admin,
         options: &JobOptions,
         jobs_max: Option<u64>,
         clock: Arc<dyn Clock>,
@@ -78,6 +85,7 @@ impl Runner {
             shutdown: Shutdown::new(),
             command: command.to_owned(),
             writer,
+            admin,
             job_timeout: options.job_timeout,
             grace_period: options.grace_period,
             jobs_max,
@@ -92,7 +100,7 @@ impl Runner {
     }
 
     fn may_start(&self, state: &State) -> bool {
-        let is_broken = state.unusable.is_some() || state.is_output_closed;
+        let is_broken = state.unusable.is_some() || state.schema_error.is_some() || state.is_output_closed;
         !is_broken && !self.shutdown.has_started() && self.jobs_max.is_none_or(|max| state.started < max)
     }
 
@@ -143,6 +151,7 @@ impl Runner {
         }
         // A job that the worker terminated has not completed, whatever its exit code is.
         let result = match self.run_job(&record).await {
+            Ok(End::NotStarted) => Err(HandlerError::release_unprocessed()),
             Ok(End::Exited(status)) => self.result_of(status).await,
             Ok(End::TimedOut(limit)) => Err(HandlerError::timed_out(limit)),
             Ok(End::LeaseLost | End::Shutdown) => Err(HandlerError::release()),
@@ -156,6 +165,16 @@ impl Runner {
 
     /// Returns after all processes of the job have exited.
     async fn run_job(&self, record: &LeasedRecord) -> io::Result<End> {
+        let prepared = tokio::select! {
+            biased;
+            prepared = self.writer.prepare(&self.admin, record) => prepared,
+            () = record.lost() => return Ok(End::LeaseLost),
+            () = self.shutdown.reached(Stage::Draining) => return Ok(End::NotStarted),
+        };
+        if let Err(failed) = prepared {
+            self.state().schema_error = Some(failed);
+            return Ok(End::NotStarted);
+        }
         let mut input = Vec::new();
         write(&self.writer, record, &mut input);
         let environment = vec![
@@ -214,6 +233,7 @@ impl Runner {
 /// Reports a job that did not end by itself. `signal` is the last one that it was sent.
 fn report(record: &LeasedRecord, end: End, signal: Option<&str>) {
     let cause = match end {
+        End::NotStarted => return,
         End::Exited(_) if signal.is_none() => return,
         End::Exited(_) => "left background processes".to_owned(),
         End::TimedOut(limit) => format!("timed out after {}", duration::format(limit)),

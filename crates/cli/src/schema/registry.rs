@@ -1,0 +1,130 @@
+//! Fetches schemas and their references from the registry.
+
+use crate::exit::Failed;
+use crate::warnings::briefly;
+use flotilla_client::Admin;
+use flotilla_client::admin::{self, RegisteredSchema, SchemaFormat};
+use flotilla_schema::{Compatibility, Format, Reference, Schema};
+use flotilla_types::SubjectName;
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+/// `SUBJECT`, `SUBJECT@latest` or `SUBJECT@VERSION`.
+#[derive(Clone, Debug)]
+pub struct VersionName {
+    pub(super) subject: SubjectName,
+    pub(super) version: Option<i32>,
+}
+
+impl FromStr for VersionName {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (subject, number) = text.split_once('@').unwrap_or((text, "latest"));
+        let version = number.parse::<i32>().ok().filter(|version| *version > 0);
+        if version.is_none() && number != "latest" {
+            return Err(format!("{number:?} is not a version; expected 1 to {}, or latest", i32::MAX));
+        }
+        Ok(Self { subject: subject.parse()?, version })
+    }
+}
+
+impl VersionName {
+    pub(super) async fn fetch(&self, admin: &Admin) -> Result<RegisteredSchema, Failed> {
+        Ok(admin.schema(self.subject.as_str(), self.version).await?)
+    }
+}
+
+pub(super) fn name_of(schema: &RegisteredSchema) -> String {
+    format!("{}@{}", schema.subject, schema.version)
+}
+
+/// The definition of a reference.
+pub(super) struct Source {
+    pub name: String,
+    /// A file or `SUBJECT@VERSION`.
+    pub origin: String,
+    pub definition: String,
+}
+
+/// Errors start with `ORIGIN:LINE:COLUMN`, which editors and CI systems turn into links.
+pub(super) fn parse(
+    origin: &str,
+    format: Format,
+    definition: &str,
+    sources: &[Source],
+) -> Result<Schema, Failed> {
+    let references: Vec<_> = sources
+        .iter()
+        .map(|source| Reference { name: &source.name, definition: &source.definition })
+        .collect();
+    Schema::parse(format, definition, &references).map_err(|error| {
+        let source = sources.iter().find(|source| error.reference.as_ref() == Some(&source.name));
+        let origin = source.map_or(origin, |source| source.origin.as_str());
+        let position = error.position.map_or_else(String::new, |at| format!(":{}:{}", at.line, at.column));
+        Failed::Input(format!("{origin}{position}: {}", error.message))
+    })
+}
+
+/// Fetches the references of a schema and parses it.
+pub(super) async fn compile(admin: &Admin, schema: &RegisteredSchema) -> Result<Schema, Failed> {
+    let name = name_of(schema);
+    let format = [Format::JsonSchema, Format::Protobuf, Format::Avro]
+        .into_iter()
+        .find(|format| api_format(*format) == schema.format)
+        .ok_or_else(|| {
+            Failed::Other(format!("{name} has an unknown format; upgrade the flotilla command"))
+        })?;
+    parse(&name, format, &schema.definition, &references(admin, schema).await?)
+}
+
+/// The direct and indirect references of a schema.
+pub(super) async fn references(admin: &Admin, schema: &RegisteredSchema) -> Result<Vec<Source>, Failed> {
+    let (mut pending, mut seen, mut sources) = (schema.references.clone(), BTreeSet::new(), Vec::new());
+    while let Some(next) = pending.pop() {
+        if seen.insert((next.name.clone(), next.subject.clone(), next.version)) {
+            let found = admin.schema(&next.subject, Some(next.version)).await?;
+            sources.push(Source { name: next.name, origin: name_of(&found), definition: found.definition });
+            pending.extend(found.references);
+        }
+    }
+    Ok(sources)
+}
+
+pub(super) async fn topic_subject(
+    admin: &Admin,
+    topic: &str,
+) -> flotilla_client::Result<Option<SubjectName>> {
+    Ok(admin.describe_topic(topic).await?.settings.schema_subject)
+}
+
+/// Like [`topic_subject`], but a failure is at most a warning, because the topic may have no schema.
+pub(super) async fn probe_subject(admin: &Admin, topic: &str) -> Option<SubjectName> {
+    let mut subject = None;
+    briefly("the topic's schema", async {
+        subject = topic_subject(admin, topic).await?;
+        Ok(())
+    })
+    .await;
+    subject
+}
+
+pub(super) fn api_format(format: Format) -> SchemaFormat {
+    match format {
+        Format::JsonSchema => SchemaFormat::JsonSchema,
+        Format::Protobuf => SchemaFormat::Protobuf,
+        Format::Avro => SchemaFormat::Avro,
+    }
+}
+
+pub(super) fn api_level(level: Compatibility) -> admin::Compatibility {
+    match level {
+        Compatibility::None => admin::Compatibility::None,
+        Compatibility::Backward => admin::Compatibility::Backward,
+        Compatibility::BackwardTransitive => admin::Compatibility::BackwardTransitive,
+        Compatibility::Forward => admin::Compatibility::Forward,
+        Compatibility::ForwardTransitive => admin::Compatibility::ForwardTransitive,
+        Compatibility::Full => admin::Compatibility::Full,
+        Compatibility::FullTransitive => admin::Compatibility::FullTransitive,
+    }
+}
