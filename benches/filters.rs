@@ -3,20 +3,18 @@
 
 #![allow(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 
+mod cluster;
+
+use cluster::{Nodes, Result, spread};
 use flotilla_client::{
-    Client, ConsumedRecord, ConsumerOptions, Filter, NewTopic, Options, Position, ProducerOptions,
-    ROUTING_KEY, Record,
+    Client, ConsumedRecord, ConsumerOptions, Filter, NewTopic, Position, ProducerOptions, ROUTING_KEY, Record,
 };
 use flotilla_types::random::{Random, Seeded};
 use flotilla_types::{Compression, Offset, PartitionId};
-use std::process::Command;
 use std::time::{Duration, Instant};
-
-type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 const RECORDS: u64 = 500_000;
 const ROUNDS: usize = 15;
-const PORT: &str = "18901";
 
 /// The name, the routing pattern on the server, and whether the client keeps only the rare records.
 const VARIANTS: [(&str, Option<&str>, bool); 4] = [
@@ -28,9 +26,7 @@ const VARIANTS: [(&str, Option<&str>, bool); 4] = [
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let nodes = Nodes(tempfile::tempdir()?);
-    nodes.run(&["up", "3"])?;
-    let client = Client::connect([format!("127.0.0.1:{PORT}")], Options::default()).await?;
+    let (_nodes, client) = Nodes::start().await?;
     println!("| compression | filter | scanned records/s: median (range) | median ratio to no filter |");
     println!("| --- | --- | ---: | ---: |");
     for (topic, compression) in [("none", Compression::None), ("lz4", Compression::Lz4)] {
@@ -49,12 +45,6 @@ async fn main() -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// The minimum, median and maximum.
-fn spread(mut values: [f64; ROUNDS]) -> [f64; 3] {
-    values.sort_by(f64::total_cmp);
-    [values[0], values[ROUNDS / 2], values[ROUNDS - 1]]
 }
 
 /// Every hundredth record is rare, so every batch contains some. Half of each value is compressible.
@@ -91,24 +81,4 @@ async fn read(client: &Client, topic: &str, route: Option<&str>, only_rare: bool
     }
     assert_eq!(kept, if only_rare { RECORDS / 100 } else { RECORDS });
     Ok(RECORDS as f64 / started.elapsed().as_secs_f64())
-}
-
-/// A cluster in a temporary directory. Dropping it stops the nodes.
-struct Nodes(tempfile::TempDir);
-
-impl Nodes {
-    fn run(&self, arguments: &[&str]) -> Result<()> {
-        let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/cluster"));
-        command.args(arguments).env("FLOTILLA_STATE", self.0.path().join("nodes")).env("FLOTILLA_PORT", PORT);
-        let status = command.stdout(std::io::stderr()).status()?;
-        if status.success() { Ok(()) } else { Err(format!("scripts/cluster failed: {status}").into()) }
-    }
-}
-
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        if let Err(error) = self.run(&["down", "--wipe"]) {
-            eprintln!("{error}");
-        }
-    }
 }

@@ -63,6 +63,8 @@ fn demonstrated(jaeger: Option<&Path>) -> String {
         "All 40 jobs completed",
         "its data directory was deleted",
         "rebuilt its replicas from the other nodes",
+        "A breaking change was refused",
+        "received only its 2 of the 4 payments",
     ] {
         assert!(told.contains(scene), "{scene}: {told}");
     }
