@@ -14,7 +14,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("store", &["types"]),
     ("machine", &["types"]),
     ("raft", &["machine", "store", "types"]),
-    ("broker", &["raft", "machine", "store", "filter", "types"]),
+    ("broker", &["raft", "machine", "store", "filter", "schema", "types"]),
     ("server", &["broker", "raft", "filter", "otlp", "proto", "tls", "types", "http-client"]),
     ("client", &["filter", "otlp", "proto", "tls", "types"]),
     ("cli", &["client", "schema", "tls", "types", "http-client"]),

@@ -8,7 +8,7 @@
 use flotilla_machine::controller::{Access, EVERYBODY};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, Operation, Operations, Reason, Resource, ResourceKind, ResourcePattern, TokenId,
+    Failure, Operation, Operations, Reason, Resource, ResourceClass, ResourcePattern, TokenId,
 };
 use std::time::Duration;
 
@@ -119,7 +119,7 @@ pub(crate) fn allowed_by<'a>(
         rules.map(move |(pattern, operations)| (principal, pattern, *operations))
     };
     of(principal).chain(of(EVERYBODY)).find(|(_, pattern, operations)| {
-        let is_for_all = pattern.kind() == ResourceKind::Cluster && operations.has(Operation::Admin);
+        let is_for_all = pattern.class() == ResourceClass::Cluster && operations.has(Operation::Admin);
         is_for_all || (pattern.covers(resource) && operations.allow(operation))
     })
 }

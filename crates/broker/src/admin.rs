@@ -22,6 +22,7 @@ mod progress;
 pub(crate) mod reports;
 mod request;
 pub(crate) mod routing;
+pub mod schemas;
 mod stop_check;
 mod stores;
 mod upgrade;
@@ -96,6 +97,9 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<load::GetLoad>(),
     Handler::of::<CancelMoves>(),
     Handler::of::<UpdateBalancer>(),
+    Handler::of::<schemas::RegisterSchema>(),
+    Handler::of::<schemas::UpdateSubject>(),
+    Handler::of::<schemas::DeleteVersions>(),
 ];
 
 /// Topics, partitions and their leaders, as administrators ask about them and change them.
@@ -109,6 +113,7 @@ pub(crate) struct Admin {
     pub(crate) copies: copies::Copies,
     /// Written by the planner, and empty unless this node leads the controller.
     pub(crate) observed: parking_lot::Mutex<balancer::Observed>,
+    pub(crate) registry: schemas::Registry,
 }
 
 impl Deref for Admin {
@@ -122,6 +127,7 @@ impl Deref for Admin {
 impl Admin {
     pub fn new(core: Arc<Core>) -> Self {
         Self {
+            registry: schemas::Registry::new(&core.metrics),
             core,
             producer_ids: Mutex::default(),
             upgrade: upgrade::Upgrade::default(),
@@ -190,9 +196,14 @@ impl Admin {
 
     async fn try_update(&self, context: &Context, update: UpdateTopic) -> Result<Topic, Error> {
         validate::update(&self.core, &update)?;
+        let had_subject =
+            self.routes().topics.get(&update.name).is_some_and(|topic| topic.resolved.schema_subject);
         let TopicResponse { topic, version } = self.call(UpdateTopicRequest::new(&update)).await?;
         if !update.validate_only {
             tracing::info!(topic = %topic.name, client = %context.client, "topic updated");
+            if had_subject || topic.config.schema_subject.is_some() {
+                self.spread(version).await;
+            }
             self.await_version(version, self.config.create_wait).await;
             self.await_leaders(context, &topic.name, topic.id).await;
         }

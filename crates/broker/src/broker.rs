@@ -231,7 +231,12 @@ impl Broker {
         });
         core.trims.dead_letters.get_or_init(|| Arc::<QueueManager>::downgrade(&queues));
         let backlogs = Arc::new(BacklogLimiter::new(groups.clone()));
-        let writer = Arc::new(Writer { core: core.clone(), transactions: transactions.clone(), backlogs });
+        let writer = Arc::new(Writer {
+            core: core.clone(),
+            transactions: transactions.clone(),
+            backlogs,
+            admin: admin.clone(),
+        });
         let repairer = Arc::new(Repairer::new(admin.clone()));
         Self { core, admin, reader, groups, transactions, queues, repairer, writer, tasks: Mutex::default() }
     }

@@ -58,6 +58,7 @@ pub mod recovery;
 pub mod repair;
 mod retention;
 pub mod routes;
+mod schema_cache;
 pub mod tail;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -235,6 +235,14 @@ flotilla_types::metrics! {
     trims: Counter = register("flotilla_trims", "Times retention advanced a log start offset");
     leaders_moved: Counter = register("flotilla_leaders_moved", "Leadership transfers for load balancing");
     forwarded: Counter = register("flotilla_forwarded", "Control requests forwarded to another node");
+    schemas: Gauge =
+        register("flotilla_schemas", "Schema ids in the registry, including soft-deleted ones");
+    schema_registry_bytes: Gauge =
+        register_with_unit("flotilla_schema_registry", "Size of the schema registry, which is limited to 32 MiB", Unit::Bytes);
+    schema_compilations: Counter =
+        register("flotilla_schema_compilations", "Registered schemas that were compiled because they were not cached");
+    schema_invalid_records: Counter =
+        register("flotilla_schema_invalid_records", "Records that failed the schema check of their topic");
     admin_errors: Family<ReasonLabel, Counter> =
         register("flotilla_admin_errors", "Failed admin requests, by reason");
     groups: Family<StateLabel, Gauge> = register("flotilla_groups", "Groups that this node coordinates, by state");

@@ -9,14 +9,17 @@ mod error;
 mod join;
 mod pending;
 mod request;
+mod schema;
 mod trace;
 
 pub use crate::admission::Permit;
 pub use error::Error;
 pub use pending::Pending;
 pub use request::{Answer, RecordError, Request};
+pub use schema::InvalidRecords;
 pub use trace::ProduceTrace;
 
+use crate::admin::Admin;
 use crate::admission::Overloaded;
 use crate::backlog_limit::BacklogLimiter;
 use crate::context::Context;
@@ -30,6 +33,7 @@ use flotilla_types::error::Describe;
 use flotilla_types::trace::Carried;
 use flotilla_types::{Compression, Monotonic, Operation, Resource, limits};
 use join::Prepared;
+use schema::Validator;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +44,7 @@ pub(crate) struct Writer {
     /// Asked before a transaction's first batch to a partition.
     pub transactions: Arc<TransactionCoordinator>,
     pub backlogs: Arc<BacklogLimiter>,
+    pub admin: Arc<Admin>,
 }
 
 impl Deref for Writer {
@@ -106,13 +111,18 @@ impl Writer {
         }
         let timeout = self.timeout(context, request.timeout, begun)?;
         let of_partition = self.admission.enter(shard.id(), request.body.len(), begun).await?;
-        let (request, checked) = self.check(request, topic.resolved.dedup_window.is_some()).await?;
+        let hash_ids = topic.resolved.dedup_window.is_some();
+        let (request, checked) = if topic.resolved.schema_subject {
+            Box::pin(self.check_with_schema(request, hash_ids)).await?
+        } else {
+            self.check(request, hash_ids, None).await?
+        };
         let checked_at = self.clock.monotonic();
         let left = timeout.saturating_sub(checked_at.since(begun));
         if left.is_zero() {
             return Err(Error::TooLate);
         }
-        let Checked { header, message_ids, creation, malformed, correlation_id } = checked;
+        let Checked { header, message_ids, creation, malformed, correlation_id, invalid } = checked;
         (0..malformed).for_each(|_| self.tracer.malformed());
         (trace.creation, trace.correlation_id) = (creation, correlation_id);
         let journey = self.start_sampling(trace, shard.id(), term, topic.resolved.trace_sample_ratio);
@@ -128,6 +138,13 @@ impl Writer {
             dedup_window_ms: topic.resolved.dedup_window.map(|window| window.as_millis() as u64),
             joins: None,
         };
+        // A retry of a batch that was stored under earlier rules gets its original result.
+        if let Some(invalid) = invalid
+            && !shard.read(|state| state.partition().is_some_and(|state| state.is_duplicate(&append)))
+        {
+            self.metrics.schema_invalid_records.inc_by(invalid.records.len() as u64);
+            return Err(Error::Schema(invalid));
+        }
         self.backlogs.admit(topic, request.partition, &shard, &append)?;
         let led = LedPartition { shard: shard.id(), term, topic: topic.id, partition: request.partition };
         let prepared = Prepared {
@@ -148,15 +165,37 @@ impl Writer {
         }
     }
 
-    /// Large compressed bodies are checked on the work pool, so that they block no other call.
-    async fn check(&self, request: Request, hash_ids: bool) -> Result<(Request, Checked), Error> {
+    /// Catches up with the controller before it reports an unknown schema id, which may have just been registered.
+    async fn check_with_schema(&self, request: Request, hash_ids: bool) -> Result<(Request, Checked), Error> {
+        let (before, cache) = (self.routes(), &self.admin.registry.cache);
+        let validator = Validator::new(&before, &request.topic, cache);
+        let (request, checked) = self.check(request, hash_ids, validator).await?;
+        if checked.invalid.as_ref().is_some_and(|invalid| invalid.has_unknown_id) {
+            let caught_up = self.admin.freshen().await;
+            caught_up.map_err(|error| Error::Unavailable(format!("cannot look up a schema id: {error}")))?;
+            let routes = self.routes();
+            if routes.version != before.version {
+                let validator = Validator::new(&routes, &request.topic, cache);
+                return self.check(request, hash_ids, validator).await;
+            }
+        }
+        Ok((request, checked))
+    }
+
+    /// Large compressed bodies and values with a schema are checked on the work pool, so that they block no other call.
+    async fn check(
+        &self,
+        request: Request,
+        hash_ids: bool,
+        validator: Option<Validator>,
+    ) -> Result<(Request, Checked), Error> {
         let dear = request.header.compression != Compression::None
             && request.body.len() >= self.config.check_inline_bytes.get();
-        if !dear {
-            let checked = check::check(&request, hash_ids)?;
+        if !dear && !validator.as_ref().is_some_and(Validator::checks_bodies) {
+            let checked = check::check(&request, hash_ids, validator)?;
             return Ok((request, checked));
         }
-        let work = move || check::check(&request, hash_ids).map(|checked| (request, checked));
+        let work = move || check::check(&request, hash_ids, validator).map(|checked| (request, checked));
         self.pool.run(work).await.map_err(|full| Overloaded {
             what: "work pool",
             limit: full.0.to_string(),

@@ -15,6 +15,7 @@ mod placement;
 mod recovery;
 mod replica_set;
 mod replica_sets;
+pub mod schemas;
 mod settings;
 mod stores;
 pub(crate) mod topic_config;
@@ -50,8 +51,10 @@ use move_records::MoveRecords;
 use node_states::NodeStates;
 use nodes::Nodes;
 use replica_sets::ReplicaSets;
+use schemas::Schemas;
 use settings::Settings;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use stores::StoreHistories;
 use topics::{NewTopic, Topics};
 
@@ -73,6 +76,8 @@ pub struct Controller {
     stores: StoreHistories,
     node_states: NodeStates,
     moves: MoveRecords,
+    /// Shared with readers, and copied on write.
+    schemas: Arc<Schemas>,
 }
 
 /// The part that every command changes.
@@ -203,6 +208,10 @@ impl Controller {
         &self.access
     }
 
+    pub fn schemas(&self) -> &Arc<Schemas> {
+        &self.schemas
+    }
+
     /// The log index of the last command that changed anything.
     pub fn version(&self) -> LogIndex {
         self.head.version
@@ -251,7 +260,17 @@ impl Controller {
             return Err(Refusal::NotBootstrapped);
         }
         let Self {
-            head, nodes, topics, features, settings, coordinators, access, replica_sets, moves, ..
+            head,
+            nodes,
+            topics,
+            features,
+            settings,
+            coordinators,
+            access,
+            replica_sets,
+            moves,
+            schemas,
+            ..
         } = self;
         match command {
             Command::Bootstrap { cluster, .. } => Ok(Outcome::Bootstrapped { cluster: *cluster }),
@@ -275,10 +294,14 @@ impl Controller {
             Command::UpdateNode { node } => nodes.update(node, changes),
             Command::RetireNode { node } => nodes.retire(*node, topics.replicas_on(*node), changes),
             Command::CreateTopic { name, config, labels, placement, now, request } => {
+                schemas.check_topic(config)?;
                 let new = NewTopic { name, config, labels, placement, now: *now, request: *request };
                 topics.create(at, &new, nodes, &mut head.next_shard, changes)
             }
-            Command::UpdateTopic { topic, config, labels } => topics.update(*topic, config, labels, changes),
+            Command::UpdateTopic { topic, config, labels } => {
+                schemas.check_topic(config)?;
+                topics.update(*topic, config, labels, changes)
+            }
             Command::AddPartitions { topic, from, placement } => {
                 let next_shard = &mut head.next_shard;
                 topics.add_partitions(at, (*topic, *from), placement, nodes, next_shard, changes)
@@ -316,6 +339,17 @@ impl Controller {
                 Ok(access.revoke(principal, resource, *operations, changes))
             }
             Command::SetQuota { principal, quota } => access.set_quota(principal, *quota, changes),
+            Command::RegisterSchema(new) => Arc::make_mut(schemas).register(at, new, changes),
+            Command::ConfigureSubject { subject, settings } => {
+                Arc::make_mut(schemas).configure(at, subject.as_ref(), settings, changes)
+            }
+            Command::DeleteVersions { subject, versions, permanent } => {
+                let configs = topics.all().iter().map(|(name, topic)| (name, &topic.config));
+                if let Some(blocker) = schemas.blocker(subject, versions, configs) {
+                    return Err(blocker.refusal(subject));
+                }
+                Arc::make_mut(schemas).delete(at, subject, versions, *permanent, changes)
+            }
         }
     }
 
@@ -351,6 +385,7 @@ impl Controller {
         self.stores.rows(out);
         self.node_states.rows(out);
         self.moves.rows(out);
+        self.schemas.rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -366,11 +401,15 @@ impl Controller {
             RowKind::Feature => self.features.load(row),
             RowKind::Setting => self.settings.load(row),
             RowKind::Token | RowKind::AccessRule | RowKind::Quota => self.access.load(row),
+            RowKind::Registry | RowKind::Subject | RowKind::SubjectVersion | RowKind::Schema => {
+                Arc::make_mut(&mut self.schemas).load(row)
+            }
             _ => Err(row.misplaced()),
         }
     }
 
     pub(crate) fn check_loaded(&mut self) -> Result<(), Broken> {
+        self.schemas.check_loaded()?;
         self.topics.check_loaded(self.head.next_shard)
     }
 }

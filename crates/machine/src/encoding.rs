@@ -104,6 +104,7 @@ macro_rules! wrapped {
 wrapped!(flotilla_types::GroupEpoch, flotilla_types::TokenId, flotilla_types::Generation);
 fields!(flotilla_types::ReplicaId { node, generation });
 wrapped!(LogIndex, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, ShardId, Term, TopicId);
+wrapped!(flotilla_types::SchemaId, flotilla_types::SchemaVersion);
 fields!(LogId { term, index });
 fields!(Quota { produce_bytes, fetch_bytes, requests });
 
@@ -260,6 +261,16 @@ impl<K: Field + Ord, V: Field> Field for BTreeMap<K, V> {
     }
 }
 
+impl Field for [u8; 32] {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        reader.array()
+    }
+}
+
 impl Field for TokenHash {
     fn put(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.0);
@@ -319,7 +330,7 @@ macro_rules! names {
     )*};
 }
 names!(flotilla_types::GroupId, flotilla_types::MemberId, flotilla_types::InstanceId);
-names!(flotilla_types::TransactionalId);
+names!(flotilla_types::TransactionalId, flotilla_types::SubjectName);
 
 impl<T: Field + Ord> Field for std::collections::BTreeSet<T> {
     fn put(&self, out: &mut Vec<u8>) {

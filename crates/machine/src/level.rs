@@ -4,6 +4,7 @@
 //! kinds of a released level never change: a new kind, or a new version of one, gets a new arm with a new level.
 
 use crate::controller::topic_config;
+use crate::encoding::{Field, Reader};
 use crate::queue::settings_level_after;
 use flotilla_types::{ChangeSet, FeatureLevel, GroupId, TopicId, TopicName};
 
@@ -14,6 +15,9 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         // `CreateTopic` and `UpdateTopic` have the level of their settings.
         [1, 36, fields @ ..] => topic_config::level_after::<TopicName>(fields),
         [1, 37, fields @ ..] => topic_config::level_after::<TopicId>(fields),
+        // `Grant` and `Revoke` start with a principal and a resource.
+        [1, 47..=48, fields @ ..] => <(String, String)>::take(&mut Reader::new(fields))
+            .map_or(FeatureLevel::BASE, |(_, resource)| of_resource(resource.as_bytes())),
         [1, 1..=7 | 32..=49 | 64..=78 | 96..=102 | 112..=114, ..] => FeatureLevel::BASE,
         [1, 8..=9, ..] => FeatureLevel::RETENTION,
         [1, 50..=52, ..] => FeatureLevel::GENERATIONS,
@@ -21,6 +25,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 115..=118, ..] => FeatureLevel::QUEUE_CONTROL,
         [1, 119..=120, fields @ ..] => settings_level_after::<GroupId>(fields),
         [1, 79..=80 | 121, ..] => FeatureLevel::FILTERS,
+        [1, 60..=62, ..] => FeatureLevel::SCHEMAS,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -36,6 +41,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
     match (value, key.first()) {
         // A topic's row has the level of its settings.
         ([1, fields @ ..], Some(34)) => topic_config::level_after::<TopicName>(fields),
+        ([1, ..], Some(40)) => key.rsplit(|byte| *byte == 0).next().map_or(FeatureLevel::BASE, of_resource),
         ([1, ..], Some(1..=2 | 16..=27 | 32..=41 | 64..=73 | 96..=98)) => FeatureLevel::BASE,
         ([1, ..], Some(28..=29)) => FeatureLevel::RETENTION,
         ([1, ..], Some(42..=43)) => FeatureLevel::GENERATIONS,
@@ -43,8 +49,14 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(30)) => FeatureLevel::QUEUE_CONTROL,
         ([1, fields @ ..], Some(31)) => settings_level_after::<()>(fields),
         ([1, ..], Some(74)) => FeatureLevel::FILTERS,
+        ([1, ..], Some(46..=49)) => FeatureLevel::SCHEMAS,
         _ => FeatureLevel::UNASSIGNED,
     }
+}
+
+/// The level of an ACL for this resource.
+fn of_resource(text: &[u8]) -> FeatureLevel {
+    if text.starts_with(b"subject:") { FeatureLevel::SCHEMAS } else { FeatureLevel::BASE }
 }
 
 #[cfg(test)]

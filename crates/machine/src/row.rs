@@ -36,6 +36,10 @@
 //! | 43 store history | node id | when its store was last replaced, and earlier stores that may return | by `ReplaceStore` and `JoinNode` |
 //! | 44 node state | node id | whether it drains or is removed, and when it was last removed | by its changes; absent until the first |
 //! | 45 shard move | shard | origin, reason and start of the running move; whether the shard is pinned | by `StartMoves`, until the move ends and the shard is not pinned |
+//! | 46 registry | | global settings, highest schema id | by a new definition, and when set |
+//! | 47 subject | name | settings, revision, highest version | by that subject's changes; never deleted |
+//! | 48 subject version | subject, 0, version | schema id, labels, time, whether it is soft-deleted | when registered or soft-deleted |
+//! | 49 schema | schema id | format, text, references, fingerprint | with its first version, until its last is removed |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -92,6 +96,10 @@ pub enum RowKind {
     StoreHistory = 43,
     NodeState = 44,
     ShardMove = 45,
+    Registry = 46,
+    Subject = 47,
+    SubjectVersion = 48,
+    Schema = 49,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -109,7 +117,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 46] = [
+    const ALL: [Self; 50] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -142,6 +150,10 @@ impl RowKind {
         Self::StoreHistory,
         Self::NodeState,
         Self::ShardMove,
+        Self::Registry,
+        Self::Subject,
+        Self::SubjectVersion,
+        Self::Schema,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,

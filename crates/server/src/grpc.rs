@@ -23,6 +23,7 @@ mod nodes;
 mod produce;
 pub mod queue;
 mod recovery;
+mod schemas;
 mod scrub;
 mod size;
 mod spans;
@@ -41,6 +42,7 @@ use flotilla_proto::v1::cluster_server::ClusterServer;
 use flotilla_proto::v1::groups_server::GroupsServer;
 use flotilla_proto::v1::log_server::LogServer;
 use flotilla_proto::v1::queue_server::QueueServer;
+use flotilla_proto::v1::schemas_server::SchemasServer;
 use flotilla_proto::v1::transactions_server::TransactionsServer;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -107,6 +109,7 @@ pub fn routes(
         .add_service(ClusterServer::new(api.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES))
         .add_service(GroupsServer::new(api.clone()).max_decoding_message_size(GROUP_MESSAGE_BYTES))
         .add_service(QueueServer::new(api.clone()).max_decoding_message_size(GROUP_MESSAGE_BYTES))
+        .add_service(SchemasServer::new(api.clone()).max_decoding_message_size(GROUP_MESSAGE_BYTES))
         .add_service(TransactionsServer::new(api).max_decoding_message_size(GROUP_MESSAGE_BYTES))
         .add_service(tonic_health::pb::health_server::HealthServer::new(
             tonic_health::server::HealthService::from_health_reporter(health),
@@ -139,8 +142,14 @@ const GROUP_MESSAGE_BYTES: usize = 4 << 20;
 /// Tells load balancers whether to send calls here. Under the empty name and each service's.
 pub async fn report_health(health: &HealthReporter, serving: bool) {
     let status = if serving { ServingStatus::Serving } else { ServingStatus::NotServing };
-    for name in ["", "flotilla.v1.Log", "flotilla.v1.Groups", "flotilla.v1.Queue", "flotilla.v1.Transactions"]
-    {
+    for name in [
+        "",
+        "flotilla.v1.Log",
+        "flotilla.v1.Groups",
+        "flotilla.v1.Queue",
+        "flotilla.v1.Schemas",
+        "flotilla.v1.Transactions",
+    ] {
         health.set_service_status(name, status).await;
     }
     // These answer also while the node is quarantined: operators must be able to ask why.

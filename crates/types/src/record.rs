@@ -7,7 +7,7 @@ mod find;
 mod locate;
 mod parts;
 
-pub use find::{find_header, find_key, find_shared_header};
+pub use find::{find_header, find_key, find_shared_header, find_value};
 pub use locate::{Located, locate};
 pub use parts::{Parts, add_bytes, add_header, add_number, field, headers, places, without};
 

@@ -1,4 +1,4 @@
-//! Names, ids and error reasons of the schema registry.
+//! Names, ids, settings and error reasons of the schema registry.
 
 use crate::error::{Failure, Reason};
 use crate::id::number;
@@ -67,6 +67,42 @@ impl fmt::Display for SubjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
+}
+
+/// A version that a schema depends on.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct SchemaReference {
+    /// The import path, URI or type name in the definition.
+    pub name: String,
+    /// The referenced subject.
+    pub subject: SubjectName,
+    /// The referenced version.
+    pub version: SchemaVersion,
+}
+
+/// Which changes to its versions a subject accepts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum SubjectMode {
+    /// The registry assigns ids and versions.
+    #[default]
+    ReadWrite = 0,
+    /// Versions can be neither registered nor deleted.
+    ReadOnly = 1,
+    /// Each registration specifies its id, and compatibility is not checked.
+    Import = 2,
+}
+
+/// A new value for one setting of a subject. `None` selects the global value.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum SubjectSetting {
+    /// The name of a compatibility level.
+    Compatibility(Option<String>),
+    /// The mode.
+    Mode(Option<SubjectMode>),
+    /// The responsible team or person.
+    Owner(String),
+    /// Free text.
+    Description(String),
 }
 
 /// What a topic with a subject checks in each record.

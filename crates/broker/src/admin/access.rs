@@ -3,6 +3,7 @@
 
 use super::controller::{Version, look};
 use super::routing::ControllerLeader;
+use super::schemas::Readers;
 use super::{Admin, Error};
 use crate::access::allowed_by;
 use crate::context::Context;
@@ -10,7 +11,8 @@ use crate::core::page_size;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use flotilla_machine::controller::{Access, Command, Token};
 use flotilla_types::{
-    LogIndex, NodeId, Operation, Operations, Quota, ResourcePattern, TimestampMs, TokenHash, TokenId,
+    FeatureLevel, LogIndex, NodeId, Operation, Operations, Quota, Resource, ResourceClass, ResourcePattern,
+    SubjectName, TimestampMs, TokenHash, TokenId,
 };
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -134,16 +136,20 @@ impl TokenInfo {
 }
 
 impl Rule {
-    /// What the contract calls it: `topic:orders.*/billing`.
+    /// What the contract calls it: `topic:orders.*/billing`. A slash in the resource is escaped.
     pub fn id(&self) -> String {
-        format!("{}/{}", self.resource, self.principal)
+        format!("{}/{}", self.resource.to_string().replace('/', "%2F"), self.principal)
     }
 
     /// Reads an id. The operations are all there are.
     pub fn from_id(id: &str) -> Option<Self> {
         let (resource, principal) = id.split_once('/')?;
         let operations = Operation::ALL.into_iter().collect();
-        Some(Self { principal: principal.to_owned(), resource: resource.parse().ok()?, operations })
+        Some(Self {
+            principal: principal.to_owned(),
+            resource: resource.replace("%2F", "/").parse().ok()?,
+            operations,
+        })
     }
 }
 
@@ -241,7 +247,14 @@ impl Admin {
     ) -> Result<Option<Rule>, Error> {
         self.freshen().await?;
         let routes = self.routes();
-        let found = allowed_by(&routes.access, &principal, operation, &resource.resource());
+        let find = |(operation, resource): (Operation, Resource<'_>)| {
+            allowed_by(&routes.access, &principal, operation, &resource)
+        };
+        let implies = resource.class() == ResourceClass::Subject
+            && [Operation::Read, Operation::Describe].contains(&operation);
+        let subject = SubjectName::new(resource.name()).ok().filter(|_| implies);
+        let found = find((operation, resource.resource()))
+            .or_else(|| Readers::new(&routes).grants(subject.as_ref()?).into_iter().find_map(find));
         Ok(found.map(|(principal, resource, operations)| Rule {
             principal: principal.to_owned(),
             resource: resource.clone(),
@@ -251,6 +264,11 @@ impl Admin {
 
     /// Has the controller make a change, and waits until the nodes know of it. Those that cannot be told are answered.
     async fn change_access(&self, change: Change) -> Result<(Changed, Vec<NodeId>), Error> {
+        if let Change::Grant(rule) | Change::Revoke(rule) = &change
+            && rule.resource.class() == ResourceClass::Subject
+        {
+            self.require_level(FeatureLevel::SCHEMAS).map_err(Error::remote)?;
+        }
         let changed = self.counted(self.call(change).await)?;
         let unreached = self.spread(changed.version).await;
         if !unreached.is_empty() {

@@ -186,6 +186,7 @@ impl Admin {
         if existing.is_some_and(|made_by| made_by != request) {
             return Err(Error::Exists(wanted.name.to_string()));
         }
+        look(&controller, |intent| intent.schemas().check_topic(&wanted.config))?.map_err(refused)?;
         let partition_count =
             if wanted.partition_count == 0 { self.config.default_partitions } else { wanted.partition_count };
         let replication = match wanted.replication_factor {
@@ -229,6 +230,7 @@ impl Admin {
         mask::check(&update.fields)?;
         let (config, labels, count) = mask::merge(update, &current.config, &current.labels);
         config.check()?;
+        look(&controller, |intent| intent.schemas().check_topic(&config))?.map_err(refused)?;
         validate::labels(&labels)?;
         let before = current.partitions.len() as u32;
         let after = count.unwrap_or(before);
@@ -532,7 +534,7 @@ fn check_count(config: &TopicSettings, before: u32, after: u32) -> Result<(), Er
     Ok(())
 }
 
-fn refused(refusal: Refusal) -> Error {
+pub(super) fn refused(refusal: Refusal) -> Error {
     match refusal {
         Refusal::TopicExists { name, .. } => Error::Exists(name.to_string()),
         Refusal::TopicUnknown { topic } => Error::NotFound { what: "topic", name: topic.to_wire() },

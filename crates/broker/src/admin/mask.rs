@@ -31,6 +31,9 @@ pub(crate) fn merge(
     for setting in SETTINGS.iter().filter(|setting| named(setting.path)) {
         merged.set(setting, update.config.get(setting));
     }
+    if config.schema_subject.is_some() && merged.schema_subject.is_none() && !named("config.schema_check") {
+        merged.schema_check = None;
+    }
     let labels = if named("labels") { update.labels.clone() } else { labels.clone() };
     (merged, labels, update.new_partition_count())
 }

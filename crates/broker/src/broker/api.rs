@@ -90,6 +90,7 @@ mod node;
 mod queues;
 mod records;
 mod repair;
+mod schemas;
 mod transactions;
 
 pub use groups::{AnyGroup, GroupList, GroupType, ListedGroup};

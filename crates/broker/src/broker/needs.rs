@@ -2,7 +2,7 @@
 
 use crate::groups::{CommitOffsets, OffsetCommit, Seek, SeekTo};
 use crate::queue::{LetterSelection, ReplayTo, UpdateQueue};
-use flotilla_types::{GroupId, Operation, Resource, TopicName, TransactionalId};
+use flotilla_types::{GroupId, Operation, Resource, SubjectName, TopicName, TransactionalId};
 
 pub(super) type Need<'a> = (Operation, Resource<'a>);
 
@@ -16,6 +16,10 @@ pub(super) fn topic(operation: Operation, topic: &TopicName) -> Need<'_> {
 
 pub(super) fn group(operation: Operation, group: &GroupId) -> Need<'_> {
     (operation, Resource::group(group.as_str()))
+}
+
+pub(super) fn subject(operation: Operation, subject: &SubjectName) -> Need<'_> {
+    (operation, Resource::subject(subject.as_str()))
 }
 
 pub(super) fn transactional_id(operation: Operation, id: &TransactionalId) -> Need<'_> {

@@ -73,6 +73,10 @@ impl Core {
         }
         if routes != *before {
             let intent_changed = routes.version != before.version;
+            if routes.schemas != before.schemas {
+                self.metrics.schemas.set(routes.schemas.definitions().len() as i64);
+                self.metrics.schema_registry_bytes.set(routes.schemas.bytes() as i64);
+            }
             self.note_leaders(&routes);
             self.tell_leaders(&before, &routes);
             self.publish(Arc::new(routes));

@@ -24,7 +24,7 @@ pub(super) struct FailureDto {
 }
 
 /// Keys that failures carry between nodes; others are left out.
-const KEYS: [&str; 30] = [
+const KEYS: [&str; 32] = [
     "field",
     "resource",
     "topic_id",
@@ -55,6 +55,8 @@ const KEYS: [&str; 30] = [
     "feature_level",
     "nodes",
     "blocked_by",
+    "subject",
+    "schema_error",
 ];
 
 impl From<&Failure> for FailureDto {

@@ -3,6 +3,7 @@
 //! The body is walked once. A compressed one is decompressed into a scratch that cannot outgrow its bound
 //! and is given back afterwards; nothing of it is kept but the hashes of message ids.
 
+use super::schema::{InvalidRecords, Validator};
 use super::{Error, Request};
 use flotilla_types::trace::{Carried, LINKS_MAX, TraceContext, correlation_of_batch};
 use flotilla_types::{BatchHeader, Compression, Mutant, compression, limits, planted, record};
@@ -24,6 +25,8 @@ pub(crate) struct Checked {
     pub malformed: u32,
     /// The correlation id that all records share.
     pub correlation_id: Option<String>,
+    /// The records that failed the topic's schema check.
+    pub invalid: Option<Box<InvalidRecords>>,
 }
 
 /// What the walk is to look for, and finds.
@@ -79,7 +82,11 @@ pub(crate) fn before(request: &Request, max_batch_bytes: usize) -> Result<(), Er
 }
 
 /// The dear checks. Blocks for as long as the CRC and, for compressed bodies, the decompression take.
-pub(crate) fn check(request: &Request, hash_ids: bool) -> Result<Checked, Error> {
+pub(crate) fn check(
+    request: &Request,
+    hash_ids: bool,
+    validator: Option<Validator>,
+) -> Result<Checked, Error> {
     let mut header = request.header;
     let found = header.checksum(&request.body);
     if request.has_checksum && header.crc32c != found && !planted(Mutant::ChecksumUnchecked) {
@@ -96,9 +103,17 @@ pub(crate) fn check(request: &Request, hash_ids: bool) -> Result<Checked, Error>
         &scratch
     };
     record::walk(plain, header.record_count, &mut found)?;
+    let invalid = validator.map_or(Ok(None), |validator| validator.validate(plain, header.schema_id))?;
     let Found { mut message_ids, creation, malformed, .. } = found;
     add_batch_id(&mut message_ids, header.record_count, &request.body);
-    Ok(Checked { header, message_ids, creation, malformed, correlation_id: correlation_of_batch(plain) })
+    Ok(Checked {
+        header,
+        message_ids,
+        creation,
+        malformed,
+        correlation_id: correlation_of_batch(plain),
+        invalid,
+    })
 }
 
 /// In a batch where only some records have an id, gives the first one without an id the hash of the body. Otherwise

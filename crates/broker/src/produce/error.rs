@@ -1,6 +1,6 @@
 //! Why a batch was not acknowledged, and whether it may be in the log all the same.
 
-use super::RecordError;
+use super::{InvalidRecords, RecordError};
 use crate::access::Denied;
 use crate::admission::Overloaded;
 use crate::forward;
@@ -60,6 +60,9 @@ pub enum Error {
     /// The body is not what the header says.
     #[error(transparent)]
     Body(#[from] WalkError),
+    /// Records failed the topic's schema check.
+    #[error("{}", .0.failure.message)]
+    Schema(Box<InvalidRecords>),
     /// Its transaction did not let the partition join, or is another one.
     #[error("{}", .0.message)]
     Transaction(Box<Failure>),
@@ -148,6 +151,7 @@ impl Error {
                     RecordError { index: known.record, failure: failure.with("offset", known.first_offset) }
                 })
                 .collect(),
+            Self::Schema(invalid) => invalid.records.clone(),
             _ => Vec::new(),
         }
     }
@@ -173,6 +177,7 @@ impl Describe for Error {
                 Failure::new(Reason::BatchTooLarge, message).with("limit", limit)
             }
             Self::Body(error) => body(error, message),
+            Self::Schema(invalid) => invalid.failure.clone(),
             Self::Transaction(failure) => (**failure).clone(),
             Self::Overloaded(Overloaded { retry_after, .. }) | Self::Behind { retry_after, .. } => {
                 Failure::new(Reason::Overloaded, message).retry_after(*retry_after)

@@ -33,6 +33,9 @@ pub(crate) struct UniqueRecord {
     /// A serialised `flotilla.v1.Record` without a time.
     #[serde(with = "as_text")]
     pub record: Bytes,
+    /// The schema id of the original batch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema_id: Option<i32>,
 }
 
 declare_request! {
@@ -47,7 +50,17 @@ declare_request! {
 
 impl QueueManager {
     /// Appends records to a partition that this node leads, but for those that are there.
-    pub(super) async fn append_once(&self, id: ShardId, mut records: Vec<UniqueRecord>) -> Result<(), Error> {
+    pub(super) async fn append_once(&self, id: ShardId, records: Vec<UniqueRecord>) -> Result<(), Error> {
+        let batches: Vec<_> =
+            records.chunk_by(|a, b| a.schema_id == b.schema_id).map(<[_]>::to_vec).collect();
+        for batch in batches {
+            self.append_batch_once(id, batch).await?;
+        }
+        Ok(())
+    }
+
+    /// Appends records that have the same schema id.
+    async fn append_batch_once(&self, id: ShardId, mut records: Vec<UniqueRecord>) -> Result<(), Error> {
         let (place, shard) = self.led_place(id)?;
         if self.disk.state() != DiskState::Normal {
             return Err(Error::Unavailable("the disk of its leader is nearly full".to_owned()));
@@ -87,7 +100,8 @@ impl QueueManager {
             record::add_number(&mut dated, record::field::TIMESTAMP_DELTA, delta);
             record::add_bytes(&mut body, RECORDS, &dated);
         }
-        let header = BatchHeader { base_timestamp, ..BatchHeader::new(records.len() as u32) };
+        let schema_id = records.first().and_then(|one| one.schema_id);
+        let header = BatchHeader { base_timestamp, schema_id, ..BatchHeader::new(records.len() as u32) };
         let append = Append {
             append_time: self.clock.wall(),
             expected_offset: None,

@@ -18,6 +18,9 @@ pub(crate) struct LogRecord {
     pub timestamp: TimestampMs,
     #[serde(with = "as_text")]
     pub record: Bytes,
+    /// The schema id of the original batch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema_id: Option<i32>,
 }
 
 /// A batch with random access to its records.
@@ -67,7 +70,11 @@ impl DecodedBatch {
     pub fn log_record(&self, offset: Offset) -> Option<LogRecord> {
         let record = self.record(offset)?;
         let delta = record::Parts::read(&record).map_or(0, |parts| parts.timestamp_delta);
-        Some(LogRecord { timestamp: self.base_timestamp.saturating_add(delta), record })
+        Some(LogRecord {
+            timestamp: self.base_timestamp.saturating_add(delta),
+            record,
+            schema_id: self.schema_id,
+        })
     }
 
     /// Whether a record matches a filter. An unreadable record does, so that it is dead-lettered.

@@ -165,7 +165,7 @@ impl QueueManager {
         {
             let batch = self.batch_of(&queue.shard, cache, offset).await?;
             let record = batch.as_ref().and_then(|batch| batch.log_record(offset));
-            let (Some(batch), Some(LogRecord { timestamp, record })) = (batch, record) else {
+            let (Some(batch), Some(LogRecord { timestamp, record, .. })) = (batch, record) else {
                 // Retention has deleted the record, and the replicated state already reflects that.
                 let now = queue.now();
                 queue.table.lock().settled(offset, now);

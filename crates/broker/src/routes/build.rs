@@ -59,6 +59,7 @@ impl Routes {
             version: controller.version(),
             next_shard: controller.next_shard_id(),
             access,
+            schemas: Arc::clone(controller.schemas()),
             healing: controller
                 .replica_sets()
                 .iter()

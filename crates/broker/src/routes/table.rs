@@ -5,6 +5,7 @@
 
 use crate::routes::RouteError;
 use flotilla_machine::controller::Access;
+use flotilla_machine::controller::schemas::Schemas;
 use flotilla_types::topic::{ResolvedSettings, TopicSettings};
 use flotilla_types::{
     ClusterId, GroupId, LeaderHint, LogIndex, NodeId, PartitionId, ShardId, StoreId, Term, TimestampMs,
@@ -32,6 +33,8 @@ pub struct Routes {
     pub next_shard: ShardId,
     /// Tokens and access rules.
     pub access: Arc<Access>,
+    /// The schema registry.
+    pub schemas: Arc<Schemas>,
     /// The shards, including the controller, with a replica that is lost or being rebuilt.
     pub healing: BTreeMap<ShardId, Healing>,
     /// The nodes whose store a forced recovery has declared lost, and that have not registered a new one.

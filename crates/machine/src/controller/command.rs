@@ -4,13 +4,15 @@
 use super::move_records::PlannedMove;
 use super::node_states::NodeState;
 use super::replica_set::MembershipReport;
+use super::schemas::Registration;
 use crate::encoding::{Bad, Field, Reader, fields};
+use flotilla_types::schema::{SchemaVersion, SubjectName, SubjectSetting};
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     ClusterId, NodeId, Operations, Quota, ReplicaId, ResourcePattern, ShardId, StoreId, TimestampMs,
     TokenHash, TokenId, TopicId, TopicName,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A command for the controller. `now` is the leader's clock when it proposed.
 #[derive(Clone, Debug, PartialEq)]
@@ -142,6 +144,12 @@ pub enum Command {
         principal: String,
         quota: Quota,
     },
+    /// Adds a version to a subject, unless the subject already has that definition.
+    RegisterSchema(Box<Registration>),
+    /// Changes the settings of a subject, which need not exist, or the global settings.
+    ConfigureSubject { subject: Option<SubjectName>, settings: Vec<SubjectSetting> },
+    /// Soft-deletes versions, or permanently removes soft-deleted ones.
+    DeleteVersions { subject: SubjectName, versions: BTreeSet<SchemaVersion>, permanent: bool },
 }
 
 /// A node as an operator describes it.
@@ -188,6 +196,9 @@ mod kind {
     pub const START_MOVES: u8 = 57;
     pub const UNPIN: u8 = 58;
     pub const REBUILD_REPLICA: u8 = 59;
+    pub const REGISTER_SCHEMA: u8 = 60;
+    pub const CONFIGURE_SUBJECT: u8 = 61;
+    pub const DELETE_VERSIONS: u8 = 62;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -253,6 +264,13 @@ impl Command {
                 put!(out, kind::REVOKE, principal, resource, operations);
             }
             Self::SetQuota { principal, quota } => put!(out, kind::SET_QUOTA, principal, quota),
+            Self::RegisterSchema(registration) => put!(out, kind::REGISTER_SCHEMA, registration),
+            Self::ConfigureSubject { subject, settings } => {
+                put!(out, kind::CONFIGURE_SUBJECT, subject, settings);
+            }
+            Self::DeleteVersions { subject, versions, permanent } => {
+                put!(out, kind::DELETE_VERSIONS, subject, versions, permanent);
+            }
         }
     }
 
@@ -291,6 +309,9 @@ impl Command {
             kind::GRANT => take!(r, Grant { principal, resource, operations }),
             kind::REVOKE => take!(r, Revoke { principal, resource, operations }),
             kind::SET_QUOTA => take!(r, SetQuota { principal, quota }),
+            kind::REGISTER_SCHEMA => Self::RegisterSchema(Box::new(Field::take(r)?)),
+            kind::CONFIGURE_SUBJECT => take!(r, ConfigureSubject { subject, settings }),
+            kind::DELETE_VERSIONS => take!(r, DeleteVersions { subject, versions, permanent }),
             _ => return Ok(None),
         }))
     }

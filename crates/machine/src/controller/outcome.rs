@@ -3,8 +3,8 @@
 use flotilla_types::error::Describe;
 use flotilla_types::topic::InvalidConfig;
 use flotilla_types::{
-    ClusterId, Failure, Generation, LogIndex, NodeId, ProducerId, Reason, ShardId, StoreId, TokenId, TopicId,
-    TopicName,
+    Action, ClusterId, Failure, Generation, LogIndex, NodeId, ProducerId, Reason, SchemaId, SchemaVersion,
+    ShardId, StoreId, SubjectName, TokenId, TopicId, TopicName,
 };
 
 /// The answer to one command.
@@ -78,6 +78,11 @@ pub enum Outcome {
     },
     /// The access rule or quota is as the command wants it.
     AccessSet,
+    SchemaRegistered {
+        id: SchemaId,
+        version: SchemaVersion,
+    },
+    SubjectUpdated,
     /// Nothing was changed.
     Refused(Refusal),
 }
@@ -140,6 +145,18 @@ pub enum Refusal {
     /// Ids are random, so this is another request's token.
     #[error("token {id} already exists")]
     TokenExists { id: TokenId },
+    #[error("subject {subject} does not exist or was deleted; register a schema for it first")]
+    SubjectUnknown { subject: SubjectName },
+    #[error("version {version} of subject {subject} does not exist or was deleted")]
+    VersionUnknown { subject: SubjectName, version: SchemaVersion },
+    #[error("subject {subject} changed during the compatibility check; retry the request")]
+    SubjectChanged { subject: SubjectName },
+    #[error("subject {subject} {why}")]
+    SubjectState { subject: SubjectName, why: &'static str },
+    #[error(
+        "the schema registry would have {bytes} bytes, limit {limit}; permanently delete unused versions"
+    )]
+    RegistryFull { bytes: usize, limit: usize },
 }
 
 impl Describe for Refusal {
@@ -155,13 +172,20 @@ impl Describe for Refusal {
             | Self::NotRebuildable { .. }
             | Self::Invalid { .. }
             | Self::InvalidConfig(_)
+            | Self::SubjectState { .. }
             | Self::PartitionCountChanged { .. }
             | Self::PlacementChanged { .. }
             | Self::FeatureLevelFalls { .. } => Reason::InvalidArgument,
             Self::LimitReached { .. } => Reason::QuotaExceeded,
+            Self::RegistryFull { .. } => {
+                return Failure::new(Reason::QuotaExceeded, self.to_string()).action(Action::Fail);
+            }
+            Self::SubjectChanged { .. } => Reason::Overloaded,
             Self::NodeUnknown { .. }
             | Self::TopicUnknown { .. }
             | Self::ShardUnknown { .. }
+            | Self::SubjectUnknown { .. }
+            | Self::VersionUnknown { .. }
             | Self::TokenUnknown { .. } => Reason::NotFound,
             Self::TopicExists { .. } | Self::TokenExists { .. } => Reason::AlreadyExists,
         };

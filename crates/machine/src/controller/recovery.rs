@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The `replaced_batch` of a store that a forced recovery has declared lost. No store reaches it, so it cannot return.
 pub const DECLARED_LOST: u64 = u64::MAX;
-/// Topic ids, store epochs and metadata versions are log indexes.
+/// Topic ids, store epochs and metadata versions are log indexes. Schema ids and versions skip ahead after this jump.
 pub(crate) const SKIPPED_INDEXES: u64 = 1 << 32;
 const SKIPPED_SHARDS: u32 = 1 << 20;
 const SKIPPED_PRODUCERS: u64 = 1 << 40;

@@ -341,7 +341,8 @@ fn control_answer(outcome: controller::Outcome) -> String {
             format!("ids {first}..{}\n", first + u64::from(count))
         }
         O::FeatureSet { level } => format!("level {level}\n"),
-        O::SettingSet | O::AccessSet => "set\n".to_owned(),
+        O::SchemaRegistered { id, version } => format!("schema {id} is version {version}\n"),
+        O::SettingSet | O::AccessSet | O::SubjectUpdated => "set\n".to_owned(),
         O::StoreRegistered { epoch, controller } => {
             format!("epoch {epoch}, controller generation {controller}\n")
         }

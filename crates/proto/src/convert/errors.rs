@@ -5,7 +5,7 @@
 
 use crate::convert::{duration_from_wire, duration_to_wire};
 use crate::v1;
-use flotilla_types::{Action, Failure, LeaderHint, NodeId, Reason, Term};
+use flotilla_types::{Action, Failure, LeaderHint, NodeId, Reason, SchemaReason, Term};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
@@ -54,7 +54,7 @@ const ACTIONS: [Action; 7] = [
 /// An item's error.
 pub fn to_wire(failure: &Failure) -> v1::Error {
     v1::Error {
-        reason: failure.reason as i32,
+        reason: SchemaReason::of(failure).map_or(failure.reason as i32, |reason| reason as i32),
         action: failure.action as i32,
         message: failure.message.clone(),
         retry_after: failure.retry_after.map(duration_to_wire),
@@ -132,8 +132,9 @@ impl std::error::Error for RemoteError {}
 /// Reads an item's error.
 pub fn from_wire(wire: v1::Error) -> RemoteError {
     let reason = Reason::from_number(wire.reason);
+    let is_schema = SchemaReason::ALL.into_iter().any(|known| known as i32 == wire.reason);
     RemoteError {
-        reason,
+        reason: reason.or(is_schema.then_some(Reason::InvalidArgument)),
         reason_name: reason.map_or_else(|| unknown_reason(wire.reason), |known| known.name().to_owned()),
         action: ACTIONS.into_iter().find(|a| *a as i32 == wire.action).unwrap_or(Action::Fail),
         message: wire.message,
@@ -161,8 +162,12 @@ pub fn from_details(
         endpoint: metadata.remove(keys::LEADER_ENDPOINT).unwrap_or_default(),
         leader_epoch: metadata.remove(keys::LEADER_EPOCH).and_then(|n| n.parse().ok()).unwrap_or(0),
     };
+    let is_schema = SchemaReason::ALL.into_iter().any(|known| known.name() == reason);
     RemoteError {
-        reason: Reason::ALL.into_iter().find(|known| known.name() == reason),
+        reason: Reason::ALL
+            .into_iter()
+            .find(|known| known.name() == reason)
+            .or(is_schema.then_some(Reason::InvalidArgument)),
         reason_name: reason.to_owned(),
         action: ACTIONS
             .into_iter()

@@ -7,7 +7,7 @@ use flotilla_proto::convert::{Invalid, timestamp_to_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::acl::ResourceType;
 use flotilla_types::{
-    NodeId, Operation, Operations, Quota, Reason, ResourceKind, ResourcePattern, Token, TokenId,
+    NodeId, Operation, Operations, Quota, Reason, ResourceClass, ResourcePattern, Token, TokenId,
 };
 use std::time::Duration;
 
@@ -87,14 +87,15 @@ pub(super) fn rule_to_delete(wire: &v1::DeleteAclRequest) -> Result<Rule, Invali
 
 pub(super) fn resource(kind: i32, name: &str) -> Result<ResourcePattern, Invalid> {
     let kind = match ResourceType::try_from(kind) {
-        Ok(ResourceType::Cluster) => ResourceKind::Cluster,
-        Ok(ResourceType::Topic) => ResourceKind::Topic,
-        Ok(ResourceType::Group) => ResourceKind::Group,
-        Ok(ResourceType::TransactionalId) => ResourceKind::TransactionalId,
+        Ok(ResourceType::Cluster) => ResourceClass::Cluster,
+        Ok(ResourceType::Topic) => ResourceClass::Topic,
+        Ok(ResourceType::Group) => ResourceClass::Group,
+        Ok(ResourceType::TransactionalId) => ResourceClass::TransactionalId,
         Ok(ResourceType::Unspecified) => return Err(Invalid::missing("resource_type")),
-        Ok(ResourceType::Subject) | Err(_) => return Err(Invalid::unknown("resource_type", kind)),
+        Ok(ResourceType::Subject) => ResourceClass::Subject,
+        Err(_) => return Err(Invalid::unknown("resource_type", kind)),
     };
-    ResourcePattern::new(kind, name).map_err(|why| Invalid::new("resource", why))
+    ResourcePattern::of(kind, name).map_err(|why| Invalid::new("resource", why))
 }
 
 pub(super) fn operation(name: &str) -> Result<Operation, Invalid> {
@@ -106,11 +107,12 @@ fn operations(names: &[String]) -> Result<Operations, Invalid> {
 }
 
 pub(super) fn rule_to_wire(rule: Rule) -> v1::Acl {
-    let resource_type = match rule.resource.kind() {
-        ResourceKind::Cluster => ResourceType::Cluster,
-        ResourceKind::Topic => ResourceType::Topic,
-        ResourceKind::Group => ResourceType::Group,
-        ResourceKind::TransactionalId => ResourceType::TransactionalId,
+    let resource_type = match rule.resource.class() {
+        ResourceClass::Subject => ResourceType::Subject,
+        ResourceClass::Cluster => ResourceType::Cluster,
+        ResourceClass::Topic => ResourceType::Topic,
+        ResourceClass::Group => ResourceType::Group,
+        ResourceClass::TransactionalId => ResourceType::TransactionalId,
     };
     v1::Acl {
         acl_id: rule.id(),

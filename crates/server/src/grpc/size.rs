@@ -82,6 +82,20 @@ impl Shrink for v1::ListDeadLettersResponse {
     }
 }
 
+impl Shrink for v1::ListSchemasResponse {
+    fn shrink(&mut self) {
+        end_page(&mut self.schemas, &mut self.next_page_token, |schema| {
+            format!("{}@{}", schema.subject, schema.version)
+        });
+    }
+}
+
+impl Shrink for v1::ListSubjectsResponse {
+    fn shrink(&mut self) {
+        end_page(&mut self.subjects, &mut self.next_page_token, |subject| subject.subject.clone());
+    }
+}
+
 impl Shrink for v1::SettleResponse {
     fn shrink(&mut self) {
         clear_messages(self.results.iter_mut().map(|result| &mut result.error));

@@ -3,7 +3,7 @@
 //! Code by the table below; `ErrorInfo` carries reason, action, outcome and leader, `RetryInfo` the pause.
 
 use flotilla_proto::convert::errors::{DOMAIN, to_metadata};
-use flotilla_types::{Failure, Reason};
+use flotilla_types::{Failure, Reason, SchemaReason};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
@@ -55,7 +55,8 @@ pub const fn code(reason: Reason) -> Code {
 
 /// A failed call's status.
 pub fn from_failure(failure: &Failure) -> Status {
-    let mut details = ErrorDetails::with_error_info(failure.reason.name(), DOMAIN, to_metadata(failure));
+    let reason = SchemaReason::of(failure).map_or(failure.reason.name(), SchemaReason::name);
+    let mut details = ErrorDetails::with_error_info(reason, DOMAIN, to_metadata(failure));
     if let Some(pause) = failure.retry_after {
         details.set_retry_info(Some(pause));
     }

@@ -5,14 +5,25 @@ use super::{Cursor, RECORDS_FIELD, Value, WalkError, field};
 
 /// The record's key.
 pub fn find_key(record: &[u8]) -> Result<Option<&[u8]>, WalkError> {
+    find_bytes(record, field::KEY)
+}
+
+/// The record's value, or `None` for a tombstone.
+pub fn find_value(record: &[u8]) -> Result<Option<&[u8]>, WalkError> {
+    find_bytes(record, field::VALUE)
+}
+
+fn find_bytes(record: &[u8], wanted: u64) -> Result<Option<&[u8]>, WalkError> {
     let mut cursor = Cursor { bytes: record, at: 0 };
-    let mut key = None;
+    let mut found = None;
     while let Some(next) = cursor.field()? {
-        if let (field::KEY, Value::Bytes(bytes)) = next {
-            key = Some(bytes);
+        if let (field, Value::Bytes(bytes)) = next
+            && field == wanted
+        {
+            found = Some(bytes);
         }
     }
-    Ok(key)
+    Ok(found)
 }
 
 /// The value of the record's last header with this name.

@@ -26,9 +26,6 @@ use std::sync::Arc;
 
 impl Broker {
     administered_by! { admin:
-        /// Creates a topic, and waits for a limited time until its partitions have leaders and accept records.
-        create_topic(create: CreateTopic) -> Result<Topic, admin::Error>,
-            needs [topic(Operation::Create, &create.name)];
         /// Deletes a topic with all its records.
         delete_topic(name: &TopicName, id: Option<TopicId>) -> Result<(), admin::Error>,
             needs [topic(Operation::Delete, name)];
@@ -70,10 +67,16 @@ impl Broker {
             needs [cluster(Operation::Alter)], about if validate_only { "dry run" } else { "reset" };
     }
 
-    administered_by! { queues:
-        /// Changes settings, labels or the number of partitions.
-        update_topic(update: UpdateTopic) -> Result<Topic, admin::Error>,
-            needs [topic(Operation::Alter, &update.name)];
+    /// Creates a topic, and waits for a limited time until its partitions have leaders and accept records.
+    pub async fn create_topic(&self, context: &Context, create: CreateTopic) -> Result<Topic, admin::Error> {
+        let needs = self.needs_of_topic(context, Operation::Create, &create.name, &create.config);
+        audited!(self, admin, create_topic(context, create), needs needs.iter().copied())
+    }
+
+    /// Changes settings, labels or the number of partitions.
+    pub async fn update_topic(&self, context: &Context, update: UpdateTopic) -> Result<Topic, admin::Error> {
+        let needs = self.needs_of_topic(context, Operation::Alter, &update.name, &update.config);
+        audited!(self, queues, update_topic(context, update), needs needs.iter().copied())
     }
 
     handled_by! { admin:

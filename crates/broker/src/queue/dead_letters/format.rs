@@ -69,6 +69,9 @@ pub struct DeadLetter {
     /// The expiry time that the record's producer set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expire_at: Option<TimestampMs>,
+    /// The schema id of the original batch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema_id: Option<i32>,
     /// The topic and partition that store the dead letter.
     pub stored_in: (TopicName, PartitionId),
     /// The dead letter's offset in that partition.
@@ -186,6 +189,7 @@ pub(crate) fn read(
         timestamp: original.timestamp,
         deliver_at: number(header::DELIVER_AT),
         expire_at: number(header::EXPIRE_AT),
+        schema_id: original.schema_id,
         stored_in,
         stored_offset: offset,
     })
@@ -217,7 +221,7 @@ mod tests {
         record::add_header(&mut record, CORRELATION_ID, b"trip-7");
         record::add_header(&mut record, "dlq.reason", b"of before");
         record::add_number(&mut record, record::field::EXPIRE_AT_MS, 5);
-        LogRecord { timestamp: 7, record: record.into() }
+        LogRecord { timestamp: 7, record: record.into(), schema_id: None }
     }
 
     #[test]
@@ -230,7 +234,8 @@ mod tests {
         let place = || (TopicName::new("orders.g.dlq").unwrap(), PartitionId(0));
         for copies in [true, false] {
             let record = write(&source, &state, Some(&original()), copies);
-            let letter = read(&LogRecord { timestamp: 7, record }, place(), Offset(5)).unwrap();
+            let letter =
+                read(&LogRecord { timestamp: 7, record, schema_id: None }, place(), Offset(5)).unwrap();
             assert_eq!((&letter.topic, letter.topic_id, &letter.group), (&topic, topic_id, &group));
             assert_eq!((letter.partition, letter.offset), (partition, offset));
             assert_eq!((letter.known_cause(), letter.reason.as_str()), (Some(Cause::Rejected), "päng"));
@@ -247,6 +252,9 @@ mod tests {
             assert_eq!(letter.correlation_id().as_deref(), Some("trip-7"));
         }
         assert_ne!(source.id(LogIndex(7)), source.id(LogIndex(9)), "it may die again, and at the same time");
-        assert!(read(&LogRecord { timestamp: 0, record: Bytes::new() }, place(), Offset(0)).is_none());
+        assert!(
+            read(&LogRecord { timestamp: 0, record: Bytes::new(), schema_id: None }, place(), Offset(0))
+                .is_none()
+        );
     }
 }

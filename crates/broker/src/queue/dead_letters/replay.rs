@@ -355,6 +355,11 @@ fn append(letter: &DeadLetter, shard: ShardId, record: Bytes) -> AppendOnce {
     for number in [letter.stored_offset.get(), letter.at as u64, letter.topic_id.get(), letter.offset.get()] {
         hash.update(&number.to_be_bytes());
     }
-    let once = UniqueRecord { id: hash.digest128(), timestamp: letter.timestamp, record };
+    let once = UniqueRecord {
+        id: hash.digest128(),
+        timestamp: letter.timestamp,
+        record,
+        schema_id: letter.schema_id,
+    };
     AppendOnce { shard, records: vec![once] }
 }

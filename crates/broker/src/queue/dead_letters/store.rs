@@ -98,8 +98,9 @@ impl QueueManager {
                 break;
             }
             let died_at = state.dead.as_ref().map_or(0, |death| death.at);
+            let schema_id = original.as_ref().and_then(|original| original.schema_id);
             let timestamp = original.map_or(died_at, |original| original.timestamp);
-            letters.push(UniqueRecord { id: source.id(state.since), timestamp, record });
+            letters.push(UniqueRecord { id: source.id(state.since), timestamp, record, schema_id });
         }
         self.call(AppendOnce { shard, records: letters.clone() }).await?;
         let stored = &dead[..letters.len()];

@@ -234,7 +234,12 @@ async fn a_record_that_fails_too_often_goes_where_the_policy_says() {
 async fn a_record_is_appended_once_however_often_it_is_sent() {
     let node = node_with(&[]).await;
     let shard = node.broker.routes().topics[&topic()].partitions[0].shard;
-    let once = |id: u128| UniqueRecord { id, timestamp: 1_000 + id as i64, record: bytes::Bytes::new() };
+    let once = |id: u128| UniqueRecord {
+        id,
+        timestamp: 1_000 + id as i64,
+        record: bytes::Bytes::new(),
+        schema_id: None,
+    };
     for records in [vec![once(1)], vec![once(1), once(2)], vec![once(1), once(2)]] {
         node.broker.queues.append_once(shard, records).await.unwrap();
     }

@@ -132,6 +132,7 @@ pub fn letter_to_wire(letter: DeadLetter) -> v1::DeadLetter {
     let cause = letter.known_cause().map_or(0, |cause| cause as i32);
     let (stored_in, partition) = letter.stored_in;
     v1::DeadLetter {
+        schema_id: letter.schema_id,
         topic: letter.topic.as_str().to_owned(),
         partition: letter.partition.get() as i32,
         offset: letter.offset.get() as i64,

@@ -1,0 +1,78 @@
+//! The API of the schema registry. Any node serves reads from its replica of the controller, and forwards changes to the
+//! controller's leader.
+
+mod compatibility;
+mod read;
+mod register;
+mod update;
+mod visibility;
+
+pub use compatibility::{CheckCompatibility, CompatibilityReport};
+pub use flotilla_schema::{Compatibility, Format};
+pub use read::{ListSchemas, SchemaInfo, SchemaSelector, SubjectInfo};
+pub use register::{NewSchema, RegisterSchema};
+pub use update::{DeleteSchema, UpdateSubject};
+
+pub(crate) use update::DeleteVersions;
+pub(crate) use visibility::{Readers, Visibility};
+
+use super::{Admin, Error};
+use crate::forward::RequestError;
+use crate::metrics::Metrics;
+use crate::routes::Routes;
+use crate::schema_cache::SchemaCache;
+use flotilla_types::{Failure, FeatureLevel, Reason};
+use std::sync::Arc;
+use tokio::sync::{Mutex, Semaphore};
+
+/// Compatibility checks can take seconds, so they must not occupy the whole pool.
+const CONCURRENT_CHECKS: usize = 2;
+
+/// The registry's state on this node that is not replicated.
+pub(crate) struct Registry {
+    pub cache: Arc<SchemaCache>,
+    checks: Arc<Semaphore>,
+    /// Serializes registrations on the leader, so that they do not invalidate each other's checks.
+    registration: Mutex<()>,
+}
+
+impl Registry {
+    pub fn new(metrics: &Metrics) -> Self {
+        Self {
+            cache: Arc::new(SchemaCache::new(metrics.schema_compilations.clone())),
+            checks: Arc::new(Semaphore::new(CONCURRENT_CHECKS)),
+            registration: Mutex::default(),
+        }
+    }
+}
+
+impl Admin {
+    /// Routes that include every acknowledged change. Fails below the registry's feature level.
+    async fn current_registry(&self) -> Result<Arc<Routes>, Error> {
+        self.freshen().await?;
+        self.require_level(FeatureLevel::SCHEMAS).map_err(Error::remote)?;
+        Ok(self.routes())
+    }
+
+    /// Parses or compares schemas on the pool.
+    async fn run_check<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&SchemaCache) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let permit = Arc::clone(&self.registry.checks).acquire_owned().await;
+        let cache = Arc::clone(&self.registry.cache);
+        let work = move || {
+            let result = work(&cache);
+            drop(permit);
+            result
+        };
+        self.pool.run(work).await.map_err(|full| {
+            Error::remote(
+                Failure::new(Reason::Overloaded, full.to_string()).retry_after(self.config.overloaded_retry),
+            )
+        })?
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,63 @@
+//! The schema registry. Reads are authorized by their handlers, because access to a topic implies access to its schemas.
+
+use crate::admin::schemas::{
+    CheckCompatibility, CompatibilityReport, DeleteSchema, ListSchemas, NewSchema, RegisterSchema,
+    SchemaInfo, SchemaSelector, SubjectInfo, UpdateSubject, Visibility,
+};
+use crate::admin::{AccessPage, Error};
+use crate::broker::Broker;
+use crate::broker::needs::{Need, cluster, subject, topic};
+use crate::context::Context;
+use flotilla_types::topic::TopicSettings;
+use flotilla_types::{Operation, SchemaVersion, SubjectName, TopicName};
+use std::collections::BTreeSet;
+
+impl Broker {
+    administered_by! { admin:
+        /// Registers a version, or returns the one with the same definition. Also requires read access to its references.
+        register_schema(request: RegisterSchema) -> Result<SchemaInfo, Error>,
+            needs [subject(Operation::Write, &request.schema.subject)],
+            about if request.validate_only { "dry run" } else { "register" };
+        /// Changes the settings of an existing subject, or the global settings.
+        update_subject(update: UpdateSubject) -> Result<SubjectInfo, Error>,
+            needs [update.subject.as_ref().map_or(cluster(Operation::Alter), |name| subject(Operation::Alter, name))],
+            about &update;
+        /// Deletes versions and returns their numbers.
+        delete_schema(delete: DeleteSchema) -> Result<BTreeSet<SchemaVersion>, Error>,
+            needs [subject(Operation::Delete, &delete.subject)], about &delete;
+    }
+
+    handled_by! { admin:
+        /// Looks up one version.
+        get_schema(selector: &SchemaSelector) -> Result<SchemaInfo, Error>, needs [];
+        /// Lists the versions of one subject, or of all that the caller may read.
+        list_schemas(name: Option<SubjectName>, list: ListSchemas) -> Result<AccessPage<SchemaInfo>, Error>, needs [];
+        /// Describes a subject, or the global settings.
+        get_subject(name: Option<SubjectName>) -> Result<SubjectInfo, Error>, needs [];
+        /// Lists the subjects that the caller may describe.
+        list_subjects(list: ListSchemas) -> Result<AccessPage<SubjectInfo>, Error>, needs [];
+        /// Compares a schema with the versions of its subject.
+        check_compatibility(schema: NewSchema, check: CheckCompatibility) -> Result<CompatibilityReport, Error>, needs [];
+    }
+
+    /// The permissions for configuring a topic. A new subject becomes readable for the topic's clients, so the caller
+    /// needs read access to it.
+    pub(super) fn needs_of_topic<'a>(
+        &self,
+        context: &Context,
+        operation: Operation,
+        name: &'a TopicName,
+        config: &'a TopicSettings,
+    ) -> Vec<Need<'a>> {
+        let routes = self.core.routes();
+        let current = routes.topics.get(name).and_then(|topic| topic.config.schema_subject.as_ref());
+        let mut needs = vec![topic(operation, name)];
+        if let Some(new) = &config.schema_subject
+            && current != Some(new)
+            && !Visibility::new(&self.core, context, &routes).may_read(new)
+        {
+            needs.push(subject(Operation::Read, new));
+        }
+        needs
+    }
+}
