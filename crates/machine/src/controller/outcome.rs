@@ -189,6 +189,11 @@ impl Describe for Refusal {
             | Self::TokenUnknown { .. } => Reason::NotFound,
             Self::TopicExists { .. } | Self::TokenExists { .. } => Reason::AlreadyExists,
         };
-        Failure::new(reason, self.to_string())
+        let failure = Failure::new(reason, self.to_string());
+        match self {
+            Self::SubjectUnknown { .. } => failure.with("resource", "subject"),
+            Self::VersionUnknown { .. } => failure.with("resource", "schema"),
+            _ => failure,
+        }
     }
 }

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::config::InitialNode;
-use crate::grpc::status;
 use crate::testing::PROGRESS;
 use bytes::Bytes;
 use flotilla_broker::store::OpenMode;
@@ -29,6 +28,7 @@ mod join;
 mod limits;
 mod moves;
 mod queue;
+mod schemas;
 mod sizes;
 mod tls;
 mod transactions;
@@ -297,14 +297,6 @@ async fn what_is_wrong_is_refused_with_its_exact_code() {
     assert_eq!(log.fetch(request).await.unwrap_err().code(), Code::InvalidArgument);
     let beyond = fetch(&dev.channel, "t", 77, 0).await.error.unwrap();
     assert_eq!(beyond.reason, v1::ErrorReason::OffsetOutOfRange as i32);
-
-    let schemas = v1::schemas_client::SchemasClient::new(dev.channel.clone())
-        .list_schemas(v1::ListSchemasRequest::default())
-        .await
-        .unwrap_err();
-    assert_eq!(schemas.code(), Code::Unimplemented);
-    assert!(schemas.message().contains("flotilla.v1.Schemas/ListSchemas"), "{}", schemas.message());
-    assert_eq!(status::comes_later("x", "").code(), Code::Unimplemented);
     dev.node.stop().await;
 }
 

@@ -184,10 +184,8 @@ impl Admin {
                 else {
                     let hint =
                         if self.sees_all(context) { "" } else { ", or the caller may not read its subject" };
-                    return Err(Error::remote(Failure::new(
-                        Reason::NotFound,
-                        format!("schema {id} does not exist{hint}"),
-                    )));
+                    let failure = Failure::new(Reason::NotFound, format!("schema {id} does not exist{hint}"));
+                    return Err(Error::remote(failure.with("resource", "schema")));
                 };
                 (subject, version)
             }

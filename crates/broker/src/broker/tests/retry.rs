@@ -158,6 +158,7 @@ async fn every_request_follows_its_retry_rule() {
     for (validate_only, rule) in [(true, &CONTROLLER_READ), (false, &CONTROLLER_WRITE)] {
         table.row(admin, controller::CreateTopicRequest { validate_only, ..sample() }, rule).await;
         table.row(admin, controller::UpdateTopicRequest { validate_only, ..sample() }, rule).await;
+        table.row(admin, admin::schemas::RegisterSchema { validate_only, ..sample() }, rule).await;
         table.row(admin, admin::ChangeNodes { validate_only, ..sample() }, rule).await;
         table.row(admin, admin::MovePartition { validate_only, ..sample() }, rule).await;
         table.row(admin, admin::UpdateBalancer { validate_only, ..sample() }, rule).await;
@@ -170,6 +171,8 @@ async fn every_request_follows_its_retry_rule() {
     table.row(admin, sample::<controller::RegisterNode>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<controller::PreferLeader>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::access::Change>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<admin::schemas::UpdateSubject>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<admin::schemas::DeleteVersions>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::FeatureUpdate>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::moves::MoveReplicas>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::moves::ReportMembership>(), &CONTROLLER_WRITE).await;

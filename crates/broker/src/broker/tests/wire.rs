@@ -28,6 +28,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.events();
     samples.repair();
     samples.recovery();
+    samples.schemas();
     samples.failure();
     assert_covers_all_requests(&samples.covered);
     let lines: Vec<String> =
@@ -455,6 +456,23 @@ impl Samples {
             PollEvents { after: Some(8), wait_ms: 10_000 },
             json!({"events": [event], "last": 9}),
         );
+    }
+
+    fn schemas(&mut self) {
+        use admin::schemas::{DeleteVersions, RegisterSchema, UpdateSubject};
+        let schema = json!({
+            "subject": "a", "format": "avro", "definition": "d",
+            "references": [{"name": "n", "subject": "b", "version": 1}], "labels": {"k": "v"},
+        });
+        let settings = of(json!([{"Owner": "o"}, {"Description": "d"}]));
+        let register =
+            RegisterSchema { schema: of(&schema), settings, import: of((3, 2)), validate_only: true };
+        let info = json!({"id": 3, "version": 2, "schema": schema, "created_at": 1001, "is_deleted": false});
+        self.add("RegisterSchema", register, json!({"info": info, "applied": 41}));
+        let settings = of(json!([{"Compatibility": "full"}, {"Mode": "Import"}]));
+        self.add("UpdateSubject", UpdateSubject { subject: of("a"), settings }, json!({"version": 41}));
+        let delete = DeleteVersions { subject: of("a"), versions: of([2]), permanent: true };
+        self.add("DeleteVersions", delete, json!({"version": 41}));
     }
 
     fn failure(&mut self) {

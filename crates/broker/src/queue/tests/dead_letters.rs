@@ -1,10 +1,11 @@
 //! Records that failed for good: stored once, listed, sent again, purged.
 
 use super::*;
+use crate::admin::schemas::{NewSchema, RegisterSchema};
 use crate::queue::append_once::UniqueRecord;
 use flotilla_machine::queue::{RETURNED_MAX, Settlement as Decision};
 use flotilla_store::DiskUsage;
-use flotilla_types::Clock;
+use flotilla_types::{Clock, SubjectName};
 
 /// Has a worker reject all records that there are.
 async fn reject_all(node: &Node) {
@@ -247,4 +248,38 @@ async fn a_record_is_appended_once_however_often_it_is_sent() {
     let times: Vec<_> = kept.into_iter().map(|original| original.unwrap().timestamp).collect();
     assert_eq!(times, [1_001, 1_002]);
     assert_eq!(node.fetch(&topic(), 0, Duration::ZERO).await.next_offset, Offset(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_letters_keep_their_schema_id_and_are_not_validated() {
+    let (node, subject) = (node_with(&[]).await, SubjectName::new("objects").unwrap());
+    let schema = NewSchema {
+        subject: subject.clone(),
+        format: "json-schema".into(),
+        definition: r#"{"type":"object"}"#.into(),
+        references: Vec::new(),
+        labels: BTreeMap::new(),
+    };
+    let register = RegisterSchema { schema, settings: Vec::new(), import: None, validate_only: false };
+    until("the registry", async || node.broker.register_schema(&context(), register.clone()).await.ok())
+        .await;
+    node.topic(
+        "orders.workers.dlq",
+        1,
+        TopicSettings { schema_subject: Some(subject), ..TopicSettings::default() },
+    )
+    .await;
+    let ids = [Some(7), None, Some(8)];
+    for id in ids {
+        let mut request = batch(&topic(), &["not JSON"], None);
+        (request.header.schema_id, request.has_checksum) = (id, false);
+        node.produce(request).await.unwrap();
+    }
+    let rejections =
+        take(&node.broker, 3).await.iter().map(|delivery| says(delivery, Outcome::Reject)).collect();
+    node.broker.settle(&context(), &group(), rejections).await.unwrap();
+    assert!(until_letters(&node.broker, 3).await.iter().map(|letter| letter.schema_id).eq(ids));
+    finish(node.broker.replay_dead_letters(&context(), selection("", &[]), ReplayTo::Topic, 0, false).await)
+        .await;
+    assert!(take(&node.broker, 3).await.iter().map(|delivery| delivery.schema_id).eq(ids));
 }

@@ -34,11 +34,6 @@ fn row(call: &'static str, request: impl Message, needs: &'static [Need], answer
     Row { call, request: request.encode_to_vec(), needs, answer }
 }
 
-/// A call of a later version.
-fn later(call: &'static str) -> Row {
-    row(call, (), &[], Code::Unimplemented)
-}
-
 pub(super) fn table() -> Vec<Row> {
     let mut table: Vec<Row> = [admin(), cluster(), groups(), log(), queue(), schemas(), transactions()]
         .into_iter()
@@ -379,15 +374,40 @@ fn queue() -> Vec<Row> {
 }
 
 fn schemas() -> Vec<Row> {
-    let calls = [
-        "Schemas/CheckCompatibility",
-        "Schemas/DeleteSchema",
-        "Schemas/GetSchema",
-        "Schemas/ListSchemas",
-        "Schemas/RegisterSchema",
-        "Schemas/UpdateSubject",
-    ];
-    calls.map(later).into()
+    const READ: &[Need] = &[("read", "subject:no")];
+    let schema = |subject: &str| {
+        Some(v1::Schema {
+            subject: subject.to_owned(),
+            format: v1::SchemaFormat::JsonSchema.into(),
+            definition: "{}".to_owned(),
+            ..Default::default()
+        })
+    };
+    let check = v1::CheckCompatibilityRequest { schema: schema("no"), ..Default::default() };
+    let register = v1::RegisterSchemaRequest { schema: schema("s"), ..Default::default() };
+    let delete = v1::DeleteSchemaRequest { subject: no(), version: 1, ..Default::default() };
+    let get = |by| v1::GetSchemaRequest { by: Some(by), ..Default::default() };
+    let describe = |subject: String| v1::GetSubjectRequest { global_level: subject.is_empty(), subject };
+    let list = |subject| v1::ListSchemasRequest { subject, ..Default::default() };
+    let update = |subject: String| v1::UpdateSubjectRequest {
+        global_level: subject.is_empty(),
+        subject: Some(v1::Subject { subject, ..Default::default() }),
+        update_mask: mask("compatibility"),
+    };
+    vec![
+        row("Schemas/CheckCompatibility", check, READ, Code::Ok),
+        row("Schemas/DeleteSchema", delete, &[("delete", "subject:no")], Code::NotFound),
+        row("Schemas/GetSchema", get(v1::get_schema_request::By::Subject(no())), READ, Code::NotFound),
+        row("Schemas/GetSchema", get(v1::get_schema_request::By::SchemaId(1)), &[], Code::NotFound),
+        row("Schemas/GetSubject", describe(no()), &[("describe", "subject:no")], Code::NotFound),
+        row("Schemas/GetSubject", describe(String::new()), &[], Code::Ok),
+        row("Schemas/ListSchemas", list(no()), READ, Code::NotFound),
+        row("Schemas/ListSchemas", list(String::new()), &[], Code::Ok),
+        row("Schemas/ListSubjects", v1::ListSubjectsRequest::default(), &[], Code::Ok),
+        row("Schemas/RegisterSchema", register, &[("write", "subject:s")], Code::Ok),
+        row("Schemas/UpdateSubject", update(no()), &[("alter", "subject:no")], Code::NotFound),
+        row("Schemas/UpdateSubject", update(String::new()), &[("alter", "cluster")], Code::Ok),
+    ]
 }
 
 fn transactions() -> Vec<Row> {
