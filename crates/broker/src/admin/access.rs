@@ -136,7 +136,7 @@ impl TokenInfo {
 }
 
 impl Rule {
-    /// What the contract calls it: `topic:orders.*/billing`. A slash in the resource is escaped.
+    /// The id in the API: `topic:orders.*/billing`. A slash in the resource is escaped.
     pub fn id(&self) -> String {
         format!("{}/{}", self.resource.to_string().replace('/', "%2F"), self.principal)
     }

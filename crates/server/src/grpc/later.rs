@@ -3,7 +3,7 @@
 use axum::response::IntoResponse;
 use http::{Request, Response};
 
-/// Names the call and says that it is not there.
+/// Responds with the name of the unknown method.
 pub async fn answer(request: Request<axum::body::Body>) -> Response<axum::body::Body> {
     let path = request.uri().path().trim_start_matches('/');
     let shown = crate::telemetry::escape(path, 128);
