@@ -129,6 +129,26 @@ const CASES: &[Case] = &[
             ("9223372036854775808", "is too large; expected at least 1, or unlimited"),
         ],
     },
+    Case {
+        flag: "schema-subject",
+        valid: ("s", "\"s\""),
+        stored: "020800000000000000000001010000007300",
+        default: "null",
+        resets: &[],
+        bounds: ["s", "s"],
+        outside: &[],
+        invalid: &[("s@1", "expected only A-Z"), ("", "expected 1 to 249")],
+    },
+    Case {
+        flag: "schema-check",
+        valid: ("id", "\"id\""),
+        stored: "0208000000000000000000000100",
+        default: "\"body\"",
+        resets: &[],
+        bounds: ["id", "body"],
+        outside: &[],
+        invalid: &[("full", "expected id or body")],
+    },
 ];
 
 fn cases() -> Vec<(&'static Setting, &'static Case)> {
@@ -182,6 +202,7 @@ async fn the_cli_sets_shows_and_resets_every_setting() {
     let config = |line: &str| topic(&format!("{line} -o json")).json()["config"].clone();
     let json = |text: &str| serde_json::from_str::<serde_json::Value>(text).expect("the case contains JSON");
 
+    flotilla(&cluster, "schema register s /dev/stdin --format json-schema", "{}").succeeded();
     let flags: Vec<String> = CASES.iter().map(|case| format!("--{} {}", case.flag, case.valid.0)).collect();
     let all = config(&format!("create t {}", flags.join(" ")));
     let csv = topic("describe t -o csv").succeeded().out;
@@ -198,14 +219,20 @@ async fn the_cli_sets_shows_and_resets_every_setting() {
         // Comparing whole configurations shows that the mask selects only this setting.
         let mut reset = all.clone();
         reset[name] = json(case.default);
+        let mut restore = format!("update t --{flag} {}", case.valid.0);
+        if name == "schema_subject" {
+            reset["schema_check"] = json("null");
+            restore += " --schema-check id";
+        }
         let mut resets = vec![format!("--unset {name}"), format!("--unset {flag}")];
         resets.extend(case.resets.iter().map(|text| format!("--{flag} {text}")));
         for arguments in resets {
             assert_eq!(config(&format!("update t {arguments}")), reset, "{arguments}");
-            assert_eq!(config(&format!("update t --{flag} {}", case.valid.0)), all, "{name}");
+            assert_eq!(config(&restore), all, "{name}");
         }
 
-        for command in ["create u", "update t"] {
+        let create = if name == "schema_check" { "create u --schema-subject s" } else { "create u" };
+        for command in [create, "update t"] {
             let with = |text: &str| topic(&format!("{command} --dry-run --{flag} {text}"));
             for text in case.bounds {
                 with(text).succeeded();

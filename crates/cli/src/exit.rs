@@ -248,13 +248,13 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
             Some("`flotilla schema check SUBJECT FILE` lists the breaking changes")
         }
         Reason::InvalidArgument | Reason::InvalidRecord
-            if metadata.contains_key("subject") && metadata.contains_key("path") =>
+            if metadata.contains_key("subject") && metadata.contains_key("schema_id") =>
         {
             Some(
-                "copied and raw values are sent unchanged; --schema SUBJECT converts them from JSON, or with --raw sets only their schema id",
+                "use --schema SUBJECT[@VERSION] to select the schema; without it, copied and raw values are sent unchanged",
             )
         }
-        Reason::NotFound if is_about("subject") || is_about("schema") => Some(
+        Reason::NotFound if is_about("subject") => Some(
             "`flotilla schema list` lists the subjects, and `flotilla schema list SUBJECT` their versions",
         ),
         Reason::OffsetOutOfRange => Some("`flotilla topic offsets TOPIC` shows the available offsets"),

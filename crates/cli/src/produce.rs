@@ -54,11 +54,8 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
     let client = session.connect(false).await?;
     let admin = client.admin();
     let is_raw = arguments.raw || format.has_binary_value();
-    let (exists, encoder) = tokio::join!(
-        require_topics(&admin, [&arguments.topic]),
-        Encoder::load(&admin, &arguments.topic, &arguments.encoding, is_raw)
-    );
-    let encoder = exists.and(encoder)?;
+    require_topics(&admin, [&arguments.topic]).await?;
+    let encoder = Encoder::load(&admin, &arguments.topic, &arguments.encoding, is_raw).await?;
     let keeps_blank_lines = arguments.tombstone && format.is_lines();
     let mut records = Records::new(format, arguments.raw);
     if encoder.is_some() && !is_raw && !keeps_blank_lines {

@@ -35,8 +35,8 @@ struct Cache {
     /// Whether each topic has a schema subject.
     topics: HashMap<String, bool>,
     /// With `--decode`, the schema of the values without an id in each topic.
-    latest_ids: HashMap<String, Option<i32>>,
-    /// `None` for an id that is not registered.
+    latest: HashMap<String, Option<Schema>>,
+    /// `None` for an id that is not registered or not readable.
     schemas: HashMap<i32, Option<Schema>>,
     unknown_ids: usize,
     failures: u64,
@@ -57,12 +57,14 @@ impl Decoder {
     /// Fetches what [`Self::decode`] needs for a record. By default, one without a schema id causes no request.
     pub(crate) async fn prepare(&self, admin: &Admin, record: &ConsumedRecord) -> Result<(), Failed> {
         let topic = record.topic.as_str();
-        if self.options.decode && !self.cache().latest_ids.contains_key(topic) {
+        if self.options.decode && !self.cache().latest.contains_key(topic) {
             let latest = match registry::topic_subject(admin, topic).await? {
-                Some(subject) => Some(admin.schema(subject.as_str(), None).await?.schema_id),
+                Some(subject) => {
+                    Some(registry::compile(admin, &admin.schema(subject.as_str(), None).await?).await?)
+                }
                 None => None,
             };
-            self.cache().latest_ids.insert(topic.to_owned(), latest);
+            self.cache().latest.insert(topic.to_owned(), latest);
         }
         let Some(Encoded { id, is_prefixed, .. }) = self.split(record) else { return Ok(()) };
         if !self.has_schema(admin, record).await? {
@@ -103,20 +105,37 @@ impl Decoder {
 
     /// The value as JSON. `None` if it has no schema, or, with a warning, if it cannot be converted.
     pub(crate) fn decode(&self, record: &ConsumedRecord) -> Option<String> {
-        let Encoded { id, bytes, is_prefixed } =
-            self.split(record).filter(|_| self.cached_topic(record.topic.as_str()) == Some(true))?;
-        let schema = self.cache().schemas.get(&id).cloned().flatten();
-        let Some(schema) = schema else {
-            self.report(record, &format!("schema id {id} is unknown"));
-            return None;
+        let encoded = self.split(record).filter(|_| self.cached_topic(record.topic.as_str()) == Some(true));
+        let decoded = match encoded.map(|encoded| self.decode_by_id(&encoded)) {
+            // An Avro value without a prefix can also start with a zero byte.
+            Some(Err(cause)) => self.decode_as_latest(record).and_then(Result::ok).ok_or(cause),
+            Some(decoded) => decoded,
+            None => self.decode_as_latest(record)?,
         };
+        decoded.inspect_err(|cause| self.report(record, cause)).ok()
+    }
+
+    fn decode_by_id(&self, &Encoded { id, bytes, is_prefixed }: &Encoded<'_>) -> Result<String, String> {
+        let schema = self.cache().schemas.get(&id).cloned().flatten();
+        let schema = schema.ok_or_else(|| {
+            format!("schema id {id} is unknown, or this principal may not read its subject")
+        })?;
         let codec = if is_prefixed {
             schema.split_codec(bytes)
         } else {
             schema.codec(&[]).map(|codec| (codec, bytes))
         };
-        let decoded = codec.and_then(|(codec, value)| codec.decode(value));
-        decoded.inspect_err(|error| self.report(record, &format!("schema id {id}: {error}"))).ok()
+        codec
+            .and_then(|(codec, value)| codec.decode(value))
+            .map_err(|error| format!("schema id {id}: {error}"))
+    }
+
+    fn decode_as_latest(&self, record: &ConsumedRecord) -> Option<Result<String, String>> {
+        let value =
+            record.value.as_deref().filter(|_| self.options.decode && record.schema_id().is_none())?;
+        let schema = self.cache().latest.get(record.topic.as_str()).cloned().flatten()?;
+        let decoded = schema.codec(&[]).and_then(|codec| codec.decode(value));
+        Some(decoded.map_err(|error| format!("latest version: {error}")))
     }
 
     /// Warns that a value is not converted.
@@ -135,16 +154,11 @@ impl Decoder {
         cache.schemas.insert(id, schema);
     }
 
-    /// Selects the schema in the same order as a node's validation.
+    /// As in a node's validation, the id of the batch takes precedence over a prefix.
     fn split<'a>(&self, record: &'a ConsumedRecord) -> Option<Encoded<'a>> {
         let value = record.value.as_deref().filter(|_| !self.options.raw)?;
-        let id = match (record.schema_id(), wire::split_id(value)) {
-            (Some(id), _) => id,
-            (None, Some((id @ 1.., bytes))) => return Some(Encoded { id, bytes, is_prefixed: true }),
-            (None, _) if self.options.decode => (*self.cache().latest_ids.get(record.topic.as_str())?)?,
-            (None, _) => return None,
-        };
-        (id > 0).then_some(Encoded { id, bytes: value, is_prefixed: false })
+        let (id, bytes) = record.schema_id().map(|id| (id, value)).or_else(|| wire::split_id(value))?;
+        (id > 0).then_some(Encoded { id, bytes, is_prefixed: record.schema_id().is_none() })
     }
 
     fn cached_topic(&self, topic: &str) -> Option<bool> {

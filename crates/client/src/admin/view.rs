@@ -198,8 +198,11 @@ fn partition_id(number: i32) -> PartitionId {
 
 impl TopicDescription {
     pub(crate) fn from_wire(wire: v1::Topic) -> Self {
-        let settings: TopicSettings =
-            wire.config.as_ref().map(config_from_wire).and_then(Result::ok).unwrap_or_default();
+        // An enum value that only a newer node supports must not hide the other settings.
+        let config = wire.config.unwrap_or_default();
+        let known =
+            v1::TopicConfig { cleanup: 0, flush: 0, schema_check: config.schema_check().into(), ..config };
+        let settings = config_from_wire(&known).unwrap_or_default();
         let create_time = wire.create_time.map_or(0, |t| t.seconds * 1_000 + i64::from(t.nanos) / 1_000_000);
         let topic = Topic {
             topic: wire.topic,
