@@ -145,10 +145,13 @@ impl Admin {
         validate::create(&self.core, &create)?;
         // The same for every try of this call, so that a lost answer cannot turn into ALREADY_EXISTS.
         let request = (u128::from(self.random.bits()) << 64) | u128::from(self.random.bits()) | 1;
-        let topic = self.call(CreateTopicRequest::new(&create, request)).await?.topic;
+        let TopicResponse { topic, version } = self.call(CreateTopicRequest::new(&create, request)).await?;
         if !create.validate_only {
             tracing::info!(topic = %topic.name, id = %topic.id.to_wire(), partitions = topic.partition_count,
                 replicas = topic.replication_factor, client = %context.client, "topic created");
+            if topic.config.schema_subject.is_some() {
+                self.spread(version).await;
+            }
             self.await_leaders(context, &topic.name, topic.id).await;
         }
         Ok(topic)
