@@ -254,7 +254,7 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
                 "use --schema SUBJECT[@VERSION] to select the schema; without it, copied and raw values are sent unchanged",
             )
         }
-        Reason::NotFound if is_about("subject") => Some(
+        Reason::NotFound if is_about("subject") || is_about("schema") => Some(
             "`flotilla schema list` lists the subjects, and `flotilla schema list SUBJECT` their versions",
         ),
         Reason::OffsetOutOfRange => Some("`flotilla topic offsets TOPIC` shows the available offsets"),
