@@ -72,6 +72,11 @@ declare_request! {
     handle: |request, groups: &GroupCoordinator| -> Vec<Finding> { groups.explain_here(&request.group).await }
 }
 
+/// The subject and verb of a finding about this many records.
+pub(crate) fn records_are(count: u64) -> String {
+    if count == 1 { "1 record is".to_owned() } else { format!("{count} records are") }
+}
+
 impl GroupCoordinator {
     pub async fn explain_group(&self, context: &Context, group: GroupId) -> Result<Vec<Finding>, Error> {
         self.counted_group(self.call_for(context, ExplainGroup { group }).await)
@@ -173,8 +178,8 @@ impl GroupCoordinator {
                 continue;
             };
             let detail = format!(
-                "transaction {id} (producer {producer}, epoch {epoch}) is open: {records} records are \
-                 blocked until it ends"
+                "transaction {id} (producer {producer}, epoch {epoch}) is open: {} blocked until it ends",
+                records_are(records)
             );
             findings.push(Finding {
                 partition: Some((stand.topic.clone(), stand.partition)),
@@ -193,8 +198,9 @@ impl GroupCoordinator {
             if position.lag.is_some_and(|lag| lag > 0) && waits > SILENCE_MS && silent > SILENCE_MS {
                 let lag = position.lag.unwrap_or(0);
                 let detail = format!(
-                    "member {owner} owns it and {lag} records are waiting, but no offset was \
-                        committed recently"
+                    "member {owner} owns it and {} waiting, but no offset was \
+                        committed recently",
+                    records_are(lag)
                 );
                 let since = Some(now.saturating_sub(silent));
                 findings.push(Finding {

@@ -3,6 +3,7 @@
 use super::groups::QueueGroup;
 use super::stats::{PartitionStats, QueueSummary};
 use crate::clock::approximately;
+use crate::groups::explain::records_are;
 use crate::groups::{Finding, cause};
 use flotilla_types::{Share, TimestampMs};
 
@@ -55,7 +56,7 @@ impl QueueGroup {
             Some(error) => {
                 format!("deliveries wait because the max_rate of {rate} cannot be enforced: {error}")
             }
-            None => format!("{available} records are available, but the group's max_rate is {rate}"),
+            None => format!("{} available, but the group's max_rate is {rate}", records_are(available)),
         };
         (available > 0).then_some((cause::THROTTLED, detail, None))
     }
@@ -81,7 +82,10 @@ impl QueueGroup {
             return None;
         }
         let (cause, why) = if acquired >= u64::from(self.policy.max_in_flight) {
-            (cause::MAX_IN_FLIGHT, format!("{acquired} are leased, which is the group's max_in_flight"))
+            (
+                cause::MAX_IN_FLIGHT,
+                format!("{} leased, which is the group's max_in_flight", records_are(acquired)),
+            )
         } else if !has_worker(summary) {
             (cause::NOT_SUBSCRIBED, "no worker receives from this partition".to_owned())
         } else if acquired == 0 && !summary.is_polled {
@@ -92,7 +96,7 @@ impl QueueGroup {
         } else {
             return None;
         };
-        Some((cause, format!("{available} records are available, but {why}"), None))
+        Some((cause, format!("{} available, but {why}", records_are(available)), None))
     }
 }
 
@@ -102,25 +106,29 @@ fn of_records(summary: &QueueSummary) -> Vec<Reason> {
     let mut reasons = Vec::new();
     if let Some(open) = &summary.transaction {
         let detail = format!(
-            "transaction {} is open: {} records are blocked until it ends",
-            open.id, depth.in_transaction
+            "transaction {} is open: {} blocked until it ends",
+            open.id,
+            records_are(depth.in_transaction)
         );
         reasons.push((cause::OPEN_TRANSACTION, detail, Some(open.since)));
     }
     if depth.available == 0 && depth.blocked > 0 {
         let detail = format!(
-            "{} records wait for an earlier record with the same key; the oldest unsettled offset is {start}",
-            depth.blocked
+            "{} waiting for an earlier record with the same key; the oldest unsettled offset is {start}",
+            records_are(depth.blocked)
         );
         reasons.push((cause::KEY_BLOCKED, detail, None));
     }
     if depth.available == 0 && depth.delayed > 0 {
-        let detail =
-            format!("{} records wait for a retry or for their scheduled delivery time", depth.delayed);
+        let detail = format!(
+            "{} waiting for a retry or for their scheduled delivery time",
+            records_are(depth.delayed)
+        );
         reasons.push((cause::DELAYED, detail, None));
     }
     if depth.archiving > 0 {
-        let detail = format!("{} records wait to be stored in the dead-letter topic", depth.archiving);
+        let detail =
+            format!("{} waiting to be stored in the dead-letter topic", records_are(depth.archiving));
         reasons.push((cause::ARCHIVING, detail, None));
     }
     reasons
