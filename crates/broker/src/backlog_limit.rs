@@ -4,8 +4,8 @@
 //! background, so a produce request never waits for a coordinator. Followers poll too, so that a new leader enforces the
 //! limit at once. A node without a replica of such a topic does not poll.
 
+use crate::groups::GroupCoordinator;
 use crate::groups::slowest::Slowest;
-use crate::groups::{Finding, GroupCoordinator, cause};
 use crate::metrics::GroupPartitionLabels;
 use crate::produce::Error;
 use crate::queue::LETTERS_GROUP;
@@ -14,7 +14,7 @@ use flotilla_machine::Append;
 use flotilla_machine::groups::TopicPartition;
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, Monotonic, Offset, PartitionId, ShardId, TopicName};
+use flotilla_types::{GroupId, Monotonic, Offset, PartitionId, ShardId};
 use futures::future::join_all;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -155,24 +155,6 @@ fn is_exempt(state: &Partition, append: &Append) -> bool {
     let is_open =
         append.batch.producer.is_some_and(|stamp| state.transactions().is_open(stamp.id, stamp.epoch));
     is_open || state.is_duplicate(append)
-}
-
-/// The finding for a group whose backlog in a partition throttles producers.
-pub(crate) fn finding(
-    routes: &Routes,
-    topic: &TopicName,
-    partition: PartitionId,
-    backlog: u64,
-) -> Option<Finding> {
-    let limit = routes.topics.get(topic)?.resolved.max_backlog.filter(|limit| backlog >= *limit)?;
-    Some(Finding {
-        partition: Some((topic.clone(), partition)),
-        cause: cause::MAX_BACKLOG.to_owned(),
-        detail: format!(
-            "producers are throttled: the backlog is {backlog}, and the topic's max_backlog is {limit}"
-        ),
-        since: None,
-    })
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::*;
 use crate::Broker;
 use crate::admin::CreateTopic;
-use crate::groups::{CommitOffsets, Heartbeat, OffsetCommit, Seek, SeekTo, UpdateGroup};
+use crate::groups::{CommitOffsets, Heartbeat, OffsetCommit, Seek, SeekTo, UpdateGroup, cause};
 use crate::produce::{Answer, Request};
 use crate::queue::{Delivery, Outcome, Pull, Settlement};
 use crate::testing::{Cluster, Node, batch, config, context, create};
@@ -12,7 +12,7 @@ use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     Action, FeatureLevel, LevelRange, NodeId, ProducerEpoch, ProducerId, ProducerStamp, Reason, Sequence,
-    TransactionalId,
+    TopicName, TransactionalId,
 };
 use serde_json::json;
 

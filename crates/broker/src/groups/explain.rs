@@ -5,10 +5,10 @@ use super::describe::{Timed, by_id, stands, subscribed};
 use super::lead::look;
 use super::routing::Coordinator;
 use super::{Error, Finding, GroupCoordinator};
-use crate::backlog_limit;
 use crate::clock::approximately;
 use crate::context::Context;
 use crate::forward::{Component, Retry, Wire, declare_request};
+use crate::routes::Routes;
 use flotilla_machine::groups::{MemberState, PendingTransaction};
 use flotilla_types::{GroupId, MemberId, PartitionId, TimestampMs, TopicId, TopicName};
 use std::collections::BTreeMap;
@@ -190,7 +190,7 @@ impl GroupCoordinator {
         }
         for position in self.positions(&stands, Timed::Yes).await {
             let backlog = position.lag.unwrap_or(0);
-            findings.extend(backlog_limit::finding(&routes, &position.topic, position.partition, backlog));
+            findings.extend(backlog_finding(&routes, &position.topic, position.partition, backlog));
             let key = (position.topic.clone(), position.partition);
             let Some((owner, committed_at)) = owned.get(&key) else { continue };
             let waits = position.time_lag.map_or(0, |lag| lag.as_millis() as i64);
@@ -213,4 +213,22 @@ impl GroupCoordinator {
         }
         Ok(findings)
     }
+}
+
+/// The finding for a group whose backlog in a partition throttles producers.
+pub(crate) fn backlog_finding(
+    routes: &Routes,
+    topic: &TopicName,
+    partition: PartitionId,
+    backlog: u64,
+) -> Option<Finding> {
+    let limit = routes.topics.get(topic)?.resolved.max_backlog.filter(|limit| backlog >= *limit)?;
+    Some(Finding {
+        partition: Some((topic.clone(), partition)),
+        cause: cause::MAX_BACKLOG.to_owned(),
+        detail: format!(
+            "producers are throttled: the backlog is {backlog}, and the topic's max_backlog is {limit}"
+        ),
+        since: None,
+    })
 }

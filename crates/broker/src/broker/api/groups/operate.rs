@@ -1,12 +1,12 @@
 //! The requests with which an operator explains, pauses, filters and moves a group of either type.
 
 use super::{AnyGroup, is_not_found};
-use crate::backlog_limit;
 use crate::broker::Broker;
 use crate::broker::audit::Entry;
 use crate::broker::needs::{group, of_seek};
 use crate::context::Context;
 use crate::forward::RequestError;
+use crate::groups::explain::backlog_finding;
 use crate::groups::filter::SetFilter;
 use crate::groups::{Error, Finding, Seek, SeekTo, Seeked, UpdateGroup};
 use crate::queue;
@@ -27,12 +27,7 @@ impl Broker {
         let mut findings = found.findings(self.core.clock.wall());
         findings.extend(found.partitions.iter().filter_map(|stats| {
             let depth = &stats.summary.as_ref().ok().filter(|summary| summary.is_there)?.depth;
-            backlog_limit::finding(
-                &routes,
-                &stats.topic,
-                stats.partition,
-                depth.total() - depth.in_transaction,
-            )
+            backlog_finding(&routes, &stats.topic, stats.partition, depth.total() - depth.in_transaction)
         }));
         Ok(findings)
     }
