@@ -4,12 +4,13 @@
 //! such lines too: they may be that far behind.
 
 use crate::args::OutputArgument;
+use crate::escape::printable;
 use crate::exit::{Failed, is_not_found};
 use crate::filter::{CountCondition, DurationCondition};
 use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::{Args, ValueEnum};
-use flotilla_client::groups::admin::{Group, Position};
+use flotilla_client::groups::admin::{Group, GroupDescription, Position};
 use flotilla_types::duration as durations;
 use futures::StreamExt;
 use serde_json::{Value, json};
@@ -140,7 +141,7 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
             Err(error) if arguments.groups.is_empty() && is_not_found(&error) => continue,
             group => group?,
         };
-        super::report_filter(session, &group);
+        report_filter(session, &group);
         let lines = lines(&group.group, by).into_iter().filter(|line| {
             arguments.lag.is_none_or(|CountCondition(sign, bound)| sign.may_hold(line.lag.as_ref(), &bound))
                 && arguments.time_lag.is_none_or(|DurationCondition(sign, bound)| {
@@ -150,6 +151,18 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
         rows.extend(lines.map(|line| line.row));
     }
     printer.list(rows)
+}
+
+/// Reports a group's filter on stderr.
+pub(super) fn report_filter(session: &Session, described: &GroupDescription) {
+    if let Some(note) = filter_note(described).filter(|_| session.shows_progress()) {
+        eprintln!("{note}");
+    }
+}
+
+pub(super) fn filter_note(described: &GroupDescription) -> Option<String> {
+    let (group, filter) = (&described.group.group_id, printable(described.filter.as_ref()?));
+    Some(format!("group {group} has the filter `{filter}`, so its lag is an upper bound"))
 }
 
 /// A position as every command prints it.

@@ -7,7 +7,6 @@ mod update;
 
 use crate::args::{OutputArgument, partition_number};
 use crate::confirm::confirm;
-use crate::escape::printable;
 use crate::existence::require_topics;
 use crate::exit::{Failed, is_not_found};
 use crate::filter::{self, CountCondition};
@@ -19,6 +18,7 @@ use clap::{Subcommand, ValueEnum};
 use flotilla_client::groups::TopicPartition;
 use flotilla_client::groups::admin::{Finding, Group, GroupDescription, GroupType, Member};
 use flotilla_types::{PartitionId, Reason, duration as durations};
+use lag::{filter_note, report_filter};
 use serde_json::{Value, json};
 
 /// `flotilla group`.
@@ -251,18 +251,6 @@ fn print_group(printer: Printer, mut row: Value, described: &GroupDescription) -
         Some(note) if printer.format == Output::Table => print_result(&format!("\n{note}\n")),
         _ => Ok(()),
     }
-}
-
-/// Reports a group's filter on stderr.
-fn report_filter(session: &Session, described: &GroupDescription) {
-    if let Some(note) = filter_note(described).filter(|_| session.shows_progress()) {
-        eprintln!("{note}");
-    }
-}
-
-fn filter_note(described: &GroupDescription) -> Option<String> {
-    let (group, filter) = (&described.group.group_id, printable(described.filter.as_ref()?));
-    Some(format!("group {group} has the filter `{filter}`, so its lag is an upper bound"))
 }
 
 /// Offsets that members use are not deleted, and there is no way to force it.
