@@ -1,6 +1,7 @@
 //! The options that select records on the server: `--route` and `--where`.
 
 use crate::exit::Failed;
+use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::{Filter, FilterError};
 
@@ -18,6 +19,11 @@ pub struct FilterArgs {
 impl FilterArgs {
     /// Returns the filter that requires both options to match, or `None` if neither is set.
     pub fn filter(&self) -> Result<Option<Filter>, Failed> {
+        for pattern in self.routes.iter().filter(|pattern| pattern.contains([',', ' ', '\'', '"'])) {
+            warn(&format!(
+                "--route {pattern:?} is one pattern, including its commas, spaces and quotes; repeat --route for several"
+            ));
+        }
         let usage =
             |option: &'static str| move |error: FilterError| Failed::Usage(format!("{option}: {error}"));
         let routes = (!self.routes.is_empty()).then(|| Filter::routes(&self.routes));
