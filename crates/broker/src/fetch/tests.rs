@@ -362,3 +362,20 @@ async fn everything_acknowledged_is_there_after_a_restart() {
     let after = node.fetch(&topic, 0, Duration::from_secs(1)).await;
     assert_eq!(before.batches, after.batches, "{:?}", after.error);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_long_poll_returns_no_records_after_its_permission_is_revoked() {
+    let node = Node::start(config()).await;
+    node.topic("orders", 1, Default::default()).await;
+    let (caller, orders) = (node.reader_ahead_by(Duration::ZERO).await, TopicName::new("orders").unwrap());
+    let request = Request { max_wait: Duration::from_secs(20), ..fetch_request(&[(&orders, 0, 0)]) };
+    let revoke_and_produce = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let (resource, operations) = ("topic:*".parse().unwrap(), "read".parse().unwrap());
+        let rule = flotilla_types::Rule { principal: "billing".to_owned(), resource, operations };
+        node.broker.revoke(&crate::testing::administrator(), rule).await.unwrap();
+        node.produce(batch(&orders, &["secret"], None)).await.unwrap();
+    };
+    let (fetched, ()) = tokio::join!(node.broker.fetch(&caller, request), revoke_and_produce);
+    assert!(matches!(fetched, Err(Error::Denied(_))), "{fetched:?}");
+}

@@ -64,6 +64,8 @@ impl Broker {
     pub async fn fetch(&self, context: &Context, request: fetch::Request) -> Result<Fetched, fetch::Error> {
         self.core.permit(context, request.partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
         let partitions = self.reader.fetch(context, request).await?;
+        // The permission may have been revoked during a long poll.
+        self.core.permit(context, partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
         let batches = partitions.iter().flat_map(|partition| &partition.batches);
         let returned: usize = batches.map(|batch| batch.body.len()).sum();
         let bytes = returned.max(partitions.iter().map(|partition| partition.scanned_bytes).sum()) as u64;
