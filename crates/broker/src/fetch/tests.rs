@@ -372,7 +372,7 @@ async fn a_long_poll_returns_no_records_after_its_permission_is_revoked() {
     let revoke_and_produce = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let (resource, operations) = ("topic:*".parse().unwrap(), "read".parse().unwrap());
-        let rule = flotilla_types::Rule { principal: "billing".to_owned(), resource, operations };
+        let rule = crate::admin::Rule { principal: "billing".to_owned(), resource, operations };
         node.broker.revoke(&crate::testing::administrator(), rule).await.unwrap();
         node.produce(batch(&orders, &["secret"], None)).await.unwrap();
     };
