@@ -313,6 +313,11 @@ pub struct TopicConfig {
     /// Trace sampling ratio for records that arrive without a trace context.
     #[prost(double, tag = "9")]
     pub trace_sample_ratio: f64,
+    /// Produce requests for a partition fail with OVERLOADED while a group has at least this many
+    /// unconsumed records in it. 0 and -1 mean unlimited. Requires feature level 7. Older nodes ignore
+    /// this field, so verify that a response with validate_only contains it.
+    #[prost(int64, tag = "10")]
+    pub max_backlog: i64,
 }
 /// Nested message and enum types in `TopicConfig`.
 pub mod topic_config {
@@ -6530,6 +6535,16 @@ pub mod queue_policy {
         }
     }
 }
+/// A number of records per period.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Rate {
+    /// From 1 to 1,000,000,000.
+    #[prost(int64, tag = "1")]
+    pub records: i64,
+    /// A whole number of milliseconds, from 1 millisecond to 1 day.
+    #[prost(message, optional, tag = "2")]
+    pub period: ::core::option::Option<::prost_types::Duration>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReceiveRequest {
     #[prost(oneof = "receive_request::Request", tags = "1, 2, 3")]
@@ -6575,6 +6590,10 @@ pub mod receive_request {
         pub require_group: bool,
         #[prost(enumeration = "Probe", tag = "11")]
         pub probe: i32,
+        /// If true, the worker receives only the group's canary share. Requires report_group and feature
+        /// level 7. Older nodes ignore this field, so check GroupState.canary.
+        #[prost(bool, tag = "12")]
+        pub canary: bool,
     }
     /// Delivery mode for a worker that is testing whether an outage is over. Records are delivered one
     /// at a time, avoiding the oldest, which may be a poison record.
@@ -6648,6 +6667,14 @@ pub mod receive_response {
         /// The group's filter, as a canonical expression. Unset if it has none.
         #[prost(message, optional, tag = "3")]
         pub filter: ::core::option::Option<super::Filter>,
+        /// As in Group.
+        #[prost(message, optional, tag = "4")]
+        pub max_rate: ::core::option::Option<super::Rate>,
+        #[prost(double, optional, tag = "5")]
+        pub canary_percent: ::core::option::Option<f64>,
+        /// Confirms Open.canary.
+        #[prost(bool, tag = "6")]
+        pub canary: bool,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Response {
@@ -6716,11 +6743,18 @@ pub struct PullRequest {
     pub max_wait_ms: i32,
     #[prost(message, optional, tag = "5")]
     pub lease_duration: ::core::option::Option<::prost_types::Duration>,
+    /// If true, the worker receives only the group's canary share. Requires feature level 7. Older
+    /// nodes ignore this field, so check PullResponse.canary.
+    #[prost(bool, tag = "6")]
+    pub canary: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PullResponse {
     #[prost(message, repeated, tag = "1")]
     pub deliveries: ::prost::alloc::vec::Vec<Delivery>,
+    /// Confirms PullRequest.canary.
+    #[prost(bool, tag = "2")]
+    pub canary: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettleRequest {
@@ -6858,6 +6892,9 @@ pub struct DeadLetter {
     pub deliver_at_ms: ::core::option::Option<i64>,
     #[prost(int64, optional, tag = "16")]
     pub expire_at_ms: ::core::option::Option<i64>,
+    /// The record's correlation-id header as text, even if `record` is unset. Empty if it has none.
+    #[prost(string, tag = "17")]
+    pub correlation_id: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `DeadLetter`.
 pub mod dead_letter {
@@ -6917,7 +6954,7 @@ pub struct ListDeadLettersRequest {
     pub page_size: i32,
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
-    /// Optional filter, such as `cause=REJECTED reason~timeout age<1h`.
+    /// Optional filter, such as `cause=REJECTED reason~timeout age<1h correlation_id=trip-7`.
     #[prost(string, tag = "5")]
     pub filter: ::prost::alloc::string::String,
 }
@@ -7096,6 +7133,32 @@ pub mod stats_response {
         /// Set while the group is paused. Available records are not delivered until then.
         #[prost(message, optional, tag = "15")]
         pub paused_until: ::core::option::Option<::prost_types::Timestamp>,
+        /// Set if the group has a canary share or canary workers, once a worker has used the leader.
+        #[prost(message, optional, tag = "16")]
+        pub stable: ::core::option::Option<SideStats>,
+        #[prost(message, optional, tag = "17")]
+        pub canary: ::core::option::Option<SideStats>,
+    }
+    /// The results of the stable or the canary workers. The counts restart when the canary share is
+    /// removed, the partition's leader changes or a seek reopens records.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct SideStats {
+        /// The number of workers with a stream.
+        #[prost(int64, tag = "1")]
+        pub workers: i64,
+        #[prost(int64, tag = "2")]
+        pub acknowledged: i64,
+        #[prost(int64, tag = "3")]
+        pub retried: i64,
+        #[prost(int64, tag = "4")]
+        pub rejected: i64,
+        #[prost(int64, tag = "5")]
+        pub released: i64,
+        #[prost(int64, tag = "6")]
+        pub lease_expired: i64,
+        /// The total time from delivery to settlement of the acknowledged records.
+        #[prost(message, optional, tag = "7")]
+        pub processing_time: ::core::option::Option<::prost_types::Duration>,
     }
 }
 /// Generated client implementations.
@@ -8131,6 +8194,14 @@ pub struct Group {
     /// filter, lag is an upper bound. Not set by ListGroups.
     #[prost(message, optional, tag = "17")]
     pub filter: ::core::option::Option<Filter>,
+    /// Limits the deliveries of a queue group, across all its workers and partitions. Not set by
+    /// ListGroups.
+    #[prost(message, optional, tag = "18")]
+    pub max_rate: ::core::option::Option<Rate>,
+    /// The share of a queue group's records that its canary workers receive, from 0 to 100 in steps
+    /// of 0.01. Not set by ListGroups.
+    #[prost(double, optional, tag = "19")]
+    pub canary_percent: ::core::option::Option<f64>,
 }
 /// Nested message and enum types in `Group`.
 pub mod group {
@@ -8332,6 +8403,9 @@ pub struct UpdateGroupRequest {
     pub group: ::core::option::Option<Group>,
     /// The field to update: queue_policy, paused_until or filter. An unset filter is removed. Setting a
     /// filter with GROUP_TYPE_CONSUMER creates the group if it does not exist.
+    ///
+    /// For a queue group, any combination of queue_policy, filter, max_rate and canary_percent. The
+    /// last two require feature level 7, and are also removed if they are unset.
     #[prost(message, optional, tag = "2")]
     pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
 }
@@ -8443,8 +8517,8 @@ pub mod explain_group_response {
         #[prost(int32, tag = "2")]
         pub partition: i32,
         /// One of NO_MEMBERS, NOT_SUBSCRIBED, UNREVOKED, UNASSIGNED, NO_CREDIT, MAX_IN_FLIGHT,
-        /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER, NOT_POLLING, DELAYED or
-        /// ARCHIVING.
+        /// KEY_BLOCKED, OPEN_TRANSACTION, THROTTLED, PAUSED, NO_LEADER, NOT_POLLING, DELAYED, CANARY,
+        /// MAX_BACKLOG or ARCHIVING.
         #[prost(string, tag = "3")]
         pub cause: ::prost::alloc::string::String,
         /// A human-readable description that identifies the member, key hash, transactional ID or
