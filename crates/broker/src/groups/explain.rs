@@ -179,7 +179,7 @@ impl GroupCoordinator {
             };
             let detail = format!(
                 "transaction {id} (producer {producer}, epoch {epoch}) is open: {} blocked until it ends",
-                records_are(records)
+                records_are(*records)
             );
             findings.push(Finding {
                 partition: Some((stand.topic.clone(), stand.partition)),

@@ -65,9 +65,11 @@ impl QueueGroup {
     fn of_canary(&self) -> Option<Reason> {
         let share = self.settings.canary.unwrap_or(Share::ZERO);
         let mut waiting = self.summaries().filter(|summary| summary.depth.available > 0);
-        let missing = waiting.find_map(|summary| match summary.sides?.map(|side| side.workers) {
-            [0, 1..] if share.percent() < 100.0 => Some("stable worker is connected to receive the rest"),
-            [1.., 0] if share != Share::ZERO => {
+        let missing = waiting.find_map(|summary| match summary.sides?.map(|side| side.workers > 0) {
+            [false, true] if share.percent() < 100.0 => {
+                Some("stable worker is connected to receive the rest")
+            }
+            [true, false] if share != Share::ZERO => {
                 Some("canary worker is connected; the others take over after a lease duration")
             }
             _ => None,

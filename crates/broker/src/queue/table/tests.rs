@@ -320,8 +320,9 @@ impl Table {
     fn check(&self) {
         let mut counts = Counts::default();
         for (offset, entry) in &self.entries {
-            let is_ready = self.ready.contains(offset) || self.alone.contains(offset);
-            assert_eq!(is_ready, entry.state == State::Ready, "{offset}: {entry:?}");
+            let lane = self.lane(Side::Stable);
+            let is_ready = lane.ready.contains(offset) || lane.alone.contains(offset);
+            assert_eq!(is_ready, entry.state == State::Ready(Side::Stable), "{offset}: {entry:?}");
             assert_eq!(self.doubtful.contains(offset), entry.state == State::Doubtful, "{offset}");
             match entry.state {
                 State::Leased(lease) => {
@@ -334,7 +335,7 @@ impl Table {
                     assert!(self.delayed.contains(&(until, *offset)));
                 }
                 State::Blocked => counts.blocked += 1,
-                State::Ready | State::Doubtful => {}
+                State::Ready(_) | State::Doubtful => {}
             }
         }
         assert_eq!(self.counts(), counts);

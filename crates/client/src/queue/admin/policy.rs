@@ -248,7 +248,17 @@ impl Admin {
             let request = request.clone();
             async move { groups(channel).update_group(request).await }
         });
-        QueueGroup::with_settings(answer.await?)
+        match answer.await {
+            // The mask is valid, so the node predates one of its fields.
+            Err(error) if error.metadata().get("field").is_some_and(|field| field == "update_mask") => {
+                let message = format!(
+                    "the node does not support this queue setting; upgrade the cluster ({})",
+                    error.message()
+                );
+                Err(Error::fatal(Reason::UnsupportedVersion, message))
+            }
+            result => QueueGroup::with_settings(result?),
+        }
     }
 }
 
