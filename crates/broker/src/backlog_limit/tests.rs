@@ -65,7 +65,14 @@ async fn commit(broker: &Broker, group: GroupId, offset: i64) {
 }
 
 async fn pull(broker: &Broker) -> Vec<Delivery> {
-    let pull = Pull { group: group(), topic: topic(), max_records: 10, max_wait: POLL_INTERVAL, lease: None };
+    let pull = Pull {
+        group: group(),
+        topic: topic(),
+        max_records: 10,
+        max_wait: POLL_INTERVAL,
+        lease: None,
+        side: Default::default(),
+    };
     broker.pull(&context(), pull).await.unwrap()
 }
 

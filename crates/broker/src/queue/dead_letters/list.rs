@@ -245,6 +245,7 @@ mod tests {
     fn filters_read_as_they_are_documented() {
         let filter: Filter = "cause=rejected, reason~TimeOut age<1h age>5s".parse().unwrap();
         let expected = Filter {
+            correlation_id: None,
             cause: Some(Cause::Rejected),
             reason: Some("timeout".to_owned()),
             younger: Some(Duration::from_secs(3600)),

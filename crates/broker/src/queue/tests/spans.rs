@@ -102,7 +102,7 @@ async fn a_delivery_has_no_duration_if_the_leader_did_not_see_the_commit() {
 #[tokio::test(start_paused = true)]
 async fn the_correlation_id_is_in_deliveries_and_dead_letters() {
     let (node, recorded) = traced_node(Node::new_store()).await;
-    node.topic("orders", 1, TopicConfig::default()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
     let records = ["a", "b"].map(|id| {
         let mut bytes = sampled_with(record::field::TIMESTAMP_DELTA, 0);
         record::add_header(&mut bytes, CORRELATION_ID, id.as_bytes());
