@@ -104,7 +104,7 @@ impl Permits {
     pub fn update(&mut self, result: Result<Grant, String>, now: Monotonic) {
         match result {
             Ok(Grant::Permits(records)) => {
-                (self.unused, self.expires) = (records as usize, now.plus(TOLERANCE))
+                (self.unused, self.expires) = (records as usize, now.plus(TOLERANCE));
             }
             Ok(Grant::RetryAfter(wait)) => self.retry_at = Some(now.plus(wait)),
             Err(_) => self.retry_at = Some(now.plus(TOLERANCE)),

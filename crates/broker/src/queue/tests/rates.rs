@@ -6,13 +6,12 @@ use super::*;
 use crate::admin::CreateTopic;
 use crate::groups::cause;
 use crate::testing::{Cluster, create};
-use flotilla_types::{NodeId, Rate};
+use flotilla_types::{Clock, Monotonic, NodeId, Rate};
 use futures::future::join_all;
-use tokio::time::Instant;
 
 const PARTITIONS: u32 = 6;
 
-type Log = Mutex<Vec<(Instant, PartitionId)>>;
+type Log = Mutex<Vec<(Monotonic, PartitionId)>>;
 
 fn leader(cluster: &Cluster, partition: PartitionId) -> Option<&Arc<Broker>> {
     let mut brokers = cluster.ids().into_iter().map(|id| cluster.broker(id));
@@ -52,7 +51,8 @@ async fn work(cluster: &Cluster, partition: PartitionId, streams: bool, log: &Lo
         } else {
             broker.pull(&context(), pull(100)).await.unwrap()
         };
-        log.lock().extend(records.iter().map(|record| (Instant::now(), record.partition)));
+        log.lock()
+            .extend(records.iter().map(|record| (cluster.clock(NodeId(1)).monotonic(), record.partition)));
         let acks = records.iter().map(|record| says(record, Outcome::Acknowledge)).collect();
         broker.settle(&context(), &group(), acks).await.unwrap();
     }
@@ -78,8 +78,8 @@ async fn the_rate_is_independent_of_workers_and_partitions() {
         let case = format!("{rate}, {filled} partitions, streams {streams}: {} records", log.len());
         assert!(log.len() as u32 >= expected * 9 / 10, "{case}");
         for (first, (from, _)) in log.iter().enumerate() {
-            let is_within = |(later, (at, _)): (u32, &(Instant, _))| {
-                later <= rate.records_in(*at - *from + Duration::from_millis(250))
+            let is_within = |(later, (at, _)): (u32, &(Monotonic, _))| {
+                later <= rate.records_in(at.since(*from) + Duration::from_millis(250))
             };
             assert!((0..).zip(&log[first..]).all(is_within), "{case}: a burst at {first}");
         }
