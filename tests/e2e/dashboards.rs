@@ -85,6 +85,7 @@ async fn what_is_asked_for_and_documented_is_what_a_cluster_shows() {
         &["queue", "receive", TOPIC, "--group", "workers", "--reject", "spoilt", "-n", "1"],
         "",
     );
+    command(&cluster, &["group", "update", "workers", "--canary", "5%"], "");
     // A queue group that keeps a record past its retention, and throttles producers.
     command(&cluster, &["topic", "create", "jobs", "--retention", "1s", "--max-backlog", "1"], "");
     command(&cluster, &["queue", "create", "jobs", "--group", "absent"], "");

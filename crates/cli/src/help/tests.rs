@@ -28,6 +28,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("group explain", "billing"),
     ("queue receive", "orders -g billing"),
     ("queue stats", "-g billing"),
+    ("queue canary", "-g billing"),
     ("queue describe", "-g billing"),
     ("queue create", "orders -g billing"),
     ("queue update", "-g billing"),
