@@ -236,7 +236,7 @@ async fn a_throttled_producer_reports_the_group_and_continues_in_order() {
     let cluster = Cluster::start(1, "").await;
     let cli = |line: &str, input: &str| flotilla(&cluster, line, input);
     cli("topic create t -p 1 --max-backlog 50", "").succeeded();
-    cli("group seek g --topic t --to start --yes", "").succeeded();
+    cli("group seek g --topic t --to start --create --yes", "").succeeded();
     until("a throttled producer", async || {
         let input = "first\n".repeat(50);
         let ended = cli("produce t --delivery-timeout 2s", &input);

@@ -30,6 +30,8 @@ fn limited() -> TopicSettings {
 
 async fn start() -> Node {
     let node = Node::start(config()).await;
+    // The coordinators are placed after the feature level is set.
+    node.broker.watch_routes().wait_for(|routes| !routes.coordinators.is_empty()).await.unwrap();
     node.topic("orders", 1, limited()).await;
     node
 }
