@@ -236,14 +236,15 @@ async fn a_throttled_producer_reports_the_group_and_continues_in_order() {
     let cluster = Cluster::start(1, "").await;
     let cli = |line: &str, input: &str| flotilla(&cluster, line, input);
     cli("topic create t -p 1 --max-backlog 50", "").succeeded();
-    cli("group seek g --topic t --to start --create --yes", "").succeeded();
+    cli("produce t", "consumed\n").succeeded();
+    cli("consume t -g g -n 1", "").succeeded();
     until("a throttled producer", async || {
         let input = "first\n".repeat(50);
         let ended = cli("produce t --delivery-timeout 2s", &input);
         ended.errors.contains("max_backlog").then_some(()).ok_or(ended.errors)
     })
     .await;
-    let mut expected = cli("consume t --until-end", "").succeeded().out;
+    let mut expected = cli("consume t -o 1 --until-end", "").succeeded().out;
     assert!(cli("group explain g", "").out.contains("MAX_BACKLOG"));
 
     // Small batches, so that several are in flight whenever the throttling starts or ends.
