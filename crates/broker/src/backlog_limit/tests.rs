@@ -3,7 +3,7 @@
 use super::*;
 use crate::Broker;
 use crate::admin::CreateTopic;
-use crate::groups::{CommitOffsets, Heartbeat, OffsetCommit, Seek, SeekTo, UpdateGroup};
+use crate::groups::{CommitOffsets, Heartbeat, OffsetCommit, Seek, SeekTo, UpdateGroup, cause};
 use crate::produce::{Answer, Request};
 use crate::queue::{Delivery, Outcome, Pull, Settlement};
 use crate::testing::{Cluster, Node, batch, config, context, create};
@@ -12,7 +12,7 @@ use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     Action, FeatureLevel, LevelRange, NodeId, ProducerEpoch, ProducerId, ProducerStamp, Reason, Sequence,
-    TransactionalId,
+    TopicName, TransactionalId,
 };
 use serde_json::json;
 
@@ -30,6 +30,8 @@ fn limited() -> TopicSettings {
 
 async fn start() -> Node {
     let node = Node::start(config()).await;
+    // The coordinators are placed after the feature level is set.
+    node.broker.watch_routes().wait_for(|routes| !routes.coordinators.is_empty()).await.unwrap();
     node.topic("orders", 1, limited()).await;
     node
 }
@@ -65,7 +67,14 @@ async fn commit(broker: &Broker, group: GroupId, offset: i64) {
 }
 
 async fn pull(broker: &Broker) -> Vec<Delivery> {
-    let pull = Pull { group: group(), topic: topic(), max_records: 10, max_wait: POLL_INTERVAL, lease: None };
+    let pull = Pull {
+        group: group(),
+        topic: topic(),
+        max_records: 10,
+        max_wait: POLL_INTERVAL,
+        lease: None,
+        side: Default::default(),
+    };
     broker.pull(&context(), pull).await.unwrap()
 }
 

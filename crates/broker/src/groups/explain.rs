@@ -5,10 +5,10 @@ use super::describe::{Timed, by_id, stands, subscribed};
 use super::lead::look;
 use super::routing::Coordinator;
 use super::{Error, Finding, GroupCoordinator};
-use crate::backlog_limit;
 use crate::clock::approximately;
 use crate::context::Context;
 use crate::forward::{Component, Retry, Wire, declare_request};
+use crate::routes::Routes;
 use flotilla_machine::groups::{MemberState, PendingTransaction};
 use flotilla_types::{GroupId, MemberId, PartitionId, TimestampMs, TopicId, TopicName};
 use std::collections::BTreeMap;
@@ -70,6 +70,11 @@ declare_request! {
     leader: Coordinator = |request| Coordinator::of(&request.group),
     retry: |_| Retry::Safe,
     handle: |request, groups: &GroupCoordinator| -> Vec<Finding> { groups.explain_here(&request.group).await }
+}
+
+/// The subject and verb of a finding about this many records.
+pub(crate) fn records_are(count: u64) -> String {
+    if count == 1 { "1 record is".to_owned() } else { format!("{count} records are") }
 }
 
 impl GroupCoordinator {
@@ -173,8 +178,8 @@ impl GroupCoordinator {
                 continue;
             };
             let detail = format!(
-                "transaction {id} (producer {producer}, epoch {epoch}) is open: {records} records are \
-                 blocked until it ends"
+                "transaction {id} (producer {producer}, epoch {epoch}) is open: {} blocked until it ends",
+                records_are(*records)
             );
             findings.push(Finding {
                 partition: Some((stand.topic.clone(), stand.partition)),
@@ -185,7 +190,7 @@ impl GroupCoordinator {
         }
         for position in self.positions(&stands, Timed::Yes).await {
             let backlog = position.lag.unwrap_or(0);
-            findings.extend(backlog_limit::finding(&routes, &position.topic, position.partition, backlog));
+            findings.extend(backlog_finding(&routes, &position.topic, position.partition, backlog));
             let key = (position.topic.clone(), position.partition);
             let Some((owner, committed_at)) = owned.get(&key) else { continue };
             let waits = position.time_lag.map_or(0, |lag| lag.as_millis() as i64);
@@ -193,8 +198,9 @@ impl GroupCoordinator {
             if position.lag.is_some_and(|lag| lag > 0) && waits > SILENCE_MS && silent > SILENCE_MS {
                 let lag = position.lag.unwrap_or(0);
                 let detail = format!(
-                    "member {owner} owns it and {lag} records are waiting, but no offset was \
-                        committed recently"
+                    "member {owner} owns it and {} waiting, but no offset was \
+                        committed recently",
+                    records_are(lag)
                 );
                 let since = Some(now.saturating_sub(silent));
                 findings.push(Finding {
@@ -207,4 +213,22 @@ impl GroupCoordinator {
         }
         Ok(findings)
     }
+}
+
+/// The finding for a group whose backlog in a partition throttles producers.
+pub(crate) fn backlog_finding(
+    routes: &Routes,
+    topic: &TopicName,
+    partition: PartitionId,
+    backlog: u64,
+) -> Option<Finding> {
+    let limit = routes.topics.get(topic)?.resolved.max_backlog.filter(|limit| backlog >= *limit)?;
+    Some(Finding {
+        partition: Some((topic.clone(), partition)),
+        cause: cause::MAX_BACKLOG.to_owned(),
+        detail: format!(
+            "producers are throttled: the backlog is {backlog}, and the topic's max_backlog is {limit}"
+        ),
+        since: None,
+    })
 }
