@@ -305,7 +305,7 @@ pub struct TopicConfig {
     /// deduplication.
     #[prost(message, optional, tag = "6")]
     pub dedup_window: ::core::option::Option<::prost_types::Duration>,
-    /// Not implemented: if set, the request fails with UNIMPLEMENTED.
+    /// If set, record values must use a schema of this subject. Requires feature level 8.
     #[prost(string, tag = "7")]
     pub schema_subject: ::prost::alloc::string::String,
     #[prost(enumeration = "topic_config::SchemaCheck", tag = "8")]
@@ -416,11 +416,11 @@ pub mod topic_config {
     )]
     #[repr(i32)]
     pub enum SchemaCheck {
-        /// Records are not validated.
+        /// Same as SCHEMA_CHECK_BODY if schema_subject is set.
         Unspecified = 0,
-        /// Not implemented: the request fails with UNIMPLEMENTED.
+        /// Each value must have the schema ID of a version of the subject.
         Id = 1,
-        /// Not implemented: the request fails with UNIMPLEMENTED.
+        /// Each value must match the version with its schema ID, or the latest version if it has no ID.
         Body = 2,
     }
     impl SchemaCheck {
@@ -6895,6 +6895,9 @@ pub struct DeadLetter {
     /// The record's correlation-id header as text, even if `record` is unset. Empty if it has none.
     #[prost(string, tag = "17")]
     pub correlation_id: ::prost::alloc::string::String,
+    /// The schema_id of the original batch.
+    #[prost(int32, optional, tag = "18")]
+    pub schema_id: ::core::option::Option<i32>,
 }
 /// Nested message and enum types in `DeadLetter`.
 pub mod dead_letter {
@@ -9561,17 +9564,21 @@ pub mod groups_server {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Schema {
+    /// Output only. IDs are never reused.
     #[prost(int32, tag = "1")]
     pub schema_id: i32,
+    /// 1 to 249 characters of A-Z a-z 0-9 . _ - / :
     #[prost(string, tag = "2")]
     pub subject: ::prost::alloc::string::String,
+    /// Output only. Starts at 1. Versions are never reused.
     #[prost(int32, tag = "3")]
     pub version: i32,
     #[prost(enumeration = "SchemaFormat", tag = "4")]
     pub format: i32,
+    /// The text that was first registered. A base64 FileDescriptorProto is converted to text.
     #[prost(string, tag = "5")]
     pub definition: ::prost::alloc::string::String,
-    /// Free-form metadata, such as the owner or references to contract tests and an event catalog.
+    /// Free-form metadata of this version, such as a commit. Only the first registration sets it.
     #[prost(map = "string, string", tag = "6")]
     pub labels: ::std::collections::HashMap<
         ::prost::alloc::string::String,
@@ -9579,6 +9586,23 @@ pub struct Schema {
     >,
     #[prost(message, optional, tag = "7")]
     pub create_time: ::core::option::Option<::prost_types::Timestamp>,
+    /// The direct references.
+    #[prost(message, repeated, tag = "8")]
+    pub references: ::prost::alloc::vec::Vec<SchemaReference>,
+    /// Output only. The version is soft-deleted.
+    #[prost(bool, tag = "9")]
+    pub deleted: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaReference {
+    /// The path in a Protobuf import, the URI in a JSON Schema $ref, or the full name of an Avro type.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    /// In a request, 0 selects the latest version.
+    #[prost(int32, tag = "3")]
+    pub version: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Subject {
@@ -9586,8 +9610,32 @@ pub struct Subject {
     pub subject: ::prost::alloc::string::String,
     #[prost(enumeration = "subject::Compatibility", tag = "2")]
     pub compatibility: i32,
+    /// Check against all versions instead of only the latest.
     #[prost(bool, tag = "3")]
     pub transitive: bool,
+    #[prost(string, tag = "4")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub description: ::prost::alloc::string::String,
+    /// The level that applies. This field and the following ones are output only.
+    #[prost(enumeration = "subject::Compatibility", tag = "6")]
+    pub effective_compatibility: i32,
+    #[prost(bool, tag = "7")]
+    pub effective_transitive: bool,
+    /// The latest version that is not deleted, or 0 if there is none.
+    #[prost(int32, tag = "8")]
+    pub latest_version: i32,
+    #[prost(int32, tag = "9")]
+    pub latest_schema_id: i32,
+    /// The format of the latest version.
+    #[prost(enumeration = "SchemaFormat", tag = "10")]
+    pub format: i32,
+    /// The number of versions that are not deleted.
+    #[prost(int32, tag = "11")]
+    pub version_count: i32,
+    /// The first 1,000 topics that require this subject and that the caller may describe.
+    #[prost(string, repeated, tag = "12")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `Subject`.
 pub mod subject {
@@ -9604,7 +9652,7 @@ pub mod subject {
     )]
     #[repr(i32)]
     pub enum Compatibility {
-        /// Same as COMPATIBILITY_BACKWARD.
+        /// The global level applies, which is COMPATIBILITY_BACKWARD by default.
         Unspecified = 0,
         None = 1,
         Backward = 2,
@@ -9642,14 +9690,24 @@ pub mod subject {
 pub struct RegisterSchemaRequest {
     #[prost(message, optional, tag = "1")]
     pub schema: ::core::option::Option<Schema>,
+    /// Changes nothing. The response has version 0 unless the schema is already registered.
     #[prost(bool, tag = "2")]
     pub validate_only: bool,
+    /// If set, replaces the owner of the subject.
+    #[prost(string, optional, tag = "3")]
+    pub owner: ::core::option::Option<::prost::alloc::string::String>,
+    /// If set, replaces the description of the subject.
+    #[prost(string, optional, tag = "4")]
+    pub description: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSchemaRequest {
     /// The version of the subject. Defaults to the latest version.
     #[prost(int32, optional, tag = "3")]
     pub version: ::core::option::Option<i32>,
+    /// Also find soft-deleted versions of the subject.
+    #[prost(bool, tag = "4")]
+    pub include_deleted: bool,
     #[prost(oneof = "get_schema_request::By", tags = "1, 2")]
     pub by: ::core::option::Option<get_schema_request::By>,
 }
@@ -9657,6 +9715,7 @@ pub struct GetSchemaRequest {
 pub mod get_schema_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum By {
+        /// Also finds soft-deleted versions. Returns one of the versions that have this ID.
         #[prost(int32, tag = "1")]
         SchemaId(i32),
         #[prost(string, tag = "2")]
@@ -9665,12 +9724,18 @@ pub mod get_schema_request {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSchemasRequest {
+    /// If empty, lists all subjects that the caller may read.
     #[prost(string, tag = "1")]
     pub subject: ::prost::alloc::string::String,
     #[prost(int32, tag = "2")]
     pub page_size: i32,
     #[prost(string, tag = "3")]
     pub page_token: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub include_deleted: bool,
+    /// Leave Schema.definition empty.
+    #[prost(bool, tag = "5")]
+    pub omit_definitions: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListSchemasResponse {
@@ -9683,28 +9748,111 @@ pub struct ListSchemasResponse {
 pub struct CheckCompatibilityRequest {
     #[prost(message, optional, tag = "1")]
     pub schema: ::core::option::Option<Schema>,
+    /// Overrides the level of the subject.
+    #[prost(enumeration = "subject::Compatibility", tag = "2")]
+    pub compatibility: i32,
+    #[prost(bool, tag = "3")]
+    pub transitive: bool,
+    /// Check instead that a consumer with this schema can read every version.
+    #[prost(bool, tag = "4")]
+    pub reader: bool,
+    /// Do not assume that JSON objects have only declared properties.
+    #[prost(bool, tag = "5")]
+    pub strict: bool,
+    /// Check only against this version.
+    #[prost(int32, optional, tag = "6")]
+    pub version: ::core::option::Option<i32>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckCompatibilityResponse {
     #[prost(bool, tag = "1")]
     pub compatible: bool,
+    /// The breaking changes as text.
     #[prost(string, repeated, tag = "2")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// At most 100, starting with the latest version.
+    #[prost(message, repeated, tag = "3")]
+    pub breaking_changes: ::prost::alloc::vec::Vec<BreakingChange>,
+    /// The level that was checked.
+    #[prost(enumeration = "subject::Compatibility", tag = "4")]
+    pub compatibility: i32,
+    #[prost(bool, tag = "5")]
+    pub transitive: bool,
+    /// The latest version that was considered. If 0, the subject has no versions, so any valid schema
+    /// is compatible.
+    #[prost(int32, tag = "6")]
+    pub latest_version: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BreakingChange {
+    /// The version that the schema is incompatible with.
+    #[prost(int32, tag = "1")]
+    pub version: i32,
+    /// "backward" if the schema cannot read that version, or "forward" for the reverse.
+    #[prost(string, tag = "2")]
+    pub direction: ::prost::alloc::string::String,
+    /// The field, such as `$.items\[*\].price` or `shop.Item.price`.
+    #[prost(string, tag = "3")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSubjectRequest {
+    #[prost(string, tag = "1")]
+    pub subject: ::prost::alloc::string::String,
+    /// Return the global compatibility level. `subject` must be empty.
+    #[prost(bool, tag = "2")]
+    pub global_level: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSubjectsRequest {
+    #[prost(int32, tag = "1")]
+    pub page_size: i32,
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+    /// Also list subjects whose versions are all soft-deleted.
+    #[prost(bool, tag = "3")]
+    pub include_deleted: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSubjectsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub subjects: ::prost::alloc::vec::Vec<Subject>,
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateSubjectRequest {
     #[prost(message, optional, tag = "1")]
     pub subject: ::core::option::Option<Subject>,
+    /// Any of `compatibility` (which includes `transitive`), `owner` and `description`. If empty, the
+    /// fields that are set are changed.
+    #[prost(message, optional, tag = "2")]
+    pub update_mask: ::core::option::Option<::prost_types::FieldMask>,
+    /// Change the global compatibility level. `subject.subject` must be empty.
+    #[prost(bool, tag = "3")]
+    pub global_level: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteSchemaRequest {
     #[prost(string, tag = "1")]
     pub subject: ::prost::alloc::string::String,
+    /// Required unless all_versions is set.
     #[prost(int32, tag = "2")]
     pub version: i32,
+    #[prost(bool, tag = "3")]
+    pub all_versions: bool,
+    /// Remove versions that are already soft-deleted. Their records can no longer be decoded.
+    #[prost(bool, tag = "4")]
+    pub permanent: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteSchemaResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSchemaResponse {
+    /// The deleted versions.
+    #[prost(int32, repeated, tag = "1")]
+    pub versions: ::prost::alloc::vec::Vec<i32>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum SchemaFormat {
@@ -9828,7 +9976,8 @@ pub mod schemas_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Registers a schema. Idempotent: the same definition always has the same ID.
+        /// Registers the next version of a subject, or returns the version that has the same definition
+        /// and references. Such schemas have the same ID in all subjects, regardless of formatting.
         pub async fn register_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterSchemaRequest>,
@@ -9871,6 +10020,7 @@ pub mod schemas_client {
                 .insert(GrpcMethod::new("flotilla.v1.Schemas", "GetSchema"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists versions in order of subject and version.
         pub async fn list_schemas(
             &mut self,
             request: impl tonic::IntoRequest<super::ListSchemasRequest>,
@@ -9919,6 +10069,52 @@ pub mod schemas_client {
                 .insert(GrpcMethod::new("flotilla.v1.Schemas", "CheckCompatibility"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn get_subject(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSubjectRequest>,
+        ) -> std::result::Result<tonic::Response<super::Subject>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Schemas/GetSubject",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Schemas", "GetSubject"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn list_subjects(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSubjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubjectsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/flotilla.v1.Schemas/ListSubjects",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("flotilla.v1.Schemas", "ListSubjects"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes the settings of an existing subject, or the global compatibility level.
         pub async fn update_subject(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateSubjectRequest>,
@@ -9940,6 +10136,7 @@ pub mod schemas_client {
                 .insert(GrpcMethod::new("flotilla.v1.Schemas", "UpdateSubject"));
             self.inner.unary(req, path, codec).await
         }
+        /// Fails if another schema references the version, or if a topic would be left without a schema.
         pub async fn delete_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteSchemaRequest>,
@@ -9979,7 +10176,8 @@ pub mod schemas_server {
     /// Generated trait containing gRPC methods that should be implemented for use with SchemasServer.
     #[async_trait]
     pub trait Schemas: std::marker::Send + std::marker::Sync + 'static {
-        /// Registers a schema. Idempotent: the same definition always has the same ID.
+        /// Registers the next version of a subject, or returns the version that has the same definition
+        /// and references. Such schemas have the same ID in all subjects, regardless of formatting.
         async fn register_schema(
             &self,
             request: tonic::Request<super::RegisterSchemaRequest>,
@@ -9988,6 +10186,7 @@ pub mod schemas_server {
             &self,
             request: tonic::Request<super::GetSchemaRequest>,
         ) -> std::result::Result<tonic::Response<super::Schema>, tonic::Status>;
+        /// Lists versions in order of subject and version.
         async fn list_schemas(
             &self,
             request: tonic::Request<super::ListSchemasRequest>,
@@ -10002,10 +10201,23 @@ pub mod schemas_server {
             tonic::Response<super::CheckCompatibilityResponse>,
             tonic::Status,
         >;
+        async fn get_subject(
+            &self,
+            request: tonic::Request<super::GetSubjectRequest>,
+        ) -> std::result::Result<tonic::Response<super::Subject>, tonic::Status>;
+        async fn list_subjects(
+            &self,
+            request: tonic::Request<super::ListSubjectsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubjectsResponse>,
+            tonic::Status,
+        >;
+        /// Changes the settings of an existing subject, or the global compatibility level.
         async fn update_subject(
             &self,
             request: tonic::Request<super::UpdateSubjectRequest>,
         ) -> std::result::Result<tonic::Response<super::Subject>, tonic::Status>;
+        /// Fails if another schema references the version, or if a topic would be left without a schema.
         async fn delete_schema(
             &self,
             request: tonic::Request<super::DeleteSchemaRequest>,
@@ -10253,6 +10465,96 @@ pub mod schemas_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CheckCompatibilitySvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Schemas/GetSubject" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSubjectSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::GetSubjectRequest>
+                    for GetSubjectSvc<T> {
+                        type Response = super::Subject;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSubjectRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::get_subject(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSubjectSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/flotilla.v1.Schemas/ListSubjects" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSubjectsSvc<T: Schemas>(pub Arc<T>);
+                    impl<
+                        T: Schemas,
+                    > tonic::server::UnaryService<super::ListSubjectsRequest>
+                    for ListSubjectsSvc<T> {
+                        type Response = super::ListSubjectsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSubjectsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Schemas>::list_subjects(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSubjectsSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
