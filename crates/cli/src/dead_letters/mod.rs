@@ -193,7 +193,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
                 Some(writer) => print_records(&admin, &writer.with_decoder(decoder), &letters).await?,
                 // The default table has no values.
                 None if printer.format == Output::Table => {
-                    printer.list(letters.iter().map(detailed_row).collect())?
+                    printer.list(letters.iter().map(detailed_row).collect())?;
                 }
                 None => {
                     let mut rows = Vec::new();
