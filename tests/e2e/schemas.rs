@@ -37,6 +37,8 @@ async fn a_schema_evolves_and_every_reader_prints_json() {
     run(register, &order("Money total = 1; string note = 2;"));
     run("produce orders --confluent-prefix --transactional-id x", NEW);
     fails(r"produce orders -f %v{hex}\n", "1201ff", "$.note");
+    run("topic create aborted -p 1 --schema-subject order", "");
+    fails(r"produce aborted -f %v{hex}\n --transactional-id y", "1200\n1201ff\n1200", "line 2 of the input");
 
     let both = [OLD, NEW].concat();
     for reader in [

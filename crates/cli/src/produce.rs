@@ -243,7 +243,10 @@ impl Sending {
                     {
                         return Err(error.into());
                     }
-                    _ => return Err(failed),
+                    _ => {
+                        self.deliveries.report_invalid();
+                        return Err(failed);
+                    }
                 }
             }
             self.deliveries.commit().await?;

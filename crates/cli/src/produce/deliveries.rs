@@ -139,6 +139,18 @@ impl Deliveries {
         self.fail(origin, error)
     }
 
+    /// If a transaction failed because of a schema check, reports the line of the first invalid record.
+    pub fn report_invalid(&mut self) {
+        let invalid = self.in_flight.iter().find_map(|record| {
+            let error = record.delivery.clone().now_or_never()?.err()?;
+            (error.metadata().contains_key("subject") && !error.is_outcome_unknown())
+                .then_some((record.origin, error))
+        });
+        if let Some((origin, error)) = invalid {
+            drop(self.fail(origin, error));
+        }
+    }
+
     fn fail(&mut self, Origin { number, line }: Origin, error: Error) -> Failed {
         if !std::mem::replace(&mut self.has_reported_failure, true) {
             eprintln!("record {number} failed (line {line} of the input)");
