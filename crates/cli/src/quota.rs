@@ -50,7 +50,7 @@ pub struct Limits {
     #[arg(long, value_parser = size, value_name = "SIZE")]
     fetch: Option<ByteSize>,
     /// Maximum requests per second. Each produced batch counts as a request
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
+    #[arg(long, value_name = "N", value_parser = crate::rate::requests)]
     requests: Option<u32>,
 }
 
@@ -66,7 +66,7 @@ impl Limits {
 }
 
 fn size(text: &str) -> Result<ByteSize, String> {
-    let size = crate::args::size(text)?;
+    let size = ByteSize(crate::rate::bytes(text)?);
     if size.0 == 0 {
         Err("expected a size greater than 0; use `flotilla quota remove` to remove a quota".to_owned())
     } else {

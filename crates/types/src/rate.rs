@@ -31,6 +31,11 @@ impl Rate {
         if is_in_range && rate.period() == period { Ok(rate) } else { Err(InvalidRate) }
     }
 
+    /// A rate per second, capped at the highest rate. Returns `None` for 0.
+    pub fn per_second(records: u32) -> Option<Self> {
+        Self::new(records.min(RECORDS_MAX), Duration::from_secs(1)).ok()
+    }
+
     /// The number of records per period.
     pub const fn records(self) -> u32 {
         self.records
@@ -58,10 +63,23 @@ impl FromStr for Rate {
 
     /// A number without a period is per second.
     fn from_str(text: &str) -> Result<Self, InvalidRate> {
-        let (records, period) = text.split_once('/').unwrap_or((text, "s"));
-        let period = duration::parse(period).or_else(|_| duration::parse(&format!("1{period}")));
-        Self::new(records.trim().parse().map_err(|_| InvalidRate)?, period.map_err(|_| InvalidRate)?)
+        let (records, period) = split(text).ok_or(InvalidRate)?;
+        Self::new(records.parse().map_err(|_| InvalidRate)?, period)
     }
+}
+
+/// Splits a rate into its amount and its period, which defaults to a second. Returns `None` unless the period is from
+/// 1ms to 1d.
+pub fn split(text: &str) -> Option<(&str, Duration)> {
+    let (amount, period) = text.split_once('/').unwrap_or((text, "s"));
+    let period = duration::parse(period).or_else(|_| duration::parse(&format!("1{period}"))).ok()?;
+    (1..=u128::from(PERIOD_MAX_MS)).contains(&period.as_millis()).then_some((amount.trim(), period))
+}
+
+/// The amount per second, if it is a whole number. Saturates at `u64::MAX`.
+pub fn whole_per_second(amount: u64, period: Duration) -> Option<u64> {
+    let (scaled, nanos) = (u128::from(amount) * 1_000_000_000, period.as_nanos());
+    (scaled.checked_rem(nanos)? == 0).then(|| u64::try_from(scaled / nanos).unwrap_or(u64::MAX))
 }
 
 impl fmt::Display for Rate {

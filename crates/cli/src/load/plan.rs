@@ -32,7 +32,7 @@ pub struct ProduceArguments {
         value_parser = replication_factor())]
     pub replication_factor: Option<u32>,
     /// Target rate in records per second across all producers; 0 is unlimited
-    #[arg(short = 'r', long, default_value_t = 1_000.0, value_parser = rate)]
+    #[arg(short = 'r', long, default_value_t = 1_000.0, value_parser = crate::rate::target)]
     pub rate: f64,
     /// Duration of the measurement
     #[arg(short = 'd', long, value_parser = positive_duration, default_value = "10s", value_name = "TIME")]
@@ -195,16 +195,6 @@ pub struct ConsumeArguments {
     pub duration: Option<Duration>,
     #[command(flatten)]
     pub output: OutputArgument,
-}
-
-fn rate(text: &str) -> Result<f64, String> {
-    let number =
-        text.trim_end_matches("/s").parse::<f64>().map_err(|_| format!("{text:?} is not a valid rate"))?;
-    if number == 0.0 || (0.001..=1e12).contains(&number) {
-        Ok(number)
-    } else {
-        Err(format!("rate is {text}, expected 0.001 to 1e12, or 0 for no limit"))
-    }
 }
 
 /// A run, ready to go.

@@ -9,8 +9,6 @@ fn bounds_are_said_with_name_value_and_limit() {
     assert!(in_flight("6").unwrap_err().contains("expected 1 to 5"));
     assert_eq!(buffer_bytes("128MiB"), Ok(ByteSize(128 << 20)));
     assert_eq!(buffer_bytes("1MiB").unwrap_err(), "--buffer-bytes is 1MiB, expected 16MiB to 2GiB");
-    assert!(rate("-1").is_err() && rate("inf").is_err() && rate("x").is_err());
-    assert_eq!(rate("250/s"), Ok(250.0));
 }
 
 #[test]
