@@ -9,6 +9,7 @@ mod confirm;
 mod coordinator;
 mod disk;
 mod leaders;
+mod level;
 mod locate;
 mod paging;
 mod permit;
@@ -21,6 +22,7 @@ mod watermarks;
 
 pub(crate) use background::Background;
 pub(crate) use coordinator::{Coordinated, CoordinatorLeader};
+pub(crate) use level::INITIAL;
 pub(crate) use paging::{PAGE_MAX, merge_pages, page_size};
 pub use registration::Registration;
 pub(crate) use silence::Silences;
@@ -43,9 +45,8 @@ use arc_swap::ArcSwap;
 use flotilla_machine::controller::NodeSpec;
 use flotilla_raft::{Host, Leadership, PeerState, Shard, Transport};
 use flotilla_store::Store;
-use flotilla_types::error::Describe;
 use flotilla_types::trace::Tracer;
-use flotilla_types::{Clock, ClusterId, Failure, FeatureLevel, NodeId, Offset, Random, Reason, ShardId};
+use flotilla_types::{Clock, ClusterId, NodeId, Offset, Random, ShardId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -198,13 +199,6 @@ impl Core {
             && routes.cluster.is_some()
             && has_controller
             && self.rebuilding_replicas() == 0
-    }
-
-    /// Refuses a call that requires a higher feature level than the cluster has, and names the nodes that keep the
-    /// level from rising. Commands are checked when they are proposed; call this before forwarding a new kind of call.
-    pub fn require_level(&self, required: FeatureLevel) -> Result<(), Failure> {
-        let quarantined = |why| Failure::new(Reason::StorageFailure, format!("node is quarantined: {why}"));
-        self.serving().map_err(quarantined)?.host.require_level(required).map_err(|error| error.describe())
     }
 
     /// Whether a node can be reached from here.

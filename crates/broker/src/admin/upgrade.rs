@@ -12,6 +12,7 @@ use super::controller::{TransferLeadership, Version, look};
 use super::routing::ControllerLeader;
 use super::{Admin, Error};
 use crate::context::Context;
+use crate::core::INITIAL;
 use crate::forward::{
     Attempt, Component, LeaderRequest, RequestError, ResultOf, Retry, Wire, declare_request,
 };
@@ -25,8 +26,6 @@ use std::time::Duration;
 
 /// Setting with the level at which the cluster is held. It has no effect at any other level.
 const HOLD: &str = "upgrade.hold";
-/// Setting that is present while a new cluster waits for its last initial node, to skip the delay then.
-const INITIAL: &str = "upgrade.initial";
 /// Interval between two checks of the peers' levels.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::health::Status;
 use crate::testing::{Cluster, context};
-use flotilla_types::{LevelRange, NodeSupport, Reason};
+use flotilla_types::{Action, LevelRange, NodeSupport, Reason};
 use tokio::time::sleep;
 
 const OLD: LevelRange = LevelRange::BASE;
@@ -85,8 +85,13 @@ async fn a_new_cluster_waits_for_its_last_node_but_not_for_the_delay() {
             status(&cluster, NODES[0]).await.detail(),
             "feature level 0, cannot rise yet: node 3 is offline"
         );
+        let refusal = |cluster: &Cluster| {
+            cluster.broker(NODES[0]).core.require_level(LATEST).err().map(|failure| failure.action)
+        };
+        assert_eq!(refusal(&cluster), Some(Action::Retry));
         cluster.restart(NODES[2], third).await;
         sleep(DELAY / 4).await;
+        assert_eq!(refusal(&cluster), (expected == BASE).then_some(Action::Fail));
         assert_eq!(levels(&cluster), [expected; 3]);
         // From here on it is an upgrade like any other.
         cluster.restart(NODES[2], NEW).await;

@@ -1,0 +1,44 @@
+//! Checks the feature level that a call requires.
+
+use super::Core;
+use flotilla_types::error::Describe;
+use flotilla_types::{Action, Failure, FeatureLevel, Reason, ShardId};
+use std::time::Duration;
+
+/// Setting that is present while a new cluster waits for its last initial node, to skip the upgrade delay then.
+pub(crate) const INITIAL: &str = "upgrade.initial";
+/// The backoff of a call that waits for the first level of a new cluster.
+const BACKOFF: Duration = Duration::from_millis(100);
+
+impl Core {
+    /// Refuses a call that requires a higher feature level than the cluster has, and names the nodes that keep the
+    /// level from rising. Commands are checked when they are proposed; call this before forwarding a new kind of call.
+    ///
+    /// The failure is retriable while a new cluster has not set its first level.
+    pub fn require_level(&self, required: FeatureLevel) -> Result<(), Failure> {
+        let quarantined = |why| Failure::new(Reason::StorageFailure, format!("node is quarantined: {why}"));
+        let host = &self.serving().map_err(quarantined)?.host;
+        // Read first, because the level rises before the bootstrap ends.
+        let is_new = host.level() == FeatureLevel::BASE && self.is_bootstrapping();
+        host.require_level(required).map_err(|error| {
+            if !is_new || error.blockers.iter().any(|node| node.lacks(required)) {
+                return error.describe();
+            }
+            let failure = if error.blockers.is_empty() {
+                error.failure("the new cluster has not set its feature level yet".to_owned())
+            } else {
+                error.describe()
+            };
+            failure.action(Action::Retry).retry_after(BACKOFF)
+        })
+    }
+
+    fn is_bootstrapping(&self) -> bool {
+        let Some(shard) = self.shard(ShardId::CONTROLLER) else { return false };
+        shard.read(|state| {
+            state.controller().is_some_and(|controller| {
+                controller.coordinators().is_empty() || controller.settings().contains_key(INITIAL)
+            })
+        })
+    }
+}
