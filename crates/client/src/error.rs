@@ -5,7 +5,7 @@ use flotilla_proto::convert::errors::{self as wire, RemoteError};
 use flotilla_proto::v1;
 use flotilla_tls::{Cause, TlsError, probe};
 use flotilla_types::trace::TraceId;
-use flotilla_types::{Action, LeaderHint, Reason};
+use flotilla_types::{Action, LeaderHint, Reason, SchemaReason};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
@@ -58,6 +58,14 @@ impl Error {
     /// Returns whether the call may have taken effect or may still do so.
     pub fn is_outcome_unknown(&self) -> bool {
         self.class == Class::OutcomeUnknown
+    }
+
+    /// Returns whether a record or its batch failed the topic's schema check.
+    pub fn is_schema_refusal(&self) -> bool {
+        // The registry's own errors can name a subject too, but with another `schema_error`.
+        matches!(self.reason(), Some(Reason::InvalidArgument | Reason::InvalidRecord))
+            && self.metadata().contains_key("subject")
+            && self.metadata().get(SchemaReason::KEY).is_none_or(|name| name == SchemaReason::Unknown.name())
     }
 
     /// Returns the error reason, or `None` if a newer server sent a reason that this library does not know.
@@ -342,6 +350,21 @@ impl std::error::Error for Error {}
 mod tests {
     use super::*;
     use flotilla_types::Failure;
+
+    #[test]
+    fn only_a_failed_schema_check_is_a_schema_refusal() {
+        for (failure, expected) in [
+            (Failure::new(Reason::InvalidRecord, ""), true),
+            (Failure::new(Reason::InvalidArgument, ""), true),
+            (SchemaReason::Unknown.failure(""), true),
+            (SchemaReason::Incompatible.failure(""), false),
+            (Failure::new(Reason::NotFound, ""), false),
+        ] {
+            let is_refusal = |failure: &Failure| Error::from_wire(wire::to_wire(failure)).is_schema_refusal();
+            assert!(!is_refusal(&failure));
+            assert_eq!(is_refusal(&failure.with("subject", "orders")), expected);
+        }
+    }
 
     #[test]
     fn action_and_outcome_decide_the_class() {

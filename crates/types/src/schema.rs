@@ -139,7 +139,8 @@ pub enum SchemaReason {
 impl SchemaReason {
     /// Every reason.
     pub const ALL: [Self; 2] = [Self::Unknown, Self::Incompatible];
-    const KEY: &str = "schema_error";
+    /// The metadata key whose value is the name.
+    pub const KEY: &str = "schema_error";
 
     /// The name in the gRPC API, without the enum's prefix.
     pub const fn name(self) -> &'static str {

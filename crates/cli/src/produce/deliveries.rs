@@ -143,8 +143,7 @@ impl Deliveries {
     pub fn report_invalid(&mut self) {
         let invalid = self.in_flight.iter().find_map(|record| {
             let error = record.delivery.clone().now_or_never()?.err()?;
-            (error.metadata().contains_key("subject") && !error.is_outcome_unknown())
-                .then_some((record.origin, error))
+            (error.is_schema_refusal() && !error.is_outcome_unknown()).then_some((record.origin, error))
         });
         if let Some((origin, error)) = invalid {
             drop(self.fail(origin, error));

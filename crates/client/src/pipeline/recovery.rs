@@ -1,6 +1,6 @@
 //! After a failure: what is tried again, what ends and how, and with which stamps the rest goes on.
 
-use super::remainder::{Division, exceeded_limit, is_schema_refusal};
+use super::remainder::{Division, exceeded_limit};
 use super::{Pipeline, Sent, State, unanswered};
 use crate::addresses::ADVERTISED_BY;
 use crate::batcher::Stored;
@@ -85,7 +85,7 @@ impl Pipeline {
             // attempt was stored. A delayed copy is refused for the same ids. Schemas are checked before the sequence, and
             // validation may have been enabled since an earlier attempt.
             let for_ids = matches!(error.reason(), Some(Reason::AlreadyExists | Reason::InvalidRecord));
-            if for_ids && !is_schema_refusal(&error) && !records.is_empty() && self.is_stamped() {
+            if for_ids && !error.is_schema_refusal() && !records.is_empty() && self.is_stamped() {
                 sent.outcome_unknown = false;
             }
             sent.outcome_unknown |= error.is_outcome_unknown();

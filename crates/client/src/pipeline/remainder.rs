@@ -79,14 +79,14 @@ impl Division {
         }
         let records = decode(sent)?;
         // The node names one repeat only, so all of them are found here.
-        let has_repeats = error.reason() == Some(Reason::InvalidRecord) && !is_schema_refusal(error);
+        let has_repeats = error.reason() == Some(Reason::InvalidRecord) && !error.is_schema_refusal();
         let repeats = if has_repeats { repeats(&records) } else { Vec::new() };
         if !repeats.is_empty() {
             return Some(Self::without(records, Vec::new(), repeats));
         }
         let named = record_errors.iter().map(|(index, error)| (*index as usize, record_outcome(error)));
         let ended: Vec<_> = named.filter(|(index, _)| *index < records.len()).collect();
-        if ended.is_empty() || (sent.atomic && !is_schema_refusal(error)) {
+        if ended.is_empty() || (sent.atomic && !error.is_schema_refusal()) {
             return None;
         }
         let mut division = Self::without(records, ended, Vec::new());
@@ -232,11 +232,6 @@ impl Pipeline {
             self.shared.settled(id, held);
         }
     }
-}
-
-/// Whether the batch failed the topic's schema check.
-pub(super) fn is_schema_refusal(error: &Error) -> bool {
-    error.metadata().contains_key("subject")
 }
 
 /// The limit in bytes, if the batch was refused for its size.
