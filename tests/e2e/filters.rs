@@ -1,6 +1,6 @@
 //! Filtered readers on real nodes.
 
-use flotilla_client::{ConsumerOptions, Filter, Position};
+use flotilla_client::{ConsumerOptions, Filter, Position, ProducerOptions, Record};
 use flotilla_tests::cluster::Cluster;
 use flotilla_tests::command::flotilla;
 use flotilla_tests::workload::client;
@@ -38,4 +38,34 @@ async fn readers_receive_only_matching_records_and_reach_the_end() {
     for offset in [1, 3] {
         assert_eq!(consumer.next().await.unwrap().offset.get(), offset);
     }
+}
+
+/// Each reader must find two matches behind a backlog, and then stop although excluded records keep arriving.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_reader_times_out_at_the_end_of_the_log() {
+    let cluster = Cluster::start(1, "").await;
+    let run = |line: &str, input: &str| flotilla(&cluster, line, input).succeeded().out;
+    run("topic create orders -p 1", "");
+    run("produce orders", &format!("{}\n", "x".repeat(50_000)).repeat(200));
+    run(r"produce orders -f %k,%v\n --routing-key eu", "k,a\nk,b\n");
+    run("queue create orders -g ordered --order key --route eu", "");
+    run("queue create orders -g existing --route eu", "");
+    let producer = client(&cluster).await.producer(ProducerOptions::default());
+    let noise = tokio::spawn(async move {
+        while producer.send("orders", Record::new("x")).await.unwrap().await.is_ok() {}
+    });
+    for reader in [
+        "consume orders",
+        "consume orders -g members",
+        "queue receive orders -g missing",
+        "queue receive orders -g existing",
+        "queue receive orders -g acks --ack",
+        "queue receive orders -g rejects --reject bad",
+        "queue receive orders -g jobs --exec cat",
+        "queue receive orders -g ordered --exec cat",
+    ] {
+        assert_eq!(run(&format!("{reader} -f %v --route eu --idle-timeout 1ms"), ""), "ab", "{reader}");
+    }
+    assert!(!noise.is_finished());
+    noise.abort();
 }

@@ -14,6 +14,7 @@ use crate::retry::Backoff;
 use crate::throttle::Throttle;
 use crate::traces::{Around, Trail};
 use flotilla_filter::Filter;
+use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::convert::log::isolation_to_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::log_client::LogClient;
@@ -473,7 +474,7 @@ impl Fetcher {
             max_bytes,
             max_wait_ms: if is_scanning { 0 } else { call::wire_ms(self.options.max_wait) },
             isolation_level: isolation_to_wire(self.options.isolation),
-            filter: filter.map(|filter| v1::Filter { expression: filter.to_string(), ..Default::default() }),
+            filter: filter.map(filter_to_wire),
             sparse: true,
         };
         let timeout = self.options.max_wait.saturating_add(ANSWER_SLACK);

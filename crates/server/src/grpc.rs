@@ -11,6 +11,7 @@ pub mod call;
 pub mod cluster;
 mod cluster_id;
 mod consume;
+mod credit;
 mod features;
 mod fetch_wire;
 mod filter;

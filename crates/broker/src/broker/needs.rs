@@ -1,7 +1,7 @@
 //! What callers must be allowed: an operation on a resource, or several.
 
 use crate::groups::{CommitOffsets, OffsetCommit, Seek, SeekTo};
-use crate::queue::{LetterSelection, ReplayTo, UpdateQueue};
+use crate::queue::UpdateQueue;
 use flotilla_types::{GroupId, Operation, Resource, SubjectName, TopicName, TransactionalId};
 
 pub(super) type Need<'a> = (Operation, Resource<'a>);
@@ -53,12 +53,4 @@ pub(super) fn of_policy(update: &UpdateQueue) -> impl Iterator<Item = Need<'_>> 
     std::iter::once(group(Operation::Alter, &update.group))
         .chain(update.topics.iter().map(|name| topic(Operation::Read, name)))
         .chain(letters)
-}
-
-/// Letters that go to the end of their topic are records like any other.
-pub(super) fn of_replay(selection: &LetterSelection, to: ReplayTo) -> impl Iterator<Item = Need<'_>> {
-    let written = (to == ReplayTo::Topic).then(|| topic(Operation::Write, &selection.topic));
-    [group(Operation::Alter, &selection.group), topic(Operation::Read, &selection.topic)]
-        .into_iter()
-        .chain(written)
 }

@@ -63,7 +63,7 @@ pub enum Error {
     },
     /// The group is in use.
     #[error(
-        "queue group {group} is in use: {workers} workers are connected, {records} records are in flight"
+        "queue group {group} is in use: {} connected, {} in flight", count_with_verb(*.workers, "worker"), count_with_verb(*.records, "record")
     )]
     InUse {
         /// Which group.
@@ -73,6 +73,10 @@ pub enum Error {
         /// How many records workers have.
         records: u64,
     },
+}
+
+fn count_with_verb(count: u64, noun: &str) -> String {
+    if count == 1 { format!("1 {noun} is") } else { format!("{count} {noun}s are") }
 }
 
 fn describe_filter(filter: Option<&str>) -> String {

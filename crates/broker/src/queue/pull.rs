@@ -19,7 +19,7 @@ use crate::forward::{Component, RequestError, Wire, declare_request};
 use crate::metrics;
 use crate::quotas::Used;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, GroupId, NodeId, ShardId, TopicName, limits};
+use flotilla_types::{Failure, GroupId, NodeId, Operation, Resource, ShardId, TopicName, limits};
 use futures::future::{join_all, select_all};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -104,6 +104,9 @@ impl QueueManager {
         }
         let mut short_waits = 0;
         loop {
+            // An ACL may have been removed during the wait. A check after leasing would cost the records an attempt.
+            let read = [Resource::group(pull.group.as_str()), Resource::topic(pull.topic.as_str())];
+            self.permit(context, read.map(|resource| (Operation::Read, resource)))?;
             let leaders = self.queue_leaders(&pull.topic)?;
             let taken = self.take_from(&leaders, pull, records).await;
             let left = wait.saturating_sub(self.clock.monotonic().since(begun));

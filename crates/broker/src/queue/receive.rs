@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -46,6 +47,9 @@ pub enum Event {
     Records(Vec<Delivery>),
     /// Delivery ids of records that are not its own any more.
     Lost(Vec<Bytes>),
+    /// Whether the scan is complete and has found no record for the worker, if [`StreamOptions::report_idle`] requests
+    /// it. Records and [`Receiver::reset_idle`] end the idle state without this event.
+    Idle(bool),
     /// The group's state, if [`StreamOptions::report_group`] requests it.
     Group {
         /// This stream created the group.
@@ -77,6 +81,8 @@ pub struct Receiver {
     created_group: bool,
     /// The policy and settings that were last reported to the worker.
     reported: Mutex<Option<(Policy, Settings)>>,
+    /// Whether the worker regards the stream as idle.
+    is_idle: watch::Sender<bool>,
 }
 
 impl QueueManager {
@@ -119,6 +125,7 @@ impl QueueManager {
             lost: Mutex::default(),
             created_group,
             reported: Mutex::default(),
+            is_idle: watch::Sender::new(false),
         };
         let mut kept = BTreeSet::new();
         for queue in &receiver.queues {
@@ -204,17 +211,62 @@ impl Receiver {
                 watch.changed_otherwise(LOOK_EVERY).await;
                 continue;
             }
+            let (mut reset, scans) = (self.is_idle.subscribe(), self.scan_positions());
             match self.take(room).await {
                 Ok(records) if records.is_empty() => {
                     drop(first.take());
-                    first = watch.changed(LOOK_EVERY).await;
+                    if self.options.report_idle && matches!(reset.has_changed(), Ok(false)) {
+                        let is_idle = !self.is_scanning(&scans);
+                        if is_idle != *self.is_idle.borrow() {
+                            self.is_idle.send_replace(is_idle);
+                            return Ok(Event::Idle(is_idle));
+                        }
+                    }
+                    tokio::select! {
+                        biased;
+                        woken = watch.changed(LOOK_EVERY) => first = woken,
+                        _ = reset.changed() => {}
+                    }
                 }
-                Ok(records) => return Ok(Event::Records(records)),
+                Ok(records) => {
+                    self.reset_idle();
+                    return Ok(Event::Records(records));
+                }
                 // The next round names the next leader.
                 Err(_) if self.queues.iter().any(|queue| !queue.can_serve()) => {}
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Checks for records again before the stream is next reported as idle. A settlement can unblock records.
+    pub fn reset_idle(&self) {
+        if self.options.report_idle {
+            self.is_idle.send_replace(false);
+        }
+    }
+
+    /// The scan position and the end offset of each partition. Empty unless the worker requested idle reports.
+    fn scan_positions(&self) -> Vec<(Offset, Offset)> {
+        let position = |queue: &Arc<QueuePartition>| {
+            let end = queue.version().end;
+            (queue.table.lock().cursor(), end)
+        };
+        self.queues.iter().filter(|_| self.options.report_idle).map(position).collect()
+    }
+
+    /// Whether a scan has moved since `before` without reaching the end offset of that time. Later records do not
+    /// count, because a steady flow of excluded records would keep the stream from ever being idle.
+    fn is_scanning(&self, before: &[(Offset, Offset)]) -> bool {
+        self.scan_positions()
+            .iter()
+            .zip(before)
+            .any(|((cursor, _), (from, end))| cursor != from && cursor < end)
+    }
+
+    /// The options that the stream was opened with.
+    pub fn options(&self) -> StreamOptions {
+        self.options
     }
 
     /// The stream's group.

@@ -69,6 +69,8 @@ pub struct StreamOptions {
     pub confirms_start: bool,
     /// The stream reports the group's state first, and whenever its policy changes.
     pub report_group: bool,
+    /// The stream reports whether the leader has run out of records for the worker.
+    pub report_idle: bool,
     /// The stream fails instead of creating the group with the default policy.
     pub require_group: bool,
     /// The worker tests whether an outage is over.

@@ -12,11 +12,10 @@ use crate::record_writer::Writer;
 use crate::session::Session;
 use crate::signals::Signals;
 use crate::stdout::drain_records;
-use crate::stop::{check_count, check_readable, requested};
+use crate::stop::{IdleTimer, check_count, check_readable, requested};
 use crate::warnings::warn;
 use flotilla_client::groups::{Event, OffsetReset, State};
 use flotilla_client::{Admin, GroupConsumer, GroupOptions};
-use flotilla_types::Offset;
 use futures::StreamExt;
 use std::time::Duration;
 
@@ -149,8 +148,8 @@ async fn follow(
     printed: &mut Printed,
 ) -> Result<(), Failed> {
     let mut left = arguments.num;
-    let mut last_record = session.clock.monotonic();
-    let mut positions = Vec::new();
+    let mut timer = IdleTimer::new(arguments.idle_timeout, session.clock.monotonic());
+    let mut heartbeat_timer = IdleTimer::new(Some(Duration::ZERO), session.clock.monotonic());
     let mut hints = Hints::new(session);
     let mut out = Vec::with_capacity(1 << 16);
     while left != Some(0) {
@@ -166,23 +165,27 @@ async fn follow(
             printed.prune(consumer);
             // The time that it takes to join is not idle time.
             if consumer.state() == State::Joining && consumer.heartbeat_error().is_none() {
-                last_record = now;
+                timer.restart(now);
             }
-            // Neither is the time in which the filter skips records.
-            if consumer.filter().is_some() && update_positions(consumer, &mut positions) {
-                last_record = now;
-            }
-            if arguments.idle_timeout.is_some_and(|idle| now.since(last_record) >= idle) {
+            let failure = consumer.heartbeat_error();
+            // A failed heartbeat is retried for as long as a failed fetch.
+            let is_retrying = !heartbeat_timer.has_expired(now, true, failure.is_some());
+            let is_idle = || {
+                !is_retrying
+                    && consumer.is_idle()
+                    && consumer.heartbeat_error().is_some() == failure.is_some()
+            };
+            if let Some(errors) = timer.poll(now, is_idle, || consumer.trouble()) {
                 require_topics(admin, named_topics(arguments)).await?;
-                check_readable(&consumer.trouble())?;
-                return consumer.heartbeat_error().map_or(Ok(()), |error| Err(error.into()));
+                check_readable(&errors)?;
+                return failure.map_or(Ok(()), |error| Err(error.into()));
             }
             if hints.is_due(session) {
                 hints.print_if_changed(idle_hints(session, consumer, admin, named_topics(arguments)).await);
             }
             continue;
         }
-        last_record = now;
+        timer.restart(now);
         // These records must not be committed after an error, or after a signal during a schema request.
         printed.is_incomplete = true;
         for record in &records {
@@ -201,13 +204,6 @@ async fn follow(
         tokio::task::yield_now().await;
     }
     Ok(())
-}
-
-/// Stores the member's current positions, and returns whether they have changed.
-fn update_positions(consumer: &GroupConsumer, positions: &mut Vec<Option<Offset>>) -> bool {
-    let current =
-        consumer.assignment().iter().map(|at| consumer.position(at.topic.as_str(), at.partition)).collect();
-    std::mem::replace(positions, current) != *positions
 }
 
 /// Records written between two asks.

@@ -14,7 +14,7 @@ use crate::record_writer::{Printing, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
 use crate::stdout::drain_records;
-use crate::stop::{check_count, check_readable, requested};
+use crate::stop::{IdleTimer, check_count, check_readable, requested};
 use crate::warnings::warn;
 use clap::{Args, ValueEnum};
 use flotilla_client::{
@@ -262,7 +262,7 @@ async fn follow(
 ) -> Result<(), Failed> {
     let mut out = Vec::with_capacity(1 << 20);
     let num = stop.records;
-    let mut last_record = session.clock.monotonic();
+    let mut timer = IdleTimer::new(stop.idle, session.clock.monotonic());
     let mut hints = Hints::new(session);
     let mut processing = Vec::new();
     loop {
@@ -276,10 +276,9 @@ async fn follow(
         }
         let now = session.clock.monotonic();
         if records.is_empty() {
-            // A filter may still be scanning, or the first fetch may still be in flight.
-            if stop.idle.is_some_and(|idle| now.since(last_record) >= idle) && consumer.is_idle() {
+            if let Some(errors) = timer.poll(now, || consumer.is_idle(), || consumer.trouble()) {
                 finish_partitions(consumer, stop);
-                check_readable(&consumer.trouble())?;
+                check_readable(&errors)?;
                 return match &stop.ends {
                     Some(ends) => check_ends(ends),
                     None => check_count(progress.records, num, stop.idle),
@@ -289,7 +288,7 @@ async fn follow(
                 partition_hints(consumer.trouble()).iter().for_each(|hint| eprintln!("{hint}"));
             }
         } else {
-            last_record = now;
+            timer.restart(now);
         }
         records.retain(|record| take(stop, record));
         for record in &records {

@@ -12,7 +12,7 @@ use crate::signals::Signals;
 use clap::Args;
 use flotilla_client::Admin;
 use flotilla_client::queue::admin::{Chosen, DeadLetterRun, Progress, ReplayTo};
-use flotilla_types::Offset;
+use flotilla_types::{Offset, Rate};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -41,9 +41,9 @@ pub struct ReplayArguments {
     /// dead-lettered them receives them again
     #[arg(long)]
     republish: bool,
-    /// Maximum number of records to replay per second, such as 50/s
-    #[arg(long, value_name = "RATE", value_parser = rate)]
-    rate: Option<u32>,
+    /// Maximum replay rate, such as 50/s, 10/m or 100/15m
+    #[arg(long, value_name = "RATE", value_parser = crate::rate::records)]
+    rate: Option<Rate>,
     #[command(flatten)]
     output: OutputArgument,
 }
@@ -68,13 +68,6 @@ pub(crate) const PROGRESS: Shape = Shape {
         Column::new("failed", "number of dead letters left unchanged because of an error"),
     ],
 };
-
-fn rate(text: &str) -> Result<u32, String> {
-    match text.trim_end_matches("/s").parse::<u32>() {
-        Ok(rate) if rate > 0 => Ok(rate),
-        _ => Err(format!("{text:?} is not a valid rate, expected a positive whole number such as 50/s")),
-    }
-}
 
 impl Which {
     fn chosen(&self) -> Chosen {
@@ -118,10 +111,11 @@ pub(super) async fn replay(session: &Session, arguments: &ReplayArguments) -> Re
     let printer = arguments.output.printer(&PROGRESS)?;
     let which = &arguments.which;
     let to = if arguments.republish { ReplayTo::Topic } else { ReplayTo::Group };
-    let rate = arguments.rate.unwrap_or(0);
+    let rate = arguments.rate;
     let (group, topic) = (&which.of.group, &which.of.topic);
     let admin = session.client().await?.admin();
-    let mut run = admin.replay_dead_letters(group, topic, &which.chosen(), to, rate, which.dry_run).await?;
+    let mut run =
+        admin.replay_dead_letters_at(group, topic, &which.chosen(), to, rate, which.dry_run).await?;
     let progress = follow(session, &mut run, tells_more(session, printer.format), "replayed").await?;
     which.check_matched(&admin, progress).await?;
     printer.one(row(progress))?;
@@ -219,12 +213,6 @@ fn verdict(progress: Progress, done: &str, causes: &[(String, u64)]) -> Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn rates_are_whole_records_a_second() {
-        assert_eq!((rate("50/s"), rate("7")), (Ok(50), Ok(7)));
-        assert!(["", "0", "-1", "x", "1.5/s"].iter().all(|text| rate(text).is_err()));
-    }
 
     #[test]
     fn what_comes_while_a_question_waits_is_not_deleted() {

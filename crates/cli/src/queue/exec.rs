@@ -44,8 +44,9 @@ pub(super) async fn run(
         breaker: arguments.jobs.breaker()?,
         ..QueueOptions::default()
     };
+    let tracks_idle = arguments.idle_timeout.is_some();
     let (mut consumer, admin) = tokio::select! {
-        started = start(session, &arguments.membership, &arguments.topics, options) => started?,
+        started = start(session, &arguments.membership, &arguments.topics, options, tracks_idle) => started?,
         () = signals.any() => return Err(Failed::Interrupted),
     };
     let signals = RunnerSignals::new(signals)?;
@@ -61,14 +62,13 @@ pub(super) async fn run(
     let handle = consumer.handle();
     // Only the first branch completes.
     let ended = tokio::select! {
-        ended = consumer.run_until(runner.stopped(arguments.idle_timeout), handler) => ended.map_err(Failed::from),
+        ended = consumer.run_until(runner.stopped(&handle, arguments.idle_timeout), handler) => ended.map_err(Failed::from),
         () = runner.shutdown.handle_signals(signals, &runner.supervisor, report) => Ok(()),
         () = runner.shutdown.enforce_timeout(arguments.jobs.shutdown_timeout) => Ok(()),
         () = runner.reap_orphans() => Ok(()),
         () = runner.watch_stdout() => Ok(()),
         () = report_status(session, arguments, &handle, &admin, &runner) => Ok(()),
     };
-    let unreadable = handle.trouble();
     // After a timeout, the pending settlements are counted as unknown.
     let closed = tokio::time::timeout(CLOSE_TIMEOUT, consumer.close()).await;
     print_notices(&handle);
@@ -89,7 +89,7 @@ pub(super) async fn run(
     if state.is_output_closed || arguments.num == Some(state.started) {
         return Ok(());
     }
-    check_readable(&unreadable)?;
+    check_readable(&state.unreadable)?;
     check_count(state.started, arguments.num, arguments.idle_timeout)
 }
 

@@ -1,14 +1,18 @@
 //! `flotilla queue receive` without a settlement flag, for topics that the group does not exist in. A worker would create
 //! the group there, so the records are read as a consumer reads them.
 
-use super::worker::{Membership, write_record};
+use super::worker::{Membership, POLL_INTERVAL, write_record};
 use crate::exit::Failed;
 use crate::record_writer::Writer;
 use crate::session::Session;
 use crate::stdout::print_records;
+use crate::stop::{IdleTimer, check_readable};
 use flotilla_client::{Admin, ConsumerOptions, Filter, Position};
 use flotilla_types::Reason;
 use std::time::Duration;
+
+/// The default idle timeout of a preview.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Prints at most `most` records of the topics that the group does not exist in. Returns their number, and the other
 /// topics.
@@ -17,7 +21,7 @@ pub(super) async fn run(
     membership: &Membership,
     topics: &[String],
     writer: &Writer,
-    (most, idle): (u64, Duration),
+    (most, idle): (u64, Option<Duration>),
 ) -> Result<(u64, Vec<String>), Failed> {
     let (group, mut filter) = (&membership.group, membership.filter.filter()?);
     let client = session.client().await?;
@@ -57,11 +61,21 @@ pub(super) async fn run(
         consumer.assign_topic(topic, Position::Start).await?;
     }
     let mut shown = 0;
+    let timeout = idle.unwrap_or(IDLE_TIMEOUT);
+    let mut timer = IdleTimer::new(Some(timeout), session.clock.monotonic());
     while shown < most {
-        let records = consumer.poll_up_to((most - shown) as usize, idle).await?;
+        let records = consumer.poll_up_to((most - shown) as usize, timeout.min(POLL_INTERVAL)).await?;
+        let now = session.clock.monotonic();
         if records.is_empty() {
+            let Some(errors) = timer.poll(now, || consumer.is_idle(), || consumer.trouble()) else {
+                continue;
+            };
+            if idle.is_some() {
+                check_readable(&errors)?;
+            }
             break;
         }
+        timer.restart(now);
         for record in &records {
             writer.prepare(&client.admin(), record).await?;
         }

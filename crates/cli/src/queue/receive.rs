@@ -22,7 +22,7 @@ use crate::record_writer::{Destination, Printing, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
 use crate::stdout::print_records;
-use crate::stop::{check_count, check_readable, requested};
+use crate::stop::{IdleTimer, check_count, check_readable, requested};
 use clap::Args;
 use flotilla_client::queue::{LeasedRecord, QueueConsumer};
 use flotilla_client::{Admin, QueueOptions};
@@ -104,8 +104,6 @@ fn lease(text: &str) -> Result<Duration, String> {
 const LOOK_RECORDS: u64 = 10;
 /// Most that can be held at once.
 const LOOK_RECORDS_MAX: u64 = 10_000;
-/// Without a record for so long they are given back, unless told otherwise.
-const LOOK_IDLE: Duration = Duration::from_secs(2);
 /// Records written between two flushes.
 const MOST_AT_ONCE: usize = 1_000;
 
@@ -157,7 +155,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     let mut signals = Signals::new()?;
     let (previewed, topics) = match (&ending, left) {
         (Ending::GiveBack, Some(most)) => {
-            let idle = arguments.idle_timeout.unwrap_or(LOOK_IDLE);
+            let idle = arguments.idle_timeout;
             tokio::select! {
                 previewed = preview::run(session, &arguments.membership, &arguments.topics, &writer, (most, idle)) => previewed?,
                 stopped = requested(&mut signals) => return Err(stopped),
@@ -180,7 +178,8 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         close_timeout: CLOSE_TIMEOUT,
         ..QueueOptions::default()
     };
-    let started = start(session, &arguments.membership, &topics, options);
+    let tracks_idle = ending == Ending::GiveBack || arguments.idle_timeout.is_some();
+    let started = start(session, &arguments.membership, &topics, options, tracks_idle);
     let (mut consumer, admin) = tokio::select! {
         started = started => started?,
         () = signals.any() => return Err(Failed::Interrupted),
@@ -232,10 +231,10 @@ async fn follow(
     received: &mut Received,
 ) -> Result<(), Failed> {
     let idle = match received.ending {
-        Ending::GiveBack => Some(arguments.idle_timeout.unwrap_or(LOOK_IDLE)),
+        Ending::GiveBack => Some(arguments.idle_timeout.unwrap_or(preview::IDLE_TIMEOUT)),
         _ => arguments.idle_timeout,
     };
-    let mut last_record = session.clock.monotonic();
+    let mut timer = IdleTimer::new(idle, session.clock.monotonic());
     let mut hints = Hints::new(session);
     while received.left != Some(0) {
         let most = received.left.map_or(MOST_AT_ONCE, |left| left.min(MOST_AT_ONCE as u64) as usize);
@@ -243,17 +242,13 @@ async fn follow(
         print_notices(consumer);
         let now = session.clock.monotonic();
         if records.is_empty() {
-            if idle.is_some_and(|idle| now.since(last_record) >= idle) {
-                return if arguments.idle_timeout.is_some() {
-                    check_readable(&consumer.trouble())
-                } else {
-                    Ok(())
-                };
+            if let Some(errors) = timer.poll(now, || consumer.is_idle(), || consumer.trouble()) {
+                return if arguments.idle_timeout.is_some() { check_readable(&errors) } else { Ok(()) };
             }
             print_hints(&mut hints, session, consumer, admin, &arguments.topics).await;
             continue;
         }
-        last_record = now;
+        timer.restart(now);
         received.take(admin, records).await?;
     }
     Ok(())

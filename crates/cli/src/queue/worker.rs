@@ -55,6 +55,7 @@ pub(super) async fn start(
     membership: &Membership,
     topics: &[String],
     options: QueueOptions,
+    tracks_idle: bool,
 ) -> Result<(QueueConsumer, Admin), Failed> {
     let filter = membership.filter.filter()?;
     let client = session.client().await?;
@@ -64,7 +65,7 @@ pub(super) async fn start(
     if let Some(filter) = filter {
         builder = builder.filter(filter);
     }
-    Ok((builder.start()?, client.admin()))
+    Ok((builder.track_idle(tracks_idle).start()?, client.admin()))
 }
 
 /// Prints the worker's new notices to stderr. They are warnings, so `--no-progress` does not hide them.

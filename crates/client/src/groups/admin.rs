@@ -10,6 +10,7 @@ use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
 use crate::error::{Error, Result};
 use flotilla_filter::Filter;
+use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::v1;
 use flotilla_types::{Offset, PartitionId, TimestampMs, TopicName};
 
@@ -104,7 +105,7 @@ impl Admin {
     /// Sets the filter of an existing consumer group or queue group, or removes it if `filter` is `None`. The change
     /// applies from the group's current positions. Use [`Self::seek_group`] to receive records that were skipped.
     pub async fn set_group_filter(&self, group: &str, filter: Option<&Filter>) -> Result<GroupDescription> {
-        let filter = filter.map(super::filter::to_wire);
+        let filter = filter.map(filter_to_wire);
         self.update_group_field(
             v1::Group { group_id: group.to_owned(), filter, ..Default::default() },
             "filter",
@@ -117,7 +118,7 @@ impl Admin {
         let group = v1::Group {
             group_id: group.to_owned(),
             group_type: v1::GroupType::Consumer as i32,
-            filter: Some(super::filter::to_wire(filter)),
+            filter: Some(filter_to_wire(filter)),
             ..Default::default()
         };
         self.update_group_field(group, "filter").await

@@ -195,6 +195,18 @@ impl GroupConsumer {
         self.reader.trouble()
     }
 
+    /// Like [`Consumer::is_idle`], for the assigned partitions. It is false while the member joins the group or applies a
+    /// new assignment, unless its [heartbeats fail](GroupHandle::heartbeat_error).
+    pub fn is_idle(&self) -> bool {
+        let is_reading = self.handle.shared.look(|inside| {
+            let subscriptions = &inside.subscriptions;
+            matches!(inside.member.state(), State::Stable | State::Acknowledging)
+                && self.version == Some(subscriptions.version())
+                && subscriptions.readable().len() == subscriptions.owned().len()
+        });
+        (is_reading || self.heartbeat_error().is_some()) && self.reader.is_idle()
+    }
+
     /// Returns the truncations since the last call. See [`Consumer::take_truncations`]. The next offset commit
     /// moves the committed offset back too.
     pub fn take_truncations(&mut self) -> Vec<Truncation> {

@@ -38,7 +38,3 @@ impl GroupFilter {
         Ok(())
     }
 }
-
-pub(super) fn to_wire(filter: &Filter) -> v1::Filter {
-    v1::Filter { expression: filter.as_str().to_owned(), ..v1::Filter::default() }
-}

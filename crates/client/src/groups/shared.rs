@@ -5,13 +5,14 @@ use super::commits::Commits;
 use super::config::{GroupOptions, OffsetReset, REBALANCE_TIMEOUT};
 use super::coordinator::Coordinator;
 use super::event::{Event, Listener, TopicPartition};
-use super::filter::{self, GroupFilter};
+use super::filter::GroupFilter;
 use super::member::{Leave, Member, Request, Subscription};
 use super::subscription_state::{Key, Pending, SubscriptionState};
 use crate::client::Inner;
 use crate::error::Error;
 use crate::traces::Trail;
 use flotilla_filter::Filter;
+use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::v1;
 use flotilla_types::{Clock, Monotonic};
 use parking_lot::Mutex;
@@ -240,7 +241,7 @@ impl Shared {
         let is_join = request.epoch == 0 && request.leave.is_none();
         let (filter, is_assigned) = self.look(|inside| {
             (
-                inside.filter.current.as_ref().filter(|_| is_join).map(filter::to_wire),
+                inside.filter.current.as_ref().filter(|_| is_join).map(filter_to_wire),
                 inside.filter.is_assigned,
             )
         });

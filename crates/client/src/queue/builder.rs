@@ -44,6 +44,13 @@ impl QueueBuilder {
         self
     }
 
+    /// Enables [`QueueHandle::is_idle`](super::QueueHandle::is_idle), which costs a message from a leader whenever it
+    /// runs out of records for this worker. Default false.
+    pub fn track_idle(mut self, is_enabled: bool) -> Self {
+        self.view.tracks_idle = is_enabled;
+        self
+    }
+
     /// Replaces all options.
     pub fn options(mut self, options: QueueOptions) -> Self {
         self.options = options;

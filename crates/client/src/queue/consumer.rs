@@ -9,7 +9,7 @@ use super::topic;
 use crate::client::Inner;
 use crate::error::{Error, Result};
 use crate::task::Owned;
-use flotilla_types::TopicName;
+use flotilla_types::{PartitionId, TopicName};
 use futures::Stream;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -53,6 +53,10 @@ impl QueueConsumer {
         view: GroupView,
     ) -> Self {
         let shared = Arc::new(Shared::new(client, group, options, view));
+        // The first partition represents a topic until its metadata arrives.
+        for topic in &topics {
+            shared.set_idle(&(topic.clone(), PartitionId(0)), false);
+        }
         let mut tasks = vec![Owned::spawn(keep(Arc::clone(&shared)))];
         tasks.extend(topics.into_iter().map(|topic| Owned::spawn(topic::run(Arc::clone(&shared), topic))));
         Self { handle: QueueHandle { shared }, handler_timeout, tasks }
@@ -119,7 +123,9 @@ impl QueueConsumer {
             0 => Ok(()),
             left => {
                 let group = &shared.group;
-                let message = format!("{left} records of group {group} were not settled within {within:?}");
+                let (records, were) = if left == 1 { ("record", "was") } else { ("records", "were") };
+                let message =
+                    format!("{left} {records} of group {group} {were} not settled within {within:?}");
                 Err(Error::outcome_unknown(message))
             }
         }

@@ -8,6 +8,7 @@ use super::shared::Shared;
 use crate::admin::Admin;
 use crate::error::Error;
 use flotilla_filter::Filter;
+use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::receive_response::{GroupState, Response};
 use flotilla_types::{Reason, TopicName};
@@ -26,14 +27,14 @@ pub(crate) struct GroupView {
     /// Sent until a leader accepts it, so that a later change of the group's filter does not fail the worker.
     pub(crate) requested_filter: Option<v1::Filter>,
     pub(crate) is_canary: bool,
+    pub(crate) tracks_idle: bool,
     /// Topics for which a creation was reported. The streams of several partitions can create the group at once.
     pub(crate) reported: BTreeSet<TopicName>,
 }
 
 impl GroupView {
     pub(crate) fn request_filter(&mut self, filter: &Filter) {
-        self.requested_filter =
-            Some(v1::Filter { expression: filter.as_str().to_owned(), ..v1::Filter::default() });
+        self.requested_filter = Some(filter_to_wire(filter));
     }
 
     /// Whether a stream that created the group would lose its policy or settings.
@@ -79,7 +80,7 @@ pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
         shared.notify(Notice::CanaryShare { share: settings.canary });
     }
     if previous.is_some_and(|previous| previous.filter != settings.filter) {
-        shared.notify(Notice::FilterChanged { filter: settings.filter });
+        shared.notify(Notice::FilterChanged { filter: settings.filter.clone() });
     }
     let is_new = shared.look(|inside| {
         inside.group.custom_policy = state.custom_policy.map(QueuePolicy::from_wire);
@@ -89,6 +90,9 @@ pub(super) fn update(shared: &Shared, (topic, _): &Key, state: GroupState) {
     });
     if is_new {
         shared.notify(Notice::GroupCreated { topic: topic.clone() });
+        if let Some(filter) = settings.filter {
+            shared.notify(Notice::FilterSet { filter });
+        }
     }
 }
 

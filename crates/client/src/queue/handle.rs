@@ -35,6 +35,15 @@ impl QueueHandle {
         self.shared.look(|inside| inside.leases.counts().1)
     }
 
+    /// Whether the worker has received all records that it can get now: every partition has none left for it or has an
+    /// [error](Self::trouble), or the circuit breaker is open. It is false while a leader scans a backlog for records
+    /// that match the filter, except that older nodes do not report this.
+    ///
+    /// Always false without [`QueueBuilder::track_idle`](super::QueueBuilder::track_idle).
+    pub fn is_idle(&self) -> bool {
+        self.shared.is_idle()
+    }
+
     /// Returns the state of the circuit breaker.
     pub fn breaker(&self) -> BreakerState {
         self.shared.look(|inside| inside.breaker)

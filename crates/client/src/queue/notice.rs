@@ -39,6 +39,11 @@ pub enum Notice {
     },
     /// A probe succeeded, and the breaker closed.
     Resumed,
+    /// Follows [`Notice::GroupCreated`] if the new group has a filter.
+    FilterSet {
+        /// The filter.
+        filter: String,
+    },
 }
 
 impl fmt::Display for Notice {
@@ -53,8 +58,14 @@ impl fmt::Display for Notice {
             }
             Self::FilterChanged { filter: Some(filter) } => write!(f, "the filter is now `{filter}`"),
             Self::FilterChanged { filter: None } => f.write_str("the filter was removed"),
-Self::CanaryShare { share: Some(share) } => write!(f, "canary workers receive {share} of the records"),
-Self::CanaryShare { share: None } => f.write_str("no canary share is set, so this worker is idle; set one with `flotilla group update --canary`"),
+            Self::FilterSet { filter } => write!(f, "the filter `{filter}` applies to all its workers"),
+            Self::CanaryShare { share: Some(share) } => {
+                write!(f, "canary workers receive {share} of the records")
+            }
+            Self::CanaryShare { share: None } => f.write_str(
+                "no canary share is set, so this worker is idle; set one with \
+                 `flotilla group update --canary`",
+            ),
             Self::Resumed => f.write_str("a record succeeded, resuming"),
         }
     }

@@ -141,6 +141,7 @@ async fn moved(routes: &mut watch::Receiver<Arc<Routes>>, key: &Key, from: &Lead
 
 /// One stream, from its first message to its end. `Ok` = the leader has credit that is taken back.
 async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut Backoff) -> Result<()> {
+    shared.set_idle(key, false);
     let held = shared.look(|inside| inside.leases.open(key));
     let (requests, mut answers) = open(shared, key, connection, held).await?;
     shared.look(|inside| inside.trouble.remove(key));
@@ -148,6 +149,7 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
     let mut looks = tokio::time::interval(LEADER_CHECK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut is_taken = true;
+    let mut reports_idle = false;
     let mut needs_confirmation = shared.look(|inside| inside.group.is_canary);
     loop {
         let (reopens, is_awaiting, is_empty) = shared.look(|inside| {
@@ -169,6 +171,7 @@ async fn talk(shared: &Shared, key: &Key, connection: &Connection, backoff: &mut
                     if !matches!(answer.response, Some(Response::Group(_))) {
                         backoff.reset();
                     }
+                    track_idle(shared, key, &answer, &mut reports_idle);
                     take(shared, key, answer)?;
                 }
                 Ok(None) => return Err(Error::outcome_unknown("the leader closed the stream")),
@@ -207,6 +210,7 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
         confirms_start: true,
         canary: inside.group.is_canary,
         report_group: true,
+        report_idle: inside.group.tracks_idle,
         require_group: inside.group.must_exist(),
         probe: inside.leases.probe().into(),
     });
@@ -218,6 +222,17 @@ async fn open(shared: &Shared, key: &Key, connection: &Connection, held: Vec<Byt
         .map_err(|_| Error::outcome_unknown(format!("the stream did not open within {OPEN_TIMEOUT:?}")))?;
     let answers = opened.map_err(|status| Error::from_status(&status))?;
     Ok((requests, answers.into_inner()))
+}
+
+/// Updates the partition's idle state. A stream to an older node, which does not report it, is idle once it is open.
+fn track_idle(shared: &Shared, key: &Key, response: &v1::ReceiveResponse, reports_idle: &mut bool) {
+    match &response.response {
+        Some(Response::Group(state)) if state.report_idle => *reports_idle = true,
+        Some(Response::Group(_)) => shared.set_idle(key, true),
+        Some(Response::Idle(is_idle)) => shared.set_idle(key, *is_idle),
+        Some(Response::Deliveries(_) | Response::Settled(_)) if *reports_idle => shared.set_idle(key, false),
+        _ => {}
+    }
 }
 
 /// Takes in what the leader says.
@@ -255,8 +270,8 @@ fn take(shared: &Shared, key: &Key, answer: v1::ReceiveResponse) -> Result<()> {
             group::update(shared, key, state);
             Ok(())
         }
-        // A later version's.
-        None => Ok(()),
+        // `None` is a response of a later version.
+        Some(Response::Idle(_)) | None => Ok(()),
     }
 }
 

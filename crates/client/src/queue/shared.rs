@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::traces::Trail;
 use flotilla_types::{Monotonic, Reason};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{oneshot, watch};
 
@@ -32,6 +32,8 @@ pub(crate) struct Inside {
     errors: VecDeque<Error>,
     /// Why nothing comes from a partition at the moment.
     pub(crate) trouble: BTreeMap<Key, Error>,
+    /// Partitions whose leaders may have more records for this worker.
+    pub(crate) busy: BTreeSet<Key>,
     pub(crate) breaker: BreakerState,
     pub(crate) group: GroupView,
     pub(crate) notices: VecDeque<Notice>,
@@ -64,6 +66,7 @@ impl Shared {
             leases: Leases::new(options),
             errors: VecDeque::new(),
             trouble: BTreeMap::new(),
+            busy: BTreeSet::new(),
             breaker: BreakerState::default(),
             group: view,
             notices: VecDeque::new(),
@@ -84,6 +87,20 @@ impl Shared {
 
     pub(crate) fn now(&self) -> Monotonic {
         self.client.options.clock.monotonic()
+    }
+
+    pub(crate) fn set_idle(&self, key: &Key, is_idle: bool) {
+        self.look(|inside| if is_idle { inside.busy.remove(key) } else { inside.busy.insert(key.clone()) });
+    }
+
+    /// See [`super::QueueHandle::is_idle`].
+    pub(crate) fn is_idle(&self) -> bool {
+        self.look(|inside| {
+            let has_pending = inside.leases.held() > inside.leases.counts().0 && inside.trouble.is_empty();
+            let has_more = has_pending || inside.busy.iter().any(|key| !inside.trouble.contains_key(key));
+            let is_paused = inside.breaker == BreakerState::Open;
+            inside.group.tracks_idle && inside.errors.is_empty() && (is_paused || !has_more)
+        })
     }
 
     /// Reads, or changes what no task waits for.
@@ -196,6 +213,7 @@ impl Shared {
     pub(crate) fn leave(&self, key: &Key) {
         let over = self.change(|inside| {
             inside.trouble.remove(key);
+            inside.busy.remove(key);
             inside.group.reported.remove(&key.0);
             inside.leases.leave(key)
         });

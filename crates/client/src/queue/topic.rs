@@ -13,6 +13,7 @@ pub(super) async fn run(shared: Arc<Shared>, topic: TopicName) {
     let mut partitions: Vec<Owned> = Vec::new();
     let mut topic_id = String::new();
     let mut is_told = false;
+    let first = (topic.clone(), PartitionId(0));
     loop {
         routes.borrow_and_update();
         match shared.client.metadata.topic(topic.as_str()).await {
@@ -23,18 +24,27 @@ pub(super) async fn run(shared: Arc<Shared>, topic: TopicName) {
                     leave(&shared, &topic, &mut partitions).await;
                     topic_id.clone_from(&route.topic_id);
                 }
-                for number in partitions.len()..route.partitions.len() {
-                    let key = (topic.clone(), PartitionId(number as u32));
+                let added = partitions.len()..route.partitions.len();
+                let keys: Vec<_> = added.map(|number| (topic.clone(), PartitionId(number as u32))).collect();
+                shared.look(|inside| inside.busy.extend(keys.iter().cloned()));
+                for key in keys {
                     partitions.push(Owned::spawn(partition::run(Arc::clone(&shared), key)));
                 }
             }
             // No node has current metadata. The lookup has already waited, so this does not spin.
-            Err(error) if error.class() == Class::Retriable && !error.is_about_access() => continue,
+            Err(error) if error.class() == Class::Retriable && !error.is_about_access() => {
+                if partitions.is_empty() {
+                    shared.look(|inside| inside.trouble.insert(first.clone(), error));
+                }
+                continue;
+            }
             Err(error) => {
                 leave(&shared, &topic, &mut partitions).await;
                 if !std::mem::replace(&mut is_told, true) {
                     shared.fail(error);
                 }
+                shared.look(|inside| inside.trouble.remove(&first));
+                shared.set_idle(&first, true);
             }
         }
         if routes.changed().await.is_err() {

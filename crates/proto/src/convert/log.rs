@@ -75,6 +75,11 @@ pub fn offset_from_wire(field: &'static str, number: i64) -> Result<Offset, Inva
     count(field, number).map(Offset)
 }
 
+/// Converts a filter expression.
+pub fn filter_to_wire(expression: impl std::fmt::Display) -> v1::Filter {
+    v1::Filter { expression: expression.to_string(), ..v1::Filter::default() }
+}
+
 /// Rejects a filter that is not empty. Nodes support filters and do not call this function.
 #[doc(hidden)]
 pub fn refuse_filter(filter: Option<&v1::Filter>) -> Result<(), Invalid> {

@@ -6594,6 +6594,10 @@ pub mod receive_request {
         /// level 7. Older nodes ignore this field, so check GroupState.canary.
         #[prost(bool, tag = "12")]
         pub canary: bool,
+        /// If true, the server sends ReceiveResponse.idle. Older nodes ignore this field, so check
+        /// GroupState.report_idle.
+        #[prost(bool, tag = "13")]
+        pub report_idle: bool,
     }
     /// Delivery mode for a worker that is testing whether an outage is over. Records are delivered one
     /// at a time, avoiding the oldest, which may be a poison record.
@@ -6651,7 +6655,7 @@ pub mod receive_request {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReceiveResponse {
-    #[prost(oneof = "receive_response::Response", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "receive_response::Response", tags = "1, 2, 3, 4, 5")]
     pub response: ::core::option::Option<receive_response::Response>,
 }
 /// Nested message and enum types in `ReceiveResponse`.
@@ -6675,6 +6679,9 @@ pub mod receive_response {
         /// Confirms Open.canary.
         #[prost(bool, tag = "6")]
         pub canary: bool,
+        /// Confirms Open.report_idle.
+        #[prost(bool, tag = "7")]
+        pub report_idle: bool,
     }
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Response {
@@ -6688,6 +6695,11 @@ pub mod receive_response {
         /// Sent only if Open.report_group is set.
         #[prost(message, tag = "4")]
         Group(GroupState),
+        /// Sent only if Open.report_idle is set. True if the worker has credit and the leader has found
+        /// no record to deliver to it. This holds until the next `deliveries` or `settled`, or until
+        /// `idle` is false, which means that the leader is scanning a new backlog.
+        #[prost(bool, tag = "5")]
+        Idle(bool),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -6987,6 +6999,10 @@ pub struct ReplayDeadLettersRequest {
     pub records_per_second: i32,
     #[prost(bool, tag = "7")]
     pub validate_only: bool,
+    /// If set, replaces records_per_second. Set that field to -1, so that an older node refuses the
+    /// request instead of ignoring the limit.
+    #[prost(message, optional, tag = "8")]
+    pub rate: ::core::option::Option<Rate>,
 }
 /// Nested message and enum types in `ReplayDeadLettersRequest`.
 pub mod replay_dead_letters_request {

@@ -86,8 +86,8 @@ impl Queue for Api {
         const CALL: &str = "ReplayDeadLetters";
         let context = self.calls.stream_context(&request);
         let replay = self.calls.checked(CALL, &context, wire::replay(request.into_inner()))?;
-        let wire::Replay { selection, to, per_second, validate_only } = replay;
-        let run = self.broker.replay_dead_letters(&context, selection, to, per_second, validate_only).await;
+        let wire::Replay { selection, to, rate, validate_only } = replay;
+        let run = self.broker.replay_dead_letters(&context, selection, to, rate, validate_only).await;
         self.tell_progress(CALL, context, run)
     }
 

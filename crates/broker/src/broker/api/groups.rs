@@ -113,7 +113,11 @@ impl Broker {
                 self.core.permit(context, [(Operation::Read, Resource::topics(&prefix))])?;
             }
         }
-        self.groups.heartbeat(context, heartbeat).await
+        let id = heartbeat.group.clone();
+        let response = self.groups.heartbeat(context, heartbeat).await?;
+        // The permission may have been revoked during a long poll.
+        self.core.permit(context, [group(Operation::Read, &id)])?;
+        Ok(response)
     }
 
     /// Reports that the client connection from `address` was closed.

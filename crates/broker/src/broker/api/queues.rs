@@ -1,7 +1,7 @@
 //! Queue groups and dead letters. The requests that cover both group types are in `groups`.
 
 use crate::broker::Broker;
-use crate::broker::needs::{group, of_policy, of_replay, topic};
+use crate::broker::needs::{group, of_policy, topic};
 use crate::context::Context;
 use crate::groups::ListGroups;
 use crate::queue::{
@@ -9,7 +9,7 @@ use crate::queue::{
     QueueGroup, QueuePage, Receiver, ReplayTo, Room, Setting, Settlement, UpdateQueue,
 };
 use crate::quotas::Used;
-use flotilla_types::{Failure, GroupId, Operation, TopicName};
+use flotilla_types::{Failure, GroupId, Operation, Rate, TopicName};
 
 impl Broker {
     /// Delivers records to a worker as soon as any are available. Returns none while the caller exceeds its fetch quota,
@@ -78,11 +78,11 @@ impl Broker {
         /// workers can then no longer settle.
         delete_queue_group(group_id: &GroupId, force: bool) -> Result<(), Error>,
             needs [group(Operation::Delete, group_id)];
-        /// Replays at most `per_second` dead letters per second; 0 is unlimited. With `validate_only` it only counts them.
-        replay_dead_letters(selection: LetterSelection, to: ReplayTo, per_second: u32, validate_only: bool)
-            -> Result<LetterRun, Error>, needs of_replay(&selection, to);
+        /// Replays dead letters at up to `rate`. With `validate_only` it only counts them.
+        replay_dead_letters(selection: LetterSelection, to: ReplayTo, rate: Option<Rate>, validate_only: bool)
+            -> Result<LetterRun, Error>, needs selection.permissions(Some(to));
         /// Purges dead letters. With `validate_only` it only counts them.
         purge_dead_letters(selection: LetterSelection, validate_only: bool) -> Result<LetterRun, Error>,
-            needs [group(Operation::Delete, &selection.group), topic(Operation::Read, &selection.topic)];
+            needs selection.permissions(None);
     }
 }

@@ -16,7 +16,7 @@ use crate::queue::names::letters_group;
 use crate::queue::read::ReadRecords;
 use bytes::Bytes;
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, Monotonic, Offset, Reason, ShardId, TopicName};
+use flotilla_types::{GroupId, Monotonic, Offset, Operation, Rate, Reason, Resource, ShardId, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +45,19 @@ pub struct LetterSelection {
     pub offsets: Vec<Offset>,
 }
 
+impl LetterSelection {
+    /// The permissions for a replay to this destination, or for a purge if there is none.
+    pub(crate) fn permissions(
+        &self,
+        to: Option<ReplayTo>,
+    ) -> impl Iterator<Item = (Operation, Resource<'_>)> {
+        let topic = |operation| (operation, Resource::topic(self.topic.as_str()));
+        let on_group = if to.is_some() { Operation::Alter } else { Operation::Delete };
+        let write = (to == Some(ReplayTo::Topic)).then(|| topic(Operation::Write));
+        [(on_group, Resource::group(self.group.as_str())), topic(Operation::Read)].into_iter().chain(write)
+    }
+}
+
 /// The destination of a replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplayTo {
@@ -69,9 +82,9 @@ pub struct Progress {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
-    Count,
-    /// The rate limit is in records per second, and 0 means unlimited.
-    Replay(ReplayTo, u32),
+    /// A dry run of a replay to this destination, or of a purge.
+    Count(Option<ReplayTo>),
+    Replay(ReplayTo, Option<Rate>),
     Purge,
 }
 
@@ -79,6 +92,8 @@ enum Action {
 #[derive(Debug)]
 pub struct LetterRun {
     manager: Arc<QueueManager>,
+    context: Context,
+    selection: LetterSelection,
     action: Action,
     list: ListLetters,
     /// `None` if there have never been any dead letters.
@@ -96,40 +111,48 @@ pub struct LetterRun {
 impl QueueManager {
     pub async fn replay_dead_letters(
         self: &Arc<Self>,
-        _context: &Context,
+        context: &Context,
         selection: LetterSelection,
         to: ReplayTo,
-        per_second: u32,
+        rate: Option<Rate>,
         validate_only: bool,
     ) -> Result<LetterRun, Error> {
-        let action = if validate_only { Action::Count } else { Action::Replay(to, per_second) };
-        self.start_letter_run(selection, action).await
+        let action = if validate_only { Action::Count(Some(to)) } else { Action::Replay(to, rate) };
+        self.start_letter_run(context, selection, action).await
     }
 
     pub async fn purge_dead_letters(
         self: &Arc<Self>,
-        _context: &Context,
+        context: &Context,
         selection: LetterSelection,
         validate_only: bool,
     ) -> Result<LetterRun, Error> {
-        self.start_letter_run(selection, if validate_only { Action::Count } else { Action::Purge }).await
+        self.start_letter_run(
+            context,
+            selection,
+            if validate_only { Action::Count(None) } else { Action::Purge },
+        )
+        .await
     }
 
     async fn start_letter_run(
         self: &Arc<Self>,
+        context: &Context,
         selection: LetterSelection,
         action: Action,
     ) -> Result<LetterRun, Error> {
-        let LetterSelection { group, topic, filter, offsets } = selection;
+        let LetterSelection { group, topic, filter, offsets } = selection.clone();
         if offsets.len() > SELECTED_MAX {
             return Err(Error::invalid("stored_offsets", offsets.len(), "at most 10000"));
         }
         let shard = self.letters_shard(&group, &topic).await?;
         let page_size = match action {
             // Ten steps a second, so that the rate is even.
-            Action::Replay(_, per_second @ 1..) => (per_second as usize / 10).clamp(1, BATCH_MAX),
+            Action::Replay(_, Some(rate)) => {
+                (rate.records_in(Duration::from_millis(100)) as usize).clamp(1, BATCH_MAX)
+            }
             Action::Replay(..) => BATCH_MAX,
-            Action::Count | Action::Purge => PAGE_MAX,
+            Action::Count(_) | Action::Purge => PAGE_MAX,
         };
         let from = offsets.iter().copied().min().unwrap_or(Offset(0));
         let below = offsets.iter().copied().max().map(Offset::next);
@@ -150,6 +173,8 @@ impl QueueManager {
         }
         Ok(LetterRun {
             manager: Arc::clone(self),
+            context: context.clone(),
+            selection,
             action,
             list,
             shard,
@@ -202,6 +227,14 @@ impl LetterRun {
             self.progress.is_finished = true;
             return Ok(());
         };
+        self.throttle().await;
+        // An ACL may have been removed since the run started.
+        let to = match self.action {
+            Action::Count(to) => to,
+            Action::Replay(to, _) => Some(to),
+            Action::Purge => None,
+        };
+        self.manager.permit(&self.context, self.selection.permissions(to))?;
         let mut letters = std::mem::take(&mut self.waiting);
         if letters.is_empty() {
             let page = self.manager.call(GetLetters { shard, list: self.list.clone() }).await?;
@@ -213,7 +246,7 @@ impl LetterRun {
             letters = page.letters;
         }
         let (handled, ended) = match self.action {
-            Action::Count => (Vec::new(), Ok(())),
+            Action::Count(_) => (Vec::new(), Ok(())),
             Action::Purge => (letters.iter().map(|letter| letter.stored_offset).collect(), Ok(())),
             Action::Replay(ReplayTo::Group, _) => self.redeliver(letters).await,
             Action::Replay(ReplayTo::Topic, _) => (self.republish(&letters).await, Ok(())),
@@ -226,18 +259,17 @@ impl LetterRun {
             tokio::time::sleep(FULL_BACKOFF).await;
         }
         ended?;
-        if self.action != Action::Count {
+        if !matches!(self.action, Action::Count(_)) {
             let waiting = self.waiting.len() as u64;
             self.progress.failed = self.progress.matched - self.progress.done - waiting;
         }
         self.progress.is_finished = self.is_listed && self.waiting.is_empty();
-        self.throttle().await;
         Ok(())
     }
 
     async fn throttle(&self) {
-        if let Action::Replay(_, per_second @ 1..) = self.action {
-            let due = Duration::from_secs_f64(self.progress.done as f64 / f64::from(per_second));
+        if let Action::Replay(_, Some(rate)) = self.action {
+            let due = rate.time_for(u32::try_from(self.progress.done).unwrap_or(u32::MAX));
             let early = due.saturating_sub(self.manager.clock.monotonic().since(self.started));
             tokio::time::sleep(early).await;
         }

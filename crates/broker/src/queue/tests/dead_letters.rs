@@ -57,7 +57,7 @@ async fn dead_letters_are_listed_replayed_and_purged() {
 
     // Only counted, then back to the group, then to the end of the topic.
     let replay = async |selection, to, dry| {
-        finish(node.broker.replay_dead_letters(&context(), selection, to, 0, dry).await).await
+        finish(node.broker.replay_dead_letters(&context(), selection, to, None, dry).await).await
     };
     assert_eq!(replay(selection("", &[]), ReplayTo::Group, true).await, (3, 0, 0));
     assert_eq!(take_now(&node.broker).await, [0_u64; 0]);
@@ -104,7 +104,7 @@ async fn a_record_whose_time_was_over_is_handed_out_after_its_replay() {
     assert_eq!(take_now(&node.broker).await, [0_u64; 0]);
     assert_eq!(until_letters(&node.broker, 1).await[0].known_cause(), Some(Cause::Expired));
     let all = selection("", &[]);
-    let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Group, 0, false).await;
+    let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Group, None, false).await;
     assert_eq!(finish(run).await, (1, 1, 0));
     assert_eq!(offsets(&take(&node.broker, 1).await), [0]);
 }
@@ -144,9 +144,67 @@ async fn a_replay_keeps_to_its_rate() {
     until_letters(&node.broker, 3).await;
     let begun = node.clock.monotonic();
     let all = selection("", &[]);
-    let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Group, 1, false).await;
+    let run =
+        node.broker.replay_dead_letters(&context(), all, ReplayTo::Group, "10/m".parse().ok(), false).await;
     assert_eq!(finish(run).await, (3, 3, 0));
-    assert!(node.clock.monotonic().since(begun) >= Duration::from_secs(3));
+    assert_eq!(node.clock.monotonic().since(begun).as_secs(), 12, "no wait follows the last record");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_call_fails_after_its_acl_is_removed_and_takes_no_record() {
+    for call in ["pull", "receive", "replay", "purge"] {
+        for revoked in ["topic:*", "group:*"] {
+            let node = node_with(&["a", "b"]).await;
+            let (broker, admin) = (&node.broker, crate::testing::administrator());
+            reject_all(&node).await;
+            until_letters(broker, 2).await;
+            let rule = |resource: &str| crate::admin::Rule {
+                principal: "billing".to_owned(),
+                resource: resource.parse().unwrap(),
+                operations: "read,alter,delete".parse().unwrap(),
+            };
+            let caller = node.reader_ahead_by(Duration::ZERO).await;
+            broker.grant(&admin, rule("topic:*")).await.unwrap();
+            broker.grant(&admin, rule("group:*")).await.unwrap();
+            let all = selection("", &[]);
+            let wait = async {
+                match call {
+                    "pull" => broker.pull(&caller, pull(1)).await.err(),
+                    "receive" => {
+                        let stream = broker.receive(&caller, open("one", Vec::new())).await.unwrap();
+                        stream.next(Room { records: 1, bytes: 1 }).await.err()
+                    }
+                    "replay" => {
+                        let run = broker.replay_dead_letters(
+                            &caller,
+                            all,
+                            ReplayTo::Group,
+                            "1/m".parse().ok(),
+                            false,
+                        );
+                        let mut run = run.await.unwrap();
+                        assert_eq!(run.next().await.unwrap().unwrap().done, 1);
+                        assert_eq!(take_now(broker).await, [0]);
+                        run.next().await.unwrap().err()
+                    }
+                    _ => {
+                        let mut run = broker.purge_dead_letters(&caller, all, false).await.unwrap();
+                        tokio::time::sleep(Duration::from_secs(5)).await;
+                        run.next().await.unwrap().err()
+                    }
+                }
+            };
+            let revoke = async {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                broker.revoke(&admin, rule(revoked)).await.unwrap();
+                node.produce(batch(&topic(), &["secret"], None)).await.unwrap();
+            };
+            let (error, ()) = tokio::join!(wait, revoke);
+            assert!(matches!(error, Some(Error::Denied(_))), "{call}, {revoked}: {error:?}");
+            let available = take_now(broker).await;
+            assert!(available.contains(&2) && !available.contains(&1), "{call}, {revoked}: {available:?}");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -169,7 +227,7 @@ async fn a_replay_waits_until_its_group_has_room() {
         queue.settle_all((from..to).map(reopen).collect()).await.unwrap();
     }
     let all = selection("", &[]);
-    let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Group, 0, false).await;
+    let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Group, None, false).await;
     let mut run = run.unwrap();
     let told = |progress: Progress| (progress.done, progress.failed, progress.is_finished);
     assert_eq!(told(run.next().await.unwrap().unwrap()), (0, 0, false));
@@ -184,7 +242,7 @@ async fn a_replay_does_not_make_a_deleted_group_again() {
     until_letters(&node.broker, 1).await;
     node.broker.delete_queue_group(&context(), &group(), true).await.unwrap();
     let all = selection("", &[]);
-    let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Group, 0, false).await;
+    let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Group, None, false).await;
     let refused = run.unwrap().next().await.unwrap().unwrap_err().describe();
     assert_eq!(refused.reason, Reason::NotFound);
     assert_eq!(node.broker.get_queue_group(&context(), &group()).await.unwrap(), None);
@@ -202,7 +260,7 @@ async fn a_replay_does_not_wait_for_a_full_disk_with_every_letter() {
     until_letters(&node.broker, 3).await;
     node.broker.core.disk.observe(DiskUsage { total: 100 << 30, free: 9 << 30, used: 0, reserved: 0 });
     let (all, begun) = (selection("", &[]), node.clock.monotonic());
-    let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Topic, 0, false).await;
+    let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Topic, None, false).await;
     assert_eq!(finish(run).await, (3, 0, 3));
     assert!(node.clock.monotonic().since(begun) < Duration::from_secs(10), "two tries take that long");
 }
@@ -225,7 +283,7 @@ async fn a_record_that_fails_too_often_goes_where_the_policy_says() {
     assert_eq!((dead.reason.as_str(), dead.stored_in.0.as_str()), ("last", "dead"));
     assert!(!dead.is_copy && !holds(&dead.record, b'a'), "it only says where the record is");
     let all = selection("", &[]);
-    let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Topic, 0, false).await;
+    let run = node.broker.replay_dead_letters(&context(), all, ReplayTo::Topic, None, false).await;
     assert_eq!(finish(run).await, (1, 1, 0));
     let copy = take(&node.broker, 1).await.remove(0);
     assert!(copy.offset == Offset(1) && holds(&copy.record, b'a'));
@@ -279,7 +337,9 @@ async fn dead_letters_keep_their_schema_id_and_are_not_validated() {
         take(&node.broker, 3).await.iter().map(|delivery| says(delivery, Outcome::Reject)).collect();
     node.broker.settle(&context(), &group(), rejections).await.unwrap();
     assert!(until_letters(&node.broker, 3).await.iter().map(|letter| letter.schema_id).eq(ids));
-    finish(node.broker.replay_dead_letters(&context(), selection("", &[]), ReplayTo::Topic, 0, false).await)
-        .await;
+    finish(
+        node.broker.replay_dead_letters(&context(), selection("", &[]), ReplayTo::Topic, None, false).await,
+    )
+    .await;
     assert!(take(&node.broker, 3).await.iter().map(|delivery| delivery.schema_id).eq(ids));
 }

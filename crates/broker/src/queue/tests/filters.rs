@@ -209,3 +209,30 @@ async fn a_filter_requires_its_feature_level() {
     }
     assert_eq!(broker.get_queue_group(&context(), &new).await.unwrap(), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_is_idle_only_after_a_complete_scan() {
+    let node = node_with(&[]).await;
+    configure(&node.broker, by_key()).await;
+    set(&node.broker, only("a")).await;
+    let mut excluded = keyed("b");
+    record::add_bytes(&mut excluded, 4, &vec![0; 300 << 10]);
+    // More than one request scans.
+    for _ in 0..40 {
+        append(&node, std::slice::from_ref(&excluded)).await;
+    }
+    append(&node, &[keyed("a"), keyed("a")]).await;
+    let options = StreamOptions { report_idle: true, ..StreamOptions::default() };
+    let stream = node.broker.receive(&context(), Open { options, ..open("one", Vec::new()) }).await.unwrap();
+    let room = Room { records: 10, bytes: usize::MAX };
+    for offset in [40, 41] {
+        let Ok(Event::Records(records)) = stream.next(room).await else { panic!("expected record {offset}") };
+        assert_eq!(offsets(&records), [offset]);
+        assert_eq!(stream.next(room).await, Ok(Event::Idle(true)));
+        assert_eq!(settle(&node.broker, says(&records[0], Outcome::Ack)).await, None);
+        stream.reset_idle();
+    }
+    assert_eq!(stream.next(room).await, Ok(Event::Idle(true)));
+    append(&node, &[keyed("b")]).await;
+    assert!(tokio::time::timeout(Duration::from_secs(5), stream.next(room)).await.is_err(), "it stays idle");
+}

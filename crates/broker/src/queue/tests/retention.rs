@@ -61,7 +61,7 @@ async fn take_and(node: &Node, outcome: Outcome) -> Delivery {
 /// Replays all dead letters. Returns how many were sent, and the causes of failures.
 async fn replay(node: &Node, to: ReplayTo) -> (u64, Vec<(String, u64)>) {
     let all = LetterSelection { group: group(), topic: topic(), filter: String::new(), offsets: Vec::new() };
-    let mut run = node.broker.replay_dead_letters(&context(), all, to, 0, false).await.unwrap();
+    let mut run = node.broker.replay_dead_letters(&context(), all, to, None, false).await.unwrap();
     let mut last = Progress::default();
     while let Some(progress) = run.next().await {
         last = progress.unwrap();
@@ -101,7 +101,7 @@ pub(super) async fn replay_letter(node: &Node, offset: u64) {
     let offsets = vec![Offset(offset)];
     let selection = LetterSelection { group: group(), topic: topic(), filter: String::new(), offsets };
     let mut run =
-        node.broker.replay_dead_letters(&context(), selection, ReplayTo::Group, 0, false).await.unwrap();
+        node.broker.replay_dead_letters(&context(), selection, ReplayTo::Group, None, false).await.unwrap();
     while let Some(progress) = run.next().await {
         assert_eq!(progress.unwrap().failed, 0);
     }

@@ -8,9 +8,10 @@ use crate::exit::Failed;
 use crate::queue::worker::write;
 use crate::record_writer::Writer;
 use crate::stdout::{self, is_closed};
+use crate::stop::{IdleTimer, PartitionError};
 use flotilla_client::Admin;
-use flotilla_client::queue::{HandlerError, LeasedRecord};
-use flotilla_types::{Clock, Monotonic, duration};
+use flotilla_client::queue::{HandlerError, LeasedRecord, QueueHandle};
+use flotilla_types::{Clock, duration};
 use std::io;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -55,8 +56,10 @@ pub(super) struct State {
     pub(super) schema_error: Option<Failed>,
     /// The worker's stdout has no reader, or a job failed while its stderr had none.
     pub(super) is_output_closed: bool,
-    /// When the last job ended.
-    idle_since: Monotonic,
+    /// The partitions that were unavailable when the idle timeout expired.
+    pub(super) unreadable: Vec<PartitionError>,
+    /// Restarted when a job ends.
+    idle: IdleTimer,
 }
 
 /// What ended a job.
@@ -89,7 +92,7 @@ impl Runner {
             job_timeout: options.job_timeout,
             grace_period: options.grace_period,
             jobs_max,
-            state: Mutex::new(State { idle_since: clock.monotonic(), ..State::default() }),
+            state: Mutex::default(),
             clock,
             declined: Notify::new(),
         })
@@ -104,14 +107,22 @@ impl Runner {
         !is_broken && !self.shutdown.has_started() && self.jobs_max.is_none_or(|max| state.started < max)
     }
 
-    /// Waits until no more jobs may start, or none has run for `idle_timeout`.
-    pub(super) async fn stopped(&self, idle_timeout: Option<Duration>) {
+    /// Waits until no more jobs may start, or the worker is idle and none has run for `idle_timeout`.
+    pub(super) async fn stopped(&self, worker: &QueueHandle, idle_timeout: Option<Duration>) {
+        self.state().idle = IdleTimer::new(idle_timeout, self.clock.monotonic());
         loop {
             {
-                let state = self.state();
-                let idle = self.clock.monotonic().since(state.idle_since);
-                let is_idle = state.running == 0 && idle_timeout.is_some_and(|limit| idle >= limit);
-                if is_idle || !self.may_start(&state) {
+                let mut state = self.state();
+                if !self.may_start(&state) {
+                    return;
+                }
+                // A record is in flight before its job starts, and until it is settled.
+                let is_idle = || worker.in_work() == 0 && worker.is_idle();
+                if state.running == 0
+                    && let Some(errors) =
+                        state.idle.poll(self.clock.monotonic(), is_idle, || worker.trouble())
+                {
+                    state.unreadable = errors;
                     return;
                 }
             }
@@ -159,7 +170,7 @@ impl Runner {
         };
         let mut state = self.state();
         state.running -= 1;
-        state.idle_since = self.clock.monotonic();
+        state.idle.restart(self.clock.monotonic());
         result
     }
 

@@ -5,9 +5,11 @@ use crate::call::{Repeat, anywhere};
 use crate::error::{Error, Result};
 use crate::queue::wire::{headers, queue};
 use crate::record::{Record, RecordTimes};
+use flotilla_proto::convert::queue::rate_to_wire;
 use flotilla_proto::convert::timestamp_from_wire;
 use flotilla_proto::v1;
-use flotilla_types::{Offset, PartitionId, Reason, TimestampMs};
+use flotilla_types::rate::whole_per_second;
+use flotilla_types::{Offset, PartitionId, Rate, Reason, TimestampMs};
 use tonic::Streaming;
 
 /// Dead letters in one answer.
@@ -353,7 +355,23 @@ impl Admin {
         records_per_second: u32,
         validate_only: bool,
     ) -> Result<DeadLetterRun> {
+        let rate = Rate::per_second(records_per_second);
+        self.replay_dead_letters_at(group, topic, chosen, to, rate, validate_only).await
+    }
+
+    /// Like [`Self::replay_dead_letters`], with any rate. An older node refuses a rate that is not a whole number of
+    /// records per second.
+    pub async fn replay_dead_letters_at(
+        &self,
+        group: &str,
+        topic: &str,
+        chosen: &Chosen,
+        to: ReplayTo,
+        rate: Option<Rate>,
+        validate_only: bool,
+    ) -> Result<DeadLetterRun> {
         use v1::replay_dead_letters_request::Mode;
+        let whole = rate.map_or(Some(0), |rate| whole_per_second(rate.records().into(), rate.period()));
         chosen.check()?;
         let (filter, stored_offsets) = chosen.to_wire();
         let mode = match to {
@@ -366,14 +384,22 @@ impl Admin {
             filter,
             stored_offsets,
             mode: mode as i32,
-            records_per_second: i32::try_from(records_per_second).unwrap_or(i32::MAX),
+            records_per_second: whole.map_or(-1, |records| i32::try_from(records).unwrap_or(i32::MAX)),
+            rate: rate.map(rate_to_wire),
             validate_only,
         };
         let answer = anywhere(self.inner(), Repeat::WhileNothingHappened, |channel| {
             let request = request.clone();
             async move { queue(channel).replay_dead_letters(request).await }
         });
-        Ok(DeadLetterRun { answers: answer.await?, is_finished: false, failures: Vec::new() })
+        let answers = answer.await.map_err(|error| {
+            if error.metadata().get("field").is_none_or(|field| field != "records_per_second") {
+                return error;
+            }
+            let message = "the node supports only whole numbers of records per second; upgrade the cluster";
+            Error::fatal(Reason::UnsupportedVersion, message)
+        })?;
+        Ok(DeadLetterRun { answers, is_finished: false, failures: Vec::new() })
     }
 
     /// Permanently deletes dead letters. With `validate_only`, only counts them.

@@ -1,6 +1,7 @@
 //! The optional settings of a queue group, which a policy update does not replace.
 
 use flotilla_filter::Filter;
+use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::convert::queue::{rate_from_wire, rate_to_wire};
 use flotilla_proto::v1;
 use flotilla_types::{Rate, Share};
@@ -32,7 +33,7 @@ impl QueueSettings {
     }
 
     pub(crate) fn filter_to_wire(&self) -> Option<v1::Filter> {
-        self.filter.clone().map(|expression| v1::Filter { expression, ..v1::Filter::default() })
+        self.filter.as_ref().map(filter_to_wire)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The state of a `Log.Consume` stream: positions, credit, and batches that wait for credit.
 
-use crate::grpc::count;
+use crate::grpc::credit::Credit;
 use crate::grpc::fetch_wire::{fetched_to_wire, isolation, partition_from_wire};
 use flotilla_broker::fetch::{self, FetchPartition, FetchedBatch, FetchedPartition, Isolation};
 use flotilla_filter::Filter;
@@ -115,7 +115,7 @@ impl Subscription {
     pub fn request(&self) -> fetch::Request {
         let is_fetch = self.step() == Step::Fetch;
         let partitions = self.partitions.values().filter(|partition| !(is_fetch && partition.is_paused));
-        let bytes = self.credit.bytes.and_then(|bytes| usize::try_from(bytes).ok());
+        let bytes = self.credit.remaining().map(|(_, bytes)| bytes);
         fetch::Request {
             partitions: partitions.map(|partition| partition.request.clone()).collect(),
             min_bytes: 1,
@@ -181,7 +181,7 @@ impl Subscription {
             return None;
         }
         let mut result = self.pending.pop_front()?;
-        let covered = result.batches.iter().take_while(|batch| self.credit.spend(batch)).count();
+        let covered = result.batches.iter().take_while(|batch| try_spend(&mut self.credit, batch)).count();
         let remainder = result.batches.split_off(covered);
         if let Some(last) = result.batches.last().filter(|_| !remainder.is_empty()) {
             self.pending.push_back(FetchedPartition { batches: remainder, ..result.clone() });
@@ -219,39 +219,11 @@ fn partitions_from_wire(wire: Vec<v1::FetchPartition>) -> Result<BTreeMap<Key, P
     Ok(partitions)
 }
 
-/// The remaining credit. A unit is `None`, and no limit, until the client grants credit in it. Batches are not split, so
-/// unlike a queue worker's credit, it can be negative.
-#[derive(Default)]
-struct Credit {
-    bytes: Option<i64>,
-    records: Option<i64>,
-}
-
-impl Credit {
-    fn add(&mut self, more: v1::Credit) -> Result<(), Invalid> {
-        let units = [
-            (&mut self.bytes, more.bytes, "credit.bytes"),
-            (&mut self.records, more.records, "credit.records"),
-        ];
-        for (credit, more, field) in units {
-            if count::<_, u64>(field, more)? > 0 {
-                *credit = Some(credit.unwrap_or(0).saturating_add(more));
-            }
-        }
-        Ok(())
+/// Returns `false` if the batch has to wait.
+fn try_spend(credit: &mut Credit, batch: &FetchedBatch) -> bool {
+    let is_available = credit.is_available();
+    if is_available {
+        credit.spend(batch.header.record_count as usize, batch.body.len());
     }
-
-    fn is_available(&self) -> bool {
-        self.bytes.into_iter().chain(self.records).min().is_some_and(|lowest| lowest > 0)
-    }
-
-    /// Returns `false` if the batch has to wait.
-    fn spend(&mut self, batch: &FetchedBatch) -> bool {
-        let is_available = self.is_available();
-        if is_available {
-            self.bytes = self.bytes.map(|credit| credit - batch.body.len() as i64);
-            self.records = self.records.map(|credit| credit - i64::from(batch.header.record_count));
-        }
-        is_available
-    }
+    is_available
 }

@@ -1,8 +1,9 @@
 //! Conversions for queue groups in `flotilla.v1.Groups`.
 
-use super::wire::{filter_from_wire, filter_to_wire, group_id, policy_from_wire, policy_to_wire};
+use super::wire::{filter_from_wire, group_id, policy_from_wire, policy_to_wire};
 use crate::grpc::groups::wire::state_to_wire;
 use flotilla_broker::queue::{ListedQueue, PartitionStats, QueueGroup, Setting, UpdateQueue};
+use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::convert::queue::{rate_from_wire, rate_to_wire, share_from_wire};
 use flotilla_proto::convert::{self, Invalid, duration_to_wire, timestamp_to_wire};
 use flotilla_proto::v1;
@@ -86,7 +87,7 @@ pub(in crate::grpc) fn group_to_wire(group: QueueGroup) -> v1::Group {
     v1::Group {
         positions: group.partitions.iter().map(position_to_wire).collect(),
         queue_policy: Some(policy_to_wire(&group.policy)),
-        filter: filter_to_wire(&group.settings),
+        filter: group.settings.filter.as_ref().map(filter_to_wire),
         max_rate: group.settings.max_rate.map(rate_to_wire),
         canary_percent: group.settings.canary.map(Share::percent),
         warnings: group

@@ -5,11 +5,13 @@
 //! [`SETTLING_MAX`] messages; beyond that nothing is read, and HTTP/2 holds the worker back.
 
 use super::wire;
+use crate::grpc::credit::Credit;
 use crate::grpc::{Api, STOPPING};
 use crate::shutdown::Phase;
-use flotilla_broker::queue::{Delivery, Error, Event, Policy, Receiver, Room};
+use flotilla_broker::queue::{Error, Event, Policy, Receiver, Room};
 use flotilla_broker::{Context, forward};
 use flotilla_proto::convert::Invalid;
+use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::convert::queue::rate_to_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::receive_request::Request;
@@ -81,6 +83,7 @@ impl Stream {
                 why = &mut self.closing => return Err(Status::unavailable(why)),
                 Some(settled) = worker.settling.next(), if !worker.settling.is_empty() => {
                     let settled = settled.map_err(|error| refuse(&self.api, &self.context, &error))?;
+                    worker.receiver.reset_idle();
                     return Ok(Some(Response::Settled(settled)));
                 }
                 event = next_of(&mut worker.event), if !worker.has_half_closed => {
@@ -131,7 +134,7 @@ async fn open(api: &Api, context: &Context, first: v1::ReceiveRequest) -> Result
     };
     let mut credit = Credit::default();
     let is_canary = asked.canary;
-    let read = credit.add(asked.credit).and_then(|()| wire::open(asked));
+    let read = credit.add(asked.credit.unwrap_or_default()).and_then(|()| wire::open(asked));
     let open = read.map_err(|invalid| refuse(api, context, &invalid))?;
     let (broker, caller) = (Arc::clone(&api.broker), context.clone());
     let received = in_task(async move { broker.receive(&caller, open).await }).await;
@@ -144,7 +147,8 @@ impl Worker {
     /// Waits for the next event, unless it does already.
     fn listen(&mut self, (api, context): (&Api, &Context)) {
         if self.event.is_none() {
-            let (receiver, room) = (Arc::clone(&self.receiver), self.credit.room());
+            let (records, bytes) = self.credit.remaining().unwrap_or_default();
+            let (receiver, room) = (Arc::clone(&self.receiver), Room { records, bytes });
             let (broker, context) = (Arc::clone(&api.broker), context.clone());
             let event = async move { broker.receive_next(&context, &receiver, room).await };
             self.event = Some(event.boxed());
@@ -154,13 +158,15 @@ impl Worker {
     fn tell(&mut self, event: Event) -> Response {
         match event {
             Event::Records(records) => {
-                self.credit.spend(&records);
+                self.credit.spend(records.len(), records.iter().map(|delivery| delivery.record.len()).sum());
+                self.credit.clear_deficit();
                 let deliveries = records.into_iter().map(wire::delivery_to_wire).collect();
                 Response::Deliveries(v1::Deliveries { deliveries })
             }
             Event::Lost(delivery_ids) => Response::LeaseLost(v1::LeaseLost { delivery_ids }),
+            Event::Idle(is_idle) => Response::Idle(is_idle),
             Event::Group { created, policy, settings } => {
-                let filter = wire::filter_to_wire(&settings);
+                let filter = settings.filter.as_ref().map(filter_to_wire);
                 let custom_policy = (policy != Policy::default()).then(|| wire::policy_to_wire(&policy));
                 Response::Group(v1::receive_response::GroupState {
                     created,
@@ -169,6 +175,7 @@ impl Worker {
                     max_rate: settings.max_rate.map(rate_to_wire),
                     canary_percent: settings.canary.map(Share::percent),
                     canary: self.is_canary,
+                    report_idle: self.receiver.options().report_idle,
                 })
             }
         }
@@ -177,8 +184,8 @@ impl Worker {
     fn take(&mut self, (api, context): (&Api, &Context), message: v1::ReceiveRequest) -> Result<(), Invalid> {
         match message.request {
             Some(Request::Credit(credit)) => {
-                let had_room = self.credit.has_room();
-                self.credit.add(Some(credit))?;
+                let had_room = self.credit.is_available();
+                self.credit.add(credit)?;
                 if !had_room {
                     self.event = None;
                 }
@@ -196,68 +203,5 @@ impl Worker {
             None => return Err(Invalid::missing("request")),
         }
         Ok(())
-    }
-}
-
-/// What a worker takes. Absent = it never said how much of this, which is no limit if it said how much of the other.
-#[derive(Clone, Copy, Debug, Default)]
-struct Credit {
-    records: Option<u64>,
-    bytes: Option<u64>,
-}
-
-impl Credit {
-    fn add(&mut self, more: Option<v1::Credit>) -> Result<(), Invalid> {
-        let Some(v1::Credit { bytes, records }) = more else { return Ok(()) };
-        let fields =
-            [(&mut self.records, records, "credit.records"), (&mut self.bytes, bytes, "credit.bytes")];
-        for (credit, more, field) in fields {
-            match u64::try_from(more) {
-                Ok(0) => {}
-                Ok(more) => *credit = Some(credit.unwrap_or(0).saturating_add(more)),
-                Err(_) => return Err(Invalid::new(field, format!("is {more}, expected at least 0"))),
-            }
-        }
-        Ok(())
-    }
-
-    fn room(self) -> Room {
-        let has_any = self.records.is_some() || self.bytes.is_some();
-        let of = |credit: Option<u64>| credit.unwrap_or(if has_any { u64::MAX } else { 0 }) as usize;
-        Room { records: of(self.records), bytes: of(self.bytes) }
-    }
-
-    fn has_room(self) -> bool {
-        let room = self.room();
-        room.records > 0 && room.bytes > 0
-    }
-
-    fn spend(&mut self, records: &[Delivery]) {
-        let bytes: u64 = records.iter().map(|delivery| delivery.record.len() as u64).sum();
-        self.records = self.records.map(|credit| credit.saturating_sub(records.len() as u64));
-        self.bytes = self.bytes.map(|credit| credit.saturating_sub(bytes));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn credit_is_added_to_what_is_left() {
-        let more = |records, bytes| Some(v1::Credit { bytes, records });
-        let mut credit = Credit::default();
-        assert!(!credit.has_room());
-        credit.add(None).unwrap();
-        credit.add(more(2, 0)).unwrap();
-        assert_eq!(credit.room(), Room { records: 2, bytes: usize::MAX });
-        credit.add(more(1, 10)).unwrap();
-        assert_eq!(credit.room(), Room { records: 3, bytes: 10 });
-        credit.bytes = Some(0);
-        assert!(!credit.has_room());
-        credit.add(more(0, 5)).unwrap();
-        assert!(credit.has_room());
-        assert_eq!(credit.add(more(-1, 0)).unwrap_err().field, "credit.records");
-        assert_eq!(credit.add(more(0, -1)).unwrap_err().field, "credit.bytes");
     }
 }

@@ -9,17 +9,18 @@ use crate::grpc::count;
 use crate::grpc::groups::wire::named;
 use flotilla_broker::queue::{
     DeadLetter, Delivery, LetterRun, LetterSelection, ListLetters, Open, Outcome, PartitionStats, Probe,
-    Progress, Pull, ReplayTo, Settings, Settlement, Side, SideStats, StreamOptions,
+    Progress, Pull, ReplayTo, Settlement, Side, SideStats, StreamOptions,
 };
 use flotilla_filter::Filter;
 use flotilla_proto::convert::log::offset_from_wire;
+use flotilla_proto::convert::queue::rate_from_wire;
 use flotilla_proto::convert::{
     self, Invalid, duration_from_wire, duration_to_wire, errors, timestamp_to_wire,
 };
 use flotilla_proto::v1;
 use flotilla_proto::v1::replay_dead_letters_request::Mode;
 use flotilla_proto::v1::settle_request;
-use flotilla_types::{GroupId, MemberId, Offset, TopicName};
+use flotilla_types::{GroupId, MemberId, Offset, Rate, TopicName};
 use prost::Message;
 use std::time::Duration;
 
@@ -61,6 +62,7 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
         options: StreamOptions {
             confirms_start: wire.confirms_start,
             report_group: wire.report_group,
+            report_idle: wire.report_idle,
             require_group: wire.require_group,
             probe,
             side: side(wire.canary),
@@ -70,10 +72,6 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
 
 pub fn filter_from_wire(field: &'static str, wire: Option<v1::Filter>) -> Result<Option<Filter>, Invalid> {
     crate::grpc::filter::from_wire(wire).map_err(|error| Invalid::new(field, format!("is invalid: {error}")))
-}
-
-pub fn filter_to_wire(settings: &Settings) -> Option<v1::Filter> {
-    settings.filter.clone().map(|expression| v1::Filter { expression, ..v1::Filter::default() })
 }
 
 pub fn settlement(wire: settle_request::Settlement) -> Result<Settlement, Invalid> {
@@ -172,7 +170,7 @@ fn selection((group, topic, filter, offsets): Which) -> Result<LetterSelection, 
 pub struct Replay {
     pub selection: LetterSelection,
     pub to: ReplayTo,
-    pub per_second: u32,
+    pub rate: Option<Rate>,
     pub validate_only: bool,
 }
 
@@ -182,10 +180,17 @@ pub fn replay(wire: v1::ReplayDeadLettersRequest) -> Result<Replay, Invalid> {
         Ok(Mode::Republish) => ReplayTo::Topic,
         Err(_) => return Err(Invalid::unknown("mode", wire.mode)),
     };
+    let rate = match wire.rate {
+        Some(rate) => Some(rate_from_wire(rate).map_err(|invalid| {
+            let field = if invalid.field.ends_with("period") { "rate.period" } else { "rate" };
+            Invalid { field, ..invalid }
+        })?),
+        None => Rate::per_second(count("records_per_second", wire.records_per_second)?),
+    };
     Ok(Replay {
         selection: selection((wire.group_id, wire.topic, wire.filter, wire.stored_offsets))?,
         to,
-        per_second: count("records_per_second", wire.records_per_second)?,
+        rate,
         validate_only: wire.validate_only,
     })
 }

@@ -5,6 +5,7 @@ use flotilla_broker::groups::{
     Seeked,
 };
 use flotilla_broker::routes::Routes;
+use flotilla_proto::convert::log::filter_to_wire;
 use flotilla_proto::convert::{duration_to_wire, errors, timestamp_to_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::group::State as WireState;
@@ -86,10 +87,6 @@ pub fn group_to_wire(group: Group) -> v1::Group {
         filter: group.filter.map(filter_to_wire),
         paused_until: group.paused_until.map(timestamp_to_wire),
     }
-}
-
-fn filter_to_wire(expression: String) -> v1::Filter {
-    v1::Filter { expression, ..v1::Filter::default() }
 }
 
 fn names(topics: &[TopicName]) -> Vec<String> {
