@@ -2,10 +2,12 @@
 
 mod parse;
 
+mod bundle;
 mod compare;
 mod read;
 mod write;
 
+pub(crate) use bundle::bundle;
 pub(crate) use compare::compare;
 pub(crate) use parse::parse;
 pub(crate) use read::{decode, validate};

@@ -137,3 +137,12 @@ fn find_value(text: &str, mut matches: impl FnMut(&[Segment]) -> bool) -> Option
     }
     None
 }
+
+/// Whether data contains what looks like a JSON Reference. Many tools would fetch it, even from an example.
+pub(crate) fn contains_reference(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(contains_reference),
+        Value::Object(members) => members.contains_key("$ref") || members.values().any(contains_reference),
+        _ => false,
+    }
+}

@@ -8,6 +8,7 @@ mod keywords;
 mod resolve;
 mod unevaluated;
 
+mod bundle;
 mod close;
 mod compare;
 mod containment;
@@ -15,6 +16,7 @@ mod emit;
 mod prove;
 mod view;
 
+pub(crate) use bundle::bundle;
 pub(crate) use compare::compare;
 
 use crate::document::{Document, excess_nesting};

@@ -27,6 +27,7 @@
 
 mod schema;
 
+mod bundle;
 mod codec;
 mod compatibility;
 mod error;
@@ -43,6 +44,7 @@ mod document;
 #[cfg(test)]
 mod tests;
 
+pub use bundle::Bundle;
 pub use codec::Codec;
 pub use compatibility::{BreakingChange, Compatibility, Direction, Strictness};
 pub use error::{ParseError, Position, ValueError};

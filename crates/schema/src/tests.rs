@@ -1,6 +1,7 @@
 //! Tests of the public API. JSON in these tests is written with single quotes.
 
 mod bounds;
+mod bundled;
 mod changes;
 mod generators;
 mod normalized;

@@ -137,7 +137,7 @@ impl<'a> Emitter<'a> {
     }
 }
 
-fn push(list: &mut Value, item: Value) {
+pub(super) fn push(list: &mut Value, item: Value) {
     match list {
         Value::Array(items) => items.push(item),
         _ => *list = Value::Array(vec![item]),

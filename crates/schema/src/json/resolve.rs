@@ -17,8 +17,26 @@ const DEFAULT_BASE: &str = "json-schema:///";
 /// Distinct patterns. A short pattern can compile to a large program.
 const PATTERNS_MAX: usize = 128;
 
+/// The JSON from which each node was built.
+pub(super) type Declarations<'a> = BTreeMap<NodeId, &'a Value>;
+
 /// Returns the graph and the indexes of the documents that it uses.
 pub(super) fn resolve(documents: &[Document<'_>], cache: &PatternCache) -> Result<(Graph, BTreeSet<usize>)> {
+    run(documents, cache).map(|(resolver, used)| (resolver.graph, used))
+}
+
+pub(super) fn resolve_with_declarations<'a>(
+    documents: &'a [Document<'a>],
+    cache: &'a PatternCache,
+) -> Result<(Graph, Declarations<'a>)> {
+    let (Resolver { graph, origins, .. }, _) = run(documents, cache)?;
+    Ok((graph, origins.into_iter().map(|(id, origin)| (id, origin.value)).collect()))
+}
+
+fn run<'a>(
+    documents: &'a [Document<'a>],
+    cache: &'a PatternCache,
+) -> Result<(Resolver<'a>, BTreeSet<usize>)> {
     let mut resolver = Resolver {
         documents,
         cache,
@@ -43,7 +61,7 @@ pub(super) fn resolve(documents: &[Document<'_>], cache: &PatternCache) -> Resul
             resolver.error(origin, origin.value, message)
         },
     )?;
-    Ok((resolver.graph, used))
+    Ok((resolver, used))
 }
 
 /// A subschema in its document.

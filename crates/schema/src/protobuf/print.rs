@@ -10,7 +10,7 @@ use prost_reflect::{
 };
 use prost_types::FieldDescriptorProto;
 use prost_types::field_descriptor_proto::Label;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 
 type Result<T = ()> = std::result::Result<T, String>;
@@ -18,11 +18,7 @@ type Result<T = ()> = std::result::Result<T, String>;
 const FIELD_NUMBER_MAX: u32 = (1 << 29) - 1;
 
 pub(super) fn file(file: &FileDescriptor) -> Result<String> {
-    let mut printer = Printer { text: String::new(), depth: 0, syntax: file.syntax() };
-    printer.line(format!("syntax = \"proto{}\";", if file.syntax() == Syntax::Proto2 { 2 } else { 3 }));
-    if !file.package_name().is_empty() {
-        printer.line(format!("package {};", file.package_name()));
-    }
+    let mut printer = Printer::new(file.syntax(), file.package_name(), None);
     let proto = file.file_descriptor_proto();
     for (name, index) in proto.dependency.iter().zip(0..).collect::<BTreeSet<_>>() {
         let modifiers = [("public ", &proto.public_dependency), ("weak ", &proto.weak_dependency)];
@@ -38,14 +34,37 @@ pub(super) fn file(file: &FileDescriptor) -> Result<String> {
     Ok(printer.text)
 }
 
-struct Printer {
-    text: String,
+/// By file name and descriptor path.
+pub(super) type Comments = BTreeMap<(String, Vec<i32>), String>;
+
+/// Settings for printing the types of several files as one. Extensions and custom options are then omitted.
+pub(super) struct Merge {
+    /// By file name, the full name of the message that replaces the file's package.
+    pub scopes: BTreeMap<String, String>,
+    pub comments: Comments,
+}
+
+pub(super) struct Printer {
+    pub text: String,
     depth: usize,
     syntax: Syntax,
+    merge: Option<Merge>,
+    /// Printed above the next line that is not empty.
+    comment: Option<String>,
 }
 
 impl Printer {
-    fn message(&mut self, message: &MessageDescriptor) -> Result {
+    pub fn new(syntax: Syntax, package: &str, merge: Option<Merge>) -> Self {
+        let mut printer = Self { text: String::new(), depth: 0, syntax, merge, comment: None };
+        printer.line(format!("syntax = \"proto{}\";", if syntax == Syntax::Proto2 { 2 } else { 3 }));
+        if !package.is_empty() {
+            printer.line(format!("package {package};"));
+        }
+        printer
+    }
+
+    pub fn message(&mut self, message: &MessageDescriptor) -> Result {
+        self.select_comment(&message.parent_file(), message.path());
         self.block(format!("message {}", message.name()), |printer| printer.body(message))
     }
 
@@ -70,7 +89,9 @@ impl Printer {
         }
         nested.iter().try_for_each(|child| self.message(child))?;
         message.child_enums().try_for_each(|child| self.enumeration(&child))?;
-        message.child_extensions().try_for_each(|child| self.extension(&child))?;
+        if self.merge.is_none() {
+            message.child_extensions().try_for_each(|child| self.extension(&child))?;
+        }
         let numbers = |numbers: std::ops::Range<u32>| range(numbers.start, numbers.end - 1, FIELD_NUMBER_MAX);
         self.list("extensions", message.extension_ranges().map(numbers));
         self.list("reserved", message.reserved_ranges().map(numbers));
@@ -82,20 +103,29 @@ impl Printer {
     fn field(&mut self, field: &FieldDescriptor, nested: &mut VecDeque<MessageDescriptor>) -> Result {
         let proto = field.field_descriptor_proto();
         let label = self.label(proto);
-        let suffix = field_suffix(proto, &field.kind(), &field.default_value(), &field.options())?;
+        let mut options = self.assignments(&field.options())?;
+        // Packing is the default only in proto3.
+        if field.is_packed()
+            && field.parent_file().syntax() != self.syntax
+            && !field.options().has_field_by_name("packed")
+        {
+            options.push("packed = true".to_owned());
+        }
+        let suffix = field_suffix(proto, &field.kind(), &field.default_value(), options)?;
+        self.select_comment(&field.parent_file(), field.path());
         match implicit_message(field).and_then(|implicit| nested.pop_front_if(|next| *next == implicit)) {
             Some(group) if field.is_group() => {
                 self.block(format!("{label}group {}{suffix}", group.name()), |printer| printer.body(&group))?;
             }
             Some(entry) => {
                 let [key, value] = [entry.map_entry_key_field(), entry.map_entry_value_field()]
-                    .map(|field| absolute(&field.kind()));
+                    .map(|field| self.absolute(&field.kind()));
                 self.line(format!("map<{key}, {value}> {}{suffix};", field.name()));
             }
             None if field.is_group() => {
                 return Err(format!("the message of group {} is not declared with it", field.full_name()));
             }
-            None => self.line(format!("{label}{} {}{suffix};", absolute(&field.kind()), field.name())),
+            None => self.line(format!("{label}{} {}{suffix};", self.absolute(&field.kind()), field.name())),
         }
         Ok(())
     }
@@ -103,11 +133,12 @@ impl Printer {
     fn extension(&mut self, field: &ExtensionDescriptor) -> Result {
         let proto = field.field_descriptor_proto();
         self.block(format!("extend .{}", field.containing_message().full_name()), |printer| {
-            let suffix = field_suffix(proto, &field.kind(), &field.default_value(), &field.options())?;
+            let suffix =
+                field_suffix(proto, &field.kind(), &field.default_value(), options(&field.options())?)?;
             printer.line(format!(
                 "{}{} {}{suffix};",
                 printer.label(proto),
-                absolute(&field.kind()),
+                printer.absolute(&field.kind()),
                 field.name()
             ));
             Ok(())
@@ -124,16 +155,18 @@ impl Printer {
         }
     }
 
-    fn enumeration(&mut self, enumeration: &EnumDescriptor) -> Result {
+    pub fn enumeration(&mut self, enumeration: &EnumDescriptor) -> Result {
+        self.select_comment(&enumeration.parent_file(), enumeration.path());
         self.block(format!("enum {}", enumeration.name()), |printer| {
             printer.options(&enumeration.options())?;
             let declared = enumeration.enum_descriptor_proto().value.iter();
             for value in declared.filter_map(|value| enumeration.get_value_by_name(value.name())) {
+                printer.select_comment(&value.parent_file(), value.path());
                 printer.line(format!(
                     "{} = {}{};",
                     value.name(),
                     value.number(),
-                    bracketed(&options(&value.options())?)
+                    bracketed(&printer.assignments(&value.options())?)
                 ));
             }
             printer.list(
@@ -164,8 +197,34 @@ impl Printer {
     }
 
     fn options(&mut self, message: &DynamicMessage) -> Result {
-        options(message)?.iter().for_each(|option| self.line(format!("option {option};")));
+        self.assignments(message)?.iter().for_each(|option| self.line(format!("option {option};")));
         Ok(())
+    }
+
+    fn assignments(&self, message: &DynamicMessage) -> Result<Vec<String>> {
+        let mut all = options(message)?;
+        all.retain(|option| self.merge.is_none() || !option.starts_with('('));
+        Ok(all)
+    }
+
+    fn absolute(&self, kind: &Kind) -> String {
+        let name = type_name(kind);
+        let file = match kind {
+            Kind::Message(message) => message.parent_file(),
+            Kind::Enum(enumeration) => enumeration.parent_file(),
+            _ => return name.to_owned(),
+        };
+        match self.merge.as_ref().and_then(|merge| merge.scopes.get(file.name())) {
+            Some(scope) => format!(".{scope}.{}", name[file.package_name().len()..].trim_start_matches('.')),
+            None => format!(".{name}"),
+        }
+    }
+
+    fn select_comment(&mut self, file: &FileDescriptor, path: &[i32]) {
+        self.comment = self
+            .merge
+            .as_mut()
+            .and_then(|merge| merge.comments.remove(&(file.name().to_owned(), path.to_vec())));
     }
 
     fn list(&mut self, keyword: &str, items: impl ExactSizeIterator<Item = String>) {
@@ -174,9 +233,9 @@ impl Printer {
         }
     }
 
-    fn block(&mut self, header: String, body: impl FnOnce(&mut Self) -> Result) -> Result {
+    pub fn block(&mut self, header: String, body: impl FnOnce(&mut Self) -> Result) -> Result {
         if self.depth == 0 {
-            self.line("");
+            self.text.push('\n');
         }
         self.line(header + " {");
         self.depth += 1;
@@ -186,7 +245,10 @@ impl Printer {
         Ok(())
     }
 
-    fn line(&mut self, line: impl Display) {
+    pub fn line(&mut self, line: impl Display) {
+        for comment in self.comment.take().unwrap_or_default().trim().lines() {
+            self.text += &format!("{}// {}\n", "  ".repeat(self.depth), comment.trim());
+        }
         self.text += &format!("{}{line}\n", "  ".repeat(self.depth));
     }
 }
@@ -203,7 +265,7 @@ fn field_suffix(
     field: &FieldDescriptorProto,
     kind: &Kind,
     default: &Value,
-    others: &DynamicMessage,
+    others: Vec<String>,
 ) -> Result<String> {
     let mut all = Vec::new();
     if field.default_value.is_some() {
@@ -212,17 +274,12 @@ fn field_suffix(
     if let Some(name) = field.json_name.as_ref().filter(|name| **name != camel_case(field.name())) {
         all.push(format!("json_name = {}", quote(name)));
     }
-    all.extend(options(others)?);
+    all.extend(others);
     Ok(format!(" = {}{}", field.number(), bracketed(&all)))
 }
 
 fn bracketed(options: &[String]) -> String {
     if options.is_empty() { String::new() } else { format!(" [{}]", options.join(", ")) }
-}
-
-fn absolute(kind: &Kind) -> String {
-    let root = if matches!(kind, Kind::Message(_) | Kind::Enum(_)) { "." } else { "" };
-    format!("{root}{}", type_name(kind))
 }
 
 fn range<T: Display + PartialOrd>(first: T, last: T, max: T) -> String {
