@@ -8,8 +8,8 @@ use crate::output::Output;
 use crate::session::Session;
 use crate::warnings::warn;
 use crate::{
-    access, cert, cluster, completion_script, consume, dead_letters, groups, load, node, produce, profile,
-    queue, quota, retries, schema, token, topics, trace, transactions,
+    access, catalog, cert, cluster, completion_script, consume, dead_letters, groups, load, node, produce,
+    profile, queue, quota, retries, schema, token, topics, trace, transactions,
 };
 use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, CommandFactory, Parser, Subcommand};
@@ -56,6 +56,8 @@ pub enum Command {
     /// Register, inspect and check JSON Schema, Protobuf and Avro schemas
     #[command(subcommand)]
     Schema(schema::Command),
+    /// List topics with their owners, schemas and readers, or export them as AsyncAPI
+    Catalog(catalog::Arguments),
     /// Show the trace of a request or record across all nodes
     Trace(trace::Arguments),
     /// Check cluster health and manage partition leaders, replicas and upgrades
@@ -164,6 +166,7 @@ async fn dispatch(session: &Session, command: Command) -> Result<(), Failed> {
         Command::DeadLetter(command) => dead_letters::run(session, command).await,
         Command::Txn(command) => transactions::run(session, command).await,
         Command::Schema(command) => schema::run(session, command).await,
+        Command::Catalog(arguments) => catalog::run(session, arguments).await,
         Command::Trace(arguments) => trace::run(session, arguments).await,
         Command::Cluster(command) => cluster::run(session, command).await,
         Command::Node(command) => node::run(session, command).await,

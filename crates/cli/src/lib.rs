@@ -27,6 +27,7 @@ mod stderr;
 
 pub mod access;
 pub mod args;
+pub mod catalog;
 pub mod cert;
 pub mod cluster;
 pub mod commands;

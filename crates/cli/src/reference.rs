@@ -50,6 +50,7 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ("Registry settings", &crate::schema::rows::GLOBAL, &["schema list --global", "schema update --global"]),
     ("Schema difference", &crate::schema::inspect::DIFF, &["schema diff"]),
     ("Schema problem", &crate::schema::check::PROBLEM, &["schema check"]),
+    ("Catalog entry", &crate::catalog::ENTRY, &["catalog"]),
     ("Span", &crate::trace::SPAN, &["trace"]),
     ("Health check", &crate::cluster::HEALTH, &["cluster health"]),
     ("Node", &crate::cluster::nodes::NODE, &["cluster nodes"]),

@@ -46,6 +46,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("schema check", "order.proto"),
     ("schema update", "orders --owner billing"),
     ("schema delete", "orders@1"),
+    ("catalog", ""),
     ("trace", "orders/0@42"),
     ("cluster health", ""),
     ("cluster nodes", ""),

@@ -9,7 +9,7 @@ pub(crate) mod encoder;
 mod examples;
 mod files;
 pub mod inspect;
-mod registry;
+pub(crate) mod registry;
 pub(crate) mod rows;
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,7 @@ use crate::exit::Failed;
 use crate::warnings::briefly;
 use flotilla_client::Admin;
 use flotilla_client::admin::{self, RegisteredSchema, SchemaFormat};
-use flotilla_schema::{Compatibility, Format, Reference, Schema};
+use flotilla_schema::{Bundle, Compatibility, Format, ParseError, Reference, Schema};
 use flotilla_types::SubjectName;
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -47,18 +47,26 @@ pub(super) struct Source {
     pub definition: String,
 }
 
-/// Errors start with `ORIGIN:LINE:COLUMN`, which editors and CI systems turn into links.
 pub(super) fn parse(
     origin: &str,
     format: Format,
     definition: &str,
     sources: &[Source],
 ) -> Result<Schema, Failed> {
+    with_references(origin, sources, |references| Schema::parse(format, definition, references))
+}
+
+/// Errors start with `ORIGIN:LINE:COLUMN`, which editors and CI systems turn into links.
+fn with_references<T>(
+    origin: &str,
+    sources: &[Source],
+    parse: impl FnOnce(&[Reference<'_>]) -> Result<T, ParseError>,
+) -> Result<T, Failed> {
     let references: Vec<_> = sources
         .iter()
         .map(|source| Reference { name: &source.name, definition: &source.definition })
         .collect();
-    Schema::parse(format, definition, &references).map_err(|error| {
+    parse(&references).map_err(|error| {
         let source = sources.iter().find(|source| error.reference.as_ref() == Some(&source.name));
         let origin = source.map_or(origin, |source| source.origin.as_str());
         let position = error.position.map_or_else(String::new, |at| format!(":{}:{}", at.line, at.column));
@@ -68,14 +76,28 @@ pub(super) fn parse(
 
 /// Fetches the references of a schema and parses it.
 pub(super) async fn compile(admin: &Admin, schema: &RegisteredSchema) -> Result<Schema, Failed> {
-    let name = name_of(schema);
-    let format = [Format::JsonSchema, Format::Protobuf, Format::Avro]
+    parse(&name_of(schema), format_of(schema)?, &schema.definition, &references(admin, schema).await?)
+}
+
+/// Fetches the references of a schema and merges them into it. See [`Bundle::new`].
+pub(crate) async fn bundle(
+    admin: &Admin,
+    schema: &RegisteredSchema,
+    location: &str,
+) -> Result<Bundle, Failed> {
+    let (format, sources) = (format_of(schema)?, references(admin, schema).await?);
+    with_references(&name_of(schema), &sources, |references| {
+        Bundle::new(format, &schema.definition, references, location)
+    })
+}
+
+fn format_of(schema: &RegisteredSchema) -> Result<Format, Failed> {
+    [Format::JsonSchema, Format::Protobuf, Format::Avro]
         .into_iter()
         .find(|format| api_format(*format) == schema.format)
         .ok_or_else(|| {
-            Failed::Other(format!("{name} has an unknown format; upgrade the flotilla command"))
-        })?;
-    parse(&name, format, &schema.definition, &references(admin, schema).await?)
+            Failed::Other(format!("{} has an unknown format; upgrade the flotilla command", name_of(schema)))
+        })
 }
 
 /// The direct and indirect references of a schema.
