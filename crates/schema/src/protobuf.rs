@@ -1,14 +1,17 @@
 //! Protobuf schemas. `protox-parse` parses text, and `prost-reflect` links descriptors and maps values to JSON.
 
+mod common_types;
 mod parse;
 mod precheck;
 mod print;
 mod print_options;
 
+mod bundle;
 mod compare;
 mod convert;
 mod validate;
 
+pub(crate) use bundle::bundle;
 pub(crate) use compare::compare;
 pub(crate) use convert::{decode, encode};
 pub(crate) use parse::parse;

@@ -62,7 +62,8 @@ impl Schema {
     /// file or a base64 `FileDescriptorProto`.
     ///
     /// `references` must include indirect references. Their order, exact duplicates and unused entries do not affect
-    /// the resulting schema. Protobuf's well-known types (`google/protobuf/*.proto`) are built in.
+    /// the resulting schema. Protobuf's well-known types (`google/protobuf/*.proto`) are built in. So are
+    /// `google/type/*.proto` and Confluent's files, unless a reference has the same name.
     pub fn parse(format: Format, definition: &str, references: &[Reference<'_>]) -> Result<Self, ParseError> {
         let sources = Source::collect(definition, references)?;
         let (model, mut texts) = match format {

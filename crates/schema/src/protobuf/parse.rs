@@ -1,7 +1,7 @@
 //! Parses Protobuf text or descriptors, and links them with their imports.
 
 use super::validate::Layouts;
-use super::{FILE_NAME_TAG, Schema, precheck, print};
+use super::{FILE_NAME_TAG, Schema, common_types, precheck, print};
 use crate::error::ParseError;
 use crate::source::{Normalized, Source, unresolved};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -10,7 +10,7 @@ use prost_reflect::{DescriptorPool, FileDescriptor};
 use prost_types::{FileDescriptorProto, SourceCodeInfo};
 
 /// The file name of the schema itself.
-const ROOT_NAME: &str = "<schema>";
+pub(super) const ROOT_NAME: &str = "<schema>";
 /// The field number of `FileDescriptorProto.dependency`.
 const IMPORT_TAG: i32 = 3;
 
@@ -42,12 +42,19 @@ struct Linker {
 impl Linker {
     fn run(sources: &[Source<'_>]) -> Result<Self, ParseError> {
         let mut linker = Self::default();
-        linker.load(sources, 0)?;
+        linker.load_source(sources, 0)?;
         Ok(linker)
     }
 
-    fn load(&mut self, sources: &[Source<'_>], index: usize) -> Result<(), ParseError> {
+    fn load_source(&mut self, sources: &[Source<'_>], index: usize) -> Result<(), ParseError> {
         let source = sources[index];
+        let text = print::file(&self.load(sources, source)?).map_err(|message| source.error(message))?;
+        source.check_size("normalized schema", text.len())?;
+        self.normalized.insert(index, text);
+        Ok(())
+    }
+
+    fn load(&mut self, sources: &[Source<'_>], source: Source<'_>) -> Result<FileDescriptor, ParseError> {
         let name = source.name.unwrap_or(ROOT_NAME).to_owned();
         let (mut file, encoded) = read(source, &name)?;
         // With locations in the file, the pool would search all of them for each option and each error.
@@ -65,8 +72,12 @@ impl Linker {
             } else if let Some(well_known) = DescriptorPool::global().get_file_by_name(import) {
                 self.add_well_known(&well_known).map_err(error)?;
             } else if self.pool.get_file_by_name(import).is_none() {
-                let reference = sources.iter().position(|source| source.name == Some(import));
-                self.load(sources, reference.ok_or_else(|| error(unresolved(import)))?)?;
+                if let Some(reference) = sources.iter().position(|source| source.name == Some(import)) {
+                    self.load_source(sources, reference)?;
+                } else {
+                    let text = common_types::file(import).ok_or_else(|| error(unresolved(import)))?;
+                    self.load(sources, Source::new(Some(import), &text))?;
+                }
             }
         }
         self.importers.pop();
@@ -77,10 +88,7 @@ impl Linker {
             None => self.pool.add_file_descriptor_proto(file),
         };
         linked.map_err(|failure| error(failure.path().unwrap_or_default(), failure.to_string()))?;
-        let text = print::file(&self.file(&name)).map_err(|message| source.error(message))?;
-        source.check_size("normalized schema", text.len())?;
-        self.normalized.insert(index, text);
-        Ok(())
+        Ok(self.file(&name))
     }
 
     fn add_well_known(&mut self, file: &FileDescriptor) -> Result<(), String> {
@@ -99,7 +107,10 @@ impl Linker {
 }
 
 /// For a descriptor, also returns its bytes, because `FileDescriptorProto` drops custom options.
-fn read(source: Source<'_>, name: &str) -> Result<(FileDescriptorProto, Option<Vec<u8>>), ParseError> {
+pub(super) fn read(
+    source: Source<'_>,
+    name: &str,
+) -> Result<(FileDescriptorProto, Option<Vec<u8>>), ParseError> {
     // Every statement contains a semicolon or a brace, so valid text is not base64 unless it is only a comment.
     let compact: String = source.text.split_ascii_whitespace().collect();
     if let Ok(mut bytes) = BASE64_STANDARD.decode(compact)
