@@ -5,13 +5,15 @@ mod compatibility;
 mod read;
 mod register;
 mod update;
+mod view;
 mod visibility;
 
 pub use compatibility::{CheckCompatibility, CompatibilityReport};
 pub use flotilla_schema::{Compatibility, Format};
 pub use read::{ListSchemas, SchemaInfo, SchemaSelector, SubjectInfo};
 pub use register::{NewSchema, RegisterSchema};
-pub use update::{DeleteSchema, UpdateSubject};
+pub use update::{DeleteSchema, Precondition, UpdateSubject};
+pub use view::{RegistryView, ScopeSettings, VersionEntry};
 
 pub(crate) use update::DeleteVersions;
 pub(crate) use visibility::{Readers, Visibility};

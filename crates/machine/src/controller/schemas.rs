@@ -180,7 +180,7 @@ impl Subject {
 
 impl Definition {
     /// Also compares the text, because another build may compute another fingerprint for it.
-    fn is_equivalent(&self, other: &Self) -> bool {
+    pub fn is_equivalent(&self, other: &Self) -> bool {
         (self.fingerprint == other.fingerprint || (self.format == other.format && self.text == other.text))
             && self.references.len() == other.references.len()
             && self.references.iter().all(|reference| other.references.contains(reference))

@@ -100,6 +100,20 @@ impl Admin {
         self.find_schema(context, &routes, selector)
     }
 
+    pub async fn get_descriptor(
+        &self,
+        context: &Context,
+        id: SchemaId,
+        file_name: &'static str,
+    ) -> Result<Option<String>, Error> {
+        self.get_schema(context, &SchemaSelector::Id(id)).await?;
+        let routes = self.routes();
+        self.run_check(move |cache| {
+            Ok(cache.get(&routes.schemas, id).map_err(Error::Refused)?.descriptor(file_name))
+        })
+        .await
+    }
+
     pub async fn list_schemas(
         &self,
         context: &Context,

@@ -156,21 +156,11 @@ impl RegisterSchema {
     /// Builds the command, if the schema is valid and compatible.
     fn check(&self, cache: &SchemaCache, schemas: &Schemas, now: TimestampMs) -> Result<Registration, Error> {
         let compiled = self.schema.compile(schemas)?;
-        let NewSchema { subject, format, definition, references, labels } = self.schema.clone();
-        // Every Protobuf statement has one of these characters, and base64 has neither.
-        let is_descriptor = compiled.format() == Format::Protobuf && !definition.contains([';', '{']);
-        let text =
-            if is_descriptor { compiled.normalized() } else { definition.trim_start_matches('\u{feff}') };
         let new = Registration {
-            revision: schemas.revision(&subject),
-            subject,
-            definition: Definition {
-                format,
-                text: text.to_owned(),
-                references,
-                fingerprint: compiled.fingerprint().0,
-            },
-            labels,
+            revision: schemas.revision(&self.schema.subject),
+            subject: self.schema.subject.clone(),
+            definition: self.schema.to_definition(&compiled),
+            labels: self.schema.labels.clone(),
             settings: self.settings.clone(),
             import: self.import,
             now,
@@ -222,6 +212,23 @@ impl NewSchema {
             }
         }
         Ok(())
+    }
+
+    /// The stored form, which is always text.
+    pub(super) fn to_definition(&self, compiled: &Schema) -> Definition {
+        // Every Protobuf statement has one of these characters, and base64 has neither.
+        let is_descriptor = compiled.format() == Format::Protobuf && !self.definition.contains([';', '{']);
+        let text = if is_descriptor {
+            compiled.normalized()
+        } else {
+            self.definition.trim_start_matches('\u{feff}')
+        };
+        Definition {
+            format: self.format.clone(),
+            text: text.to_owned(),
+            references: self.references.clone(),
+            fingerprint: compiled.fingerprint().0,
+        }
     }
 
     pub(super) fn compile(&self, schemas: &Schemas) -> Result<Schema, Error> {

@@ -2,7 +2,7 @@
 
 use super::read::select;
 use super::register::invalid;
-use super::{Compatibility, SubjectInfo, Visibility};
+use super::{Compatibility, ScopeSettings, SubjectInfo, Visibility};
 use crate::admin::controller::Version;
 use crate::admin::routing::ControllerLeader;
 use crate::admin::{Admin, Error};
@@ -10,8 +10,8 @@ use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::routes::Routes;
 use flotilla_machine::controller::Command;
-use flotilla_machine::controller::schemas::Blocker;
-use flotilla_types::schema::SubjectSetting;
+use flotilla_machine::controller::schemas::{Blocker, Schemas};
+use flotilla_types::schema::{SubjectMode, SubjectSetting};
 use flotilla_types::{SchemaVersion, SubjectName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -27,6 +27,17 @@ pub struct UpdateSubject {
     pub subject: Option<SubjectName>,
     /// The new values.
     pub settings: Vec<SubjectSetting>,
+}
+
+/// What a change of settings requires of its subject, or of the registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Precondition {
+    /// Nothing, so a subject can be configured before its first version.
+    None,
+    /// The subject has a version, which may be soft-deleted.
+    Exists,
+    /// Every version is deleted, unless the mode is already [`SubjectMode::Import`].
+    ReadyForImport,
 }
 
 /// A request to delete versions.
@@ -70,12 +81,11 @@ impl Admin {
         &self,
         context: &Context,
         update: UpdateSubject,
+        precondition: Precondition,
     ) -> Result<SubjectInfo, Error> {
         check_settings(&update.settings)?;
         let (subject, routes) = (update.subject.clone(), self.current_registry().await?);
-        if let Some(subject) = &subject {
-            select(&routes.schemas, subject, None, true)?;
-        }
+        precondition.check(&routes.schemas, subject.as_ref())?;
         let version = self.counted(self.call(update).await)?.version;
         if !self.await_version(version, self.config.forward_timeout).await {
             return Err(Error::outcome_unknown("this node has not applied the change yet"));
@@ -126,6 +136,25 @@ impl Admin {
     }
 }
 
+impl Precondition {
+    fn check(self, schemas: &Schemas, subject: Option<&SubjectName>) -> Result<(), Error> {
+        let mode = |scope| ScopeSettings::of(schemas, scope).mode;
+        match (self, subject) {
+            (Self::Exists, Some(subject)) => select(schemas, subject, None, true).map(drop),
+            (Self::ReadyForImport, _) if mode(subject).or(mode(None)) != Some(SubjectMode::Import) => {
+                let mut live = schemas.versions().filter(|(_, _, version)| !version.is_deleted);
+                if live.any(|(name, ..)| subject.is_none_or(|subject| subject == name)) {
+                    let why =
+                        "existing versions may conflict with imported ones; use force=true to import anyway";
+                    return Err(Error::Refused(why.to_owned()));
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 pub(super) fn check_settings(settings: &[SubjectSetting]) -> Result<(), Error> {
     for setting in settings {
         let (field, bytes, limit) = match setting {
@@ -151,7 +180,9 @@ impl fmt::Display for UpdateSubject {
             SubjectSetting::Compatibility(level) => {
                 format!("compatibility={}", level.as_deref().unwrap_or("default"))
             }
-            SubjectSetting::Mode(mode) => format!("mode={mode:?}"),
+            SubjectSetting::Mode(mode) => {
+                mode.map_or_else(|| "mode=default".to_owned(), |mode| format!("mode={mode:?}").to_lowercase())
+            }
             SubjectSetting::Owner(owner) => format!("owner={owner:.80}"),
             SubjectSetting::Description(_) => "description".to_owned(),
         });

@@ -1,15 +1,16 @@
 //! The schema registry. Reads are authorized by their handlers, because access to a topic implies access to its schemas.
 
 use crate::admin::schemas::{
-    CheckCompatibility, CompatibilityReport, DeleteSchema, ListSchemas, NewSchema, RegisterSchema,
-    SchemaInfo, SchemaSelector, SubjectInfo, UpdateSubject, Visibility,
+    CheckCompatibility, CompatibilityReport, DeleteSchema, ListSchemas, NewSchema, Precondition,
+    RegisterSchema, RegistryView, SchemaInfo, SchemaSelector, SubjectInfo, UpdateSubject, Visibility,
 };
 use crate::admin::{AccessPage, Error};
 use crate::broker::Broker;
 use crate::broker::needs::{Need, cluster, subject, topic};
 use crate::context::Context;
+use flotilla_types::schema::{SubjectMode, SubjectSetting};
 use flotilla_types::topic::TopicSettings;
-use flotilla_types::{Operation, SchemaVersion, SubjectName, TopicName};
+use flotilla_types::{Operation, SchemaId, SchemaVersion, SubjectName, TopicName};
 use std::collections::BTreeSet;
 
 impl Broker {
@@ -18,10 +19,6 @@ impl Broker {
         register_schema(request: RegisterSchema) -> Result<SchemaInfo, Error>,
             needs [subject(Operation::Write, &request.schema.subject)],
             about if request.validate_only { "dry run" } else { "register" };
-        /// Changes the settings of an existing subject, or the global settings.
-        update_subject(update: UpdateSubject) -> Result<SubjectInfo, Error>,
-            needs [update.subject.as_ref().map_or(cluster(Operation::Alter), |name| subject(Operation::Alter, name))],
-            about &update;
         /// Deletes versions and returns their numbers.
         delete_schema(delete: DeleteSchema) -> Result<BTreeSet<SchemaVersion>, Error>,
             needs [subject(Operation::Delete, &delete.subject)], about &delete;
@@ -30,6 +27,8 @@ impl Broker {
     handled_by! { admin:
         /// Looks up one version.
         get_schema(selector: &SchemaSelector) -> Result<SchemaInfo, Error>, needs [];
+        /// Returns a Protobuf schema as a base64 `FileDescriptorProto`, or `None` for another format.
+        get_descriptor(id: SchemaId, file_name: &'static str) -> Result<Option<String>, Error>, needs [];
         /// Lists the versions of one subject, or of all that the caller may read.
         list_schemas(name: Option<SubjectName>, list: ListSchemas) -> Result<AccessPage<SchemaInfo>, Error>, needs [];
         /// Describes a subject, or the global settings.
@@ -38,6 +37,31 @@ impl Broker {
         list_subjects(list: ListSchemas) -> Result<AccessPage<SubjectInfo>, Error>, needs [];
         /// Compares a schema with the versions of its subject.
         check_compatibility(schema: NewSchema, check: CheckCompatibility) -> Result<CompatibilityReport, Error>, needs [];
+    }
+
+    /// Changes the settings of an existing subject, or the global settings.
+    pub async fn update_subject(
+        &self,
+        context: &Context,
+        update: UpdateSubject,
+    ) -> Result<SubjectInfo, Error> {
+        self.update_subject_if(context, update, Precondition::Exists).await
+    }
+
+    /// Changes settings if the precondition holds.
+    pub async fn update_subject_if(
+        &self,
+        context: &Context,
+        update: UpdateSubject,
+        precondition: Precondition,
+    ) -> Result<SubjectInfo, Error> {
+        audited!(self, admin, update_subject(context, update, precondition),
+            needs needs_of_update(&update), about &update)
+    }
+
+    /// Returns a snapshot of the registry that includes every acknowledged change.
+    pub async fn view_registry<'a>(&'a self, context: &'a Context) -> Result<RegistryView<'a>, Error> {
+        self.admin.view_registry(context).await
     }
 
     /// The permissions for configuring a topic. A new subject becomes readable for the topic's clients, so the caller
@@ -60,4 +84,13 @@ impl Broker {
         }
         needs
     }
+}
+
+/// All subjects share the ids, and an import can exhaust or reuse them, so it also requires access to the cluster.
+fn needs_of_update(update: &UpdateSubject) -> Vec<Need<'_>> {
+    let mut needs: Vec<_> = update.subject.iter().map(|name| subject(Operation::Alter, name)).collect();
+    if needs.is_empty() || update.settings.contains(&SubjectSetting::Mode(Some(SubjectMode::Import))) {
+        needs.push(cluster(Operation::Alter));
+    }
+    needs
 }
