@@ -137,6 +137,7 @@ fn settings(arguments: &Arguments) -> Result<(Config, Option<PathBuf>), LoadErro
             temporary = Some(directory.clone());
         }
         config = config.dev(directory);
+        config.enable_dev_web();
         config.cluster_id = dev_cluster_id(&config.data_dir, config.cluster_id);
     }
     config.check()?;
@@ -237,9 +238,10 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
 
 fn announce(node: &Node, scheme: &str, data: &std::path::Path) {
     let addresses = &node.addresses;
+    let web = addresses.web.map(|at| format!("  web      {scheme}://{at}\n")).unwrap_or_default();
     let text = format!(
         "flotilla node 1, for development: one node, replication factor 1\n  \
-         clients  {}\n  http     {scheme}://{}\n  data     {}\n",
+         clients  {}\n  http     {scheme}://{}\n{web}  data     {}\n",
         addresses.client,
         addresses.http,
         data.display()

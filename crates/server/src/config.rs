@@ -13,6 +13,7 @@ mod telemetry;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod web;
 
 pub use check::InvalidConfig;
 pub(crate) use check::is_advertisable;
@@ -71,6 +72,9 @@ pub struct Config {
     /// Where each setting was given that is no default, for errors: `node.toml:12`. By its dotted key.
     #[serde(skip)]
     places: BTreeMap<String, String>,
+    /// Whether `--dev` selected `listen.web`, so that the node may use another port if that one is in use.
+    #[serde(skip)]
+    pub(crate) web_is_automatic: bool,
 }
 
 /// One node of a new cluster.
@@ -98,6 +102,10 @@ pub struct Listen {
     pub peer: String,
     /// Liveness, readiness and metrics. Default `127.0.0.1:7601`.
     pub http: String,
+    /// The schema registry's REST API. Default empty: disabled.
+    pub web: String,
+    /// Host names that requests to `web` may use, in addition to the node's own. Default empty.
+    pub web_hosts: Vec<String>,
     /// Whether other machines may reach a new node that does not ask who they are. Default false: it is not made.
     pub insecure: bool,
 }
@@ -121,6 +129,8 @@ pub struct Limits {
     /// Connections at once from one address, as long as no call on them has said who makes it. Default 0: as many as
     /// `connections`, because many clients may share an address.
     pub connections_per_address: u32,
+    /// Maximum number of open connections to `listen.web`. Default 512.
+    pub web_connections: u32,
     /// How long a new connection may take to send the HTTP/2 preface. Default 5s, against clients that
     /// open connections and say nothing.
     #[serde(with = "flotilla_types::duration")]
@@ -300,6 +310,7 @@ impl Default for Config {
             raft: flotilla_raft::Config::default(),
             broker: flotilla_broker::Config::default(),
             places: BTreeMap::new(),
+            web_is_automatic: false,
         }
     }
 }
@@ -320,7 +331,14 @@ impl Default for Openid {
 impl Default for Listen {
     fn default() -> Self {
         let at = |port: u16| format!("127.0.0.1:{port}");
-        Self { client: at(7401), peer: at(7501), http: at(7601), insecure: false }
+        Self {
+            client: at(7401),
+            peer: at(7501),
+            http: at(7601),
+            web: String::new(),
+            web_hosts: Vec::new(),
+            insecure: false,
+        }
     }
 }
 
@@ -329,6 +347,7 @@ impl Default for Limits {
         Self {
             connections: 4096,
             connections_per_address: 0,
+            web_connections: 512,
             handshake_timeout: Duration::from_secs(5),
             idle_timeout: Duration::from_secs(600),
             keepalive_interval: Duration::from_secs(20),

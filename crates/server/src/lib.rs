@@ -1,7 +1,8 @@
 //! The process: configuration, listeners, identity, telemetry, shutdown.
 //!
 //! A node listens three times: for clients (gRPC), for other nodes (gRPC, on a runtime of its own, so that
-//! bulk never delays votes) and for probes (HTTP). It turns wire messages into calls of the broker and
+//! bulk never delays votes) and for probes (HTTP). An optional fourth port serves the schema registry's REST API.
+//! It turns wire messages into calls of the broker and
 //! outcomes into answers, and it is the only place where a failure becomes a status.
 //!
 //! Start with [`node`] (all parts, in the order they start and stop), then [`grpc`] (the contract),
@@ -39,3 +40,4 @@ pub mod shutdown;
 pub mod telemetry;
 #[cfg(test)]
 mod testing;
+mod web;

@@ -17,6 +17,10 @@ pub(crate) fn fit(config: &mut Config, metrics: &Metrics) -> u32 {
     {
         metrics.connection_limit.get_or_create(&ListenerLabel { listener }).set(i64::from(limit));
     }
+    if !config.listen.web.is_empty() {
+        let limit = i64::from(config.limits.web_connections);
+        metrics.connection_limit.get_or_create(&ListenerLabel { listener: "web" }).set(limit);
+    }
     let rlimits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
     match rlimits.into_iter().chain([memory::limit(Path::new("/"))]).flatten().min() {
         Some(limit) => {

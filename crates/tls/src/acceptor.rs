@@ -17,6 +17,8 @@ pub enum Port {
     Peer,
     /// Probes and metrics.
     Http,
+    /// The schema registry's REST API.
+    Web,
 }
 
 /// Performs the TLS handshake for the incoming connections of one port.
@@ -73,7 +75,7 @@ impl Acceptor {
         let stream = Stream::Tls(Box::new(stream.into()), Ended::default());
         let requires_certificate = match self.port {
             Port::Peer => true,
-            Port::Client => require == Require::Certificate,
+            Port::Client | Port::Web => require == Require::Certificate,
             Port::Http => false,
         };
         if requires_certificate && !has_certificate {

@@ -37,6 +37,7 @@ struct Loaded {
     client: Arc<ServerConfig>,
     peer: Arc<ServerConfig>,
     http: Arc<ServerConfig>,
+    web: Arc<ServerConfig>,
     outgoing: Arc<ClientConfig>,
     inspection: Inspection,
     /// Warnings about unusable PEM blocks.
@@ -148,6 +149,7 @@ impl NodeTls {
             Port::Client => &current.client,
             Port::Peer => &current.peer,
             Port::Http => &current.http,
+            Port::Web => &current.web,
         };
         TlsAcceptor::from(Arc::clone(config))
     }
@@ -190,7 +192,8 @@ impl Loaded {
             seen: seen(files),
             own: Arc::clone(&own),
             // Clients are asked for a certificate also where they need none: it says who they are.
-            client: settings::server(Arc::clone(&own), diagnosing(shown), "h2"),
+            client: settings::server(Arc::clone(&own), diagnosing(Arc::clone(&shown)), "h2"),
+            web: settings::server(Arc::clone(&own), diagnosing(shown), "http/1.1"),
             peer: settings::server(Arc::clone(&own), diagnosing(nodes), "h2"),
             http: settings::server(Arc::clone(&own), WebPkiClientVerifier::no_client_auth(), "http/1.1"),
             inspection: Inspection::new(&own.cert, &authorities.authorities()?, Arc::clone(&cas)),

@@ -143,6 +143,7 @@ impl fmt::Display for Server {
             Self::Node(NodePort { port: Port::Client, .. }) => "the client port of a node",
             Self::Node(NodePort { port: Port::Peer, .. }) => "the peer port of a node",
             Self::Node(NodePort { port: Port::Http, .. }) => "the HTTP port of a node",
+            Self::Node(NodePort { port: Port::Web, .. }) => "the web port of a node",
             Self::Http => "an HTTP server",
             Self::Grpc => "another gRPC service",
             Self::Tls => "a server that requires TLS",

@@ -43,7 +43,8 @@ impl Config {
             );
             problems.push((false, message));
         }
-        let ports = [("client", &listen.client), ("peer", &listen.peer), ("http", &listen.http)];
+        let mut ports = vec![("client", &listen.client), ("peer", &listen.peer), ("http", &listen.http)];
+        ports.extend(self.configured_web().map(|address| ("web", address)));
         for (port, address, set) in
             [("client", &own.client, &self.advertise.client), ("peer", &own.peer, &self.advertise.peer)]
         {
@@ -54,7 +55,7 @@ impl Config {
                 (true, None) => continue,
             };
             let setting = format!("{table}.{port} is {address}");
-            for (other, bound) in ports.into_iter().filter(|(other, _)| *other != port) {
+            for (other, bound) in ports.iter().copied().filter(|(other, _)| *other != port) {
                 if bound == address {
                     let message =
                         format!("{setting}, which is listen.{other}: use the port in listen.{port}");
@@ -97,6 +98,7 @@ mod tests {
         let mut config = Config::default().dev("data".into());
         [config.listen.client, config.listen.peer, config.listen.http] =
             ["0.0.0.0:7401", "0.0.0.0:7501", "a:7601"].map(str::to_owned);
+        config.listen.web = "a:7801".to_owned();
         let describe = |config: &Config| match config.address_problems().first() {
             Some(problem) => {
                 format!("{}: {}", if problem.is_error { "error" } else { "warning" }, problem.message)
@@ -108,6 +110,7 @@ mod tests {
             ("a:7501", "B:7401", "error: initial_nodes.client is B:7401, which is also an address of node 2"),
             ("a:7501", "b:7501", "error: initial_nodes.client is b:7501, which is also an address of node 2"),
             ("a:7501", "a:7601", "error: initial_nodes.client is a:7601, which is listen.http"),
+            ("a:7501", "a:7801", "error: initial_nodes.client is a:7801, which is listen.web"),
             ("a:7601", "a:7401", "error: initial_nodes.peer is a:7601, which is listen.http"),
             ("a:7401", "a:7401", "warning: initial_nodes.peer is a:7401, with the port of listen.client"),
             ("::1:7501", "a:7401", "error: initial_nodes.peer: "),

@@ -159,7 +159,12 @@ impl Config {
             ("listen.peer", &self.listen.peer),
             ("listen.http", &self.listen.http),
         ];
-        for (key, address) in listen.into_iter().chain(self.remote_addresses()) {
+        if let Some(host) = self.listen.web_hosts.iter().find(|host| !is_host_pattern(host)) {
+            let expected = "a host name without scheme or port, or \"*\" for all names";
+            return Err(invalid("listen.web_hosts", format!("{host:?}"), expected));
+        }
+        let web = self.configured_web().map(|address| ("listen.web", address));
+        for (key, address) in listen.into_iter().chain(web).chain(self.remote_addresses()) {
             let is_told = !key.starts_with("listen.");
             if port_of(address).is_none() {
                 let expected =
@@ -222,6 +227,7 @@ impl Config {
         let peer = &self.peer;
         let counts = [
             ("limits.connections", limits.connections),
+            ("limits.web_connections", limits.web_connections),
             ("limits.streams_per_connection", limits.streams_per_connection),
             ("limits.produce_in_flight_stream", limits.produce_in_flight_stream),
             ("peer.connections", peer.connections),
@@ -290,4 +296,9 @@ impl Config {
             .map(|_| ())
             .map_err(|why| invalid("log.level", format!("{:?}", self.log.level), &why))
     }
+}
+
+fn is_host_pattern(host: &str) -> bool {
+    let is_name = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c));
+    is_name || host == "*"
 }

@@ -134,7 +134,11 @@ fn layer(mut settings: Vec<Given>) -> Result<Layer, LoadError> {
         let default = at(&defaults, &setting.key).filter(|default| !default.is_table());
         let Some(default) = default else { return Err(LoadError::Read(unknown(setting, &defaults))) };
         let value = setting.value.clone();
-        setting.value = if setting.key == "join" { address_list(value) } else { fitted(value, default) };
+        setting.value = if matches!(setting.key.as_str(), "join" | "listen.web_hosts") {
+            address_list(value)
+        } else {
+            fitted(value, default)
+        };
     }
     Ok(Layer::new(settings))
 }

@@ -15,6 +15,8 @@ pub struct Addresses {
     pub peer: SocketAddr,
     /// Health and metrics.
     pub http: SocketAddr,
+    /// The schema registry's REST API, if it is enabled.
+    pub web: Option<SocketAddr>,
 }
 
 /// The bound sockets, which are not yet registered with a runtime.
@@ -22,13 +24,31 @@ pub(super) struct Ports {
     pub client: TcpListener,
     pub peer: TcpListener,
     pub http: TcpListener,
+    pub web: Option<TcpListener>,
 }
 
 pub(super) fn bind_all(config: &Config) -> Result<(Ports, Addresses), StartError> {
     let (client, client_at) = bind("listen.client", &config.listen.client)?;
     let (peer, peer_at) = bind("listen.peer", &config.listen.peer)?;
     let (http, http_at) = bind("listen.http", &config.listen.http)?;
-    Ok((Ports { client, peer, http }, Addresses { client: client_at, peer: peer_at, http: http_at }))
+    let (web, web_at) = bind_web(config)?.unzip();
+    Ok((
+        Ports { client, peer, http, web },
+        Addresses { client: client_at, peer: peer_at, http: http_at, web: web_at },
+    ))
+}
+
+fn bind_web(config: &Config) -> Result<Option<(TcpListener, SocketAddr)>, StartError> {
+    if config.listen.web.is_empty() {
+        return Ok(None);
+    }
+    match bind("listen.web", &config.listen.web) {
+        Err(error) if config.web_is_automatic => {
+            tracing::warn!("{error}; using a free port instead");
+            Ok(bind("listen.web", "127.0.0.1:0").ok())
+        }
+        bound => bound.map(Some),
+    }
 }
 
 fn bind(key: &'static str, address: &str) -> Result<(TcpListener, SocketAddr), StartError> {
@@ -68,7 +88,7 @@ pub(super) fn security_summary(config: &Config, at: &Addresses) -> String {
         AuthMode::Off => "authentication is off",
     };
     let scope = match [at.client, at.peer, at.http].map(is_loopback) {
-        [true, true, true] => "; listening on loopback only",
+        [true, true, true] if at.web.is_none_or(is_loopback) => "; listening on loopback only",
         [true, ..] => "; the client port is on loopback only",
         _ => "",
     };
@@ -89,6 +109,12 @@ fn why_exposed(config: &Config, at: &Addresses) -> Option<&'static str> {
     if !authenticates_clients(config) && !is_loopback(at.client) {
         return Some(
             "authentication is not required and other hosts can reach the client port; set auth.mode = \
+             \"required\"",
+        );
+    }
+    if !authenticates_clients(config) && !at.web.is_none_or(is_loopback) {
+        return Some(
+            "authentication is not required and other hosts can reach the web port; set auth.mode = \
              \"required\"",
         );
     }
@@ -113,9 +139,11 @@ mod tests {
             if let Some(require) = require {
                 config.tls = flotilla_tls::Config { certificate: "node.crt".into(), require, ..config.tls };
             }
-            let at = Addresses { client, peer, http: far };
+            let at = Addresses { client, peer, http: far, web: Some(near) };
             why_exposed(&config, &at).map(|why| why.starts_with("authentication is not required"))
         };
+        let at = Addresses { client: near, peer: near, http: near, web: Some(far) };
+        assert!(why_exposed(&Config::default(), &at).unwrap().contains("the web port"));
         let (clients, nodes) = (Some(true), Some(false));
         for mode in [AuthMode::Off, AuthMode::Optional] {
             assert_eq!(exposed(mode, Some(Require::Tls), far, far), clients);

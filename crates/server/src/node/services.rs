@@ -1,4 +1,4 @@
-//! Starts the client port, the HTTP port and the node's background tasks.
+//! Starts the client port, the HTTP port, the web port and the node's background tasks.
 
 use super::admission::close_connections;
 use super::context::Context;
@@ -9,11 +9,12 @@ use crate::certificates;
 use crate::config::AuthMode;
 use crate::grpc;
 use crate::http;
-use crate::listener::OnClosed;
+use crate::listener::{self, OnClosed};
 use crate::peer::PeerTransport;
 use crate::peer::discovery::DiscoveryService;
-use crate::shutdown::Phase;
+use crate::shutdown::{Phase, Phases};
 use crate::telemetry::export;
+use crate::web;
 use flotilla_broker::{Broker, NodeSpec};
 use flotilla_otlp::Outgoing;
 use flotilla_tls::Port;
@@ -123,16 +124,58 @@ pub(super) async fn serve_clients(
     let (broker, phases, metrics, clock) =
         (Arc::clone(broker), phases.clone(), metrics.clone(), Arc::clone(clock));
     tasks.spawn(async move {
-        // Without metadata, a new store would report that topics and tokens do not exist.
-        tokio::select! {
-            biased;
-            () = wait_for_metadata(&broker) => {}
-            () = phases.reached(Phase::Draining) => return,
-            never = close_connections(&socket) => match never {},
+        if wait_until_serving(&socket, &broker, &phases).await {
+            grpc::transport::serve(socket, routes, settings, phases, metrics, clock).await;
         }
-        grpc::transport::serve(socket, routes, settings, phases, metrics, clock).await;
     });
     Ok(())
+}
+
+/// Serves the schema registry's REST API.
+pub(super) fn serve_web(
+    context: &Context,
+    socket: std::net::TcpListener,
+    broker: &Arc<Broker>,
+    authenticator: Option<Authenticator>,
+    tasks: &mut JoinSet<()>,
+) -> Result<(), StartError> {
+    let Context { config, clock, phases, metrics, tracer, .. } = context;
+    let socket = TcpListener::from_std(socket).map_err(StartError::system)?;
+    let settings = listener::Settings {
+        name: "web",
+        connections: config.limits.web_connections,
+        tls: context.acceptor(Port::Web),
+        ends_with_certificate: ports::authenticates_clients(config),
+        ..listener::Settings::client(&config.limits)
+    };
+    let service = web::Service {
+        broker: Arc::clone(broker),
+        authenticator,
+        identity: context.identity(Port::Web),
+        hosts: config.web_hosts(),
+        limits: config.limits.clone(),
+        clock: Arc::clone(clock),
+        metrics: metrics.clone(),
+        tracer: tracer.clone(),
+    };
+    let (phases, metrics, clock) = (phases.clone(), metrics.clone(), Arc::clone(clock));
+    tasks.spawn(async move {
+        if wait_until_serving(&socket, &service.broker, &phases).await {
+            listener::serve(socket, web::Http1(Arc::new(service)), settings, phases, metrics, clock).await;
+        }
+    });
+    Ok(())
+}
+
+/// Closes connections until the node has metadata, because a new store would report that topics and tokens do not exist.
+/// Returns false if the node drains first.
+async fn wait_until_serving(socket: &TcpListener, broker: &Broker, phases: &Phases) -> bool {
+    tokio::select! {
+        biased;
+        () = wait_for_metadata(broker) => true,
+        () = phases.reached(Phase::Draining) => false,
+        never = close_connections(socket) => match never {},
+    }
 }
 
 async fn wait_for_metadata(broker: &Broker) {

@@ -91,6 +91,9 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     services::export_telemetry(&context, spans, registry, &mut tasks);
     tasks.spawn(advertised::run(own.clone(), addresses.client, Arc::clone(&broker), context.phases.clone()));
     services::reload_certificates(&context, own, &mut tasks);
+    if let Some(socket) = sockets.web {
+        services::serve_web(&context, socket, &broker, authenticator.clone(), &mut tasks)?;
+    }
     services::serve_clients(
         &context,
         clients,
@@ -217,7 +220,7 @@ fn report_started(context: &Context, at: &Addresses, storage: &Storage) {
     }
     tracing::info!(
         node = %context.config.node_id, client = %at.client, peer = %at.peer, http = %at.http,
-        data = %context.config.data_dir.display(), "started"
+        web = at.web.map(tracing::field::display), data = %context.config.data_dir.display(), "started"
     );
 }
 

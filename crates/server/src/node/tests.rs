@@ -32,6 +32,7 @@ mod schemas;
 mod sizes;
 mod tls;
 mod transactions;
+mod web;
 
 struct Dev {
     node: Node,
@@ -44,6 +45,7 @@ fn config(data: &std::path::Path) -> Config {
     for address in [&mut config.listen.client, &mut config.listen.peer, &mut config.listen.http] {
         "127.0.0.1:0".clone_into(address);
     }
+    "127.0.0.1:0".clone_into(&mut config.listen.web);
     config.store.memory = flotilla_types::bytesize::ByteSize(64 << 20);
     config.store.ballast_max_bytes = flotilla_types::bytesize::ByteSize(0);
     // A test's disk may be as full as it likes.

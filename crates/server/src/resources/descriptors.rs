@@ -1,4 +1,4 @@
-//! Divides the process's file descriptors between the store and the three ports, so that connections cannot take those of
+//! Divides the process's file descriptors between the store and the ports, so that connections cannot take those of
 //! the store.
 
 use crate::config::Config;
@@ -20,6 +20,7 @@ const CONNECTIONS_MIN: u64 = 8;
 struct Shares {
     /// Files of the database, and segments.
     store: u64,
+    /// The client port and the web port.
     client: u64,
     peer: u64,
     http: u64,
@@ -52,9 +53,10 @@ pub(super) fn fit(config: &mut Config) -> u32 {
     let inherited = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count) as u64;
     let nodes = config.nodes().len() as u64;
     let reserved = RESERVED + inherited + PER_PEER * nodes + 4 * u64::from(config.store.background_jobs);
+    let web = if config.listen.web.is_empty() { 0 } else { u64::from(config.limits.web_connections) };
     let wanted = Shares {
         store: u64::from(config.store.files_open_max) + u64::from(config.store.segments_open_max()),
-        client: u64::from(config.limits.connections),
+        client: u64::from(config.limits.connections) + web,
         peer: u64::from(config.peer.connections),
         http: HTTP_CONNECTIONS,
     };
@@ -64,6 +66,10 @@ pub(super) fn fit(config: &mut Config) -> u32 {
         config.store.files_open_max = config.store.files_open_max.min((shares.store / 9 * 8) as u32);
     }
     config.limits.connections = shares.client as u32;
+    if web > 0 {
+        config.limits.web_connections = (web.saturating_mul(shares.client) / wanted.client).max(1) as u32;
+        config.limits.connections -= config.limits.web_connections;
+    }
     config.peer.connections = shares.peer as u32;
     if wanted.total() + reserved > limit {
         tracing::warn!(
@@ -71,7 +77,7 @@ pub(super) fn fit(config: &mut Config) -> u32 {
              peer.connections = {}, store.files_open_max = {} and {} HTTP connections; raise the hard limit \
              (ulimit -Hn, LimitNOFILE)",
             wanted.total() + reserved,
-            shares.client,
+            config.limits.connections,
             shares.peer,
             config.store.files_open_max,
             shares.http

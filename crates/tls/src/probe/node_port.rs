@@ -27,7 +27,9 @@ impl NodePort {
         let (port, parameters) = value.split_once("; ")?;
         let parameter = |key: &str| parameters.split("; ").find_map(|pair| pair.strip_prefix(key));
         Some(Self {
-            port: [Port::Client, Port::Peer, Port::Http].into_iter().find(|known| name(*known) == port)?,
+            port: [Port::Client, Port::Peer, Port::Http, Port::Web]
+                .into_iter()
+                .find(|known| name(*known) == port)?,
             client: parameter("client=")?.parse().ok()?,
             peer: parameter("peer=")?.parse().ok()?,
             node: NodeId(parameter("node=")?.parse().ok()?),
@@ -46,5 +48,6 @@ pub(super) fn name(port: Port) -> &'static str {
         Port::Client => "client",
         Port::Peer => "peer",
         Port::Http => "http",
+        Port::Web => "web",
     }
 }

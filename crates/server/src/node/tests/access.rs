@@ -2,6 +2,7 @@
 
 mod calls;
 mod echo;
+mod rest;
 
 use super::*;
 use crate::auth;

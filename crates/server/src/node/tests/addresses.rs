@@ -17,7 +17,12 @@ async fn every_port_names_the_right_one_with_and_without_tls() {
     {
         let dev = dev_with(|config| config.tls = tls.clone()).await;
         let at = dev.node.addresses;
-        for (address, port) in [(at.client, Port::Client), (at.peer, Port::Peer), (at.http, Port::Http)] {
+        for (address, port) in [
+            (at.client, Port::Client),
+            (at.peer, Port::Peer),
+            (at.http, Port::Http),
+            (at.web.unwrap(), Port::Web),
+        ] {
             let expected =
                 probe::NodePort { port, client: at.client.port(), peer: at.peer.port(), node: NodeId(1) };
             assert_eq!(probe::node_port(&address.to_string()).await, Some(expected));

@@ -1,0 +1,49 @@
+//! Prevents other web sites from using the port through a browser, by DNS rebinding or cross-origin requests.
+
+use super::error::{Code, Error};
+use axum::response::Response;
+use http::request::Parts;
+use http::uri::Authority;
+use http::{HeaderValue, header};
+use std::net::IpAddr;
+
+/// Requires a known host, and the same origin for a change. A request without these headers is not from a browser.
+pub(super) fn check(head: &Parts, hosts: &[String]) -> Result<(), Error> {
+    let text = |name: &str| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    if let Some(host) = text("host")
+        && !is_known(host, hosts)
+    {
+        let message =
+            format!("host {host:.260} is not a known name of this node; add the name to listen.web_hosts");
+        return Err(Error::new(Code::UnknownHost, message));
+    }
+    let is_same_origin = match (text("sec-fetch-site"), text("origin")) {
+        (Some(site), _) => matches!(site, "same-origin" | "none"),
+        (None, Some(origin)) => origin.split_once("://").is_some_and(|(_, host)| Some(host) == text("host")),
+        (None, None) => true,
+    };
+    if !is_same_origin && !head.method.is_safe() {
+        return Err(Error::new(Code::Forbidden, "cross-origin requests are not allowed"));
+    }
+    Ok(())
+}
+
+/// Adds the headers that restrict what a browser does with a response.
+pub(super) fn protect(mut response: Response) -> Response {
+    for (name, value) in [
+        (header::CONTENT_SECURITY_POLICY, "default-src 'self'; frame-ancestors 'none'"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::CACHE_CONTROL, "no-store"),
+    ] {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// An IP address cannot be rebound, and the port may be mapped, so neither is compared.
+fn is_known(authority: &str, hosts: &[String]) -> bool {
+    let Ok(authority) = authority.parse::<Authority>() else { return false };
+    let host = authority.host().trim_end_matches('.');
+    host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+        || hosts.iter().any(|known| known == "*" || known.trim_end_matches('.').eq_ignore_ascii_case(host))
+}

@@ -1,0 +1,81 @@
+//! The span, metrics and log line of a request. Sampling is the same as for a gRPC call.
+
+use super::error::Error;
+use crate::listener::Client;
+use crate::metrics::{CallLabel, ErrorLabels, Metrics};
+use flotilla_broker::exemplar::Exemplar;
+use flotilla_broker::{Traced, sample_completed, traced_now};
+use flotilla_types::trace::{Carried, Span, SpanKind, TRACEPARENT, TraceContext, Tracer};
+use flotilla_types::{Clock, Monotonic};
+use http::HeaderMap;
+use std::sync::Arc;
+
+pub(super) struct Observation<'a> {
+    pub carried: Option<TraceContext>,
+    pub trace: Option<Arc<Traced>>,
+    /// The method and the path template, if a route matched.
+    route: Option<&'static str>,
+    started: Monotonic,
+    tracer: &'a Tracer,
+    clock: &'a dyn Clock,
+}
+
+impl<'a> Observation<'a> {
+    pub fn start(
+        tracer: &'a Tracer,
+        clock: &'a dyn Clock,
+        route: Option<&'static str>,
+        headers: &HeaderMap,
+    ) -> Self {
+        let parents = headers.get_all(TRACEPARENT).iter().map(|value| Carried::read(value.as_bytes()));
+        let parent = parents.reduce(|_, _| Carried::Malformed);
+        if parent == Some(Carried::Malformed) {
+            tracer.malformed();
+        }
+        let carried = parent.and_then(|parent| parent.context());
+        let trace = carried.and_then(|parent| tracer.begin(Some(parent), 0.0)).map(Traced::new);
+        Self { carried, trace, route, started: clock.monotonic(), tracer, clock }
+    }
+
+    /// The name in spans, metrics and logs. It contains no text from the client.
+    pub fn name(&self) -> &'static str {
+        self.route.unwrap_or("HTTP")
+    }
+
+    pub fn finish(self, metrics: &Metrics, client: &Client, error: Option<&Error>) {
+        let (call, now) = (self.name(), self.clock.monotonic());
+        let exemplar = self.trace.as_ref().map(|trace| Exemplar::now(trace.context().trace, self.clock));
+        metrics.call_seconds.get_or_create(&CallLabel { call }).note(now.since(self.started), exemplar);
+        let trace = self.record_span(now, error);
+        if let Some(Error { failure, .. }) = error {
+            metrics.call_errors.get_or_create(&ErrorLabels { call, reason: failure.reason.name() }).inc();
+            traced_now(trace, || tracing::debug!(call, client = %client.address, "{failure}"));
+        }
+    }
+
+    fn record_span(&self, now: Monotonic, error: Option<&Error>) -> Option<Arc<Traced>> {
+        if !self.tracer.is_on() {
+            return None;
+        }
+        let failure = error.map(|error| &*error.failure);
+        let sampled =
+            || sample_completed(self.tracer, Some(now.since(self.started)), failure).map(Traced::new);
+        let trace = self.trace.clone().or_else(sampled)?;
+        let (method, template) = self.route.and_then(|route| route.split_once(' ')).unzip();
+        let status = error.map_or(200, |error| error.code.status().as_u16());
+        let mut span =
+            Span::new(self.name(), SpanKind::Server, trace.begun.place, self.tracer.times(self.started, now))
+                .with("messaging.system", "flotilla")
+                .with("messaging.flotilla.origin", trace.begun.origin.name())
+                .with_some("http.request.method", method)
+                .with_some("http.route", template)
+                .with("http.response.status_code", u32::from(status))
+                .linked(self.carried.filter(|_| self.trace.is_none()));
+        span.attributes.extend(trace.take_notes());
+        self.tracer.record(match failure {
+            Some(failure) => span.failed(failure.reason.name(), failure.message.clone()),
+            None => span,
+        });
+        Some(trace)
+    }
+}

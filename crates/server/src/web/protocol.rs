@@ -1,0 +1,107 @@
+//! HTTP/1.1 for the web port, with time limits for slow and idle clients.
+
+use super::body;
+use super::error::{Code, Error};
+use super::service::Service;
+use crate::listener::{Connection, Protocol};
+use crate::metrics::ListenerLabel;
+use flotilla_tls::{Stream, TlsError};
+use http::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1::Builder;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The smallest buffer that hyper accepts.
+const BUFFER_MIN_BYTES: usize = 8192;
+/// Serializers cache schemas and then leave their connections idle, so this is shorter than on the client port. It exceeds
+/// the 60 seconds for which proxies commonly reuse a connection.
+const IDLE_TIMEOUT_MAX: Duration = Duration::from_secs(75);
+
+pub(crate) struct Http1(pub Arc<Service>);
+
+impl Http1 {
+    fn builder(&self) -> Builder {
+        let mut builder = Builder::new();
+        builder.max_buf_size(self.0.limits.header_list_bytes.get().max(BUFFER_MIN_BYTES));
+        builder
+    }
+}
+
+impl Protocol for Http1 {
+    type Io = Stream;
+
+    fn handshake(&self, stream: Stream) -> impl Future<Output = std::io::Result<Stream>> + Send {
+        std::future::ready(Ok(stream))
+    }
+
+    async fn serve(&self, io: Stream, connection: Connection) {
+        // The time that the client has to read the last response and send the headers of its next request.
+        let (allowance, allowances) = watch::channel(self.0.limits.handshake_timeout);
+        let (service, client) = (Arc::clone(&self.0), Arc::clone(&connection.client));
+        let handler = service_fn(move |request: Request<Incoming>| {
+            let (service, client, allowance) = (Arc::clone(&service), Arc::clone(&client), allowance.clone());
+            async move {
+                allowance.send_replace(Duration::MAX);
+                let response = service.respond(request, &client).await;
+                allowance.send_replace(service.limits.idle_timeout.min(IDLE_TIMEOUT_MAX));
+                Ok::<_, Infallible>(response)
+            }
+        });
+        let session = self.builder().serve_connection(TokioIo::new(io), handler);
+        let (closing, timed_out) = (connection.closing(), exceeded(allowances));
+        tokio::pin!(session, closing, timed_out);
+        let mut is_closing = false;
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut closing, if !is_closing => {
+                    is_closing = true;
+                    session.as_mut().graceful_shutdown();
+                }
+                result = session.as_mut() => {
+                    if let Err(error) = result {
+                        tracing::debug!(listener = "web", remote = %connection.client.address, %error, "connection failed");
+                    }
+                    return;
+                }
+                () = &mut timed_out => {
+                    self.0.metrics.connections_idle_closed.get_or_create(&ListenerLabel { listener: "web" }).inc();
+                    return;
+                }
+            }
+        }
+    }
+
+    async fn reject(&self, io: Stream, _: TlsError) {
+        let error = if io.is_plain() {
+            Error::new(Code::TlsRequired, "this port requires TLS; use https://")
+        } else {
+            Error::new(Code::Unauthenticated, "this port requires a client certificate")
+        };
+        let service = Arc::clone(&self.0);
+        let handler = service_fn(move |mut request: Request<Incoming>| {
+            let response = service.refuse(&error);
+            async move {
+                body::discard(request.body_mut()).await;
+                Ok::<_, Infallible>(response)
+            }
+        });
+        let session = self.builder().keep_alive(false).serve_connection(TokioIo::new(io), handler);
+        session.await.ok();
+    }
+}
+
+/// Completes when an allowance elapses before the next one is set.
+async fn exceeded(mut allowances: watch::Receiver<Duration>) {
+    loop {
+        let allowance = *allowances.borrow_and_update();
+        if !matches!(tokio::time::timeout(allowance, allowances.changed()).await, Ok(Ok(()))) {
+            return;
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Confluent's Schema Registry REST API, translated to calls of the broker.
+
+mod lists;
+mod media;
+mod query;
+mod read;
+mod request;
+mod routes;
+mod settings;
+mod wire;
+mod write;
+
+#[cfg(test)]
+pub(crate) use routes::ROUTES;
+pub(super) use routes::Route;
+
+use super::error::Error;
+use axum::response::{IntoResponse, Response};
+use flotilla_broker::{Broker, Context};
+use http::header;
+use http::request::Parts;
+use query::Query;
+use request::Request;
+use routes::Call;
+use serde_json::json;
+use wire::Reply;
+
+pub(super) async fn handle(
+    broker: &Broker,
+    context: &Context,
+    route: Route,
+    head: &Parts,
+    body: Vec<u8>,
+) -> Result<Response, Error> {
+    let media_type = media::negotiate(&head.headers)?;
+    if !body.is_empty() {
+        media::check_content(&head.headers)?;
+    }
+    let query = Query::parse(head.uri.query().unwrap_or_default())?;
+    let request = &Request { broker, context, route, query, body };
+    let reply: Reply = match request.route.call {
+        Call::Root => json!({}).into(),
+        Call::Contexts => json!(["."]).into(),
+        Call::Schemas => lists::schemas(request).await?,
+        Call::Types => json!(wire::FORMATS.map(|(name, _)| name)).into(),
+        Call::Schema => read::schema(request).await?,
+        Call::SchemaText => read::schema_text(request).await?,
+        Call::SubjectsOfId => lists::subjects_of_id(request).await?,
+        Call::VersionsOfId => lists::versions_of_id(request).await?,
+        Call::Subjects => lists::subjects(request).await?,
+        Call::Lookup => read::lookup(request).await?,
+        Call::DeleteSubject => write::delete_subject(request).await?,
+        Call::Versions => lists::versions(request).await?,
+        Call::Register => write::register(request).await?,
+        Call::Version => read::version(request).await?,
+        Call::DeleteVersion => write::delete_version(request).await?,
+        Call::VersionText => read::version_text(request).await?,
+        Call::ReferencedBy => lists::referenced_by(request).await?,
+        Call::Check => read::check(request).await?,
+        Call::GetConfig => settings::get_config(request).await?,
+        Call::PutConfig => settings::put_config(request).await?,
+        Call::DeleteConfig => settings::delete_config(request).await?,
+        Call::GetMode => settings::get_mode(request).await?,
+        Call::PutMode => settings::put_mode(request).await?,
+        Call::DeleteMode => settings::delete_mode(request).await?,
+    };
+    Ok(([(header::CONTENT_TYPE, media_type)], reply.0).into_response())
+}

@@ -1,0 +1,96 @@
+//! Handles one request of the web port.
+
+use super::error::{Code, Error};
+use super::observation::Observation;
+use super::registry::{self, Route};
+use super::{authentication, body, browser};
+use crate::auth::{Authenticator, Caller};
+use crate::config::Limits;
+use crate::listener::Client;
+use crate::metrics::Metrics;
+use axum::response::Response;
+use flotilla_broker::{Broker, Context, traced};
+use flotilla_tls::probe::NodePort;
+use flotilla_types::trace::Tracer;
+use flotilla_types::{Clock, Failure, Principal, Reason};
+use http::request::Parts;
+use http::{HeaderValue, Request};
+use hyper::body::Incoming;
+use std::sync::Arc;
+use tokio::time::timeout;
+
+/// The path of [`flotilla_tls::probe::REQUEST`].
+const PROBE_PATH: &str = "/flotilla-port";
+
+/// The state that all requests share.
+pub(crate) struct Service {
+    pub broker: Arc<Broker>,
+    /// `None` if authentication is off.
+    pub authenticator: Option<Authenticator>,
+    pub identity: NodePort,
+    /// The accepted names in the `Host` header.
+    pub hosts: Vec<String>,
+    pub limits: Limits,
+    pub clock: Arc<dyn Clock>,
+    pub metrics: Metrics,
+    pub tracer: Tracer,
+}
+
+impl Service {
+    pub(super) async fn respond(&self, request: Request<Incoming>, client: &Client) -> Response {
+        let (head, mut body) = request.into_parts();
+        if head.uri.path() == PROBE_PATH {
+            return self.refuse(&Error::new(Code::NotFound, "this is the web port of a Flotilla node"));
+        }
+        let route = Route::find(&head.method, head.uri.path());
+        let name = route.as_ref().ok().map(|route| route.name);
+        let observation = Observation::start(&self.tracer, &*self.clock, name, &head.headers);
+        let result = self.handle(&head, &mut body, client, route, &observation).await;
+        observation.finish(&self.metrics, client, result.as_ref().err());
+        body::discard(&mut body).await;
+        browser::protect(result.unwrap_or_else(|error| error.to_response()))
+    }
+
+    /// An error response that also identifies the port, for a client that may have the wrong address.
+    pub(super) fn refuse(&self, error: &Error) -> Response {
+        let mut response = error.to_response();
+        let identity = HeaderValue::try_from(self.identity.to_string()).expect("the identity is ASCII");
+        response.headers_mut().insert(NodePort::HEADER, identity);
+        browser::protect(response)
+    }
+
+    async fn handle(
+        &self,
+        head: &Parts,
+        body: &mut Incoming,
+        client: &Client,
+        route: Result<Route, Error>,
+        observation: &Observation<'_>,
+    ) -> Result<Response, Error> {
+        browser::check(head, &self.hosts)?;
+        let Caller { principal, token } = match &self.authenticator {
+            Some(authenticator) => {
+                authentication::admit(authenticator, &self.broker, &head.headers, client, observation.name())
+                    .await?
+            }
+            None => Principal::Anonymous.into(),
+        };
+        let (route, deadline) = (route?, self.limits.deadline);
+        let body = body::read(body, deadline).await?;
+        let context = Context {
+            principal,
+            token,
+            deadline: Some(self.clock.monotonic().plus(deadline)),
+            client: client.address.to_string().into(),
+            carried: observation.carried,
+            trace: observation.trace.clone(),
+        };
+        let work = registry::handle(&self.broker, &context, route, head, body);
+        timeout(deadline, traced(context.trace.clone(), work)).await.unwrap_or_else(|_| {
+            let mut failure =
+                Failure::new(Reason::RequestTimedOut, "the request did not complete within limits.deadline");
+            failure.outcome_unknown = !head.method.is_safe();
+            Err(failure.into())
+        })
+    }
+}
