@@ -247,8 +247,9 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
         _ if metadata.get("schema_error").is_some_and(|name| name == "INCOMPATIBLE_SCHEMA") => {
             Some("`flotilla schema check SUBJECT FILE` lists the breaking changes")
         }
-        _ if error.is_schema_refusal()
-            && (metadata.contains_key("schema_id") || metadata.contains_key("schema_error")) =>
+        Reason::InvalidArgument | Reason::InvalidRecord
+            if metadata.contains_key("subject")
+                && (metadata.contains_key("schema_id") || metadata.contains_key("schema_error")) =>
         {
             Some(
                 "use --schema SUBJECT[@VERSION] to select the schema; without it, copied and raw values are sent unchanged",
