@@ -2,6 +2,7 @@
 
 use crate::batch::Compression;
 use crate::limits;
+use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 use std::io::Read;
 
 /// Why a body could not be decompressed.
@@ -30,7 +31,12 @@ pub fn compress(compression: Compression, body: &[u8]) -> Vec<u8> {
     match compression {
         Compression::None => body.to_vec(),
         Compression::Lz4 => {
-            let mut encoder = lz4_flex::frame::FrameEncoder::new(Vec::with_capacity(body.len() / 2 + 64));
+            // A decoder zeroes a buffer of the block size for each frame. The next larger size is 4 MiB.
+            let block_size = if body.len() <= 64 << 10 { BlockSize::Max64KB } else { BlockSize::Max256KB };
+            let mut encoder = FrameEncoder::with_frame_info(
+                FrameInfo::new().block_size(block_size),
+                Vec::with_capacity(body.len() / 2 + 64),
+            );
             std::io::Write::write_all(&mut encoder, body).expect("writing to memory cannot fail");
             encoder.finish().expect("writing to memory cannot fail")
         }
@@ -128,7 +134,7 @@ fn check_lz4(body: &[u8]) -> Result<(), &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
+    use lz4_flex::frame::BlockMode;
     use std::io::Write;
 
     #[test]
