@@ -73,6 +73,17 @@ pub(crate) enum Value<'a> {
 }
 
 impl Expression {
+    /// See [`crate::Filter::passes`].
+    pub fn passes(&self) -> Option<usize> {
+        match self {
+            Self::Not(inner) => inner.passes(),
+            Self::And(operands) | Self::Or(operands) => operands.iter().map(Self::passes).sum(),
+            Self::Route(patterns) => (!patterns.iter().any(Pattern::backtracks)).then_some(patterns.len()),
+            Self::Call(_, Method::Matches(_)) => None,
+            Self::Constant(_) | Self::Has(_) | Self::Compare(..) | Self::In(..) | Self::Call(..) => Some(1),
+        }
+    }
+
     /// Returns `None` if the result is unknown because a header is missing or is not a number. Like an error in CEL and
     /// NULL in SQL, it propagates through `!`, and through `&&` and `||` unless another operand decides the result.
     pub fn evaluate(&self, record: &[u8], base_timestamp: TimestampMs) -> Result<Option<bool>, WalkError> {

@@ -97,6 +97,12 @@ impl Filter {
         &self.0.canonical
     }
 
+    /// The cost of [`matches`](Self::matches): the maximum number of passes over a record's key and headers. `None` if it
+    /// is higher than one for each term, because of a regular expression or a `#` before the end of a pattern.
+    pub fn passes(&self) -> Option<usize> {
+        self.0.expression.passes()
+    }
+
     /// Whether a serialized `flotilla.v1.Record` matches. A record that cannot be decoded matches, so that its reader
     /// reports it.
     pub fn matches(&self, record: &[u8], base_timestamp: TimestampMs) -> bool {

@@ -57,6 +57,11 @@ impl Pattern {
         Ok(Self { text: text.to_owned(), words })
     }
 
+    /// Whether matching may read a part of the key more than once.
+    pub fn backtracks(&self) -> bool {
+        self.words.iter().rev().skip(1).any(|word| *word == Word::Any)
+    }
+
     /// After a mismatch, only the most recent `#` takes another word. Earlier ones never need to, so the cost is at most
     /// the product of the two lengths.
     pub fn matches(&self, routing_key: &[u8]) -> bool {

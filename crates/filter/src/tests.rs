@@ -186,3 +186,16 @@ fn filters_at_the_limits_are_accepted() {
         assert_eq!(Filter::parse(&text).err(), None);
     }
 }
+
+#[test]
+fn only_filters_with_one_pass_per_term_have_a_known_cost() {
+    let cases = [
+        (r#"route("eu.#", "*.paid")"#, Some(2)),
+        (r#"key == "a" || !(key.contains("b") && headers["c"] in ["d", "e"])"#, Some(3)),
+        (r#"route("eu.#", "us.#.paid")"#, None),
+        (r#"key == "a" && !key.matches("b")"#, None),
+    ];
+    for (text, passes) in cases {
+        assert_eq!(Filter::parse(text).unwrap().passes(), passes, "{text}");
+    }
+}

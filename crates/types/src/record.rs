@@ -199,7 +199,8 @@ impl<'a> Cursor<'a> {
         Ok(Some((key >> 3, value)))
     }
 
-    #[inline]
+    #[expect(clippy::inline_always, reason = "runs twice for each field")]
+    #[inline(always)]
     fn varint(&mut self) -> Result<u64, WalkError> {
         match self.bytes[self.at..] {
             [low @ ..0x80, ..] => {

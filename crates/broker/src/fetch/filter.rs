@@ -22,6 +22,9 @@ const CLOCK_INTERVAL: usize = 256;
 pub(super) const PAGE_BYTES: usize = 1 << 20;
 /// A rebuilt batch has at most this many uncompressed bytes, or one record, to fit clients' message size limits.
 const REBUILT_MAX_BYTES: usize = 1 << 20;
+/// The limits for scanning a page on the request's task, counted once for each of [`Filter::passes`].
+const INLINE_MAX_RECORDS: usize = 8192;
+const INLINE_MAX_BYTES: usize = 4 << 20;
 
 /// The filter of a fetch, and its scan budget for all partitions.
 #[derive(Clone, Debug)]
@@ -38,6 +41,16 @@ impl Scan {
     pub fn is_exhausted(&self) -> bool {
         self.bytes_left == 0
     }
+
+    /// Whether scanning is too short to justify a switch to another thread.
+    fn is_cheap(&self, batches: &[FetchedBatch]) -> bool {
+        let Some(passes) = self.filter.passes() else { return batches.is_empty() };
+        let records: usize = batches.iter().map(|batch| batch.header.record_count as usize).sum();
+        let bytes: usize = batches.iter().map(|batch| batch.body.len()).sum();
+        batches.iter().all(|batch| batch.header.compression == Compression::None)
+            && passes * records <= INLINE_MAX_RECORDS
+            && passes * bytes <= INLINE_MAX_BYTES
+    }
 }
 
 impl Reader {
@@ -50,12 +63,19 @@ impl Reader {
         scan: &mut Scan,
     ) -> Result<(Page, usize), Error> {
         let (clock, budget) = (Arc::clone(&self.clock), scan.clone());
+        let is_cheap = scan.is_cheap(&page.batches);
         let work = move || {
             let started = clock.monotonic();
             let mut scanner = Scanner { scan: budget, clock, started, scanned_bytes: 0, skipped_records: 0 };
             scanner.page(page, range).map(|page| (page, scanner))
         };
-        let (page, scanner) = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))??;
+        let (page, scanner) = if is_cheap {
+            // Lets other tasks run between pages, including the one that starts to read the next page.
+            tokio::task::yield_now().await;
+            work()?
+        } else {
+            self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))??
+        };
         self.metrics.fetch_scanned_bytes.inc_by(scanner.scanned_bytes as u64);
         self.metrics.fetch_filtered_records.inc_by(scanner.skipped_records as u64);
         *scan = scanner.scan;
@@ -63,7 +83,7 @@ impl Reader {
     }
 }
 
-/// Scans one page on the pool.
+/// Scans one page.
 struct Scanner {
     scan: Scan,
     clock: Arc<dyn Clock>,
