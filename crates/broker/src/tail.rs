@@ -221,4 +221,4 @@ impl Recent {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

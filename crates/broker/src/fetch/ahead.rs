@@ -10,6 +10,8 @@ use tokio::sync::oneshot;
 const READS_MAX: usize = 16;
 /// How long one waits. A reader that comes later pays for a read of its own.
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(500);
+/// The number of consecutive reads after which a thread returns to the pool.
+const CHAIN_MAX: usize = 8;
 
 /// Reads that were begun before anybody asked.
 #[derive(Debug, Default)]
@@ -32,6 +34,30 @@ impl Ahead {
         let (tell, batches) = oneshot::channel();
         reads.push(Begun { shard, from, batches });
         Some(tell)
+    }
+
+    /// Performs a read that [`Self::begin`] has registered. A reader that is already waiting for the result is faster than
+    /// the disk, so the next read follows at once, without two thread switches. Returns the start of the last read.
+    pub fn run(
+        &self,
+        shard: ShardId,
+        mut from: Offset,
+        mut sender: oneshot::Sender<Stored>,
+        mut read: impl FnMut(Offset) -> Option<Stored>,
+    ) -> Offset {
+        for count in 1..=CHAIN_MAX {
+            let Some(stored) = read(from) else { break };
+            let is_awaited = !self.0.lock().iter().any(|read| read.is(shard, from)) && !sender.is_closed();
+            let continues = is_awaited && stored.next_weight > 0 && count < CHAIN_MAX;
+            let next = stored.batches.last().filter(|_| continues).and_then(|last| {
+                let end = last.end_offset().max(stored.sparse_end);
+                Some((end, self.begin(shard, end)?))
+            });
+            drop(sender.send(stored));
+            let Some(next) = next else { break };
+            (from, sender) = next;
+        }
+        from
     }
 
     /// The batches from `from` on, once they are read; `None` if they are not, or the read failed.
@@ -61,6 +87,7 @@ impl Begun {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tail::tests::batch;
 
     const SHARD: ShardId = ShardId(1024);
 
@@ -77,6 +104,26 @@ mod tests {
 
         drop(ahead.begin(SHARD, Offset(5)).unwrap());
         assert_eq!(ahead.take(SHARD, Offset(5)).await, None);
+    }
+
+    #[test]
+    fn reads_continue_only_while_a_reader_waits() {
+        // Pages that the reader waits for, pages in the log, and pages read.
+        for (awaited, stored, expected) in [(0, 99, 1), (3, 99, 4), (99, 2, 2), (99, 99, CHAIN_MAX as u64)] {
+            let (ahead, mut taken) = (Ahead::default(), Vec::new());
+            let last = ahead.run(SHARD, Offset(0), ahead.begin(SHARD, Offset(0)).unwrap(), |from| {
+                if from.get() < awaited {
+                    taken.extend(ahead.remove(SHARD, from));
+                }
+                let next_weight = usize::from(from.get() + 1 < stored);
+                Some(Stored { batches: vec![batch(from.get(), 1, 0)], next_weight, ..Stored::default() })
+            });
+            taken.extend(ahead.remove(SHARD, last));
+            let pages =
+                taken.iter_mut().map(|read| read.batches.try_recv().unwrap().batches[0].base_offset.get());
+            assert_eq!(pages.collect::<Vec<_>>(), (0..expected).collect::<Vec<_>>());
+            assert!(ahead.0.lock().is_empty());
+        }
     }
 
     #[test]

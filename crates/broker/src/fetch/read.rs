@@ -142,19 +142,23 @@ impl Reader {
         let Ok(serving) = self.serving() else { return };
         let Some(sender) = self.ahead.begin(shard, from) else { return };
         let (core, ahead, store) = (self.core.clone(), self.ahead.clone(), serving.store.clone());
-        let source = self.source.clone();
+        let (source, tail, reads) = (self.source.clone(), self.tail.clone(), self.ahead.clone());
         let request = ReadRequest { room: room.min(AHEAD_MOST), one_fits: true, ..request };
+        let read = move |from| {
+            if from > request.from && tail.read(shard, from, bound, 0, false).is_some() {
+                return None;
+            }
+            // After a failure, the next fetch repeats the read and reports the error.
+            source.read(&*store, ReadRequest { from, ..request }).ok()
+        };
         self.background.spawn(async move {
-            let read = core.pool.run(move || source.read(&*store, request)).await;
+            let last = core.pool.run(move || reads.run(shard, from, sender, read)).await;
             // Shutdown does not wait for the rest of this task.
             drop(core);
-            // After a failure, the next fetch repeats the read and reports the error.
-            if let Ok(Ok(stored)) = read
-                && sender.send(stored).is_ok()
-            {
+            if last.is_ok() {
                 tokio::time::sleep(WAIT_MAX).await;
             }
-            ahead.forget(shard, from);
+            ahead.forget(shard, last.unwrap_or(from));
         });
     }
 

@@ -6,7 +6,7 @@ use flotilla_types::BatchHeader;
 const SHARD: ShardId = ShardId(1024);
 const OTHER: ShardId = ShardId(1025);
 
-fn batch(base: u64, records: u32, bytes: usize) -> FetchedBatch {
+pub(crate) fn batch(base: u64, records: u32, bytes: usize) -> FetchedBatch {
     let header = BatchHeader::new(records);
     FetchedBatch {
         base_offset: Offset(base),
