@@ -60,7 +60,7 @@ impl Query {
             "format" if value.eq_ignore_ascii_case("serialized") => self.serialized = true,
             "format" if !matches!(value, "" | "default") => return Err(invalid("serialized or default")),
             "subjectPrefix" => {
-                without_context(value.trim_start_matches(":*:"))?.clone_into(&mut self.subject_prefix)
+                without_context(value.trim_start_matches(":*:"))?.clone_into(&mut self.subject_prefix);
             }
             // This only selects the context of an id.
             "subject" => without_context(value).map(drop)?,
