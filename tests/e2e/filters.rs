@@ -51,9 +51,10 @@ async fn every_reader_times_out_at_the_end_of_the_log() {
     run("queue create orders -g ordered --order key --route eu", "");
     run("queue create orders -g existing --route eu", "");
     let producer = client(&cluster).await.producer(ProducerOptions::default());
-    let noise = tokio::spawn(async move {
-        while producer.send("orders", Record::new("x")).await.unwrap().await.is_ok() {}
-    });
+    let mut noise = tokio::task::JoinSet::new();
+    noise.spawn(
+        async move { while producer.send("orders", Record::new("x")).await.unwrap().await.is_ok() {} },
+    );
     for reader in [
         "consume orders",
         "consume orders -g members",
@@ -66,6 +67,5 @@ async fn every_reader_times_out_at_the_end_of_the_log() {
     ] {
         assert_eq!(run(&format!("{reader} -f %v --route eu --idle-timeout 1ms"), ""), "ab", "{reader}");
     }
-    assert!(!noise.is_finished());
-    noise.abort();
+    assert!(noise.try_join_next().is_none());
 }

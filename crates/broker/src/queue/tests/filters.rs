@@ -229,7 +229,7 @@ async fn a_stream_is_idle_only_after_a_complete_scan() {
         let Ok(Event::Records(records)) = stream.next(room).await else { panic!("expected record {offset}") };
         assert_eq!(offsets(&records), [offset]);
         assert_eq!(stream.next(room).await, Ok(Event::Idle(true)));
-        assert_eq!(settle(&node.broker, says(&records[0], Outcome::Ack)).await, None);
+        assert_eq!(settle(&node.broker, says(&records[0], Outcome::Acknowledge)).await, None);
         stream.reset_idle();
     }
     assert_eq!(stream.next(room).await, Ok(Event::Idle(true)));
