@@ -72,6 +72,8 @@ fn message(subject: &str, bundle: Bundle) -> Value {
         Bundle::Avro(schema) => {
             ("application/avro", "application/vnd.apache.avro+json;version=1.9.0".to_owned(), schema)
         }
+        // Tools would reject the whole document for a file without a message.
+        Bundle::Protobuf { text, .. } if !text.contains("\nmessage ") => return json!({ "name": subject }),
         Bundle::Protobuf { text, syntax } => (
             "application/x-protobuf",
             format!("application/vnd.google.protobuf;version={syntax}"),

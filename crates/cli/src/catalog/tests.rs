@@ -87,3 +87,12 @@ fn a_topic_is_never_its_own_dead_letter_topic() {
     }
     assert_eq!(dead_letter_topic(None, &"a".repeat(249), "g"), None);
 }
+
+#[test]
+fn a_protobuf_file_is_a_payload_only_if_it_has_a_message() {
+    for (text, expected) in [("enum E { A = 0; }", false), ("message M {}", true)] {
+        let bundle = Bundle::new(Format::Protobuf, text, &[], "#").unwrap();
+        let document = document(&[], [("a".to_owned(), bundle)].into());
+        assert_eq!(document["components"]["messages"]["a"].get("payload").is_some(), expected);
+    }
+}
