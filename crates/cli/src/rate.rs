@@ -2,6 +2,7 @@
 
 use flotilla_types::Rate;
 use flotilla_types::rate::{self, InvalidRate, whole_per_second};
+use std::error::Error;
 use std::time::Duration;
 
 /// A limit on records. A number per second above the highest rate is capped.
@@ -37,12 +38,16 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
 }
 
 /// Requests per second, which a quota stores as a whole number.
-pub(crate) fn requests(text: &str) -> Result<u32, String> {
+pub(crate) fn requests(text: &str) -> Result<u32, Box<dyn Error + Send + Sync>> {
     let (amount, period) = split(text)?;
-    let per_second = amount.parse().ok().and_then(|amount| whole_per_second(amount, period));
+    // A `ParseIntError` is returned as it is, so that the message gets the tip on number formats.
+    let per_second = whole_per_second(amount.parse()?, period);
     match per_second.map(i32::try_from) {
         Some(Ok(requests @ 1..)) => Ok(requests.unsigned_abs()),
-        _ => Err(format!("expected a whole number of 1 to {} per second, such as 50/s or 600/m", i32::MAX)),
+        _ => {
+            Err(format!("expected a whole number of 1 to {} per second, such as 50/s or 600/m", i32::MAX)
+                .into())
+        }
     }
 }
 
