@@ -41,7 +41,10 @@ pub(super) async fn entries(admin: &Admin, selected: &[String]) -> std::result::
 
 /// Whether lists may be incomplete. They do not report what they omit, so this tries a request for administrators.
 pub(super) async fn is_restricted(admin: &Admin) -> bool {
-    admin.quotas().await.is_err_and(|error| error.reason() == Some(Reason::PermissionDenied))
+    // Without authentication the request is denied too, but no principal is named and nothing is hidden.
+    admin.quotas().await.is_err_and(|error| {
+        error.reason() == Some(Reason::PermissionDenied) && error.metadata().contains_key("principal")
+    })
 }
 
 fn entry(TopicDescription { topic, settings, .. }: &TopicDescription) -> Entry {

@@ -113,12 +113,14 @@ impl Bundler<'_> {
     }
 }
 
-/// Declares a property with the name `$ref` by a pattern, because AsyncAPI's parser fails on that name.
+/// Declares a property by a pattern if AsyncAPI's parser would take its name for a reference or a YAML merge key.
 fn escape_property(mut schema: Value) -> Value {
-    let properties = schema.get_mut("properties").and_then(Value::as_object_mut);
-    if let Some(property) = properties.and_then(|properties| properties.remove("$ref")) {
-        let slot = &mut schema["patternProperties"]["^[$]ref$"];
-        *slot = if slot.is_null() { property } else { json!({ "allOf": [slot.take(), property] }) };
+    for (name, pattern) in [("$ref", "^[$]ref$"), ("<<", "^<<$")] {
+        let properties = schema.get_mut("properties").and_then(Value::as_object_mut);
+        if let Some(property) = properties.and_then(|properties| properties.remove(name)) {
+            let slot = &mut schema["patternProperties"][pattern];
+            *slot = if slot.is_null() { property } else { json!({ "allOf": [slot.take(), property] }) };
+        }
     }
     schema
 }

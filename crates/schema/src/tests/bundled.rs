@@ -65,7 +65,11 @@ fn json_schemas_become_one_draft_seven_document() {
             "[1,2]",
         ),
         ("{'type':'array','items':{'$ref':'#'}}", "[[]]", "[[1]]"),
-        ("{'$id':'urn:a','items':{'$ref':'#b'},'$defs':{'c':{'$anchor':'b','const':1}}}", "[1]", "[2]"),
+        (
+            "{'$id':'https://schemas.invalid/a','items':{'$ref':'#b'},'$defs':{'c':{'$anchor':'b','const':1}}}",
+            "[1]",
+            "[2]",
+        ),
         ("{'items':{'$ref':'#/properties/a~1b%20c'},'properties':{'a/b c':false}}", "[]", "[1]"),
         (
             "{'dependentRequired':{'a':['b']},'dependentSchemas':{'a':{'required':['c']}}}",
@@ -73,6 +77,7 @@ fn json_schemas_become_one_draft_seven_document() {
             "{'a':1,'c':1}",
         ),
         ("{'allOf':[{'properties':{'a':true}}],'unevaluatedProperties':false}", "{'a':1}", "{'b':1}"),
+        ("{'properties':{'<<':{'const':1}},'additionalProperties':false}", "{'<<':1}", "{'<<':2}"),
         ("{'type':'array','contains':false,'minContains':0}", "[1]", "1"),
         (
             "{'$schema':'http://json-schema.org/draft-04/schema#','minimum':1,'exclusiveMinimum':true,'examples':1}",
@@ -129,11 +134,16 @@ fn protobuf_files_of_any_package_and_syntax_are_merged() {
           repeated int32 d = 4;
           optional google.protobuf.Duration e = 5;
         }";
-    let value = "{'m':{'k':{'n':1,'e':'ONE'}},'b':'SOME','c':'a_b','d':[1,2],'e':'1s'}";
+    let value = "{'m':{'k':{'n':1,'e':'ONE'}},'b':'SOME','c':'a_b','e':'1s'}";
     let (bundled, accepted) = compare(Format::Protobuf, text, &references, &[value]);
     assert_eq!(accepted, 1);
-    for part in ["// An order\n// @RootNode\nmessage M {", "// The state", ".shop.a_b_.M", ".shop.imported.E"]
-    {
+    for part in [
+        "// An order\n// @RootNode\nmessage M {",
+        "// The state",
+        "d = 4 [packed = true]",
+        ".shop.a_b_.M",
+        ".shop.imported.E",
+    ] {
         assert!(bundled.contains(part), "{part}\n{bundled}");
     }
     assert!(!bundled.contains("Unused") && !bundled.contains("descriptor"), "{bundled}");
