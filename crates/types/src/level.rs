@@ -31,8 +31,10 @@ impl FeatureLevel {
     pub const ROLLOUT: Self = Self(7);
     /// The controller stores schemas, topics can require them, and ACLs can apply to subjects.
     pub const SCHEMAS: Self = Self(8);
+    /// Queue settlements can be part of a transaction.
+    pub const SETTLEMENTS: Self = Self(9);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::SCHEMAS;
+    pub const LATEST: Self = Self::SETTLEMENTS;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }
