@@ -111,9 +111,10 @@ impl Coordinator {
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
         match row.kind {
             RowKind::Coordinator => row.id_none().and_then(|()| row.value().map(|head| self.head = head)),
-            RowKind::Transaction | RowKind::TransactionPartition | RowKind::TransactionGroup => {
-                self.transactions.load(row)
-            }
+            RowKind::Transaction
+            | RowKind::TransactionPartition
+            | RowKind::TransactionGroup
+            | RowKind::SettlementRequest => self.transactions.load(row),
             _ => self.groups.load(row),
         }
     }

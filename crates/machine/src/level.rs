@@ -26,6 +26,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 119..=120, fields @ ..] => settings_level_after::<GroupId>(fields),
         [1, 79..=80 | 121, ..] => FeatureLevel::FILTERS,
         [1, 60..=62, ..] => FeatureLevel::SCHEMAS,
+        [1, 103..=104 | 122, ..] => FeatureLevel::SETTLEMENTS,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -50,6 +51,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, fields @ ..], Some(31)) => settings_level_after::<()>(fields),
         ([1, ..], Some(74)) => FeatureLevel::FILTERS,
         ([1, ..], Some(46..=49)) => FeatureLevel::SCHEMAS,
+        ([1, ..], Some(99 | 112)) => FeatureLevel::SETTLEMENTS,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

@@ -42,6 +42,8 @@ pub enum Outcome {
         was_open: bool,
         /// The first undecided offset after this command.
         last_stable_offset: Offset,
+        /// The queue settlements that the marker resolved.
+        resolved: Vec<crate::queue::Resolved>,
     },
     /// The transaction was not ended.
     EndRefused(partitions::Refusal),

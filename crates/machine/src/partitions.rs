@@ -8,6 +8,7 @@
 mod checkpoints;
 mod refusal;
 mod settings;
+mod settlements;
 mod time_resets;
 mod transactions;
 
@@ -186,7 +187,7 @@ impl Partition {
             Command::ResetTime { now } => Ok(self.reset_time(*now)),
             Command::Checkpoint { now } => Ok(self.checkpoint(at, *now)),
             Command::Configure(settings) => Ok(self.configure(settings)),
-            Command::EndTransaction(marker) => Ok(self.end_transaction(marker)),
+            Command::EndTransaction(marker) => Ok(self.end_transaction(at, marker)),
             Command::Queue(command) => Ok(self.apply_to_queues(at, command)),
             Command::Audit { .. } | Command::Controller(_) | Command::Group(_) | Command::Transaction(_) => {
                 Ok(Ruled::unchanged(Outcome::Misdirected))
@@ -290,7 +291,7 @@ impl Partition {
         }
     }
 
-    fn end_transaction(&mut self, marker: &Marker) -> Ruled {
+    fn end_transaction(&mut self, at: LogId, marker: &Marker) -> Ruled {
         let Some(next) = marker.epoch.get().checked_add(1) else {
             let why = "no epoch after the transaction's";
             return Ruled::unchanged(Outcome::EndRefused(Refusal::Malformed { why }));
@@ -306,11 +307,12 @@ impl Partition {
             }),
             // This transaction ended before: if one is open, it is a later one.
             _ if known.is_some_and(|known| known > marker.epoch) && !planted(Mutant::LateMarkerApplied) => {
-                self.ended(false)
+                self.ended(false, Vec::new())
             }
             _ => {
                 let was_open = self.end_open(marker, ProducerEpoch(next), &mut ruled.changes);
-                self.ended(was_open)
+                let resolved = self.resolve_settlements(at, marker, &mut ruled.changes);
+                self.ended(was_open, resolved)
             }
         };
         self.finish_command(&mut ruled);
@@ -326,8 +328,8 @@ impl Partition {
         was_open
     }
 
-    fn ended(&self, was_open: bool) -> Outcome {
-        Outcome::TransactionEnded { was_open, last_stable_offset: self.last_stable_offset() }
+    fn ended(&self, was_open: bool, resolved: Vec<queue::Resolved>) -> Outcome {
+        Outcome::TransactionEnded { was_open, last_stable_offset: self.last_stable_offset(), resolved }
     }
 
     fn record_producer(
@@ -358,12 +360,22 @@ impl Partition {
     fn apply_to_queues(&mut self, at: LogId, command: &queue::Command) -> Ruled {
         let mut ruled = Ruled::unchanged(Outcome::Noop);
         self.pass_time(command.now(), &mut ruled.changes);
-        let Head { log_time: now, log_start, next_offset, .. } = self.head;
-        let mut step = queue::Step { at: at.index, now, log_start, next_offset, changes: &mut ruled.changes };
-        let outcome = self.queues.apply(&mut step, command);
+        let mut step = self.queue_step(at, &mut ruled.changes);
+        let outcome = if let queue::Command::Stage(stage) = command
+            && let Err(refusal) = self.open_for_settlements(stage, step.changes)
+        {
+            queue::Outcome::Refused(queue::Refusal::Transaction(Box::new(refusal)))
+        } else {
+            self.queues.apply(&mut step, command)
+        };
         ruled.outcome = Outcome::Queue(Box::new(outcome));
         self.finish_command(&mut ruled);
         ruled
+    }
+
+    fn queue_step<'a>(&self, at: LogId, changes: &'a mut ChangeSet) -> queue::Step<'a> {
+        let Head { log_time: now, log_start, next_offset, .. } = self.head;
+        queue::Step { at: at.index, now, log_start, next_offset, changes }
     }
 
     fn trim(&mut self, log_start: Offset, now: TimestampMs) -> Ruled {
@@ -489,6 +501,7 @@ impl Partition {
         self.time_resets.rows(out);
         self.queues.pause_rows(out);
         self.queues.settings_rows(out);
+        self.queues.pending_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -509,6 +522,7 @@ impl Partition {
             | RowKind::QueueRecord
             | RowKind::QueueDropped
             | RowKind::QueuePause
+            | RowKind::QueuePending
             | RowKind::QueueSettings => self.queues.load(row),
             RowKind::TimeResets => self.time_resets.load(row),
             _ => Err(row.misplaced()),

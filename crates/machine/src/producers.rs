@@ -189,7 +189,7 @@ impl Producers {
         forgotten
     }
 
-    /// Marks a loaded producer as having an open transaction.
+    /// Marks a producer as having an open transaction.
     pub(crate) fn hold(&mut self, id: ProducerId) {
         if let Some(known) = self.by_id.get(&id) {
             self.by_last_append.remove(&(known.last_append, id));

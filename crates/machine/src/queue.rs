@@ -15,22 +15,24 @@ mod policy;
 mod ranges;
 mod record;
 mod settings;
+mod staged;
 
 pub use command::{Command, End, Settlement};
-pub use group::{DEAD_MAX, Queue, RANGES_MAX, RETURNED_MAX};
+pub use group::{DEAD_MAX, PENDING_MAX, Queue, RANGES_MAX, RETURNED_MAX};
 pub use outcome::{Outcome, Refusal, Settled};
 pub use policy::{
     Backoff, DELAY_MAX_MS, DELIVERIES_MAX, IN_FLIGHT_MAX, InvalidPolicy, LEASE_MAX_MS, LEASE_MIN_MS, Policy,
 };
 pub use record::{Cause, Death, Record};
 pub use settings::{Setting, Settings};
+pub use staged::{Pending, Resolved, Stage, Staged, TRANSACTION_ABORTED};
 
 pub(crate) use settings::settings_level_after;
 
 use crate::outcome::Broken;
 use crate::row::{self, Row, RowKind};
 use bytes::Bytes;
-use flotilla_types::{ChangeSet, GroupId, LogIndex, Offset, TimestampMs};
+use flotilla_types::{ChangeSet, GroupId, LogIndex, Offset, ProducerId, TimestampMs};
 use group::{Head, Touched};
 use std::collections::BTreeMap;
 
@@ -76,6 +78,11 @@ impl Queues {
             Command::Settle { group, settlements, reach, .. } => {
                 self.settle(step, group, settlements, *reach)
             }
+            Command::Stage(stage) => self.update(step, &stage.group, |queue, step, touched| {
+                Outcome::Staged(
+                    stage.settlements.iter().map(|one| queue.stage(step, stage, one, touched)).collect(),
+                )
+            }),
             Command::Configure { group, policy, .. } => self.configure(step, group, policy.as_ref()),
             Command::Delete { group, .. } => Ok(self.delete(step, group)),
             Command::Pause { group, until, .. } => self.pause(step, group, *until),
@@ -112,6 +119,22 @@ impl Queues {
             queue.head.reach = queue.head.reach.max(reach);
             Outcome::Settled(settlements.iter().map(|one| queue.settle(step, one, touched)).collect())
         })
+    }
+
+    /// Applies a transaction's marker to its pending settlements.
+    pub(crate) fn resolve(
+        &mut self,
+        step: &mut Step<'_>,
+        producer: ProducerId,
+        commit: bool,
+    ) -> Vec<Resolved> {
+        let mut resolved = Vec::new();
+        for (group, queue) in self.0.iter_mut().filter(|(_, queue)| !queue.pending.is_empty()) {
+            let (before, mut touched) = (queue.head.clone(), Touched::default());
+            resolved.extend(queue.resolve(step, group, (producer, commit), &mut touched));
+            queue.write(group, &before, &touched, step.changes);
+        }
+        resolved
     }
 
     /// Changes the state of a group's records, and writes the affected rows.
@@ -289,6 +312,14 @@ impl Queues {
         }
     }
 
+    pub(crate) fn pending_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        for (group, queue) in &self.0 {
+            for (offset, pending) in &queue.pending {
+                out.push(row::row(RowKind::QueuePending, &offset_key(group, *offset), pending));
+            }
+        }
+    }
+
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
         match row.kind {
             RowKind::Queue => {
@@ -317,6 +348,10 @@ impl Queues {
             RowKind::QueueRecord => {
                 let (group, offset) = record_id(&row)?;
                 self.loaded(&group)?.load_record(offset, row.value()?);
+            }
+            RowKind::QueuePending => {
+                let (group, offset) = record_id(&row)?;
+                self.loaded(&group)?.pending.insert(offset, row.value()?);
             }
             _ => return Err(row.misplaced()),
         }

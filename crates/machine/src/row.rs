@@ -54,6 +54,8 @@
 //! | 96 transaction | transactional id | producer, epochs, state, times | by its changes |
 //! | 97 transaction's partition | transactional id, 0, shard | topic id, partition | when it joins, until it has its marker |
 //! | 98 transaction's group | transactional id, 0, group | | when it joins, until it has its marker |
+//! | 99 settlement request | transactional id, 0, digest | queue group, number of settlements, whether it is confirmed | when registered or confirmed, until the decision |
+//! | 112 pending settlement | group, 0, offset | producer id, outcome, backoff after an abort, delivery time | by `Stage`, until its marker |
 
 use crate::encoding::{Field, Reader};
 use crate::outcome::Broken;
@@ -114,10 +116,12 @@ pub enum RowKind {
     Transaction = 96,
     TransactionPartition = 97,
     TransactionGroup = 98,
+    SettlementRequest = 99,
+    QueuePending = 112,
 }
 
 impl RowKind {
-    const ALL: [Self; 50] = [
+    const ALL: [Self; 52] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -168,6 +172,8 @@ impl RowKind {
         Self::Transaction,
         Self::TransactionPartition,
         Self::TransactionGroup,
+        Self::SettlementRequest,
+        Self::QueuePending,
     ];
 }
 

@@ -12,12 +12,14 @@ mod command;
 mod outcome;
 mod refusal;
 mod rules;
+mod settlements;
 mod transaction;
 
 pub use command::{Command, Init, Participant};
 pub use outcome::{Answer, Change, Outcome};
 pub use refusal::Refusal;
 pub use rules::IDS_MAX;
+pub use settlements::{Registration, SETTLEMENT_REQUESTS_MAX, SettlementRequest};
 pub use transaction::{Cause, Decision, State, Transaction};
 
 use crate::outcome::Broken;
@@ -148,6 +150,7 @@ impl Transactions {
                 of.groups.iter().map(|group| row::row(RowKind::TransactionGroup, &group_key(id, group), &())),
             );
         }
+        self.settlement_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -175,6 +178,7 @@ impl Transactions {
                 row.value::<()>()?;
                 self.all.get_mut(&id).ok_or_else(|| unknown(id))?.groups.insert(group);
             }
+            RowKind::SettlementRequest => self.load_settlement_request(row)?,
             _ => return Err(row.misplaced()),
         }
         Ok(())

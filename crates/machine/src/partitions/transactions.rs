@@ -38,7 +38,7 @@ pub struct Open {
     pub id: TransactionalId,
     /// The producer's epoch.
     pub epoch: ProducerEpoch,
-    /// Offset of its first record; absent as long as all its records were in the log already.
+    /// Offset of its first record; absent while it has only duplicates or queue settlements here.
     pub first_offset: Option<Offset>,
     /// Log time of its first batch here.
     pub since: TimestampMs,

@@ -4,6 +4,7 @@
 use super::policy::Policy;
 use super::record::Cause;
 use super::settings::{Setting, Settings};
+use super::staged::Stage;
 use crate::encoding::{Bad, Field, Reader};
 use flotilla_types::{GroupId, LogIndex, Offset, TimestampMs};
 
@@ -21,6 +22,8 @@ pub enum Command {
         /// The leader's clock.
         now: TimestampMs,
     },
+    /// Stores settlements that take effect when their transaction commits.
+    Stage(Box<Stage>),
     /// Makes a group that is not there, which begins with the first record that is kept.
     Configure {
         /// Which group.
@@ -183,6 +186,7 @@ mod kind {
     pub const CREATE: u8 = 119;
     pub const UPDATE: u8 = 120;
     pub const SKIP: u8 = 121;
+    pub const STAGE: u8 = 122;
 }
 
 /// Writes the number and the fields in the order given.
@@ -207,6 +211,7 @@ impl Command {
             | Self::Create { now, .. }
             | Self::Update { now, .. }
             | Self::Skip { now, .. } => *now,
+            Self::Stage(stage) => stage.now,
         }
     }
 
@@ -217,6 +222,7 @@ impl Command {
                 put!(out, kind::SETTLE, group, settlements, reach, now);
             }
             Self::Configure { group, policy, now } => put!(out, kind::CONFIGURE, group, policy, now),
+            Self::Stage(stage) => put!(out, kind::STAGE, stage),
             Self::Delete { group, now } => put!(out, kind::DELETE, group, now),
             Self::Pause { group, until, now } => put!(out, kind::PAUSE, group, until, now),
             Self::CreatePaused { group, policy, until, now } => {
@@ -281,6 +287,7 @@ impl Command {
                 ranges: Field::take(r)?,
                 now: Field::take(r)?,
             },
+            kind::STAGE => Self::Stage(Box::new(Field::take(r)?)),
             _ => return Ok(None),
         }))
     }

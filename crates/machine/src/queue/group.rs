@@ -1,7 +1,11 @@
 //! One queue group in one partition: what is settled, and what is known of records that came back.
 
+mod pending;
+mod room;
 mod seek;
 mod skip;
+
+pub use pending::PENDING_MAX;
 
 use super::command::{End, Settlement};
 use super::outcome::{Refusal, Settled};
@@ -9,6 +13,7 @@ use super::policy::Policy;
 use super::ranges::Ranges;
 use super::record::{Cause, Death, Record};
 use super::settings::Settings;
+use super::staged::Pending;
 use super::{Step, offset_key};
 use crate::encoding::fields;
 use crate::outcome::Broken;
@@ -36,6 +41,8 @@ pub struct Queue {
     pub(super) returned: BTreeMap<Offset, Record>,
     /// Of these, the dead ones.
     dead: BTreeSet<Offset>,
+    /// Settlements of open transactions. Their records are neither settled nor dead.
+    pub(super) pending: BTreeMap<Offset, Pending>,
     /// Records that were deleted before they were settled.
     pub(super) dropped: u64,
     /// The end of the latest pause, which may have passed.
@@ -62,13 +69,24 @@ fields!(Head { created, start, reach, dead_letters });
 pub(super) struct Touched {
     ranges: BTreeSet<Offset>,
     records: BTreeSet<Offset>,
+    pending: BTreeSet<Offset>,
 }
 
 impl Queue {
     pub(super) fn new(head: Head) -> Self {
         let (settled, returned, dead) = (Ranges::default(), BTreeMap::new(), BTreeSet::new());
         let (policy, settings) = (Policy::default(), Settings::default());
-        Self { head, policy, settings, settled, returned, dead, dropped: 0, paused_until: None }
+        Self {
+            head,
+            policy,
+            settings,
+            settled,
+            returned,
+            dead,
+            pending: BTreeMap::new(),
+            dropped: 0,
+            paused_until: None,
+        }
     }
 
     /// The entry that created the group in this partition, or that last rewound it.
@@ -186,7 +204,11 @@ impl Queue {
                     return Err(Refusal::NotThere { offset: *offset });
                 }
                 let record = self.held(*offset, *since)?;
-                self.end(step, (*offset, record), how, touched)
+                if self.pending.contains_key(offset) {
+                    return Err(Refusal::Pending { offset: *offset });
+                }
+                self.check_room(*offset, &record, how)?;
+                Ok(self.end(step, (*offset, record), how, touched))
             }
             Settlement::Finish { from, to } => self.finish(step, (*from, *to), touched),
             Settlement::Reopen { offset } => self.reopen(step, *offset, touched),
@@ -212,7 +234,8 @@ impl Queue {
         if offset < self.head.reach || self.returned.contains_key(&offset) {
             return Err(Refusal::Stale { offset });
         }
-        self.bury(step, (offset, Record::default()), (Cause::Expired, ""), touched)
+        self.check_room_for_dead()?;
+        Ok(self.bury(step, (offset, Record::default()), (Cause::Expired, ""), touched))
     }
 
     /// The record, if this names its latest hand-out.
@@ -231,25 +254,18 @@ impl Queue {
         }
     }
 
+    /// Ends a delivery. The caller has checked the limits.
     fn end(
         &mut self,
         step: &Step<'_>,
         (offset, mut record): (Offset, Record),
         how: &End,
         touched: &mut Touched,
-    ) -> Result<Settled, Refusal> {
+    ) -> Settled {
         match how {
             End::Acknowledged => {
-                let is_next = offset == self.head.start;
-                if !is_next
-                    && self.settled.len() >= RANGES_MAX
-                    && self.settled.grows_by(offset, offset.next())
-                {
-                    let what = "ranges of settled records of the group in the partition";
-                    return Err(Refusal::Full { what, limit: RANGES_MAX });
-                }
                 self.close((offset, offset.next()), touched);
-                Ok(Settled::Done)
+                Settled::Done
             }
             End::Released { delay_ms } => self.give_back(step, (offset, record), *delay_ms, touched),
             End::Failed { delay_ms, reason, delivered_at } => {
@@ -280,13 +296,7 @@ impl Queue {
         (offset, record): (Offset, Record),
         delay_ms: u64,
         touched: &mut Touched,
-    ) -> Result<Settled, Refusal> {
-        // Without a delay there is room always: a record that is ready goes out before later ones do.
-        let is_new = !self.returned.contains_key(&offset);
-        if delay_ms > 0 && is_new && self.returned.len() >= RETURNED_MAX {
-            let what = "delayed records of the group in the partition";
-            return Err(Refusal::Full { what, limit: RETURNED_MAX });
-        }
+    ) -> Settled {
         let record = Record {
             since: step.at,
             returns: record.returns.saturating_add(1),
@@ -295,7 +305,7 @@ impl Queue {
         };
         touched.records.insert(offset);
         self.returned.insert(offset, record.clone());
-        Ok(Settled::Available(record))
+        Settled::Available(record)
     }
 
     /// The record is not handed out any more, and stays until it is written to the dead-letter topic.
@@ -305,18 +315,13 @@ impl Queue {
         (offset, record): (Offset, Record),
         (cause, reason): (Cause, &str),
         touched: &mut Touched,
-    ) -> Result<Settled, Refusal> {
-        if !self.has_room_for_dead() {
-            let what =
-                "records of the group in the partition that wait to be written to the dead-letter topic";
-            return Err(Refusal::Full { what, limit: DEAD_MAX });
-        }
+    ) -> Settled {
         let death = Death { cause, reason: reason.to_owned(), at: step.now };
         touched.records.insert(offset);
         self.returned.insert(offset, Record { since: step.at, dead: Some(death), ..record });
         self.dead.insert(offset);
         self.head.dead_letters = self.head.dead_letters.saturating_add(1);
-        Ok(Settled::Dead)
+        Settled::Dead
     }
 
     fn finish(
@@ -366,6 +371,7 @@ impl Queue {
 
     /// Nothing is left to do from the first offset up to the second one, which is above it.
     fn close(&mut self, (from, to): (Offset, Offset), touched: &mut Touched) {
+        self.discard_pending(from..to, touched);
         let gone: Vec<Offset> = self.returned.range(from..to).map(|(offset, _)| *offset).collect();
         for offset in gone {
             self.forget(offset, touched);
@@ -393,6 +399,7 @@ impl Queue {
     /// are removed.
     pub(super) fn trim(&mut self, log_start: Offset, rows: usize, touched: &mut Touched) {
         if self.head.start < log_start {
+            self.discard_pending(..log_start, touched);
             self.head.start = log_start;
             self.move_start(log_start, touched);
         }
@@ -426,6 +433,13 @@ impl Queue {
                 None => row::delete(changes, RowKind::QueueRecord, &key),
             }
         }
+        for offset in &touched.pending {
+            let key = offset_key(id, *offset);
+            match self.pending.get(offset) {
+                Some(pending) => row::put(changes, RowKind::QueuePending, &key, pending),
+                None => row::delete(changes, RowKind::QueuePending, &key),
+            }
+        }
     }
 
     /// Deletes all rows but the group's own and its policy's.
@@ -435,6 +449,9 @@ impl Queue {
         }
         for offset in self.returned.keys() {
             row::delete(changes, RowKind::QueueRecord, &offset_key(id, *offset));
+        }
+        for offset in self.pending_offsets() {
+            row::delete(changes, RowKind::QueuePending, &offset_key(id, offset));
         }
     }
 
@@ -461,6 +478,7 @@ impl Queue {
     pub(super) fn check_loaded(&self, id: &GroupId, end: Offset) -> Result<(), Broken> {
         let is_sound = self.head.start <= end
             && self.settled.is_sound(end)
+            && self.pending_offsets().all(|offset| offset < end && !self.is_settled(offset))
             && self.settled.touching(self.head.start).is_none()
             && self.returned.last_key_value().is_none_or(|(offset, _)| *offset < end);
         if is_sound {

@@ -11,6 +11,8 @@ use std::time::Duration;
 pub enum Outcome {
     /// One answer per settlement, in their order.
     Settled(Vec<Result<Settled, Refusal>>),
+    /// One result per staged settlement, in order: `false` if it was already pending.
+    Staged(Vec<Result<bool, Refusal>>),
     /// The group is there.
     Configured {
         /// The entry that made it.
@@ -72,6 +74,15 @@ pub enum Refusal {
         /// The record.
         offset: Offset,
     },
+    /// An open transaction has a settlement for the record.
+    #[error("record {offset} already has a settlement in an open transaction")]
+    Pending {
+        /// The record.
+        offset: Offset,
+    },
+    /// The partition refuses the transaction of the settlements.
+    #[error("{0}")]
+    Transaction(Box<crate::partitions::Refusal>),
     /// The record is not settled, so that there is nothing to open again.
     #[error("record {offset} is not settled")]
     Open {
@@ -105,9 +116,12 @@ impl Describe for Refusal {
         let reason = match self {
             Self::UnknownGroup(_) => Reason::NotFound,
             Self::Stale { .. } => Reason::LeaseExpired,
-            Self::Settled { .. } | Self::Dead { .. } | Self::Open { .. } => Reason::InvalidRecordState,
+            Self::Settled { .. } | Self::Dead { .. } | Self::Open { .. } | Self::Pending { .. } => {
+                Reason::InvalidRecordState
+            }
             Self::NotThere { .. } => Reason::OffsetOutOfRange,
             Self::Full { .. } => Reason::QuotaExceeded,
+            Self::Transaction(refusal) => refusal.describe().reason,
             Self::Policy(_) => Reason::InvalidArgument,
         };
         let failure = Failure::new(reason, self.to_string());
@@ -117,6 +131,8 @@ impl Describe for Refusal {
             Self::Settled { offset } => failure.with("offset", offset).with("state", "SETTLED"),
             Self::Dead { offset } => failure.with("offset", offset).with("state", "DEAD"),
             Self::Open { offset } => failure.with("offset", offset).with("state", "OPEN"),
+            Self::Pending { offset } => failure.with("offset", offset).with("state", "TX_PENDING"),
+            Self::Transaction(refusal) => refusal.describe(),
             Self::Full { limit, .. } => failure.with("limit", limit).retry_after(ROOM_RETRY),
             Self::Policy(invalid) => failure.with("field", format!("queue_policy.{}", invalid.field)),
         }

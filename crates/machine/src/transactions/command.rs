@@ -1,6 +1,7 @@
 //! Commands for transactions. A command that is proposed again, because its answer was lost or because two
 //! nodes proposed it, does no harm; a late one changes no later transaction.
 
+use super::settlements::Registration;
 use crate::encoding::{Bad, Field, Reader, fields};
 use flotilla_types::{
     GroupId, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId, TransactionalId,
@@ -22,6 +23,16 @@ pub enum Command {
         partitions: Vec<Participant>,
         /// Groups whose offsets it commits.
         groups: BTreeSet<GroupId>,
+        now: TimestampMs,
+    },
+    /// Joins the partitions of a request's queue settlements, and blocks the commit until the request is confirmed.
+    RegisterSettlements(Box<Registration>),
+    /// The partitions have accepted all settlements of a registered request.
+    ConfirmSettlements {
+        id: TransactionalId,
+        producer: ProducerId,
+        epoch: ProducerEpoch,
+        digest: u128,
         now: TimestampMs,
     },
     /// Its producer ends the transaction of this epoch.
@@ -90,6 +101,8 @@ mod kind {
     pub const ABORT: u8 = 100;
     pub const SETTLED: u8 = 101;
     pub const FORGET: u8 = 102;
+    pub const REGISTER_SETTLEMENTS: u8 = 103;
+    pub const CONFIRM_SETTLEMENTS: u8 = 104;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -112,7 +125,9 @@ impl Command {
     pub fn now(&self) -> TimestampMs {
         match self {
             Self::Init(init) => init.now,
+            Self::RegisterSettlements(registration) => registration.now,
             Self::Join { now, .. }
+            | Self::ConfirmSettlements { now, .. }
             | Self::End { now, .. }
             | Self::TimeOut { now, .. }
             | Self::Abort { now, .. }
@@ -137,6 +152,10 @@ impl Command {
                 put!(out, kind::SETTLED, id, epoch, partitions, groups, now);
             }
             Self::Forget { retention_ms, now } => put!(out, kind::FORGET, retention_ms, now),
+            Self::RegisterSettlements(registration) => put!(out, kind::REGISTER_SETTLEMENTS, registration),
+            Self::ConfirmSettlements { id, producer, epoch, digest, now } => {
+                put!(out, kind::CONFIRM_SETTLEMENTS, id, producer, epoch, digest, now);
+            }
         }
     }
 
@@ -150,6 +169,8 @@ impl Command {
             kind::ABORT => take!(r, Abort { id, now }),
             kind::SETTLED => take!(r, Settled { id, epoch, partitions, groups, now }),
             kind::FORGET => take!(r, Forget { retention_ms, now }),
+            kind::REGISTER_SETTLEMENTS => Self::RegisterSettlements(Box::new(Field::take(r)?)),
+            kind::CONFIRM_SETTLEMENTS => take!(r, ConfirmSettlements { id, producer, epoch, digest, now }),
             _ => return Ok(None),
         }))
     }

@@ -2,7 +2,7 @@
 
 use super::transaction::State;
 use flotilla_types::error::Describe;
-use flotilla_types::{Action, Failure, ProducerEpoch, ProducerId, Reason, TransactionalId};
+use flotilla_types::{Action, Failure, GroupId, ProducerEpoch, ProducerId, Reason, TransactionalId};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
@@ -33,6 +33,12 @@ pub enum Refusal {
     /// An operator aborted the transaction.
     #[error("transaction of {id} in epoch {epoch} was aborted by an operator")]
     AbortedByOperator { id: TransactionalId, epoch: ProducerEpoch },
+    /// A request with queue settlements failed or is still in progress.
+    #[error(
+        "transaction of {id} cannot commit because not all of its settlements for queue group {group} were \
+         accepted; abort it"
+    )]
+    UnconfirmedSettlements { id: TransactionalId, group: GroupId },
     /// The transaction was ended the other way (commit or abort), or there is none.
     #[error("transactional id {id} is {state}, which does not allow {what}", state = state.name())]
     WrongState { id: TransactionalId, state: State, what: &'static str },
@@ -57,7 +63,9 @@ impl Describe for Refusal {
             Self::Fenced { .. } => Reason::ProducerFenced,
             Self::WrongEpoch { .. } => Reason::InvalidProducerEpoch,
             Self::TimedOut { .. } => Reason::TransactionTimedOut,
-            Self::AbortedByOperator { .. } => Reason::TransactionAbortable,
+            Self::AbortedByOperator { .. } | Self::UnconfirmedSettlements { .. } => {
+                Reason::TransactionAbortable
+            }
             Self::WrongState { .. } => Reason::InvalidTxnState,
             Self::Concurrent { .. } | Self::NoProducerId { .. } => Reason::ConcurrentTransactions,
             Self::Invalid { .. } => Reason::InvalidArgument,

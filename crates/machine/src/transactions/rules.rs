@@ -19,7 +19,7 @@ pub const IDS_MAX: usize = 50_000;
 const FORGOTTEN_AT_ONCE: u32 = 1_000;
 
 /// A transactional id and the producer identity that was sent for it.
-type Sender<'a> = (&'a TransactionalId, ProducerId, ProducerEpoch);
+pub(super) type Sender<'a> = (&'a TransactionalId, ProducerId, ProducerEpoch);
 
 impl Transactions {
     pub(crate) fn apply(&mut self, step: &mut Step<'_>, command: &Command) -> Result<Answer, Refusal> {
@@ -27,6 +27,10 @@ impl Transactions {
             Command::Init(init) => self.init(step, init),
             Command::Join { id, producer, epoch, partitions, groups, now: _ } => {
                 self.join(step, (id, *producer, *epoch), partitions, groups)
+            }
+            Command::RegisterSettlements(registration) => self.register_settlements(step, registration),
+            Command::ConfirmSettlements { id, producer, epoch, digest, now: _ } => {
+                self.confirm_settlements(step, (id, *producer, *epoch), *digest)
             }
             Command::End { id, producer, epoch, commit, now: _ } => {
                 self.end(step, (id, *producer, *epoch), *commit)
@@ -131,7 +135,7 @@ impl Transactions {
     }
 
     /// The transaction, if the sender may act in its present epoch.
-    fn check(&self, (id, producer, epoch): Sender<'_>) -> Result<&Transaction, Refusal> {
+    pub(super) fn check(&self, (id, producer, epoch): Sender<'_>) -> Result<&Transaction, Refusal> {
         let of = self.all.get(id).ok_or_else(|| Refusal::Forgotten { id: id.clone() })?;
         let head = &of.head;
         if producer != head.producer || epoch < head.holder_since {
@@ -147,7 +151,7 @@ impl Transactions {
         })
     }
 
-    fn join(
+    pub(super) fn join(
         &mut self,
         step: &mut Step<'_>,
         sender: Sender<'_>,
@@ -213,9 +217,13 @@ impl Transactions {
         if let Some(answer) = self.ended(sender, commit)? {
             return Ok(answer);
         }
-        let head = &self.check(sender)?.head;
+        let of = self.check(sender)?;
+        let head = &of.head;
         if head.state.is_ending() {
             return Err(concurrent(id, head.state));
+        }
+        if commit && let Some(request) = of.settlements().find(|request| !request.is_confirmed) {
+            return Err(Refusal::UnconfirmedSettlements { id: id.clone(), group: request.group.clone() });
         }
         let producer = head.producer;
         let state = self.decide(step, id, commit, Cause::Producer);
@@ -247,6 +255,7 @@ impl Transactions {
         let Some(of) = self.all.get_mut(id) else { return State::Empty };
         let before = of.head.clone();
         let state = State::decision(commit, of.is_alone());
+        of.clear_settlements(id, step.changes);
         of.head.bump(Some(cause));
         of.head.state = state;
         of.head.touched_at = step.now;

@@ -1,5 +1,6 @@
 //! A transactional id: its holder, and the state of its transaction.
 
+use super::settlements::SettlementRequest;
 use crate::encoding::{Bad, Field, Reader, fields};
 use flotilla_types::{GroupId, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +10,8 @@ pub struct Transaction {
     pub(super) head: Head,
     pub(super) partitions: BTreeMap<ShardId, (TopicId, PartitionId)>,
     pub(super) groups: BTreeSet<GroupId>,
+    /// By digest. Empty unless the transaction is ongoing.
+    pub(super) settlements: BTreeMap<u128, SettlementRequest>,
 }
 
 /// Most calls of earlier holders that are remembered per id.
@@ -186,7 +189,7 @@ impl Field for Cause {
 
 impl Transaction {
     pub(super) fn new(head: Head) -> Self {
-        Self { head, partitions: BTreeMap::new(), groups: BTreeSet::new() }
+        Self { head, partitions: BTreeMap::new(), groups: BTreeSet::new(), settlements: BTreeMap::new() }
     }
 
     /// The producer id, which stays the same until the id is forgotten.
@@ -231,6 +234,11 @@ impl Transaction {
     /// Groups in the transaction; once it is decided, those without its marker.
     pub fn groups(&self) -> &BTreeSet<GroupId> {
         &self.groups
+    }
+
+    /// The requests that add queue settlements to the ongoing transaction.
+    pub fn settlements(&self) -> impl Iterator<Item = &SettlementRequest> {
+        self.settlements.values()
     }
 
     /// The marker for partitions and groups, if some have yet to get it.

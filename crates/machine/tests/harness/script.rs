@@ -287,7 +287,7 @@ fn answer(applied: Result<Applied, Broken>, next: LogIndex) -> String {
         Outcome::Group(outcome) => format!("{outcome:?}\n"),
         Outcome::Transaction(outcome) => format!("{outcome:?}\n"),
         Outcome::Queue(outcome) => format!("{outcome:?}\n"),
-        Outcome::TransactionEnded { was_open, last_stable_offset } => {
+        Outcome::TransactionEnded { was_open, last_stable_offset, .. } => {
             let was = if was_open { "ended" } else { "was not open" };
             format!("{was}, stable to {last_stable_offset}\n")
         }

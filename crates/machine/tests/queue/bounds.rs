@@ -1,10 +1,11 @@
 //! State has limits, and a command that would break one says which.
 
 use crate::harness::append;
+use crate::transactions::{marker, rejected, stage};
 use crate::world::{FIRST, World, group};
 use flotilla_machine::queue::{
-    Command, DEAD_MAX, End, GROUPS_MAX, InvalidPolicy, Outcome, Policy, RETURNED_MAX, Refusal, Settled,
-    Settlement,
+    Command, DEAD_MAX, End, GROUPS_MAX, InvalidPolicy, Outcome, PENDING_MAX, Policy, RETURNED_MAX, Refusal,
+    Settled, Settlement,
 };
 use flotilla_machine::{Command as Entry, Kind, Outcome as Applied, Shard};
 use flotilla_types::{GroupId, LogId, LogIndex, Offset, Reason, Term, error::Describe};
@@ -126,4 +127,21 @@ fn a_record_that_is_not_written_yet_cannot_be_settled() {
     world.append(1);
     assert_eq!(world.open(), [0, 1, 2, 3]);
     assert_eq!(world.end(3, FIRST, End::Acknowledged), Ok(Settled::Done));
+}
+
+#[test]
+fn limits_refuse_a_staged_settlement_but_never_a_marker() {
+    let (pending, end) = (PENDING_MAX as u64, (PENDING_MAX + DEAD_MAX) as u64);
+    let mut shard = filled(end as u32 + 1);
+    let is_full = |outcome: Outcome| matches!(outcome, Outcome::Staged(results) if matches!(results[0], Err(Refusal::Full { .. })));
+    end_all(&mut shard, 0..0, &End::Acknowledged);
+    assert_eq!(
+        tell(&mut shard, stage((5, 0), 0..pending, &rejected())),
+        Outcome::Staged(vec![Ok(true); PENDING_MAX])
+    );
+    assert!(is_full(tell(&mut shard, stage((5, 0), end..end + 1, &End::Acknowledged))));
+    assert!(end_all(&mut shard, pending..end, &rejected()).iter().all(Result::is_ok));
+    apply(&mut shard, &marker((5, 0), true));
+    assert_eq!(shard.partition().unwrap().queues().get(&group()).unwrap().dead_letters(), end);
+    assert!(is_full(tell(&mut shard, stage((5, 1), end..end + 1, &rejected()))));
 }

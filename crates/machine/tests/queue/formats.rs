@@ -23,7 +23,7 @@ fn end(offset: u64, since: u64, how: End) -> Settlement {
     Settlement::End { offset: Offset(offset), since: LogIndex(since), how }
 }
 
-fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut out, byte| {
         write!(out, "{byte:02x}").unwrap();
         out

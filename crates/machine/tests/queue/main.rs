@@ -11,4 +11,5 @@ mod model;
 mod retention;
 mod settings;
 mod stories;
+mod transactions;
 mod world;

@@ -9,5 +9,6 @@ mod coordinator;
 mod groups;
 mod ids;
 mod model;
+mod settlements;
 mod stories;
 mod world;

@@ -186,7 +186,7 @@ impl World {
         assert!(applied.changes.index.is_empty());
         assert_eq!(self.partition(partition).next_offset(), end, "a marker takes no offset");
         match applied.outcome {
-            Outcome::TransactionEnded { was_open, last_stable_offset } => {
+            Outcome::TransactionEnded { was_open, last_stable_offset, .. } => {
                 assert_eq!(last_stable_offset, self.partition(partition).last_stable_offset());
                 was_open
             }

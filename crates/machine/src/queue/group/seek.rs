@@ -31,6 +31,7 @@ impl Queue {
     /// Resets the records from `to` on, as in a new group. Their delivery ids would repeat, so the group gets a new
     /// incarnation.
     fn reopen_from(&mut self, to: Offset, at: LogIndex, touched: &mut Touched) {
+        self.discard_pending(to.., touched);
         self.settled.truncate(to, &mut touched.ranges);
         self.head.start = self.head.start.min(to);
         self.head.created = at;

@@ -13,7 +13,7 @@ impl Queue {
         self.record(offset).is_some_and(|record| record.dead.is_some() || record.is_replayed)
     }
 
-    /// Splits a range at the `leased` records and at those that bypass the filter. Returns the parts that contain an
+    /// Splits a range at the `leased` and pending records and at those that bypass the filter. Returns the parts that contain an
     /// unsettled record.
     pub fn skippable(
         &self,
@@ -27,6 +27,7 @@ impl Queue {
         let returned = self.returned.range(next..to).map(|(offset, _)| *offset);
         let mut kept: BTreeSet<Offset> = returned.filter(|offset| self.bypasses_filter(*offset)).collect();
         kept.extend(leased.range(next..to));
+        kept.extend(self.pending.range(next..to).map(|(offset, _)| *offset));
         let mut parts = Vec::new();
         for end in kept.into_iter().chain([to]) {
             if next < end {
