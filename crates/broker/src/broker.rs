@@ -227,6 +227,7 @@ impl Broker {
             reader: reader.clone(),
             admin: admin.clone(),
             groups: groups.clone(),
+            transactions: transactions.clone(),
             local: queue::Local::default(),
         });
         core.trims.dead_letters.get_or_init(|| Arc::<QueueManager>::downgrade(&queues));

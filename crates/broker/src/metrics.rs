@@ -88,7 +88,7 @@ pub struct GroupPartitionLabels {
 /// Label of the settlements of queue groups.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct OutcomeLabel {
-    /// `ack`, `release`, `retry` or `reject`.
+    /// `ack`, `release`, `retry` or `reject`. In transactions: `added`, `refused`, `committed` or `aborted`.
     pub outcome: &'static str,
 }
 
@@ -294,6 +294,8 @@ flotilla_types::metrics! {
     queue_deliveries: Counter = register("flotilla_queue_deliveries", "Records delivered to workers");
     queue_settlements: Family<OutcomeLabel, Counter> =
         register("flotilla_queue_settlements", "Records that workers settled, by outcome");
+    queue_transaction_settlements: Family<OutcomeLabel, Counter> =
+        register("flotilla_queue_transaction_settlements", "Settlements in transactions, by outcome");
     queue_canary_outcomes: Family<CanaryLabels, Counter> =
         register("flotilla_queue_canary_outcomes", "Completed deliveries of a queue group with a canary, by side and outcome");
     queue_leases_expired: Counter =
@@ -353,6 +355,11 @@ impl Metrics {
     /// Counts a settlement of a queue group's record.
     pub(crate) fn queue_settled(&self, outcome: &'static str) {
         self.queue_settlements.get_or_create(&OutcomeLabel { outcome }).inc();
+    }
+
+    /// Counts settlements in transactions.
+    pub(crate) fn transaction_settlements(&self, outcome: &'static str, count: usize) {
+        self.queue_transaction_settlements.get_or_create(&OutcomeLabel { outcome }).inc_by(count as u64);
     }
 
     /// Counts a shed request.

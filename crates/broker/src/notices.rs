@@ -2,10 +2,14 @@
 
 use crate::damage::DamagedEntries;
 use crate::events::Events;
+use flotilla_machine::queue::Resolved;
 use flotilla_types::{NodeId, ShardId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tokio::sync::Notify;
+
+/// The maximum number of queued [`Resolutions`]. If one is dropped, its leases are corrected when they expire.
+const RESOLUTIONS_MAX: usize = 16 * 1024;
 
 /// Filled by the observer of the shards.
 #[derive(Debug, Default)]
@@ -18,6 +22,7 @@ pub(crate) struct Notices {
     /// Shards in which corrupt data was found before this start, and why.
     pub earlier_damage: Mutex<BTreeMap<ShardId, String>>,
     pub damaged_entries: DamagedEntries,
+    pub resolutions: Resolutions,
     /// Replicas that lost what they had acknowledged, and why.
     pub reverted: Mutex<BTreeMap<(ShardId, NodeId), String>>,
     /// Why valid credentials may be rejected on this node. Written by the server.
@@ -26,4 +31,27 @@ pub(crate) struct Notices {
     pub security: Mutex<Option<String>>,
     /// Why the advertised client address does not lead to this node. Written by the server.
     pub address_error: Mutex<Option<String>>,
+}
+
+/// Queue settlements that transaction markers have applied, and that the lease tables do not reflect yet.
+#[derive(Debug, Default)]
+pub(crate) struct Resolutions {
+    queued: Mutex<Vec<(ShardId, Resolved)>>,
+    added: Notify,
+}
+
+impl Resolutions {
+    pub fn push(&self, shard: ShardId, resolved: &Resolved) {
+        let mut queued = self.queued.lock();
+        if queued.len() < RESOLUTIONS_MAX {
+            queued.push((shard, resolved.clone()));
+        }
+        self.added.notify_one();
+    }
+
+    /// Waits for a push, and takes everything that is queued.
+    pub async fn take(&self) -> Vec<(ShardId, Resolved)> {
+        self.added.notified().await;
+        std::mem::take(&mut *self.queued.lock())
+    }
 }

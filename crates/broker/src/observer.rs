@@ -106,6 +106,11 @@ impl Observer for BrokerObserver {
         if shard.is_coordinator() {
             return self.coordinator_applied(shard, batch);
         }
+        for entry in batch {
+            if let Outcome::TransactionEnded { resolved, .. } = entry.outcome {
+                resolved.iter().for_each(|resolved| self.notices.resolutions.push(shard, resolved));
+            }
+        }
         let batches = batch.iter().filter_map(|entry| {
             let row = entry.index.first()?;
             if let Some(noted) = entry.journey.and_then(|journey| noted(row, journey, self.tracer.get()?)) {

@@ -46,12 +46,14 @@ mod scan;
 pub(crate) mod seek;
 pub(crate) mod settings;
 pub(crate) mod settle;
+pub(crate) mod stage;
 pub(crate) mod stats;
 mod survey;
 mod sweep;
 mod table;
 pub(crate) mod throttle;
 mod timeline;
+mod transactional;
 mod warnings;
 mod watch;
 
@@ -80,6 +82,7 @@ pub(crate) const HANDLERS: &[Handler<QueueManager>] = &[
     Handler::of::<pull::Take>(),
     Handler::of::<pull::Wait>(),
     Handler::of::<settle::Settle>(),
+    Handler::of::<stage::StageSettlements>(),
     Handler::of::<stats::GetStats>(),
     Handler::of::<list::ListQueues>(),
     Handler::of::<groups::Configure>(),

@@ -6,6 +6,7 @@
 //! expires idle ids. On a partition's leader, `join` registers the partition with the coordinator once per transaction,
 //! and `mark` writes the markers. `offsets` commits a group's offsets as part of a transaction. `cause` finds out why
 //! the transaction of a rejected request ended. `hanging` aborts transactions that a forced recovery left open.
+//! `settlements` tracks the requests that add queue settlements.
 
 mod ask;
 mod cause;
@@ -21,12 +22,13 @@ mod offsets;
 pub(crate) mod open;
 mod request;
 mod routing;
+pub(crate) mod settlements;
 
 pub use crate::groups::Holder;
 pub use error::Error;
 pub use request::{
-    InitProducer, ListTransactions, State as TransactionState, Transaction, TransactionOffsets,
-    TransactionPage,
+    GroupSettlements, InitProducer, ListTransactions, State as TransactionState, Transaction,
+    TransactionOffsets, TransactionPage,
 };
 
 pub(crate) use join::{Joins, LedPartition, open_here};
@@ -58,6 +60,8 @@ pub(crate) const HANDLERS: &[Handler<TransactionCoordinator>] = &[
     Handler::of::<lead::EndTransaction>(),
     Handler::of::<lead::GetTransaction>(),
     Handler::of::<lead::AbortTransaction>(),
+    Handler::of::<settlements::RegisterSettlements>(),
+    Handler::of::<settlements::ConfirmSettlements>(),
     Handler::of::<list::ListShard>(),
     Handler::of::<mark::WriteMarkers>(),
 ];

@@ -69,7 +69,10 @@ pub enum Error {
     #[error("partition has no reachable leader: {0}")]
     NoLeader(String),
     /// A trim waited too long for a replay of dead letters.
-    #[error("dead letters are being replayed into the partition; retry when the replay has finished")]
+    #[error(
+        "dead letters are being replayed into the partition; retry when the replay has finished \
+         and no open transaction settles a replayed record"
+    )]
     Replaying,
     /// The controller has no leader, or it cannot be reached. Nothing was done.
     #[error("controller cannot be reached: {0}")]

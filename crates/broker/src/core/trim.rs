@@ -122,6 +122,13 @@ impl Core {
         // Any other record was replayed or returned during the save, so the next save covers it.
         unsaved
             .retain(|key, record| before.get(key).is_some_and(|old| old == record || record.dead.is_some()));
+        // A record with a pending settlement can be saved only after its transaction has ended, so the trim waits.
+        unsaved.retain(|(offset, group), _| {
+            shard.read(|state| {
+                let queue = state.partition().and_then(|partition| partition.queues().get(group));
+                queue.is_none_or(|queue| queue.pending(*offset).is_none())
+            })
+        });
         ForcedTrim { end, unsaved }
     }
 

@@ -128,7 +128,10 @@ impl QueueManager {
     ) -> Option<(Depth, Offset)> {
         let now = self.clock.wall();
         let log_time = shard.read(|state| state.log_time()).map_or(now, |time| time.max(now));
-        let inputs = Inputs { undecided, aborted, table: self.table_view(shard, group), now, log_time };
+        let mut table = self.table_view(shard, group);
+        // A new leader may not have a lease table yet.
+        read_queue(shard, group, |queue| table.leased.extend(queue.pending_offsets()))?;
+        let inputs = Inputs { undecided, aborted, table, now, log_time };
         let has_backlog = read_queue(shard, group, |queue| queue.start() < undecided.0)?;
         let survey = has_backlog.then(|| self.survey_of(shard, group)).flatten().unwrap_or_default();
         let survey = survey.lock();

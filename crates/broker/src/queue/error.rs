@@ -3,7 +3,7 @@
 use crate::access::Denied;
 use crate::forward::{self, PeerError, RequestError};
 use crate::routes::RouteError;
-use crate::{admin, fetch, groups};
+use crate::{admin, fetch, groups, transactions};
 use flotilla_machine::queue::Refusal;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, GroupId, Reason};
@@ -106,6 +106,12 @@ impl From<admin::Error> for Error {
 
 impl From<groups::Error> for Error {
     fn from(error: groups::Error) -> Self {
+        Self::remote(error.describe())
+    }
+}
+
+impl From<transactions::Error> for Error {
+    fn from(error: transactions::Error) -> Self {
         Self::remote(error.describe())
     }
 }

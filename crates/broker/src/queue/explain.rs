@@ -114,6 +114,14 @@ fn of_records(summary: &QueueSummary) -> Vec<Reason> {
         );
         reasons.push((cause::OPEN_TRANSACTION, detail, Some(open.since)));
     }
+    if let Some((records, open)) = &summary.pending_commit {
+        let detail = format!(
+            "{} waiting for a settlement to commit, starting with transaction {}",
+            records_are(*records),
+            open.id
+        );
+        reasons.push((cause::OPEN_TRANSACTION, detail, Some(open.since)));
+    }
     if depth.available == 0 && depth.blocked > 0 {
         let detail = format!(
             "{} waiting for an earlier record with the same key; the oldest unsettled offset is {start}",

@@ -4,7 +4,7 @@
 use super::error::Error;
 use super::request::Outcome;
 use crate::forward::RequestError;
-use flotilla_machine::queue::{Cause, End, Refusal};
+use flotilla_machine::queue::{Cause, End, Refusal, TRANSACTION_ABORTED};
 use flotilla_types::error::Describe;
 use flotilla_types::{LogIndex, Offset};
 use std::collections::VecDeque;
@@ -29,15 +29,7 @@ pub(super) struct History {
 impl History {
     /// Records a settlement that the partition has applied.
     pub fn record(&mut self, name: Name, how: &End) {
-        let outcome = match how {
-            End::Acknowledged => Some(Outcome::Acknowledge),
-            End::Released { .. } => Some(Outcome::Release),
-            End::Failed { reason, .. } if reason == LEASE_EXPIRED => None,
-            End::Failed { reason, .. } if reason == TOO_MANY_RELEASES => Some(Outcome::Release),
-            End::Failed { .. } => Some(Outcome::Retry),
-            End::Rejected { cause, .. } => (*cause == Cause::Rejected).then_some(Outcome::Reject),
-        };
-        match outcome {
+        match requested_outcome(how) {
             Some(outcome) => push(&mut self.settled, (name, outcome)),
             None => push(&mut self.expired, name),
         }
@@ -60,6 +52,18 @@ impl History {
             None => return error,
         };
         Error::remote(failure.with("applied", applied))
+    }
+}
+
+/// The outcome that the worker requested, or `None` if the cluster ended the delivery.
+pub(super) fn requested_outcome(how: &End) -> Option<Outcome> {
+    match how {
+        End::Acknowledged => Some(Outcome::Acknowledge),
+        End::Released { .. } => Some(Outcome::Release),
+        End::Failed { reason, .. } if reason == LEASE_EXPIRED || reason == TRANSACTION_ABORTED => None,
+        End::Failed { reason, .. } if reason == TOO_MANY_RELEASES => Some(Outcome::Release),
+        End::Failed { .. } => Some(Outcome::Retry),
+        End::Rejected { cause, .. } => (*cause == Cause::Rejected).then_some(Outcome::Reject),
     }
 }
 

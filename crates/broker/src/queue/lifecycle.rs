@@ -51,6 +51,7 @@ impl QueueManager {
             found.end().await;
         }
         let queue = QueuePartition::new(group.clone(), place, led, self.environment())?;
+        queue.lease_pending(queue.read_state(|state| state.pending_offsets().collect::<Vec<_>>())?);
         self.local.served.lock().insert(key, Arc::clone(&queue));
         self.local.maintenance.notify_one();
         Ok(queue)

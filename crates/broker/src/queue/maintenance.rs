@@ -24,9 +24,14 @@ const EXPIRY_BATCH_MAX: usize = 1_000;
 const REPORTED_MAX: usize = 1_000;
 
 impl QueueManager {
-    /// Runs the three loops concurrently, so that a slow read or request does not delay lease expiry.
+    /// Runs the loops concurrently, so that a slow read or request does not delay lease expiry.
     pub(crate) async fn run_maintenance(self: Arc<Self>) {
-        tokio::join!(Arc::clone(&self).maintain_served(), self.run_sweeps(), self.run_inheritance());
+        tokio::join!(
+            Arc::clone(&self).maintain_served(),
+            self.run_sweeps(),
+            self.run_inheritance(),
+            self.run_resolutions()
+        );
     }
 
     async fn maintain_served(self: Arc<Self>) {
@@ -78,7 +83,11 @@ impl QueueManager {
             self.trim_handled(queue);
         }
         let now = self.clock.monotonic();
-        let overdue = queue.table.lock().overdue(now, now.plus(EXPIRY_BACKOFF), EXPIRY_BATCH_MAX);
+        let mut overdue = queue.table.lock().overdue(now, now.plus(EXPIRY_BACKOFF), EXPIRY_BATCH_MAX);
+        // The transaction's timeout replaces the lease of a record with a pending settlement.
+        overdue.retain(|(offset, ..)| {
+            queue.read_state(|state| state.pending(*offset).is_none()).unwrap_or(true)
+        });
         if !overdue.is_empty() {
             let queue = Arc::clone(queue);
             self.background.spawn(async move { queue.expire_leases(overdue).await });

@@ -9,6 +9,7 @@ use crate::admin::Admin;
 use crate::core::Core;
 use crate::fetch::Reader;
 use crate::groups::GroupCoordinator;
+use crate::transactions::TransactionCoordinator;
 use flotilla_raft::Shard;
 use flotilla_types::{GroupId, ShardId};
 use parking_lot::Mutex;
@@ -30,6 +31,8 @@ pub(crate) struct QueueManager {
     pub admin: Arc<Admin>,
     /// Consumer groups, which share a namespace with queue groups.
     pub groups: Arc<GroupCoordinator>,
+    /// Registers the settlements that are part of a transaction.
+    pub transactions: Arc<TransactionCoordinator>,
     pub local: Local,
 }
 

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use tokio::sync::oneshot;
 
 /// The maximum number of settlements per log entry.
-const BATCH_MAX: usize = 1_000;
+pub(super) const BATCH_MAX: usize = 1_000;
 /// The maximum number of proposals in flight per group and partition.
 const IN_FLIGHT_MAX: usize = 4;
 /// The maximum number of queued settlements per group and partition.

@@ -8,7 +8,7 @@ use super::limiter::Permits;
 use super::outbox::Outbox;
 use super::outcomes::SideStats;
 use super::request::Side;
-use super::table::{Lease, Table, Takeover};
+use super::table::{Lease, NO_STREAM, Table, Takeover};
 use crate::core::Background;
 use crate::fetch::Isolation;
 use crate::forward::RequestError;
@@ -371,7 +371,7 @@ impl QueuePartition {
             }
         }
         drop(history);
-        let mut behind = Vec::new();
+        let (mut behind, mut pending) = (Vec::new(), Vec::new());
         let mut table = self.table.lock();
         self.count_outcomes(&table, settlements, settled, now);
         for (settlement, settled) in settlements.iter().zip(settled) {
@@ -391,6 +391,7 @@ impl QueuePartition {
                 {
                     behind.push(*offset);
                 }
+                (_, Err(Refusal::Pending { offset })) => pending.push(*offset),
                 // An earlier attempt that timed out may have reopened it.
                 (Settlement::Reopen { offset }, Ok(_) | Err(Refusal::Open { .. })) => {
                     table.rescan(*offset);
@@ -399,6 +400,7 @@ impl QueuePartition {
             }
         }
         drop(table);
+        self.lease_pending(pending);
         if settled.contains(&Ok(Settled::Dead)) {
             self.env.maintenance.notify_one();
         }
@@ -451,6 +453,26 @@ impl QueuePartition {
         drop(table);
         self.notify();
         Ok(())
+    }
+
+    /// Ensures that those of the records that have a pending settlement are leased, also if an earlier leader delivered
+    /// them. The lease withholds the record and its key from other workers, and does not expire before the marker.
+    pub(super) fn lease_pending(&self, offsets: impl IntoIterator<Item = Offset>) {
+        for offset in offsets {
+            let mut table = self.table.lock();
+            if table.lease(offset).is_some() {
+                continue;
+            }
+            let found = self.read_state(|queue| {
+                Some((queue.pending(offset)?.delivered_at, queue.record(offset).cloned().unwrap_or_default()))
+            });
+            if let Ok(Some((delivered_at, record))) = found {
+                let until = self.env.clock.monotonic().plus(MAINTENANCE_INTERVAL);
+                let lease =
+                    Lease { holder: NO_STREAM, until, delivered_at, is_unconfirmed: false, side: None };
+                table.restore(offset, &Record { ready_at: 0, ..record }, lease);
+            }
+        }
     }
 
     /// Restores a lease that a worker claims. Returns `false` unless the replicated state confirms the delivery id and

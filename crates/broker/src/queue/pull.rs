@@ -6,13 +6,12 @@
 
 use super::QueueManager;
 use super::delivery::AcquireRequest;
-use super::delivery_id::DeliveryId;
 use super::depth::is_default;
 use super::error::Error;
 use super::names::check_group;
 use super::partition::QueuePartition;
 use super::request::{Delivery, Pull, Settlement, Side, StreamOptions};
-use super::settle::{Settle, checked_lease};
+use super::settle::{Settle, checked_id, checked_lease};
 use super::watch::Watch;
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Wire, declare_request};
@@ -300,18 +299,9 @@ impl QueueManager {
         let mut answers: Vec<Option<Failure>> = vec![None; settlements.len()];
         let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<Settlement>)> = BTreeMap::new();
         for (number, settlement) in settlements.into_iter().enumerate() {
-            match DeliveryId::decode(&settlement.id) {
-                None => {
-                    let expected = "an id that was delivered with a record";
-                    let invalid = Error::invalid("delivery_id", "malformed", expected);
-                    answers[number] = Some(invalid.describe());
-                }
-                Some(id) if id.group != DeliveryId::of_group(group) => {
-                    let expected = "an id that was delivered with a record of this group";
-                    let invalid = Error::invalid("delivery_id", "from another group", expected);
-                    answers[number] = Some(invalid.describe());
-                }
-                Some(id) => {
+            match checked_id(group, &settlement) {
+                Err(invalid) => answers[number] = Some(invalid.describe()),
+                Ok(id) => {
                     let of_shard = by_shard.entry(id.shard).or_default();
                     of_shard.0.push(number);
                     of_shard.1.push(settlement);

@@ -115,7 +115,8 @@ impl QueueManager {
                     End::Rejected { cause: Cause::Expired, reason: reason.to_owned(), delivered_at: None };
                 Settlement::End { offset, since: record.since, how }
             };
-            Some(queue.replayed(end).map(expire).collect::<Vec<_>>()).filter(|all| !all.is_empty())
+            let replayed = queue.replayed(end).filter(|(offset, _)| queue.pending(*offset).is_none());
+            Some(replayed.map(expire).collect::<Vec<_>>()).filter(|all| !all.is_empty())
         });
         for (group, settlements) in replayed {
             self.queue_partition(shard.id(), &group, false).await?.settle_all(settlements).await?;

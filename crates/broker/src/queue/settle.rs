@@ -6,22 +6,19 @@ use super::error::Error;
 use super::partition::QueuePartition;
 use super::request::{Outcome, Settlement};
 use super::routing::PartitionLeader;
-use super::table::Lease;
+use super::table::{Lease, NO_STREAM};
 use crate::forward::{RequestError, Retry, Wire, declare_request};
 use flotilla_machine::queue::{
-    Cause, DELAY_MAX_MS, End, LEASE_MAX_MS, LEASE_MIN_MS, Refusal, Settled, Settlement as Decision,
+    Cause, DELAY_MAX_MS, End, LEASE_MAX_MS, LEASE_MIN_MS, Refusal, Settlement as Decision,
 };
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{SpanKind, TraceContext};
-use flotilla_types::{Failure, GroupId, Monotonic, ShardId};
+use flotilla_types::{Failure, GroupId, Monotonic, ShardId, TransactionalId};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// A settlement, and the hand-out that it is for.
 pub(super) type Named = (DeliveryId, Settlement);
-
-/// Has a record that was claimed without a stream.
-const NO_STREAM: u64 = 0;
 
 declare_request! {
     struct Settle { group: GroupId, shard: ShardId, settlements: Vec<Settlement> }
@@ -79,7 +76,10 @@ impl QueueManager {
                 Ok(Some(_)) => {
                     let no_answer = || Err(Error::outcome_unknown("no response was received"));
                     let settled = decided.next().unwrap_or_else(no_answer);
-                    self.record_settlement(&queue, (id, said.outcome), &settled, (begun, trace));
+                    if settled.is_ok() {
+                        self.metrics.queue_settled(said.outcome.name());
+                    }
+                    self.trace_settlement(&queue, (id, said.outcome), &settled, (begun, trace), None);
                     settled.map(|_| ())
                 }
             };
@@ -94,23 +94,24 @@ impl QueueManager {
         Ok(answers)
     }
 
-    /// Counts a settlement, and makes its span, if the record is sampled.
-    fn record_settlement(
+    /// Records the span of a settlement, if the record is sampled.
+    pub(super) fn trace_settlement<T>(
         &self,
         queue: &QueuePartition,
         (id, outcome): (&DeliveryId, Outcome),
-        settled: &Result<Settled, Error>,
+        settled: &Result<T, Error>,
         (begun, trace): (Monotonic, Option<TraceContext>),
+        transaction: Option<&TransactionalId>,
     ) {
-        if settled.is_ok() {
-            self.metrics.queue_settled(outcome.name());
-        }
         let Some(above) = trace else { return };
         let Some(begun_span) = self.tracer.begin(Some(above), 0.0) else { return };
         let times = (begun, self.clock.monotonic());
         let span =
             self.span(format!("ack {}", queue.place.topic), SpanKind::Internal, begun_span.place, times);
-        let span = queue.annotate(span, id.offset).with("messaging.flotilla.outcome", outcome.name());
+        let span = queue
+            .annotate(span, id.offset)
+            .with("messaging.flotilla.outcome", outcome.name())
+            .with_some("messaging.flotilla.transactional_id", transaction.map(ToString::to_string));
         self.tracer.record(match settled {
             Ok(_) => span,
             Err(error) => span.failed(error.describe().reason.name(), error.to_string()),
@@ -133,7 +134,7 @@ impl Outcome {
 
 impl QueuePartition {
     /// What the partition has to decide; `None` where the leader's memory was enough.
-    fn prepare(&self, id: &DeliveryId, said: &Settlement) -> Result<Option<Decision>, Error> {
+    pub(super) fn prepare(&self, id: &DeliveryId, said: &Settlement) -> Result<Option<Decision>, Error> {
         let DeliveryId { offset, since, incarnation, .. } = *id;
         if incarnation != self.incarnation() {
             return Err(Refusal::Stale { offset }.into());
@@ -163,19 +164,19 @@ impl QueuePartition {
     }
 
     /// The pause after one more failure of a record.
-    fn backoff_ms(&self, id: &DeliveryId) -> u64 {
+    pub(super) fn backoff_ms(&self, id: &DeliveryId) -> u64 {
         let failures = self.read_state(|queue| queue.record(id.offset).map_or(0, |record| record.failures));
         let backoff = self.table.lock().policy().backoff;
         backoff.delay_ms(failures.unwrap_or(0).saturating_add(1), self.env.random.bits())
     }
 
     /// When this hand-out began; now, where an earlier leader made it.
-    fn delivered_at(&self, id: &DeliveryId) -> i64 {
+    pub(super) fn delivered_at(&self, id: &DeliveryId) -> i64 {
         let lease = self.table.lock().lease(id.offset).filter(|(_, since)| *since == id.since);
         lease.map_or_else(|| self.env.clock.wall(), |(lease, _)| lease.delivered_at)
     }
 
-    fn trace_of(&self, id: &DeliveryId) -> Option<TraceContext> {
+    pub(super) fn trace_of(&self, id: &DeliveryId) -> Option<TraceContext> {
         self.table.lock().known(id.offset).and_then(|(_, _, trace)| trace)
     }
 
@@ -200,13 +201,25 @@ impl QueuePartition {
     }
 }
 
-fn delay_ms(delay: Option<Duration>) -> Result<Option<u64>, Error> {
+pub(super) fn delay_ms(delay: Option<Duration>) -> Result<Option<u64>, Error> {
     let Some(delay) = delay else { return Ok(None) };
     let ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
     if ms > DELAY_MAX_MS {
         return Err(Error::invalid("settlement.delay", delay, "at most 7 days"));
     }
     Ok(Some(ms))
+}
+
+/// Decodes a settlement's delivery id, which must belong to `group`.
+pub(super) fn checked_id(group: &GroupId, settlement: &Settlement) -> Result<DeliveryId, Error> {
+    match DeliveryId::decode(&settlement.id) {
+        None => Err(Error::invalid("delivery_id", "malformed", "an id that was delivered with a record")),
+        Some(id) if id.group != DeliveryId::of_group(group) => {
+            let expected = "an id that was delivered with a record of this group";
+            Err(Error::invalid("delivery_id", "from another group", expected))
+        }
+        Some(id) => Ok(id),
+    }
 }
 
 /// A lease that a worker asks for.

@@ -77,6 +77,9 @@ pub struct QueueSummary {
     /// The results of the stable and the canary workers, if the group has a canary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sides: Option<[SideStats; 2]>,
+    /// How many of the acquired records have a settlement in an open transaction, and the transaction of the first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pending_commit: Option<(u64, OpenTransaction)>,
 }
 
 /// A transaction that keeps records from being delivered.
@@ -84,7 +87,7 @@ pub struct QueueSummary {
 pub struct OpenTransaction {
     /// Its transactional id.
     pub id: TransactionalId,
-    /// The log time of its first batch in the partition.
+    /// The log time of its first batch or settlement in the partition.
     pub since: TimestampMs,
 }
 
@@ -203,6 +206,7 @@ impl QueueManager {
                 paused_until: read_queue(shard, group, |queue| queue.paused_until(now)).flatten(),
                 settings_digest: read_queue(shard, group, |queue| queue.settings().digest()).flatten(),
                 is_throttled,
+                pending_commit: pending_commit(shard, group),
                 limiter_error,
                 sides: served.as_ref().and_then(|queue| queue.side_stats()),
                 is_polled: served.is_some_and(|queue| queue.is_polled()),
@@ -216,6 +220,19 @@ fn oldest_transaction(shard: &Shard) -> Option<OpenTransaction> {
     shard.read(|state| {
         let (_, open) = state.partition()?.transactions().oldest()?;
         Some(OpenTransaction { id: open.id.clone(), since: open.since })
+    })
+}
+
+fn pending_commit(shard: &Shard, group: &GroupId) -> Option<(u64, OpenTransaction)> {
+    shard.read(|state| {
+        let partition = state.partition()?;
+        let queue = partition.queues().get(group)?;
+        let first = queue.pending(queue.pending_offsets().next()?)?;
+        let open = partition.transactions().get(first.producer)?;
+        Some((
+            queue.pending_offsets().len() as u64,
+            OpenTransaction { id: open.id.clone(), since: open.since },
+        ))
     })
 }
 

@@ -22,6 +22,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Identifies a lease holder: the hash of a worker's member id, or the number of a stream or pull request.
 pub(super) type Holder = u64;
 
+/// The holder of a lease that was restored without a stream.
+pub(super) const NO_STREAM: Holder = 0;
+
 /// The maximum number of unsettled records in the table. At the limit, the records with the longest delays are evicted
 /// and rescanned when they are due. If none can be evicted, the scan stops.
 const KNOWN_MAX: usize = 100_000;

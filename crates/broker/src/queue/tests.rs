@@ -21,6 +21,7 @@ mod repeats;
 mod retention;
 mod spans;
 mod sweeps;
+mod transactions;
 mod waiting;
 
 use super::*;

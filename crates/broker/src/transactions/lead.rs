@@ -2,7 +2,7 @@
 
 use super::request::State;
 use super::routing::Coordinator;
-use super::{Error, Holder, InitProducer, Transaction, TransactionCoordinator};
+use super::{Error, GroupSettlements, Holder, InitProducer, Transaction, TransactionCoordinator};
 use crate::context::current;
 use crate::forward::{self, RequestError, Retry, Wire, declare_request};
 use crate::routes::Routes;
@@ -17,6 +17,7 @@ use flotilla_types::{
     TransactionalId, duration, limits,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -169,7 +170,7 @@ impl TransactionCoordinator {
     }
 
     /// Runs `step` once the id's previous transaction has ended, or when most of `patience` is used up.
-    async fn after_previous<T, F>(
+    pub(super) async fn after_previous<T, F>(
         &self,
         id: &TransactionalId,
         patience: Duration,
@@ -297,7 +298,19 @@ pub(super) fn show(
         partitions,
         groups: found.groups().iter().cloned().collect(),
         coordinator,
+        settlements: count_settlements(found),
     }
+}
+
+fn count_settlements(transaction: &rules::Transaction) -> Vec<GroupSettlements> {
+    let mut groups = BTreeMap::new();
+    for request in transaction.settlements() {
+        let empty = || GroupSettlements { group: request.group.clone(), accepted: 0, unconfirmed: 0 };
+        let counts = groups.entry(&request.group).or_insert_with(empty);
+        let count = if request.is_confirmed { &mut counts.accepted } else { &mut counts.unconfirmed };
+        *count += u64::from(request.count);
+    }
+    groups.into_values().collect()
 }
 
 fn state(state: rules::State) -> State {
@@ -326,7 +339,8 @@ const fn step(command: &Command) -> &'static str {
     match command {
         Command::End { .. } | Command::Abort { .. } => "prepare",
         Command::Settled { .. } => "complete",
-        Command::Join { .. } => "join transaction",
+        Command::Join { .. } | Command::RegisterSettlements(_) => "join transaction",
+        Command::ConfirmSettlements { .. } => "confirm settlements",
         _ => "rule transaction",
     }
 }

@@ -91,6 +91,20 @@ pub struct Transaction {
     pub groups: Vec<GroupId>,
     /// The node that decides it.
     pub coordinator: NodeId,
+    /// Its queue settlements while it is ongoing, sorted by group.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settlements: Vec<GroupSettlements>,
+}
+
+/// The number of a transaction's settlements for one queue group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupSettlements {
+    /// The queue group.
+    pub group: GroupId,
+    /// In requests that were accepted completely.
+    pub accepted: u64,
+    /// In requests that are in progress or have failed.
+    pub unconfirmed: u64,
 }
 
 /// Which transactions.

@@ -6454,8 +6454,9 @@ pub mod log_server {
 /// `AVAILABLE -> ACQUIRED -> ACKNOWLEDGED | DELAYED | ARCHIVING -> ARCHIVED`. Deliveries are tracked
 /// in the leader's memory, and settlements are replicated through Raft.
 ///
-/// The transitions `ACQUIRED -> TX_PENDING -> ACKNOWLEDGED (commit) | ACQUIRED or AVAILABLE (abort)`
-/// are reserved for settlements in transactions, which are not implemented.
+/// A settlement in a transaction moves the record from ACQUIRED to TX_PENDING, where its lease does
+/// not expire. A commit applies the settlement. An abort ends the delivery as a failed attempt, or
+/// without an attempt if the settlement was a release.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueuePolicy {
     /// The lease duration, unless the worker requests another. Defaults to 30 seconds.
@@ -6559,7 +6560,7 @@ pub mod receive_request {
         /// A UUID that the worker generates once.
         #[prost(string, tag = "2")]
         pub member_id: ::prost::alloc::string::String,
-        /// Set to 0. Workers do not have epochs.
+        /// Reserved and ignored. Workers have no epochs, because delivery IDs fence them.
         #[prost(int64, tag = "3")]
         pub member_epoch: i64,
         #[prost(message, repeated, tag = "4")]
@@ -7157,6 +7158,12 @@ pub mod stats_response {
         pub stable: ::core::option::Option<SideStats>,
         #[prost(message, optional, tag = "17")]
         pub canary: ::core::option::Option<SideStats>,
+        /// Not a state: how many of the acquired records have a settlement in an open transaction.
+        #[prost(int64, tag = "18")]
+        pub pending_commit: i64,
+        /// The transaction of the first of these records.
+        #[prost(string, tag = "19")]
+        pub pending_transactional_id: ::prost::alloc::string::String,
     }
     /// The results of the stable or the canary workers. The counts restart when the canary share is
     /// removed, the partition's leader changes or a seek reopens records.
@@ -10763,16 +10770,22 @@ pub mod add_to_transaction_request {
     pub enum Item {
         #[prost(message, tag = "2")]
         Offsets(super::CommitOffsetsRequest),
-        /// Queue settlements that take effect on commit. Not implemented: the request fails with
-        /// UNIMPLEMENTED.
+        /// Queue settlements that take effect on commit. Requires feature level 9. OUTCOME_EXTEND is not
+        /// allowed.
+        ///
+        /// Commit only after every settlement has been accepted. If the call fails, retry it with the
+        /// same settlements, or abort. Once the request has reached the coordinator, a commit fails with
+        /// TRANSACTION_ABORTABLE unless all of its settlements were accepted.
         #[prost(message, tag = "3")]
         Settlements(super::SettleRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AddToTransactionResponse {
+    /// The offsets that were rejected.
     #[prost(message, repeated, tag = "1")]
     pub errors: ::prost::alloc::vec::Vec<PartitionError>,
+    /// One result per settlement, in request order. If any has an error, abort the transaction.
     #[prost(message, repeated, tag = "2")]
     pub results: ::prost::alloc::vec::Vec<SettleResult>,
 }
@@ -10811,9 +10824,25 @@ pub struct Transaction {
     /// The leader of the coordinator shard for this transactional ID.
     #[prost(int32, tag = "9")]
     pub coordinator_node_id: i32,
+    /// The queue settlements of the ongoing transaction, by group. Their partitions are included in
+    /// `partitions`.
+    #[prost(message, repeated, tag = "10")]
+    pub settlements: ::prost::alloc::vec::Vec<transaction::Settlements>,
 }
 /// Nested message and enum types in `Transaction`.
 pub mod transaction {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Settlements {
+        #[prost(string, tag = "1")]
+        pub group_id: ::prost::alloc::string::String,
+        /// The number of settlements in requests that were accepted completely.
+        #[prost(int64, tag = "2")]
+        pub accepted: i64,
+        /// The number of settlements in requests that are in progress or have failed. The transaction
+        /// can commit only if this is 0.
+        #[prost(int64, tag = "3")]
+        pub unconfirmed: i64,
+    }
     #[derive(
         Clone,
         Copy,
@@ -11013,8 +11042,8 @@ pub mod transactions_client {
                 .insert(GrpcMethod::new("flotilla.v1.Transactions", "InitProducer"));
             self.inner.unary(req, path, codec).await
         }
-        /// Adds consumer group offsets to a transaction. They take effect when the transaction commits.
-        /// Adding queue settlements is not implemented and returns UNIMPLEMENTED.
+        /// Adds consumer group offsets or queue settlements to a transaction. They take effect when the
+        /// transaction commits.
         pub async fn add_to_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::AddToTransactionRequest>,
@@ -11158,8 +11187,8 @@ pub mod transactions_server {
             tonic::Response<super::InitProducerResponse>,
             tonic::Status,
         >;
-        /// Adds consumer group offsets to a transaction. They take effect when the transaction commits.
-        /// Adding queue settlements is not implemented and returns UNIMPLEMENTED.
+        /// Adds consumer group offsets or queue settlements to a transaction. They take effect when the
+        /// transaction commits.
         async fn add_to_transaction(
             &self,
             request: tonic::Request<super::AddToTransactionRequest>,

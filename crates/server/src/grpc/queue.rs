@@ -2,7 +2,7 @@
 
 pub(super) mod groups;
 mod receive;
-mod wire;
+pub(super) mod wire;
 
 use crate::grpc::Api;
 use crate::grpc::call::Changes;

@@ -110,6 +110,7 @@ impl Shrink for v1::CommitOffsetsResponse {
 
 impl Shrink for v1::AddToTransactionResponse {
     fn shrink(&mut self) {
+        clear_messages(self.results.iter_mut().map(|result| &mut result.error));
         clear_messages(self.errors.iter_mut().map(|failed| &mut failed.error));
     }
 }

@@ -3,17 +3,17 @@
 use crate::grpc::call::Changes;
 use crate::grpc::groups::wire;
 use crate::grpc::size;
-use crate::grpc::{Api, count, status};
+use crate::grpc::{Api, count, queue};
 use flotilla_broker::transactions::{
     Error, Holder, InitProducer, ListTransactions, Transaction, TransactionOffsets, TransactionPage,
     TransactionState,
 };
-use flotilla_broker::{admin, forward};
+use flotilla_broker::{Context, admin, forward};
 use flotilla_proto::convert::{Invalid, duration_from_wire, duration_to_wire, timestamp_to_wire};
-use flotilla_proto::v1;
 use flotilla_proto::v1::add_to_transaction_request::Item;
 use flotilla_proto::v1::transaction::State;
 use flotilla_proto::v1::transactions_server::Transactions;
+use flotilla_proto::{errors, v1};
 use flotilla_types::error::Describe;
 use flotilla_types::{ProducerEpoch, ProducerId, TransactionalId};
 use tonic::{Request, Response, Status};
@@ -54,9 +54,8 @@ impl Transactions for Api {
         let v1::AddToTransactionRequest { transaction, item } = request.into_inner();
         let offsets = match item {
             Some(Item::Offsets(offsets)) => Ok(offsets),
-            Some(Item::Settlements(_)) => {
-                let call = "flotilla.v1.Transactions/AddToTransaction with settlements";
-                return Err(status::comes_later(call, ""));
+            Some(Item::Settlements(request)) => {
+                return self.add_settlements(&context, transaction, request).await;
             }
             None => Err(Invalid::missing("item")),
         };
@@ -127,6 +126,33 @@ impl Transactions for Api {
     }
 }
 
+impl Api {
+    async fn add_settlements(
+        &self,
+        context: &Context,
+        transaction: Option<v1::TransactionContext>,
+        request: v1::SettleRequest,
+    ) -> Result<Response<v1::AddToTransactionResponse>, Status> {
+        let converted = holder(transaction).and_then(|holder| {
+            let settlements: Result<Vec<_>, _> =
+                request.settlements.into_iter().map(queue::wire::settlement).collect();
+            Ok((holder, queue::wire::group_id(&request.group_id)?, settlements?))
+        });
+        let (holder, group, settlements) = self.calls.checked("AddToTransaction", context, converted)?;
+        let ids: Vec<_> = settlements.iter().map(|settlement| settlement.id.clone()).collect();
+        let work = async {
+            self.broker.add_settlements(context, &holder, &group, settlements).await.map(|failures| {
+                let results = ids.into_iter().zip(failures).map(|(delivery_id, failure)| v1::SettleResult {
+                    delivery_id,
+                    error: failure.as_ref().map(errors::to_wire),
+                });
+                v1::AddToTransactionResponse { errors: Vec::new(), results: results.collect() }
+            })
+        };
+        self.calls.unary("AddToTransaction", context, Changes::State, work).await.map(size::fit_response)
+    }
+}
+
 enum Init {
     Plain(Option<(ProducerId, ProducerEpoch)>),
     Transactional(InitProducer),
@@ -187,6 +213,11 @@ fn to_wire(transaction: Transaction) -> v1::Transaction {
         topic: topic.to_string(),
         partition: partition.get() as i32,
     });
+    let settlements = transaction.settlements.iter().map(|counts| v1::transaction::Settlements {
+        group_id: counts.group.to_string(),
+        accepted: counts.accepted as i64,
+        unconfirmed: counts.unconfirmed as i64,
+    });
     v1::Transaction {
         transactional_id: transaction.id.to_string(),
         producer_id: transaction.producer.get() as i64,
@@ -197,5 +228,6 @@ fn to_wire(transaction: Transaction) -> v1::Transaction {
         partitions: partitions.collect(),
         group_ids: transaction.groups.iter().map(ToString::to_string).collect(),
         coordinator_node_id: transaction.coordinator.get() as i32,
+        settlements: settlements.collect(),
     }
 }

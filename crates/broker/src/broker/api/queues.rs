@@ -1,9 +1,9 @@
 //! Queue groups and dead letters. The requests that cover both group types are in `groups`.
 
 use crate::broker::Broker;
-use crate::broker::needs::{group, of_policy, topic};
+use crate::broker::needs::{group, of_policy, topic, transactional_id};
 use crate::context::Context;
-use crate::groups::ListGroups;
+use crate::groups::{Holder, ListGroups};
 use crate::queue::{
     Delivery, Error, Event, LetterPage, LetterRun, LetterSelection, ListLetters, Open, PartitionStats, Pull,
     QueueGroup, QueuePage, Receiver, ReplayTo, Room, Setting, Settlement, UpdateQueue,
@@ -51,6 +51,11 @@ impl Broker {
         /// Settles records at their partitions' leaders. Returns one entry per settlement, which is `None` on success.
         settle(group_id: &GroupId, settlements: Vec<Settlement>) -> Result<Vec<Option<Failure>>, Error>,
             needs [group(Operation::Read, group_id)];
+        /// Adds settlements to a transaction. Also requires read access to the records' topics. Returns one entry per
+        /// settlement. Unless all are `None`, the transaction cannot commit.
+        add_settlements(holder: &Holder, group_id: &GroupId, settlements: Vec<Settlement>)
+            -> Result<Vec<Option<Failure>>, Error>,
+            needs [group(Operation::Read, group_id), transactional_id(Operation::Write, &holder.id)];
         /// A group's statistics for each partition of one topic, or of all its topics.
         queue_stats(group_id: &GroupId, of: Option<&TopicName>) -> Result<Vec<PartitionStats>, Error>,
             needs of.into_iter().map(|name| topic(Operation::Describe, name))

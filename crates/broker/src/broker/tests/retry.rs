@@ -143,6 +143,7 @@ const TRANSACTION_END: Rule = Rule(
     NotCoordinator,
     [RETRIED, IN_DOUBT, TIMED_OUT, TIMED_OUT, RETRIED, REFUSED, LOADING, UNKNOWN, RETRIED, RETRIED],
 );
+const QUEUE_IDEMPOTENT: Rule = Rule(20, NotLeader, CONTROLLER_READ.2);
 const QUEUE: Rule = Rule(
     20,
     NotLeader,
@@ -231,6 +232,16 @@ async fn every_request_follows_its_retry_rule() {
         .await;
     table.row(transactions, InitProducer { request: 0, ..sample() }, &COORDINATOR_ONCE).await;
     table.row(transactions, sample::<lead::JoinTransaction>(), &TRANSACTION_IDEMPOTENT).await;
+    table
+        .row(
+            transactions,
+            sample::<transactions::settlements::RegisterSettlements>(),
+            &TRANSACTION_IDEMPOTENT,
+        )
+        .await;
+    table
+        .row(transactions, sample::<transactions::settlements::ConfirmSettlements>(), &TRANSACTION_IDEMPOTENT)
+        .await;
     table.row(transactions, sample::<lead::GetTransaction>(), &TRANSACTION_IDEMPOTENT).await;
     table.row(transactions, sample::<transactions::list::ListShard>(), &TRANSACTION_IDEMPOTENT).await;
     table.row(transactions, sample::<lead::EndTransaction>(), &TRANSACTION_END).await;
@@ -239,6 +250,7 @@ async fn every_request_follows_its_retry_rule() {
 
     let queues = &*broker.queues;
     table.row(queues, sample::<queue::settle::Settle>(), &QUEUE).await;
+    table.row(queues, sample::<queue::stage::StageSettlements>(), &QUEUE_IDEMPOTENT).await;
     table.row(queues, sample::<queue::groups::Configure>(), &QUEUE).await;
     table.row(queues, sample::<queue::policy::GetPolicy>(), &QUEUE).await;
     table.row(queues, sample::<queue::groups::DeleteQueue>(), &QUEUE).await;

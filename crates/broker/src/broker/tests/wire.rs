@@ -304,6 +304,17 @@ impl Samples {
         let join =
             lead::JoinTransaction { holder: of(holder()), partitions: of([(1024, 7, 1)]), groups: of(["g"]) };
         self.add("Transaction.Join", join, ());
+        let register = transactions::settlements::RegisterSettlements {
+            holder: of(holder()),
+            digest: u128::MAX,
+            group: of("g"),
+            count: 2,
+            partitions: of([(1024, 7, 1)]),
+        };
+        self.add("Transaction.RegisterSettlements", register, ());
+        let confirm =
+            transactions::settlements::ConfirmSettlements { holder: of(holder()), digest: u128::MAX };
+        self.add("Transaction.ConfirmSettlements", confirm, ());
         self.add("Transaction.End", lead::EndTransaction { holder: of(holder()), commit: true }, &producer);
         self.add("Transaction.Get", lead::GetTransaction { id: of("t") }, transaction());
         self.add("Transaction.Abort", lead::AbortTransaction { id: of("t") }, transaction());
@@ -338,6 +349,10 @@ impl Samples {
         );
         let settlement = json!({"id": "AQID", "outcome": "Retry", "delay": secs(2), "reason": "busy", "unprocessed": true});
         let settle = settle::Settle { group: group(), shard, settlements: of([settlement]) };
+        let settlements = settle.settlements.clone();
+        let stage =
+            queue::stage::StageSettlements { holder: of(holder()), group: group(), shard, settlements };
+        self.add("Queue.Stage", stage, [()]);
         self.add("Queue.Settle", settle, [None, Some(failure())]);
         self.add("Queue.Stats", stats::GetStats { group: group(), shards: vec![shard] }, [summary()]);
         let listed = json!([{"group": "g", "topics": ["orders"], "is_used": true, "lag": 3}]);

@@ -127,3 +127,13 @@ async fn the_correlation_id_is_in_deliveries_and_dead_letters() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_settlement_in_a_transaction_names_the_transactional_id() {
+    let (node, recorded) = traced_node(Node::new_store()).await;
+    node.topic("orders", 1, TopicSettings::default()).await;
+    append(&node, &[sampled_with(record::field::TIMESTAMP_DELTA, 1)]).await;
+    transactions::ack_next(&node.broker, &transactions::init(&node.broker, "t").await).await;
+    let span = recorded.named("ack orders").remove(0);
+    assert!(span.attributes.contains(&("messaging.flotilla.transactional_id", Value::from("t".to_owned()))));
+}

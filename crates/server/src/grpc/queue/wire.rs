@@ -46,7 +46,8 @@ pub fn open(wire: v1::receive_request::Open) -> Result<Open, Invalid> {
     }
     let partition =
         |p: v1::TopicPartition| Ok((convert::topic_name(&p.topic)?, convert::partition_id(p.partition)?));
-    let probe = match wire.probe() {
+    let probe = v1::receive_request::Probe::try_from(wire.probe);
+    let probe = match probe.map_err(|_| Invalid::unknown("open.probe", wire.probe))? {
         v1::receive_request::Probe::Unspecified => None,
         v1::receive_request::Probe::FreshOnly => Some(Probe::FreshOnly),
         v1::receive_request::Probe::FreshFirst => Some(Probe::FreshFirst),
@@ -239,6 +240,7 @@ pub fn stats_to_wire(stats: PartitionStats) -> v1::stats_response::PartitionStat
     let depth = summary.map(|summary| summary.depth).unwrap_or_default();
     let sides = summary.and_then(|summary| summary.sides);
     let transaction = summary.and_then(|summary| summary.transaction.as_ref());
+    let pending = summary.and_then(|summary| summary.pending_commit.as_ref());
     v1::stats_response::PartitionStats {
         topic: stats.topic.as_str().to_owned(),
         partition: stats.partition.get() as i32,
@@ -255,6 +257,8 @@ pub fn stats_to_wire(stats: PartitionStats) -> v1::stats_response::PartitionStat
         transactional_id: transaction.map(|open| open.id.to_string()).unwrap_or_default(),
         stable: sides.map(|[stable, _]| side_to_wire(stable)),
         canary: sides.map(|[_, canary]| side_to_wire(canary)),
+        pending_commit: pending.map_or(0, |(records, _)| *records as i64),
+        pending_transactional_id: pending.map(|(_, open)| open.id.to_string()).unwrap_or_default(),
         unscanned: depth.unscanned as i64,
         paused_until: summary.and_then(|summary| summary.paused_until).map(timestamp_to_wire),
     }

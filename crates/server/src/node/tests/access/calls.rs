@@ -414,6 +414,12 @@ fn transactions() -> Vec<Row> {
     let holder = v1::TransactionContext { transactional_id: no(), producer_id: 1, producer_epoch: 0 };
     let offsets = v1::CommitOffsetsRequest { member_id: String::new(), member_epoch: 0, ..commit() };
     let offsets = v1::add_to_transaction_request::Item::Offsets(offsets);
+    let malformed = v1::settle_request::Settlement {
+        outcome: v1::settle_request::Outcome::Ack.into(),
+        ..Default::default()
+    };
+    let settlements = v1::SettleRequest { group_id: no(), settlements: vec![malformed] };
+    let settlements = v1::add_to_transaction_request::Item::Settlements(settlements);
     vec![
         row(
             "Transactions/AbortTransaction",
@@ -426,6 +432,12 @@ fn transactions() -> Vec<Row> {
             v1::AddToTransactionRequest { transaction: Some(holder.clone()), item: Some(offsets) },
             &[("read", "group:no"), ("read", "topic:t"), ("write", "transactional_id:no")],
             Code::FailedPrecondition,
+        ),
+        row(
+            "Transactions/AddToTransaction",
+            v1::AddToTransactionRequest { transaction: Some(holder.clone()), item: Some(settlements) },
+            &[("read", "group:no"), ("write", "transactional_id:no")],
+            Code::InvalidArgument,
         ),
         row(
             "Transactions/EndTransaction",
