@@ -134,7 +134,7 @@ async fn leadership_goes_where_it_is_asked_to_go_and_health_is_told() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_later_version_brings_is_refused_plainly() {
+async fn a_reserved_value_is_rejected_with_its_alternative() {
     let cluster = Cluster::start(1, "").await;
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{}", cluster.nodes[0].client()))
         .expect("an address")
@@ -146,7 +146,7 @@ async fn what_a_later_version_brings_is_refused_plainly() {
         member_id: "m".to_owned(),
         ..Default::default()
     };
-    let refused = groups.heartbeat(queue).await.expect_err("not served yet");
-    assert_eq!(refused.code(), Code::Unimplemented, "{refused:?}");
-    assert!(refused.message().len() > 10, "the message says why: {:?}", refused.message());
+    let refused = groups.heartbeat(queue).await.expect_err("it is reserved");
+    assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
+    assert!(refused.message().contains("Queue.Receive"), "{refused:?}");
 }

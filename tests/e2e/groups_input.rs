@@ -120,7 +120,7 @@ async fn heartbeats_that_cannot_be() {
         (
             "queue group",
             HeartbeatRequest { group_type: v1::GroupType::Queue as i32, ..join("b", orders()) },
-            saying(Code::Unimplemented, "UNSUPPORTED_VERSION", "FAIL"),
+            invalid(),
         ),
     ];
     for (what, request, expected) in cases {

@@ -1,7 +1,7 @@
 //! The public contract over gRPC: wire to vocabulary, one call of the broker, vocabulary to wire.
 //!
 //! Start with [`transport`] (HTTP/2), [`call`] (the context of each request) and [`status`] (the only place where a
-//! failure becomes a status), then one file per service. [`later`] responds to services of later versions.
+//! failure becomes a status), then one file per service.
 
 mod access;
 pub mod admin;
@@ -17,7 +17,6 @@ mod fetch_wire;
 mod filter;
 pub mod groups;
 mod heal;
-pub mod later;
 pub mod log;
 mod moves;
 mod nodes;
@@ -31,6 +30,7 @@ mod spans;
 pub mod status;
 pub mod transactions;
 pub mod transport;
+mod unknown_method;
 
 use crate::auth::Authenticator;
 use crate::config::Limits;
@@ -103,7 +103,7 @@ pub fn routes(
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     let mut routes = Routes::default();
-    *routes.axum_router_mut() = axum::Router::new().fallback(later::answer);
+    *routes.axum_router_mut() = axum::Router::new().fallback(unknown_method::respond);
     let routes = routes
         .add_service(LogServer::new(api.clone()).max_decoding_message_size(decode))
         .add_service(AdminServer::new(api.clone()).max_decoding_message_size(CONTROL_MESSAGE_BYTES))

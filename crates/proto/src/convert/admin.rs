@@ -4,7 +4,7 @@ use crate::convert::{Invalid, duration_from_wire, duration_to_wire};
 use crate::v1;
 use crate::v1::topic_config::{Cleanup, Flush, SchemaCheck};
 use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicSettings};
-use flotilla_types::{SubjectName, schema};
+use flotilla_types::{Reason, SubjectName, schema};
 use std::time::Duration;
 
 /// Converts each setting from and to the protobuf field with the same name. If a field is reported as unknown here,
@@ -14,7 +14,7 @@ macro_rules! conversions {
         /// Reads a configuration. Zero and empty mean "not set"; -1 seconds and -1 bytes of retention mean no
         /// limit. Settings of later versions are refused rather than ignored.
         pub fn config_from_wire(wire: &v1::TopicConfig) -> Result<TopicSettings, Invalid> {
-            refuse_later_settings(wire)?;
+            check_fixed_settings(wire)?;
             let [$($name),*] = SETTINGS;
             Ok(TopicSettings { $($name: WireValue::read($name, Clone::clone(&wire.$name))?,)* non_exhaustive: () })
         }
@@ -147,21 +147,25 @@ impl WireValue for schema::SchemaCheck {
     }
 }
 
-fn refuse_later_settings(wire: &v1::TopicConfig) -> Result<(), Invalid> {
-    let later = |field| {
-        Err(Invalid {
-            reason: flotilla_types::Reason::UnsupportedVersion,
-            ..Invalid::new(field, "requests a feature that this version does not support")
-        })
-    };
+/// Checks the fields that have only one supported value.
+fn check_fixed_settings(wire: &v1::TopicConfig) -> Result<(), Invalid> {
     match Cleanup::try_from(wire.cleanup) {
         Ok(Cleanup::Unspecified | Cleanup::Delete) => {}
-        Ok(Cleanup::Compact) => return later("config.cleanup"),
+        Ok(Cleanup::Compact) => {
+            let why = "is CLEANUP_COMPACT, but log compaction is not implemented; use CLEANUP_DELETE";
+            return Err(Invalid {
+                reason: Reason::UnsupportedVersion,
+                ..Invalid::new("config.cleanup", why)
+            });
+        }
         Err(_) => return Err(Invalid::unknown("config.cleanup", wire.cleanup)),
     }
     match Flush::try_from(wire.flush) {
         Ok(Flush::Unspecified | Flush::BeforeAck) => {}
-        Ok(Flush::Periodic) => return later("config.flush"),
+        Ok(Flush::Periodic) => {
+            let why = "is FLUSH_PERIODIC, which is reserved; use FLUSH_BEFORE_ACK, and larger batches for throughput";
+            return Err(Invalid::new("config.flush", why));
+        }
         Err(_) => return Err(Invalid::unknown("config.flush", wire.flush)),
     }
     Ok(())

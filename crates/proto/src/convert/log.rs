@@ -82,6 +82,7 @@ pub fn filter_to_wire(expression: impl std::fmt::Display) -> v1::Filter {
 
 /// Rejects a filter that is not empty. Nodes support filters and do not call this function.
 #[doc(hidden)]
+#[deprecated(note = "nodes support filters")]
 pub fn refuse_filter(filter: Option<&v1::Filter>) -> Result<(), Invalid> {
     match filter {
         Some(f) if !f.keys.is_empty() || !f.header_equals.is_empty() || !f.expression.is_empty() => {
@@ -113,13 +114,5 @@ mod tests {
             assert_eq!(position_from_wire(Some(position_to_wire(position))), Ok(position));
         }
         assert!(position_from_wire(None).is_err());
-    }
-
-    #[test]
-    fn an_empty_filter_is_none() {
-        assert!(refuse_filter(Some(&v1::Filter::default())).is_ok());
-        assert!(
-            refuse_filter(Some(&v1::Filter { keys: vec![vec![1].into()], ..Default::default() })).is_err()
-        );
     }
 }

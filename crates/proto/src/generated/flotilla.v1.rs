@@ -377,8 +377,8 @@ pub mod topic_config {
         Unspecified = 0,
         /// Flush to disk before acknowledging a write. This is the default.
         BeforeAck = 1,
-        /// Acknowledge a write once a quorum has it in memory. Transactions are still flushed. Not
-        /// implemented: the request fails with UNIMPLEMENTED.
+        /// Reserved: the request fails with INVALID_ARGUMENT. A replica that loses acknowledged entries
+        /// in a crash breaks Raft's guarantees, so every write is flushed.
         Periodic = 2,
     }
     impl Flush {
@@ -604,8 +604,8 @@ pub struct Quota {
     /// its own.
     #[prost(string, tag = "1")]
     pub principal: ::prost::alloc::string::String,
-    /// Not implemented: if set, the request fails with UNIMPLEMENTED. A quota covers all clients of a
-    /// principal.
+    /// Reserved: if set, the request fails with INVALID_ARGUMENT. A client chooses its own ID, so it
+    /// could evade such a quota. Give the client its own principal instead.
     #[prost(string, tag = "2")]
     pub client_id: ::prost::alloc::string::String,
     /// This limit and the following ones apply per node. 0 means unlimited.
@@ -650,8 +650,9 @@ pub struct Acl {
     /// The allowed operations: read, write, create, delete, alter, describe or admin.
     #[prost(string, repeated, tag = "5")]
     pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Not implemented: if true, the request fails with UNIMPLEMENTED. Any operation that no ACL
-    /// allows is denied.
+    /// Reserved: if true, the request fails with INVALID_ARGUMENT. Any operation that no ACL allows is
+    /// denied, so no ACL overrides another, and deleting one never grants access. The field stays
+    /// declared because a node would otherwise read a deny ACL as an allow ACL.
     #[prost(bool, tag = "6")]
     pub deny: bool,
 }
@@ -7952,8 +7953,8 @@ pub mod queue_server {
 pub struct HeartbeatRequest {
     #[prost(string, tag = "1")]
     pub group_id: ::prost::alloc::string::String,
-    /// GROUP_TYPE_QUEUE fails with UNIMPLEMENTED. Queue workers call Queue.Receive or Queue.Pull
-    /// instead.
+    /// GROUP_TYPE_QUEUE is reserved and fails with INVALID_ARGUMENT. Queue workers lease records and
+    /// have no assignment to maintain. They call Queue.Receive or Queue.Pull instead.
     #[prost(enumeration = "GroupType", tag = "2")]
     pub group_type: i32,
     /// A UUID that the client generates once.

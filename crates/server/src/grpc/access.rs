@@ -6,9 +6,7 @@ use flotilla_broker::admin::{AccessPage, ListAccess, NewToken, Rule, TokenInfo};
 use flotilla_proto::convert::{Invalid, timestamp_to_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::acl::ResourceType;
-use flotilla_types::{
-    NodeId, Operation, Operations, Quota, Reason, ResourceClass, ResourcePattern, Token, TokenId,
-};
+use flotilla_types::{NodeId, Operation, Operations, Quota, ResourceClass, ResourcePattern, Token, TokenId};
 use std::time::Duration;
 
 /// A new token: the whole for its user, and what the cluster is to know.
@@ -43,8 +41,8 @@ pub(super) fn list(filter: &str, size: i32, page_token: String) -> Result<ListAc
 
 pub(super) fn quota(wire: v1::Quota) -> Result<(String, Quota), Invalid> {
     if !wire.client_id.is_empty() {
-        let why = "is not supported: a quota applies to all clients of a principal";
-        return Err(Invalid { reason: Reason::UnsupportedVersion, ..Invalid::new("quota.client_id", why) });
+        let why = "is reserved; leave it unset, and give the client its own principal to limit it separately";
+        return Err(Invalid::new("quota.client_id", why));
     }
     let quota = Quota {
         produce_bytes: count("quota.produce_bytes_per_second", wire.produce_bytes_per_second)?,
@@ -66,8 +64,8 @@ pub(super) fn quota_to_wire((principal, quota): (String, Quota)) -> v1::Quota {
 
 pub(super) fn rule(acl: v1::Acl) -> Result<Rule, Invalid> {
     if acl.deny {
-        let why = "is not supported: anything that no ACL allows is denied";
-        return Err(Invalid { reason: Reason::UnsupportedVersion, ..Invalid::new("acl.deny", why) });
+        let why = "is reserved; anything that no ACL allows is denied, so grant only the required operations";
+        return Err(Invalid::new("acl.deny", why));
     }
     let (resource, operations) = (resource(acl.resource_type, &acl.resource)?, operations(&acl.operations)?);
     Ok(Rule { principal: acl.principal, resource, operations })

@@ -63,16 +63,6 @@ pub fn from_failure(failure: &Failure) -> Status {
     Status::with_error_details(code(failure.reason), shortened(&failure.message), details)
 }
 
-/// A call that this version does not have.
-pub fn comes_later(call: &str, instead: &str) -> Status {
-    let message = if instead.is_empty() {
-        format!("{call} is not implemented in this version")
-    } else {
-        format!("{call} is not implemented in this version, {instead}")
-    };
-    from_failure(&Failure::new(Reason::UnsupportedVersion, message).with("call", call))
-}
-
 /// Messages travel as a header, whose list is bounded on both sides.
 fn shortened(message: &str) -> String {
     const LIMIT: usize = 1024;
@@ -150,6 +140,5 @@ mod tests {
         let failure = Failure::new(Reason::InvalidArgument, format!("name {}\n", "x".repeat(9000)));
         let status = from_failure(&failure);
         assert!(status.message().len() <= 1024 && !status.message().contains('\n'));
-        assert_eq!(comes_later("flotilla.v1.Log/Consume", "use Fetch").code(), Code::Unimplemented);
     }
 }

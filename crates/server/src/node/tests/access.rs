@@ -2,6 +2,7 @@
 
 mod calls;
 mod echo;
+mod reserved;
 mod rest;
 
 use super::*;

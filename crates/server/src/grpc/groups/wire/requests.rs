@@ -11,7 +11,7 @@ use flotilla_proto::v1;
 use flotilla_proto::v1::heartbeat_request as wire;
 use flotilla_proto::v1::seek_group_request::To;
 use flotilla_types::name::InvalidName;
-use flotilla_types::{GroupId, InstanceId, MemberId, PartitionId, Reason, TopicName};
+use flotilla_types::{GroupId, InstanceId, MemberId, PartitionId, TopicName};
 use std::time::Duration;
 
 pub fn group_id(group: &str) -> Result<GroupId, Invalid> {
@@ -26,10 +26,10 @@ pub fn named<T>(field: &'static str, name: Result<T, InvalidName>) -> Result<T, 
 fn group_type(number: i32) -> Result<(), Invalid> {
     match v1::GroupType::try_from(number) {
         Ok(v1::GroupType::Unspecified | v1::GroupType::Consumer) => Ok(()),
-        Ok(v1::GroupType::Queue) => Err(Invalid {
-            reason: Reason::UnsupportedVersion,
-            ..Invalid::new("group_type", "is GROUP_TYPE_QUEUE: workers of queue groups call Receive or Pull")
-        }),
+        Ok(v1::GroupType::Queue) => Err(Invalid::new(
+            "group_type",
+            "is GROUP_TYPE_QUEUE, which is reserved; queue workers call Queue.Receive or Queue.Pull",
+        )),
         Err(_) => Err(Invalid::unknown("group_type", number)),
     }
 }

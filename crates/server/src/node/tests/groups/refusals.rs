@@ -75,7 +75,7 @@ async fn what_heartbeats_refuse() {
         ("epoch below 0", beat(-1, 0), INVALID),
         ("wait below 0", beat(now, -1), INVALID),
         ("group type", with(join(), |r| r.group_type = 99), LATER),
-        ("queue group", with(join(), |r| r.group_type = queue), LATER),
+        ("queue group", with(join(), |r| r.group_type = queue), INVALID),
         ("leave", with(beat(now, 0), |r| r.leave = Some(99)), LATER),
         ("join without subscription", with(join(), |r| r.subscription = None), INVALID),
         ("empty subscription", wants(|s| s.topics.clear()), INVALID),
