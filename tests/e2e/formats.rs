@@ -39,7 +39,7 @@ fn format(data: &Path) -> u32 {
 }
 
 /// Everything that was acknowledged is there, in order and with its positions.
-fn assert_whole(cluster: &Cluster) {
+fn assert_whole(cluster: &Cluster, format: u32) {
     let read = run(cluster, &["consume", "orders", "--until-end", "-f", "%p %k=%v{json}\\n"], "").succeeded();
     for partition in ["0 ", "1 "] {
         let keys = read.out.lines().filter_map(|line| line.strip_prefix(partition)?.strip_prefix("key "));
@@ -54,7 +54,15 @@ fn assert_whole(cluster: &Cluster) {
     let topics = run(cluster, &words("topic list -o json"), "").json();
     let names: Vec<&str> =
         topics.as_array().into_iter().flatten().filter_map(|t| t["topic"].as_str()).collect();
-    assert_eq!(names, ["once", "orders"], "what was deleted stays away");
+    let mut expected = vec!["once", "orders"];
+    if format >= 3 + FeatureLevel::SCHEMAS.get() {
+        expected.push("typed");
+        let versions = run(cluster, &words("schema list typed-value -o json"), "").json();
+        assert_eq!(versions.as_array().map(Vec::len), Some(2), "{versions}");
+        let decoded = run(cluster, &words("consume typed --until-end"), "").json();
+        assert_eq!(decoded["cents"], 1250, "{decoded}");
+    }
+    assert_eq!(names, expected, "what was deleted stays away");
     let lag = run(cluster, &words("group lag billing --by group -o json"), "").json();
     assert_eq!(lag[0]["lag"], 420, "the group goes on where it was: {lag}");
 }
@@ -71,7 +79,7 @@ async fn what_earlier_versions_have_written_opens_whole() {
         let mut cluster = cluster(&packed, data.path());
         let written = format(data.path());
         cluster.start_all().await;
-        assert_whole(&cluster);
+        assert_whole(&cluster, written);
         let again =
             run(&cluster, &words("produce once -f %i,%v\\n -o json"), "id-7,once 7\nid-11,once 11\n").json();
         assert_eq!(
@@ -85,7 +93,7 @@ async fn what_earlier_versions_have_written_opens_whole() {
         // This version has written to it meanwhile.
         cluster.nodes[0].kill();
         cluster.start_all().await;
-        assert_whole(&cluster);
+        assert_whole(&cluster, written);
         cluster.assert_healthy();
     }
 }
