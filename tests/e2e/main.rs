@@ -82,5 +82,6 @@ mod txn_holders;
 mod txn_killed;
 mod txn_late;
 mod txn_many;
+mod txn_queue;
 mod unset;
 mod upgrade;

@@ -8,7 +8,7 @@ use crate::filter::{self, DurationCondition};
 use crate::output::{Column, Shape, timestamp};
 use crate::session::Session;
 use clap::Subcommand;
-use flotilla_client::transactions::admin::TransactionStatus;
+use flotilla_client::transactions::admin::{TransactionDetails, TransactionStatus};
 use flotilla_types::{TimestampMs, duration as durations};
 use serde_json::{Value, json};
 
@@ -67,13 +67,16 @@ pub(crate) const TRANSACTION: Shape = Shape {
             "EMPTY, ONGOING, PREPARE_COMMIT, PREPARE_ABORT, COMPLETE_COMMIT or COMPLETE_ABORT",
         ),
         Column::new("age", "age of the open transaction; empty if none is open"),
-        Column::new("partitions", "partitions that the transaction has written to"),
+        Column::new("partitions", "partitions that the transaction has written to or settled records in"),
         Column::new("group_ids", "groups whose offsets are part of the transaction"),
         Column::wide("start_time", "start time of the transaction"),
         Column::wide("timeout", "time after which the coordinator aborts the transaction"),
         Column::wide("producer_id", "id of the current producer"),
         Column::wide("producer_epoch", "epoch of the current producer"),
         Column::wide("coordinator_node_id", "node id of the transaction coordinator"),
+        Column::wide("queue_group_ids", "queue groups with settlements in the open transaction"),
+        Column::wide("settlements", "queue settlements that take effect on commit"),
+        Column::wide("unconfirmed_settlements", "queue settlements that are in progress or have failed"),
     ],
 };
 
@@ -83,31 +86,34 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         &command;
     let printer = output.printer(&TRANSACTION)?;
     let admin = session.client().await?.admin();
-    let row = |status: &TransactionStatus| row(status, session.clock.wall());
+    let row = |(status, details): &(TransactionStatus, TransactionDetails)| {
+        row(status, details, session.clock.wall())
+    };
     match command {
         Command::List { state, topic, age, .. } => {
             let filter = filter::expression(state.as_deref(), topic.as_deref(), "age", age);
-            let found = admin.transactions(&filter).await?;
+            let found = admin.transactions_with_details(&filter).await?;
             if found.is_empty() {
                 require_topics(&admin, &topic).await?;
             }
             let now = session.clock.wall();
-            let old = |status: &&TransactionStatus| {
+            let old = |(status, _): &&(TransactionStatus, TransactionDetails)| {
                 age.is_none_or(|bound| status.age(now).is_some_and(|age| bound.holds(age)))
             };
             printer.list(found.iter().filter(old).map(row).collect())
         }
         Command::Describe { transactional_id, .. } => {
-            printer.one(row(&admin.transaction(&transactional_id).await?))
+            printer.one(row(&admin.transaction_with_details(&transactional_id).await?))
         }
         Command::Abort { transactional_id, yes, .. } => {
             confirm(&format!("abort the open transaction of {transactional_id}"), yes)?;
-            printer.one(row(&admin.abort_transaction(&transactional_id).await?))
+            printer
+                .one(row(&(admin.abort_transaction(&transactional_id).await?, TransactionDetails::default())))
         }
     }
 }
 
-fn row(status: &TransactionStatus, now: TimestampMs) -> Value {
+fn row(status: &TransactionStatus, details: &TransactionDetails, now: TimestampMs) -> Value {
     let partitions = status.partitions.iter().map(|(topic, partition)| format!("{topic}/{partition}"));
     json!({
         "transactional_id": status.transactional_id,
@@ -120,6 +126,9 @@ fn row(status: &TransactionStatus, now: TimestampMs) -> Value {
         "producer_id": status.producer_id.to_string(),
         "producer_epoch": status.producer_epoch,
         "coordinator_node_id": status.coordinator,
+        "queue_group_ids": details.settlements.iter().map(|group| &group.group_id).collect::<Vec<_>>(),
+        "settlements": details.settlements.iter().map(|group| group.accepted).sum::<u64>(),
+        "unconfirmed_settlements": details.settlements.iter().map(|group| group.unconfirmed).sum::<u64>(),
     })
 }
 
@@ -142,12 +151,12 @@ mod tests {
             groups: Vec::new(),
             coordinator: Some(flotilla_types::NodeId(2)),
         };
-        let printed = row(&open, 301_000);
+        let printed = row(&open, &TransactionDetails::default(), 301_000);
         assert_eq!((&printed["age"], &printed["partitions"]), (&json!("5m"), &json!(["orders/2"])));
         for column in TRANSACTION.columns {
             assert!(printed.get(column.field).is_some(), "{} is missing", column.field);
         }
         let ended = TransactionStatus { state: TransactionState::CompleteCommit, ..open };
-        assert_eq!(row(&ended, 301_000)["age"], Value::Null);
+        assert_eq!(row(&ended, &TransactionDetails::default(), 301_000)["age"], Value::Null);
     }
 }

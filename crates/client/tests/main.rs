@@ -28,6 +28,7 @@ mod queue;
 mod queue_faults;
 mod queue_patterns;
 mod queue_timeouts;
+mod queue_transactions;
 mod recovery;
 mod schemas;
 mod tls;

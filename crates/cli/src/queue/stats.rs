@@ -59,6 +59,8 @@ pub(crate) const STATS: Shape = Shape {
         Column::wide("transactional_ids", "open transactions that records are waiting for"),
         Column::wide("unscanned", "counted records that may be in another state; 0 if the counts are exact"),
         Column::wide("paused_until", "time when the paused group resumes"),
+        Column::wide("pending_commit", "acquired records that have a settlement in an open transaction"),
+        Column::wide("pending_transactional_ids", "transaction of the first such record in each partition"),
     ],
 };
 
@@ -98,6 +100,8 @@ struct Total {
     /// `blocked` excludes the records that wait for a transaction.
     depth: Depth,
     in_transaction: u64,
+    pending_commit: u64,
+    pending_transactional_ids: BTreeSet<String>,
     transactional_ids: BTreeSet<String>,
     unscanned: u64,
     past_retention: u64,
@@ -128,6 +132,8 @@ impl Total {
         self.depth.oldest_age = self.depth.oldest_age.max(depth.oldest_age);
         self.in_transaction += details.in_transaction;
         self.transactional_ids.extend(details.transactional_id.clone());
+        self.pending_commit += details.pending_commit;
+        self.pending_transactional_ids.extend(details.pending_transactional_id.clone());
         self.unscanned += details.unscanned;
         self.past_retention += details.retention.past_retention;
         self.dropped += details.retention.dropped;
@@ -154,6 +160,8 @@ impl Total {
             "transactional_ids": self.transactional_ids,
             "unscanned": known(self.unscanned),
             "paused_until": timestamp(self.paused_until),
+            "pending_commit": known(self.pending_commit),
+        "pending_transactional_ids": self.pending_transactional_ids,
         })
     }
 
@@ -207,7 +215,8 @@ pub(super) fn why_idle(stats: &[Stats]) -> Option<String> {
     let waiting = total.waiting();
     let unknown = stats.iter().filter(|(one, _)| one.depth.is_err()).count() as u64;
     let states = [
-        (total.depth.acquired, "leased to workers"),
+        (total.depth.acquired.saturating_sub(total.pending_commit), "leased to workers"),
+        (total.pending_commit, "settled in an open transaction"),
         (total.depth.delayed, "delayed"),
         (total.depth.blocked, "blocked by an earlier record with the same key"),
         (total.in_transaction, waiting.as_str()),

@@ -18,7 +18,7 @@ pub struct SettlementCounts {
     pub rejected: u64,
     /// Releases that took effect, excluding those of unprocessed records.
     pub released: u64,
-    /// Settlements that had no effect, usually because the lease had expired.
+    /// Settlements that had no effect, usually because the lease had expired or their transaction was aborted.
     pub refused: u64,
     /// Settlements that may or may not have taken effect.
     pub unknown: u64,

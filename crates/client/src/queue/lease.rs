@@ -1,6 +1,7 @@
 //! One record in work: what its handler and the consumer's tasks both know of it.
 
 use super::Key;
+use crate::error::{Error, Result};
 use bytes::Bytes;
 use flotilla_types::Offset;
 use flotilla_types::trace::TraceContext;
@@ -30,9 +31,12 @@ impl Lease {
         Self { id, key, offset, attempt, is_settled, is_lost, lost: Notify::new(), span: Mutex::new(None) }
     }
 
-    /// Whether the caller is the first to settle it, and so has to.
-    pub(crate) fn take(&self) -> bool {
-        !self.is_settled.swap(true, Ordering::AcqRel)
+    /// Succeeds only for the first caller, which must then settle the record.
+    pub(crate) fn claim(&self) -> Result<()> {
+        if self.is_settled.swap(true, Ordering::AcqRel) {
+            return Err(Error::invalid(format!("record {self} was already settled")));
+        }
+        Ok(())
     }
 
     pub(crate) fn is_settled(&self) -> bool {

@@ -283,6 +283,15 @@ impl Leases {
         None
     }
 
+    /// Removes an in-flight record whose settlement a transaction has accepted.
+    pub(crate) fn forget(&mut self, id: &Bytes, now: Monotonic) {
+        if let Some(Held { stage: Stage::InWork { since, .. }, .. }) = self.held.remove(id) {
+            self.in_work -= 1;
+            self.credit.worked(now.since(since));
+        }
+        self.refill();
+    }
+
     /// Gives back what has no place and will not get one. Credit goes first, or the same records would come again.
     fn release_waiting(&mut self, now: Monotonic) {
         for (key, outbox) in &mut self.outboxes {

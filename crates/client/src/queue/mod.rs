@@ -16,7 +16,8 @@
 //!
 //! *At-least-once delivery.* A record is settled once, but a worker may already have processed it before
 //! crashing or being disconnected for longer than its lease. Handlers must therefore be idempotent. See
-//! [`patterns`] for examples.
+//! [`patterns`] for examples. Results that are written to topics can be committed exactly once with
+//! [`Transaction::ack`](crate::transactions::Transaction::ack).
 //!
 //! *One worker at a time.* An in-flight record is leased, and its lease is extended while it is being
 //! processed. [`LeasedRecord::lost`] reports a lost lease, also while the worker is disconnected.
@@ -54,6 +55,7 @@ pub mod patterns;
 mod record;
 mod shared;
 mod topic;
+mod transactional;
 mod wire;
 mod worker;
 
@@ -66,6 +68,7 @@ pub use ending::HandlerError;
 pub use handle::QueueHandle;
 pub use notice::Notice;
 pub use record::{LeasedRecord, Settling};
+pub(crate) use transactional::{PendingSettlement, ProposedSettlement};
 
 use flotilla_types::{PartitionId, TopicName};
 

@@ -46,7 +46,7 @@ pub(crate) enum Answer {
 }
 
 impl Settlement {
-    fn to_wire(&self) -> Wire {
+    pub(crate) fn to_wire(&self) -> Wire {
         Wire {
             delivery_id: self.id.clone(),
             outcome: self.ending.outcome as i32,

@@ -6,7 +6,7 @@
 //! | What the handler modifies | How to make redelivery safe |
 //! | --- | --- |
 //! | one database | write the record's key in the same database transaction |
-//! | topics and offsets of this cluster | use [transactions](crate::transactions), with a consumer group instead of a queue |
+//! | topics of this cluster | write in a transaction, and [acknowledge](crate::transactions::Transaction::ack) the record in it |
 //! | several services | make each step idempotent, record its completion, and compensate if a later step cannot complete |
 //!
 //! # An idempotent handler

@@ -1,9 +1,10 @@
 //! A record as a worker has it: its content, and the right to say what becomes of it.
 
-use super::ending::Ending;
+use super::ending::{Ending, HandlerError};
 use super::lease::Lease;
 use super::leases::Begun;
 use super::shared::Shared;
+use super::transactional::ProposedSettlement;
 use crate::error::{Error, Result};
 use crate::record::ConsumedRecord;
 use crate::traces::Processing;
@@ -124,7 +125,8 @@ impl LeasedRecord {
         self.lease.span()
     }
 
-    /// Acknowledges the record, so that it is not delivered again.
+    /// Acknowledges the record, so that it is not delivered again. To acknowledge it atomically with the records
+    /// that it produces, use [`Transaction::ack`](crate::transactions::Transaction::ack).
     pub fn ack(self) -> Settling {
         self.settle(Ending::new(Outcome::Ack))
     }
@@ -156,6 +158,12 @@ impl LeasedRecord {
     /// it again immediately.
     pub fn release_unprocessed(self) -> Settling {
         self.settle(Ending::unprocessed())
+    }
+
+    /// Starts a settlement in a transaction.
+    pub(crate) fn propose(self, result: Result<(), HandlerError>) -> Result<ProposedSettlement> {
+        let ending = result.map_or_else(|error| error.0, |()| Ending::new(Outcome::Ack));
+        ProposedSettlement::new(&self.shared, &self.lease, ending)
     }
 
     fn settle(self, ending: Ending) -> Settling {

@@ -166,20 +166,30 @@ impl Shared {
     /// Ends the work on a record. The first to say how it ended is heard.
     pub(crate) fn settle(&self, lease: &Lease, ending: Ending) -> Settling {
         let (answer, settling) = oneshot::channel();
-        if !lease.take() {
-            let error = Error::invalid(format!("record {lease} was already settled"));
-            let _ = answer.send(Err(error));
-            return Settling(settling);
+        match lease.claim() {
+            Ok(()) => self.submit(Settlement { answer: Some(answer), ..self.prepare(lease, ending) }),
+            Err(error) => drop(answer.send(Err(error))),
         }
+        Settling(settling)
+    }
+
+    /// Creates the settlement of a claimed record, and starts its span.
+    pub(crate) fn prepare(&self, lease: &Lease, ending: Ending) -> Settlement {
         let now = self.now();
         let around = self.trail.as_ref().and_then(|trail| trail.settle(lease.span()));
-        let left = self.change(|inside| {
+        self.look(|inside| {
             let ending = Ending { is_last_attempt: lease.attempt >= inside.group.max_deliveries(), ..ending };
-            let settlement = inside.leases.settlement(&lease.id, &lease.key, ending, now);
-            inside.leases.settle(Settlement { answer: Some(answer), around, ..settlement }, now)
-        });
-        self.finish(left.map(|settlement| (settlement, Err(not_read(&lease.key)))));
-        Settling(settling)
+            Settlement { around, ..inside.leases.settlement(&lease.id, &lease.key, ending, now) }
+        })
+    }
+
+    /// Queues a settlement for its partition's leader.
+    pub(crate) fn submit(&self, settlement: Settlement) {
+        let now = self.now();
+        if let Some(settlement) = self.change(|inside| inside.leases.settle(settlement, now)) {
+            let error = not_read(&settlement.key);
+            self.finish([(settlement, Err(error))]);
+        }
     }
 
     /// Says how settlements ended, where the application waits for that.

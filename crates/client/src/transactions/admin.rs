@@ -79,7 +79,7 @@ pub struct TransactionStatus {
     pub started_at: Option<TimestampMs>,
     /// The transaction timeout, after which the coordinator aborts the transaction.
     pub timeout: Option<Duration>,
-    /// The partitions that the transaction has written to.
+    /// The partitions that the transaction has written to or settled queue records in.
     pub partitions: Vec<(String, PartitionId)>,
     /// The groups whose offsets are part of the transaction.
     pub groups: Vec<String>,
@@ -116,10 +116,47 @@ impl TransactionStatus {
     }
 }
 
+/// Further details of a transaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TransactionDetails {
+    /// The queue settlements of an open transaction, by group.
+    pub settlements: Vec<GroupSettlements>,
+}
+
+/// The settlements of one queue group in an open transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupSettlements {
+    /// The queue group.
+    pub group_id: String,
+    /// Settlements that take effect on commit.
+    pub accepted: u64,
+    /// Settlements in requests that are in progress or have failed. They prevent a commit.
+    pub unconfirmed: u64,
+}
+
+fn with_details(mut wire: v1::Transaction) -> (TransactionStatus, TransactionDetails) {
+    let settlements = std::mem::take(&mut wire.settlements).into_iter().map(|group| GroupSettlements {
+        group_id: group.group_id,
+        accepted: group.accepted.unsigned_abs(),
+        unconfirmed: group.unconfirmed.unsigned_abs(),
+    });
+    (TransactionStatus::from_wire(wire), TransactionDetails { settlements: settlements.collect() })
+}
+
 impl Admin {
     /// Lists transactions, sorted by transactional ID. `filter` uses the API's syntax, such as
     /// `state=ONGOING age>5m topic=orders`. An empty filter matches all.
     pub async fn transactions(&self, filter: &str) -> Result<Vec<TransactionStatus>> {
+        Ok(self.transactions_with_details(filter).await?.into_iter().map(|(status, _)| status).collect())
+    }
+
+    /// Like [`Self::transactions`], with queue settlements.
+    pub async fn transactions_with_details(
+        &self,
+        filter: &str,
+    ) -> Result<Vec<(TransactionStatus, TransactionDetails)>> {
         let mut found = Vec::new();
         let mut page_token = String::new();
         loop {
@@ -130,7 +167,7 @@ impl Admin {
                 async move { transactions(channel).list_transactions(request).await }
             });
             let page = answer.await?;
-            found.extend(page.transactions.into_iter().map(TransactionStatus::from_wire));
+            found.extend(page.transactions.into_iter().map(with_details));
             page_token = page.next_page_token;
             if page_token.is_empty() {
                 return Ok(found);
@@ -140,12 +177,20 @@ impl Admin {
 
     /// Returns the status of one transactional ID.
     pub async fn transaction(&self, transactional_id: &str) -> Result<TransactionStatus> {
+        Ok(self.transaction_with_details(transactional_id).await?.0)
+    }
+
+    /// Like [`Self::transaction`], with queue settlements.
+    pub async fn transaction_with_details(
+        &self,
+        transactional_id: &str,
+    ) -> Result<(TransactionStatus, TransactionDetails)> {
         let request = v1::GetTransactionRequest { transactional_id: transactional_id.to_owned() };
         let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
             let request = request.clone();
             async move { transactions(channel).get_transaction(request).await }
         });
-        Ok(TransactionStatus::from_wire(answer.await?))
+        Ok(with_details(answer.await?))
     }
 
     /// Aborts an open transaction and fences the producer's current epoch. Use it when the transaction of a

@@ -1,4 +1,5 @@
-//! Transactions, which atomically write records to any partitions and commit a consumer group's offsets.
+//! Transactions, which atomically write records to any partitions, commit a consumer group's offsets and
+//! [settle](Transaction::ack) queue records.
 //!
 //! A [`TransactionalProducer`] has a transactional ID that persists across restarts, and runs one
 //! [`Transaction`] at a time. Read-committed consumers, which are the default, do not see the records of open
@@ -33,6 +34,7 @@
 //! - A transaction is committed at most once, with the producer ID and epoch that it began with
 //!   (`tests/transactions.rs`).
 //! - If any record fails permanently, the commit fails (`tests/transactions.rs`).
+//! - A transaction commits only if all of its settlements were accepted (`tests/queue_transactions.rs`).
 //! - No batch is sent with the epoch of another transaction, because each transaction has its own pipelines
 //!   (`pipeline`).
 //! - Offsets are committed for exactly the records that were returned. Losing a partition in between fails
@@ -44,6 +46,7 @@ mod options;
 mod process;
 mod producer;
 mod scope;
+mod settlements;
 mod transaction;
 pub(crate) mod wire;
 

@@ -198,7 +198,7 @@ impl Core {
         match answer {
             Ok(next) => {
                 unfinished.included.iter().for_each(Included::stored);
-                self.traced(&unfinished.scope, Some(true));
+                self.report_outcome(&unfinished.scope, Some(true));
                 session.over(Ended::Committed, next);
                 Ok(())
             }
@@ -214,11 +214,12 @@ impl Core {
                 let error = if outcome_unknown { error.with_outcome_unknown() } else { error };
                 let error = error.traced(unfinished.scope.trace_id());
                 unfinished.scope.blame(&error);
-                self.traced(&unfinished.scope, (!outcome_unknown).then_some(false));
+                self.report_outcome(&unfinished.scope, (!outcome_unknown).then_some(false));
                 Err(session.die(error.context("commit")))
             }
             Err(Unanswered { error, .. }) => {
                 unfinished.wish = Ended::Aborted;
+                unfinished.scope.finish_settlements(Some(false));
                 let error = error.traced(unfinished.scope.trace_id());
                 unfinished.scope.blame(&error);
                 Err(TransactionError::Abortable(error.context("commit")))
@@ -232,7 +233,7 @@ impl Core {
     pub(super) async fn abort(&self, session: &mut Session) -> Result<(), TransactionError> {
         let Some(unfinished) = &session.unfinished else { return Ok(()) };
         if !unfinished.scope.is_touched() {
-            self.traced(&unfinished.scope, Some(false));
+            self.report_outcome(&unfinished.scope, Some(false));
             session.over(Ended::Aborted, None);
             return Ok(());
         }
@@ -249,7 +250,7 @@ impl Core {
         }
         match answer {
             Ok(next) => {
-                self.traced(&unfinished.scope, Some(false));
+                self.report_outcome(&unfinished.scope, Some(false));
                 session.over(Ended::Aborted, Some(next));
                 Ok(())
             }
@@ -260,7 +261,7 @@ impl Core {
             Err(Unanswered { error, .. }) => {
                 let error = error.traced(unfinished.scope.trace_id());
                 unfinished.scope.blame(&error);
-                self.traced(&unfinished.scope, Some(false));
+                self.report_outcome(&unfinished.scope, Some(false));
                 Err(session.die(error.context("abort")))
             }
         }
@@ -268,8 +269,9 @@ impl Core {
 }
 
 impl Core {
-    /// The span of a transaction is over, if it has one.
-    fn traced(&self, scope: &Scope, committed: Option<bool>) {
+    /// Completes the transaction's settlements and its span. `committed` is `None` if it cannot be determined.
+    fn report_outcome(&self, scope: &Scope, committed: Option<bool>) {
+        scope.finish_settlements(committed);
         if let Some(trace) = &scope.trace {
             let (id, cause) = (&self.transactional_id, scope.cause());
             self.client.tracing.transacted(trace, id, committed, cause.as_ref());

@@ -3,9 +3,11 @@
 
 use crate::error::Error;
 use crate::identity::Identity;
+use crate::queue::PendingSettlement;
 use crate::traces::{BatchParent, TransactionTrace};
 use flotilla_types::trace::TraceId;
 use flotilla_types::{Action, ProducerEpoch, ProducerId, Reason};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// A transaction's state. `phase` and `touched` change under one lock: once the transaction is over and untouched,
@@ -37,6 +39,8 @@ pub(crate) struct Scope {
     /// Its trace, if it is sampled.
     pub(crate) trace: Option<TransactionTrace>,
     state: watch::Sender<State>,
+    /// The accepted queue settlements, until the outcome is known.
+    settlements: Mutex<Vec<PendingSettlement>>,
 }
 
 impl Scope {
@@ -47,7 +51,7 @@ impl Scope {
         trace: Option<TransactionTrace>,
     ) -> Self {
         let state = watch::Sender::new(State { phase: Phase::Open, touched: false, cause: None });
-        Self { transactional_id, id, epoch, trace, state }
+        Self { transactional_id, id, epoch, trace, state, settlements: Mutex::default() }
     }
 
     /// The trace's id, if it is sampled.
@@ -96,6 +100,22 @@ impl Scope {
     /// The transaction is over: nothing of it is waited for.
     pub(crate) fn end(&self) {
         self.state.send_modify(|state| state.phase = Phase::Over);
+        self.finish_settlements(Some(false));
+    }
+
+    pub(crate) fn add_settlement(&self, settlement: PendingSettlement) {
+        self.settlements.lock().push(settlement);
+    }
+
+    /// Reports the outcome to the workers whose records were settled. `None` if it cannot be determined.
+    pub(crate) fn finish_settlements(&self, committed: Option<bool>) {
+        let settlements = std::mem::take(&mut *self.settlements.lock());
+        let Some(committed) = committed else { return };
+        let aborted =
+            || Error::fatal(Reason::TransactionAbortable, "not settled: its transaction was aborted");
+        for settlement in settlements {
+            settlement.finish(if committed { Ok(()) } else { Err(aborted()) });
+        }
     }
 
     /// It was refused. The first cause stays.

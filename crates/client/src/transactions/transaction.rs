@@ -3,12 +3,14 @@
 use super::error::{TransactionError, is_end, may_repeat};
 use super::producer::{Core, Ended, Session};
 use super::scope::Scope;
+use super::settlements::SettlementBatch;
 use super::wire::{context, pause};
 use crate::error::{Class, Error};
 use crate::groups::shared::Shared;
 use crate::groups::subscription_state::{Pending, SubscriptionState};
 use crate::groups::{CommitOffset, GroupHandle, commits};
 use crate::producer::{Delivery, Warning};
+use crate::queue::{HandlerError, LeasedRecord};
 use crate::record::{ProducerRecord, Record};
 use crate::retry::Backoff;
 use crate::task;
@@ -129,6 +131,53 @@ impl Transaction<'_> {
             wanted.iter().filter_map(pending).collect()
         };
         self.include(&group.shared, pick).await
+    }
+
+    /// Acknowledges a queue record when the transaction commits. Requires feature level 9.
+    ///
+    /// Once the call has succeeded, the record's lease cannot expire, and the record no longer counts towards the
+    /// worker's concurrency. If the transaction aborts, the record is redelivered after a failed attempt. In a
+    /// [handler](crate::queue::QueueConsumer::run), the handler's result no longer settles the record.
+    ///
+    /// Any error, such as `LEASE_EXPIRED`, fails the transaction and returns the record to the queue. So does
+    /// dropping the future before it completes.
+    ///
+    /// ```no_run
+    /// # async fn example(client: flotilla_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut worker = client.queue("billing").topics(["orders"]).start()?;
+    /// let mut producer = client.transactional_producer("billing-0").start().await?;
+    /// let order = worker.receive().await?;
+    /// let transaction = producer.begin().await?;
+    /// drop(transaction.send("invoices", flotilla_client::Record::new("12.50")).await?);
+    /// transaction.ack(order).await?;
+    /// transaction.commit().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn ack(&self, record: LeasedRecord) -> impl Future<Output = Result<()>> {
+        self.ack_all([record])
+    }
+
+    /// Like [`Self::ack`], for records of any queue groups, with one request per group and 1,000 records.
+    pub fn ack_all(
+        &self,
+        records: impl IntoIterator<Item = LeasedRecord>,
+    ) -> impl Future<Output = Result<()>> {
+        self.settle_all(records.into_iter().map(|record| (record, Ok(()))))
+    }
+
+    /// Like [`Self::ack_all`], with a handler's result for each record: `Ok` acknowledges it, and a
+    /// [`HandlerError`] retries, rejects or releases it when the transaction commits.
+    pub fn settle_all(
+        &self,
+        records: impl IntoIterator<Item = (LeasedRecord, std::result::Result<(), HandlerError>)>,
+    ) -> impl Future<Output = Result<()>> {
+        // Created outside the future, so that a future that is never polled also fails the transaction.
+        let batch = SettlementBatch::new(&self.scope, records);
+        async move {
+            batch.send(&self.core).await;
+            self.open()
+        }
     }
 
     /// Waits for all deliveries, then commits. Returns once the coordinator has decided the outcome.

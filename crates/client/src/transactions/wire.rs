@@ -150,6 +150,27 @@ impl Calls {
         Ok(answer.await?.errors)
     }
 
+    /// Adds queue settlements. Returns one result for each.
+    pub(super) async fn add_settlements(
+        &self,
+        scope: &Scope,
+        settlements: v1::SettleRequest,
+    ) -> Result<Vec<v1::SettleResult>, Unanswered> {
+        let item = v1::add_to_transaction_request::Item::Settlements(settlements);
+        let request = &v1::AddToTransactionRequest { transaction: Some(context(scope)), item: Some(item) };
+        let stamp = scope.trace.as_ref().map(|trace| &trace.stamp);
+        self.insist(|timeout| {
+            Box::pin(async move {
+                let response = self.coordinator.once(timeout, stamp, |channel| {
+                    let request = within(timeout, request.clone());
+                    async move { transactions(channel).add_to_transaction(request).await }
+                });
+                Ok(response.await?.results)
+            })
+        })
+        .await
+    }
+
     /// Calls until there is an answer, a refusal, or no time left.
     async fn insist<'call, T: Send>(
         &self,

@@ -304,6 +304,7 @@ impl Mock {
     pub fn time_out(&self, id: &str) {
         let mut partitions = self.cluster.partitions.lock();
         self.cluster.transactions.lock().time_out(id, &mut partitions);
+        self.cluster.queue.lock().end_transaction(false);
     }
 
     pub fn with_group<T>(&self, act: impl FnOnce(&mut groups::Group) -> T) -> T {

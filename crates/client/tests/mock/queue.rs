@@ -33,6 +33,8 @@ pub enum State {
     Available,
     /// By this member.
     Acquired(String),
+    /// Settled in the open transaction.
+    Pending,
     Settled,
     Dead,
 }
@@ -71,6 +73,8 @@ pub struct Queue {
     pub remembers_settlements: bool,
     /// Leases that ended, and whose member has not heard of it.
     lost: Vec<(String, Bytes)>,
+    /// The settlements of the open transaction.
+    pending: Vec<Settlement>,
 }
 
 impl Default for Queue {
@@ -88,6 +92,7 @@ impl Default for Queue {
             extensions: Vec::new(),
             remembers_settlements: true,
             lost: Vec::new(),
+            pending: Vec::new(),
         }
     }
 }
@@ -221,6 +226,32 @@ impl Queue {
         deliveries
     }
 
+    /// Adds a settlement to the open transaction.
+    pub fn stage(&mut self, settlement: Settlement) -> v1::SettleResult {
+        let delivery_id = settlement.delivery_id.clone();
+        let Some(entry) = self.entries.values_mut().find(|entry| entry.id == delivery_id) else {
+            let error = refusal(ErrorReason::LeaseExpired, ErrorAction::AbortTransaction, "stale delivery");
+            return v1::SettleResult { delivery_id, error: Some(error) };
+        };
+        if std::mem::replace(&mut entry.state, State::Pending) != State::Pending {
+            self.pending.push(settlement);
+        }
+        v1::SettleResult { delivery_id, error: None }
+    }
+
+    /// Applies the pending settlements, or fails their attempts.
+    pub fn end_transaction(&mut self, commit: bool) {
+        for entry in self.entries.values_mut().filter(|entry| entry.state == State::Pending) {
+            entry.state = State::Available;
+        }
+        for mut settlement in std::mem::take(&mut self.pending) {
+            if !commit {
+                settlement.set_outcome(Outcome::Retry);
+            }
+            assert_eq!(self.settle(&settlement), None);
+        }
+    }
+
     /// Carries out a settlement, or says why not.
     fn settle(&mut self, settlement: &Settlement) -> Option<v1::Error> {
         let outcome = settlement.outcome();
@@ -233,6 +264,13 @@ impl Queue {
                 "not the record's latest delivery",
             ));
         };
+        if entry.state == State::Pending && outcome != Outcome::Extend {
+            return Some(refusal(
+                ErrorReason::InvalidRecordState,
+                ErrorAction::Fail,
+                "it is in a transaction",
+            ));
+        }
         if matches!(entry.state, State::Settled | State::Dead) {
             let mut error = refusal(ErrorReason::InvalidRecordState, ErrorAction::Fail, "it is settled");
             if self.remembers_settlements {

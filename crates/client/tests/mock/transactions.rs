@@ -6,6 +6,7 @@
 use super::groups::{GroupFault, status};
 use super::{Cluster, Partition, TOPIC, refused};
 use flotilla_proto::v1;
+use flotilla_proto::v1::add_to_transaction_request::Item;
 use flotilla_proto::v1::transaction::State;
 use flotilla_proto::v1::transactions_server::Transactions as Service;
 use flotilla_types::{Failure, Reason};
@@ -251,6 +252,7 @@ impl Service for super::services::Node {
         };
         if was_open {
             self.cluster.group.lock().pending.clear();
+            self.cluster.queue.lock().end_transaction(false);
         }
         answered(answer, v1::InitProducerResponse { producer_id, producer_epoch })
     }
@@ -263,9 +265,6 @@ impl Service for super::services::Node {
         self.cluster.hear("add_to_transaction", &request);
         let request = request.into_inner();
         let context = request.transaction.unwrap();
-        let Some(v1::add_to_transaction_request::Item::Offsets(offsets)) = request.item else {
-            return Err(Status::unimplemented("later"));
-        };
         let fault = self.cluster.transactions.lock().add_faults.pop_front();
         let answer = suffer(fault).await?;
         {
@@ -275,6 +274,15 @@ impl Service for super::services::Node {
                 return Err(status(&Failure::new(Reason::InvalidProducerEpoch, "an old epoch")));
             }
         }
+        let offsets = match request.item.unwrap() {
+            Item::Offsets(offsets) => offsets,
+            Item::Settlements(request) => {
+                self.cluster.transactions.lock().check(&context).unwrap().state = State::Ongoing;
+                let mut queue = self.cluster.queue.lock();
+                let results = request.settlements.into_iter().map(|one| queue.stage(one)).collect();
+                return answered(answer, v1::AddToTransactionResponse { errors: Vec::new(), results });
+            }
+        };
         let ends: Vec<u64> = self.cluster.partitions.lock().iter().map(|p| p.next_offset).collect();
         let errors = {
             let mut group = self.cluster.group.lock();
@@ -315,6 +323,7 @@ impl Service for super::services::Node {
                 group.history.push((partition, offset));
             }
         }
+        self.cluster.queue.lock().end_transaction(request.commit);
         answered(answer, v1::EndTransactionResponse { producer_id, producer_epoch })
     }
 
@@ -364,5 +373,6 @@ fn to_wire(id: &str, txn: &Txn) -> v1::Transaction {
         partitions: txn.partitions.iter().map(of).collect(),
         group_ids: Vec::new(),
         coordinator_node_id: 1,
+        settlements: Vec::new(),
     }
 }

@@ -74,6 +74,10 @@ pub struct QueueDetails {
     pub stable: SideStats,
     /// The results of the canary workers.
     pub canary: SideStats,
+    /// Records that have a settlement in an open transaction. [`Depth::acquired`] includes them.
+    pub pending_commit: u64,
+    /// The transaction of the first of these records.
+    pub pending_transactional_id: Option<String>,
 }
 
 /// The results of the stable or the canary workers in one partition. The counts restart when its leader changes.
@@ -118,6 +122,9 @@ impl QueueDetails {
             retention: QueueRetention { past_retention, dropped },
             in_transaction: u64::try_from(wire.in_transaction).unwrap_or(0),
             transactional_id: (!wire.transactional_id.is_empty()).then(|| wire.transactional_id.clone()),
+            pending_commit: u64::try_from(wire.pending_commit).unwrap_or(0),
+            pending_transactional_id: (!wire.pending_transactional_id.is_empty())
+                .then(|| wire.pending_transactional_id.clone()),
             unscanned: u64::try_from(wire.unscanned).unwrap_or(0),
             stable: SideStats::from_wire(wire.stable.unwrap_or_default()),
             canary: SideStats::from_wire(wire.canary.unwrap_or_default()),
