@@ -3,6 +3,7 @@
 use flotilla_broker::fetch::FetchedBatch;
 use flotilla_broker::produce::Request;
 use flotilla_broker::testing::{batch_of, body};
+use flotilla_types::record::{field, without};
 use flotilla_types::{Compression, PartitionId, ProducerStamp, TopicName};
 
 /// A serialised record's time, with which it begins.
@@ -45,7 +46,8 @@ pub fn transactional(mut request: Request, id: &flotilla_types::TransactionalId)
 
 /// The value of a serialised record of ours. Dead letters have no time.
 pub fn value(record: &[u8]) -> u64 {
-    let timeless = record.strip_prefix(&TIMESTAMP).unwrap_or(record);
+    let record = without(record, |number, _| number == field::OFFSET_DELTA).expect("a record of ours");
+    let timeless = record.strip_prefix(&TIMESTAMP).unwrap_or(&record);
     let text = match timeless {
         [0x1a, 1, _, 0x22, len, text @ ..] | [0x22, len, text @ ..] if text.len() == usize::from(*len) => {
             text

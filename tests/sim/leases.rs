@@ -35,7 +35,12 @@ pub async fn audit(
     check(&facts).into_iter().map(|what| format!("queue: {what}")).collect()
 }
 
-async fn dead_letters(admin: &Caller, group: &GroupId, topic: &TopicName) -> Result<Vec<DeadLetter>, String> {
+/// Lists all dead letters of a group.
+pub async fn dead_letters(
+    admin: &Caller,
+    group: &GroupId,
+    topic: &TopicName,
+) -> Result<Vec<DeadLetter>, String> {
     let mut letters = Vec::new();
     let mut next = Some(Offset(0));
     while let Some(from) = next {

@@ -5,7 +5,7 @@
 //! the same bytes. A run makes faults for a while ([`nemesis`]), heals, lets clients go on, and then compares what they
 //! were told with what is there ([`run`], [`audit`]).
 //!
-//! Without arguments, as a test: the first hundred seeds, the first ones with workers of a queue group, with
+//! Without arguments, as a test: the first hundred seeds, the first ones with workers or [`processors`] of a queue group, with
 //! changes of the nodes or with a forced recovery ([`recovery`]), and those that found something once. Some run twice, and
 //! must print the same output.
 //! `scripts/sim` runs new seeds, or those that are named.
@@ -26,6 +26,8 @@ mod clock;
 mod cluster;
 mod disk;
 mod entropy;
+mod exactly_once;
+mod filters;
 mod flips;
 mod leases;
 mod ledger;
@@ -42,6 +44,7 @@ mod params;
 mod peers;
 mod placement;
 mod probes;
+mod processors;
 mod producers;
 mod readers;
 mod record;

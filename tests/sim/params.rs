@@ -10,6 +10,8 @@ pub const WITH_WORKERS: u64 = 10_000_000_000;
 pub const WITH_NODE_CHANGES: u64 = 2 * WITH_WORKERS;
 /// Added to a seed, it selects the scenario of [`crate::recovery`]. The seeds below it combine the two other options.
 pub const WITH_RECOVERY: u64 = 2 * WITH_NODE_CHANGES;
+/// Added to a seed, it selects [`crate::processors`] and filtered readers, and fewer other clients.
+pub const WITH_PROCESSORS: u64 = WITH_RECOVERY + WITH_WORKERS;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
@@ -40,6 +42,12 @@ pub struct Params {
     pub members: u32,
     /// Workers of the queue group.
     pub workers: u32,
+    /// Workers that settle in transactions.
+    pub processors: u32,
+    /// Whether the processors' group has a filter.
+    pub has_filter: bool,
+    /// Whether one processor is a canary.
+    pub has_canary: bool,
     /// Keys of the records that are written without transactions; 0 = they have none.
     pub keys: u64,
     /// The queue group wants order by key.
@@ -97,6 +105,9 @@ impl Params {
             transactors: dice.between(0, 2) as u32,
             members: dice.between(0, 3) as u32,
             workers: 0,
+            processors: 0,
+            has_filter: false,
+            has_canary: false,
             keys: 0,
             order_by_key: false,
             repeats_percent: dice.one_of(&[0, 2, 10]),
@@ -111,6 +122,10 @@ impl Params {
             unsafe_for: Duration::from_secs(45),
             healed_for: Duration::from_secs(15),
         };
+        if seed >= WITH_PROCESSORS {
+            let params = if seed.is_multiple_of(5) { params.with_node_changes() } else { params };
+            return params.with_processors();
+        }
         if seed >= WITH_RECOVERY {
             // That scenario chooses its own clients and faults.
             return Self { nodes: dice.one_of(&[3, 5]), retention_bytes: None, faults: Vec::new(), ..params };
@@ -145,6 +160,21 @@ impl Params {
             fault_gap_ms: (gap / 4, gap),
             faults,
             ..self
+        }
+    }
+
+    /// The same with processors. Any four consecutive seeds have all combinations of filter and canary.
+    fn with_processors(self) -> Self {
+        let params = self.with_workers();
+        Self {
+            pause: Duration::from_millis(1200),
+            transactors: 0,
+            members: 0,
+            workers: 0,
+            processors: params.workers,
+            has_filter: params.seed % 2 == 1,
+            has_canary: params.seed % 4 >= 2,
+            ..params
         }
     }
 

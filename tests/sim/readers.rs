@@ -4,6 +4,7 @@ use crate::batches::records_from;
 use crate::calls::{Caller, PATIENCE, Unanswered, context};
 use crate::record::Record;
 use flotilla_broker::fetch::{FetchPartition, FetchedPartition, Isolation, Request};
+use flotilla_filter::Filter;
 use flotilla_tests::history::{Operation, Stage};
 use flotilla_types::error::Describe;
 use flotilla_types::{Offset, PartitionId, Reason, TopicName};
@@ -109,6 +110,19 @@ pub async fn fetch(
     max_wait: Duration,
     isolation: Isolation,
 ) -> Result<FetchedPartition, Unanswered> {
+    fetch_matching(caller, topic, partition, offset, max_wait, isolation, None).await
+}
+
+/// Like [`fetch`], with an optional filter.
+pub async fn fetch_matching(
+    caller: &Caller,
+    topic: &TopicName,
+    partition: PartitionId,
+    offset: u64,
+    max_wait: Duration,
+    isolation: Isolation,
+    filter: Option<Filter>,
+) -> Result<FetchedPartition, Unanswered> {
     let leader = caller.leader(topic, partition).await;
     let of = topic.clone();
     let fetched = caller
@@ -129,7 +143,7 @@ pub async fn fetch(
                 max_wait,
                 isolation,
                 sparse: true,
-                filter: None,
+                filter,
             };
             let mut fetched = broker.fetch(&context(), request).await.map_err(|error| error.describe())?;
             let fetched = fetched.partitions.remove(0);

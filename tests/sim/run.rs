@@ -3,10 +3,9 @@
 use crate::audit;
 use crate::calls::{Caller, context};
 use crate::cluster::Cluster;
-use crate::leases;
 use crate::members::Member;
 use crate::nemesis::{self, Nemesis};
-use crate::params::{Params, WITH_RECOVERY};
+use crate::params::{Params, WITH_PROCESSORS, WITH_RECOVERY};
 use crate::probes::Probe;
 use crate::producers::Producer;
 use crate::readers::Reader;
@@ -14,6 +13,7 @@ use crate::record::Record;
 use crate::trace::Trace;
 use crate::transactors::{self, Fate, Transactor};
 use crate::workers::{Deliveries, Worker, make_group};
+use crate::{exactly_once, filters, leases, processors};
 use flotilla_broker::admin::CreateTopic;
 use flotilla_broker::fetch::Isolation;
 use flotilla_tests::checkers::check_all;
@@ -40,7 +40,7 @@ const END: Duration = Duration::from_secs(90);
 pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     let all_kinds = nemesis::kinds();
     let params = Params::of(seed, all_kinds.len());
-    if seed >= WITH_RECOVERY {
+    if (WITH_RECOVERY..WITH_PROCESSORS).contains(&seed) {
         return Box::pin(crate::recovery::run(params, is_traced)).await;
     }
     let kinds: Vec<&str> = params.faults.iter().map(|kind| all_kinds[*kind]).collect();
@@ -54,12 +54,20 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     create(&admin, &transacted, TRANSACTED, 3, None).await;
     let (queue, deliveries) = (GroupId::new("mail").expect("a name"), Deliveries::default());
     if params.workers > 0 {
-        make_group(&admin, &queue, &log).await;
+        make_group(&admin, &queue, &log, Vec::new()).await;
+    }
+    let pipeline = processors::Pipeline { group: queue.clone(), input: log.clone(), output: name("results") };
+    if params.processors > 0 {
+        create(&admin, &pipeline.output, params.partitions, 3, None).await;
+        make_group(&admin, &queue, &log, processors::settings(&params)).await;
     }
     trace.note(format_args!("set up"));
 
     let mut clients = Clients::start(&cluster, &record, &log, &transacted);
     clients.start_workers(&cluster, &queue, &log, &deliveries);
+    if params.processors > 0 {
+        clients.start_processors(&cluster, &pipeline);
+    }
     let _flips = crate::flips::start(&cluster);
     Nemesis::new(cluster.clone(), record.clone(), log.clone()).run(params.unsafe_for).await;
     let committed = trace.at();
@@ -85,6 +93,10 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
             Ok((_, _, records)) => drop(scans.insert(partition, records)),
             Err(why) => cluster.find(why),
         }
+    }
+    if params.processors > 0 {
+        let wrong = exactly_once::audit(&admin, &pipeline, &stored).await.unwrap_or_else(|why| vec![why]);
+        wrong.into_iter().for_each(|what| cluster.find(format!("exactly once: {what}")));
     }
     if params.workers > 0 {
         let deliveries = deliveries.lock().clone();
@@ -255,6 +267,22 @@ impl Clients {
                 state: Default::default(),
             };
             self.workers.spawn(worker.run(self.stop_working.subscribe()));
+        }
+    }
+
+    fn start_processors(&mut self, cluster: &Arc<Cluster>, pipeline: &processors::Pipeline) {
+        for number in 0..cluster.params.processors {
+            let processor = processors::Processor::new(cluster, pipeline.clone(), number);
+            self.workers.spawn(processor.run(self.stop_working.subscribe()));
+        }
+        for partition in 0..cluster.params.partitions {
+            let (caller, stopped) = (Caller::new(cluster, 450 + partition), self.stop_reading.subscribe());
+            self.readers.spawn(filters::read(
+                caller,
+                pipeline.input.clone(),
+                PartitionId(partition),
+                stopped,
+            ));
         }
     }
 

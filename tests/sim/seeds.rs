@@ -1,6 +1,6 @@
 //! Many seeds, each in a process of its own, some at once; and what they come to.
 
-use crate::params::{WITH_NODE_CHANGES, WITH_RECOVERY, WITH_WORKERS};
+use crate::params::{WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_WORKERS};
 use crate::trace::SOMETIMES;
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -21,6 +21,8 @@ const FIRST: u64 = 100;
 const FIRST_WITH_NODE_CHANGES: u64 = 12;
 /// The number of seeds with a forced recovery in the test.
 const FIRST_WITH_RECOVERY: u64 = 8;
+/// The number of seeds with processors in the test.
+const FIRST_WITH_PROCESSORS: u64 = 6;
 /// Of these, so many are run twice and must print the same.
 const TWICE: usize = 21;
 
@@ -58,6 +60,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
         seeds.push(WITH_NODE_CHANGES + WITH_WORKERS + FIRST_WITH_NODE_CHANGES);
         seeds.insert(0, WITH_RECOVERY + 1);
         seeds.extend((2..=FIRST_WITH_RECOVERY).map(|seed| WITH_RECOVERY + seed));
+        seeds.insert(0, WITH_PROCESSORS + 1);
+        seeds.extend((2..=FIRST_WITH_PROCESSORS).map(|seed| WITH_PROCESSORS + seed));
     }
     seeds.extend(fresh_seeds(fresh));
     let told = run_all(&seeds, is_traced);
@@ -73,7 +77,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
     sum_up(&told, again.len(), &differ)
 }
 
-/// One in five has a forced recovery. Of the others, half have workers, and half have changes of the nodes.
+/// Of six seeds, one has a forced recovery and one has processors. The others combine workers and changes of the nodes.
 fn fresh_seeds(count: usize) -> Vec<u64> {
     let mut bytes = vec![0; count * 4];
     if count > 0 {
@@ -82,7 +86,14 @@ fn fresh_seeds(count: usize) -> Vec<u64> {
     }
     let seeds =
         bytes.chunks(4).map(|four| u64::from(u32::from_le_bytes([four[0], four[1], four[2], four[3]])));
-    let families = [0, WITH_WORKERS, WITH_NODE_CHANGES, WITH_NODE_CHANGES + WITH_WORKERS, WITH_RECOVERY];
+    let families = [
+        0,
+        WITH_WORKERS,
+        WITH_NODE_CHANGES,
+        WITH_NODE_CHANGES + WITH_WORKERS,
+        WITH_RECOVERY,
+        WITH_PROCESSORS,
+    ];
     families.into_iter().cycle().zip(seeds).map(|(family, seed)| family + seed).collect()
 }
 

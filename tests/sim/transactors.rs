@@ -68,7 +68,8 @@ impl Transactor {
         done
     }
 
-    async fn hold(&self) -> Option<Holder> {
+    /// Initializes the transactional id, which aborts its open transaction.
+    pub async fn hold(&self) -> Option<Holder> {
         let number = (u128::from(self.caller.process) << 64) | u128::from(self.caller.below(u64::MAX)) | 1;
         let init = InitProducer { id: self.id.clone(), timeout: Some(TIMEOUT), claim: None, request: number };
         let held = self.caller.ask_any(|broker| async move {
@@ -122,7 +123,8 @@ impl Transactor {
         (Transaction { writes, fate }, next)
     }
 
-    async fn deliver(&self, batch: Request) -> Result<(), Unanswered> {
+    /// Sends a batch, with retries.
+    pub async fn deliver(&self, batch: Request) -> Result<(), Unanswered> {
         let repeats = self.caller.below(100) < self.caller.cluster.params.repeats_percent;
         if repeats {
             self.again(batch.clone());
@@ -155,7 +157,7 @@ impl Transactor {
     }
 
     /// Ends a transaction. Returns what is known of it, and the holder for the next.
-    async fn end(&self, holder: &Holder, commit: bool) -> (Fate, Option<Holder>) {
+    pub async fn end(&self, holder: &Holder, commit: bool) -> (Fate, Option<Holder>) {
         let wanted = if commit { Fate::Committed } else { Fate::Aborted };
         let begun = crate::clock::now();
         let mut outcome_unknown = false;

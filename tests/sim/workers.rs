@@ -16,7 +16,7 @@ use tokio::sync::watch;
 /// With so many failed attempts a record becomes a dead letter.
 pub const MAX_DELIVERIES: u32 = 4;
 /// How long a worker has a record, unless it asks for more time.
-const LEASE: Duration = Duration::from_secs(4);
+pub const LEASE: Duration = Duration::from_secs(4);
 /// The duration of a pause of the group.
 const PAUSE: Duration = Duration::from_secs(1);
 /// A settlement is repeated for so long.
@@ -54,7 +54,7 @@ pub struct State {
 }
 
 /// Makes the group, in a cluster without faults.
-pub async fn make_group(admin: &Caller, group: &GroupId, topic: &TopicName) {
+pub async fn make_group(admin: &Caller, group: &GroupId, topic: &TopicName, changes: Vec<queue::Setting>) {
     let policy = Policy {
         lease_ms: LEASE.as_millis() as u64,
         max_deliveries: MAX_DELIVERIES,
@@ -62,8 +62,7 @@ pub async fn make_group(admin: &Caller, group: &GroupId, topic: &TopicName) {
         backoff: Backoff { initial_ms: 200, max_ms: 1000, ..Backoff::default() },
         ..Policy::default()
     };
-    let update =
-        UpdateQueue { group: group.clone(), topics: vec![topic.clone()], changes: Vec::new(), policy };
+    let update = UpdateQueue { group: group.clone(), topics: vec![topic.clone()], changes, policy };
     loop {
         let update = update.clone();
         let made = admin.ask_any(|broker| async move {
@@ -83,7 +82,9 @@ impl Worker {
             self.take().await;
             if !is_stopped {
                 self.falter().await;
-            } else if self.state.held.is_empty() && self.is_all_settled().await {
+            } else if self.state.held.is_empty()
+                && is_all_settled(&self.caller, &self.group, &self.topic).await
+            {
                 return;
             } else if self.state.has_paused {
                 // An earlier resume may have failed, and the nodes' clocks may be wrong.
@@ -318,18 +319,19 @@ impl Worker {
             *until = now.min(*until);
         }
     }
+}
 
-    async fn is_all_settled(&self) -> bool {
-        let (group, topic) = (self.group.clone(), self.topic.clone());
-        let stats = self.caller.ask_any(|broker| async move {
-            broker.queue_stats(&context(), &group, Some(&topic)).await.map_err(|error| error.describe())
-        });
-        let is_settled = |partition: &PartitionStats| {
-            let summary = partition.summary.as_ref();
-            summary.is_ok_and(|summary| summary.is_there && summary.depth.total() == 0)
-        };
-        stats.await.is_ok_and(|partitions| partitions.iter().all(is_settled))
-    }
+/// Whether the group has no unsettled record in any partition.
+pub async fn is_all_settled(caller: &Caller, group: &GroupId, topic: &TopicName) -> bool {
+    let (group, topic) = (group.clone(), topic.clone());
+    let stats = caller.ask_any(|broker| async move {
+        broker.queue_stats(&context(), &group, Some(&topic)).await.map_err(|error| error.describe())
+    });
+    let is_settled = |partition: &PartitionStats| {
+        let summary = partition.summary.as_ref();
+        summary.is_ok_and(|summary| summary.is_there && summary.depth.total() == 0)
+    };
+    stats.await.is_ok_and(|partitions| partitions.iter().all(is_settled))
 }
 
 const fn for_broker(outcome: Outcome) -> queue::Outcome {
