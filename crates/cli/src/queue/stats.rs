@@ -161,7 +161,7 @@ impl Total {
             "unscanned": known(self.unscanned),
             "paused_until": timestamp(self.paused_until),
             "pending_commit": known(self.pending_commit),
-        "pending_transactional_ids": self.pending_transactional_ids,
+            "pending_transactional_ids": self.pending_transactional_ids,
         })
     }
 
