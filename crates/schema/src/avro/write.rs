@@ -54,9 +54,9 @@ impl<'a> Writer<'a> {
             (Kind::Null, Value::Null) => {}
             (Kind::Boolean, Value::Bool(flag)) => self.out.push(u8::from(*flag)),
             (Kind::Int, _) => {
-                self.long(value.as_i64().filter(|&n| i32::try_from(n).is_ok()).ok_or_else(mismatch)?);
+                self.long(self.integer(value).filter(|&n| i32::try_from(n).is_ok()).ok_or_else(mismatch)?);
             }
-            (Kind::Long, _) => self.long(value.as_i64().ok_or_else(mismatch)?),
+            (Kind::Long, _) => self.long(self.integer(value).ok_or_else(mismatch)?),
             (Kind::Float, _) => {
                 let number = float(value).filter(|&n| (n as f32).is_finite() == n.is_finite());
                 self.out.extend((number.ok_or_else(mismatch)? as f32).to_le_bytes());
@@ -99,6 +99,14 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Many tools write whole numbers as `2.0`. Defaults stay strict, because older nodes must be able to parse the schema.
+    fn integer(&self, value: &Value) -> Option<i64> {
+        // Parsing a longer number may have rounded it.
+        const EXACT_MAX: f64 = 1e14;
+        let is_whole = |number: &f64| !self.in_default && number.fract() == 0.0 && number.abs() < EXACT_MAX;
+        value.as_i64().or_else(|| value.as_f64().filter(is_whole).map(|number| number as i64))
+    }
+
     fn record(&mut self, fields: &[Field], members: &Map<String, Value>, depth: usize) -> Result {
         let mut used = 0;
         for field in fields {
@@ -129,6 +137,7 @@ impl<'a> Writer<'a> {
         candidates.sort_by_key(|&(index, _)| match schema.types[branches[index]].kind {
             Kind::Double if !self.in_default => 1,
             Kind::Float if !self.in_default => 2,
+            Kind::Int | Kind::Long if value.is_f64() => 3,
             _ => 0,
         });
         if let Some(members) = value.as_object().filter(|members| members.len() == 1 && !self.in_default)

@@ -111,3 +111,22 @@ fn the_prefix_selects_the_schema_and_the_message() {
     assert_eq!((wire::split_id(&[0; 4]), wire::split_id(&[1; 5])), (None, None));
     assert_eq!(parse(Avro, "'int'").codec(&[]).unwrap().prefix(1), [0, 0, 0, 0, 1]);
 }
+
+#[test]
+fn whole_numbers_may_have_a_decimal_point_in_every_format() {
+    let avro = |kind: &str| parse(Format::Avro, &record(&format!("{{'name':'a','type':{kind}}}")));
+    let encode = |schema: &Schema, number: &str| {
+        schema.codec(&[]).unwrap().encode(format!("{{\"a\":{number}}}").as_bytes())
+    };
+    for schema in [
+        avro("'int'"),
+        avro("['null','long']"),
+        parse(Format::Protobuf, &message("int64 a = 1;")),
+        parse(Format::JsonSchema, &object("'a':{'type':'integer'}")),
+    ] {
+        assert_eq!(["2.0", "2e3", "2.5"].map(|number| encode(&schema, number).is_ok()), [true, true, false]);
+    }
+    assert_eq!(encode(&avro("'long'"), "2.0").unwrap(), [4]);
+    assert!(encode(&avro("'long'"), "9007199254740993.0").is_err(), "a float has rounded it");
+    assert_eq!(["2", "2.0"].map(|number| encode(&avro("['int','double']"), number).unwrap()[0]), [0, 2]);
+}
