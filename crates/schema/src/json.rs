@@ -4,6 +4,7 @@
 //! sees only self-contained documents that are generated from that graph.
 
 mod graph;
+mod ignored;
 mod keywords;
 mod resolve;
 mod unevaluated;
@@ -12,12 +13,14 @@ mod bundle;
 mod close;
 mod compare;
 mod containment;
+mod cost;
 mod emit;
 mod prove;
 mod view;
 
 pub(crate) use bundle::bundle;
 pub(crate) use compare::compare;
+pub use ignored::ignored_keywords;
 
 use crate::document::{Document, excess_nesting};
 use crate::error::{ParseError, ValueError};

@@ -48,5 +48,6 @@ pub use bundle::Bundle;
 pub use codec::Codec;
 pub use compatibility::{BreakingChange, Compatibility, Direction, Strictness};
 pub use error::{ParseError, Position, ValueError};
+pub use json::ignored_keywords;
 pub use schema::{Fingerprint, Format, Schema};
 pub use source::Reference;

@@ -2,8 +2,8 @@
 
 use super::check::level_parser;
 use super::files::{
-    FormatName, ReferenceArgument, new_schema, parse_reference, read, reject_file_as_subject, require_format,
-    resolve,
+    FormatName, ReferenceArgument, lint, new_schema, parse_reference, read, reject_file_as_subject,
+    require_format, resolve,
 };
 use super::registry::{VersionName, api_level, name_of, parse};
 use super::rows::{GLOBAL, SUBJECT, VERSION, subject_row, version_row};
@@ -113,6 +113,9 @@ pub(super) async fn register(session: &Session, arguments: RegisterArguments) ->
     // Unlike the registry's error, this one names the file.
     parse(&file.display().to_string(), format, &new.definition, &resolve(Some(&admin), &reference).await?)?;
     let registered = admin.register_schema(&new, dry_run).await?;
+    for warning in lint(&file, format, &new.definition) {
+        warn(&warning);
+    }
     if registered.version > 0 {
         let name = name_of(&registered);
         if !new.labels.is_empty() && new.labels != registered.labels {

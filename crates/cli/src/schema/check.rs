@@ -2,8 +2,8 @@
 
 use super::examples::Examples;
 use super::files::{
-    FormatName, ReferenceArgument, new_schema, parse_reference, read, reject_file_as_subject, require_format,
-    resolve,
+    FormatName, ReferenceArgument, lint, new_schema, parse_reference, read, reject_file_as_subject,
+    require_format, resolve,
 };
 use super::registry::{api_level, parse};
 use crate::args::OutputArgument;
@@ -80,7 +80,7 @@ pub(super) struct Outcome {
     pub summary: String,
     pub problems: Vec<Value>,
     status: Value,
-    warning: Option<String>,
+    warnings: Vec<String>,
 }
 
 /// The result of comparing the schema with earlier versions.
@@ -95,7 +95,7 @@ struct Comparison {
 pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&PROBLEM)?;
     let admin = if arguments.is_local() { None } else { Some(session.client().await?.admin()) };
-    let Outcome { summary, problems, status, warning } = check(admin.as_ref(), arguments).await?;
+    let Outcome { summary, problems, status, warnings } = check(admin.as_ref(), arguments).await?;
     let has_passed = problems.is_empty();
     match printer.format {
         Output::Table | Output::Wide if has_passed => print_result(&(printable(&summary) + "\n"))?,
@@ -106,7 +106,7 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
         return Err(Failed::Input(summary));
     }
     // After a failure, stderr may have to contain only the JSON error.
-    if let Some(warning) = warning {
+    for warning in warnings {
         warn(&warning);
     }
     Ok(())
@@ -149,7 +149,9 @@ pub(super) async fn check(admin: Option<&Admin>, arguments: &Arguments) -> Resul
         "examples_checked": examples.checked,
     });
     let summary = format!("{}: {}", file.display(), comparison.summarize(&examples));
-    Ok(Outcome { summary, problems, status, warning: comparison.warning })
+    let mut warnings = lint(file, format, &definition);
+    warnings.extend(comparison.warning);
+    Ok(Outcome { summary, problems, status, warnings })
 }
 
 impl Arguments {

@@ -134,6 +134,12 @@ pub(super) fn new_schema(
     Ok(new)
 }
 
+/// Warnings about the parts of a valid schema that have no effect.
+pub(super) fn lint(file: &Path, format: Format, definition: &str) -> Vec<String> {
+    let warnings = (format == Format::JsonSchema).then(|| flotilla_schema::ignored_keywords(definition));
+    warnings.into_iter().flatten().map(|warning| format!("{}: {warning}", file.display())).collect()
+}
+
 pub(super) fn read(kind: FileKind, file: &Path) -> Result<String, Failed> {
     kind.read_text(&path(file)).map_err(|error| Failed::Input(format!("{}: {error}", file.display())))
 }

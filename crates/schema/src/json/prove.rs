@@ -5,6 +5,7 @@
 //! descends into a property or an item. The library decides assertions, and small goals whose alternatives have failed.
 
 use super::containment::{self, Verdict};
+use super::cost::{self, KeywordCosts};
 use super::emit;
 use super::graph::{ANY, Edge, Graph, NEVER, Node, NodeId, strings};
 use super::keywords::members;
@@ -17,8 +18,6 @@ use std::rc::Rc;
 const STEPS_MAX: usize = 8_000_000;
 const STEPS_PER_GOAL: usize = 16;
 const STEPS_PER_LIBRARY_CALL: usize = 1000;
-/// For each unit of [`containment::cost`].
-const STEPS_PER_CASE: usize = 16;
 /// The library's time is quadratic in the length of lists such as `enum`.
 const LIBRARY_INPUT_MAX_BYTES: usize = 16 << 10;
 const SQUARE_BYTES_PER_STEP: usize = 512;
@@ -49,6 +48,9 @@ pub(super) struct Prover<'a> {
     pending: Vec<(Goal, usize)>,
     views: BTreeMap<NodeId, Rc<View<'a>>>,
     patterns: Patterns<'a>,
+    keyword_costs: KeywordCosts,
+    /// The library's verdicts, by the text of the reader and the writer.
+    verdicts: BTreeMap<[String; 2], Verdict>,
     steps: usize,
 }
 
@@ -60,6 +62,8 @@ impl<'a> Prover<'a> {
             pending: Vec::new(),
             views: BTreeMap::new(),
             patterns: Patterns::default(),
+            keyword_costs: KeywordCosts::default(),
+            verdicts: BTreeMap::new(),
             steps: 0,
         }
     }
@@ -135,7 +139,7 @@ impl<'a> Prover<'a> {
         for part in &mut parts {
             part.remove("dependentRequired");
         }
-        self.call_library(&json!({ keyword: value }), &json!({ "allOf": parts })) == Some(Verdict::Covered)
+        self.call_library(&json!({ keyword: value }), &json!({ "allOf": parts }), 0) == Some(Verdict::Covered)
     }
 
     fn state(&mut self, goal: Goal) -> &mut State {
@@ -282,18 +286,27 @@ impl<'a> Prover<'a> {
         if unwrapped != (reader, writer) {
             return None;
         }
-        self.spend(
-            STEPS_PER_CASE
-                * (containment::cost(self.graph, reader)? + containment::cost(self.graph, writer)?),
-        )?;
-        self.call_library(&emit::document(self.graph, reader), &emit::document(self.graph, writer))
+        self.spend(STEPS_PER_GOAL)?;
+        let steps = cost::of_structure(self.graph, reader)? + cost::of_structure(self.graph, writer)?;
+        self.call_library(&emit::document(self.graph, reader), &emit::document(self.graph, writer), steps)
     }
 
-    fn call_library(&mut self, reader: &Value, writer: &Value) -> Option<Verdict> {
-        let bytes = reader.to_string().len() + writer.to_string().len();
+    fn call_library(&mut self, reader: &Value, writer: &Value, structure_steps: usize) -> Option<Verdict> {
+        let texts = [reader, writer].map(Value::to_string);
+        let bytes = texts[0].len() + texts[1].len();
         self.spend(bytes).filter(|()| bytes <= LIBRARY_INPUT_MAX_BYTES)?;
-        self.spend(STEPS_PER_LIBRARY_CALL + bytes * bytes / SQUARE_BYTES_PER_STEP)?;
-        Some(containment::covers(reader, writer))
+        if let Some(&verdict) = self.verdicts.get(&texts) {
+            return Some(verdict);
+        }
+        let steps = structure_steps + self.keyword_costs.of(reader) + self.keyword_costs.of(writer);
+        // One expensive pair must leave steps for locating the breaking changes.
+        if steps > STEPS_MAX / 2 {
+            return None;
+        }
+        self.spend(STEPS_PER_LIBRARY_CALL + steps + bytes * bytes / SQUARE_BYTES_PER_STEP)?;
+        let verdict = containment::covers(reader, writer);
+        self.verdicts.insert(texts, verdict);
+        Some(verdict)
     }
 
     fn spend(&mut self, steps: usize) -> Option<()> {

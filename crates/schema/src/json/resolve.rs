@@ -109,6 +109,7 @@ impl<'a> Resolver<'a> {
             keywords::check_syntax(origin.value, self.draft(&origin)?).map_err(|error| {
                 let pointer = error.instance_path().as_str();
                 let message = match pointer.rsplit_once('/') {
+                    Some(("", "type")) if matches!(error.instance().as_str(), Some("record" | "enum" | "fixed" | "map")) => format!("{} is a type of Avro, not of JSON Schema; specify the format avro", error.instance()),
                     Some((_, "type")) => format!("{} is not a valid type; expected null, boolean, integer, number, string, array or object", error.instance()),
                     Some((_, key)) => format!("invalid {key:?}: {error}"),
                     None => error.to_string(),

@@ -83,6 +83,25 @@ fn deep_and_explosive_values_are_refused() {
     }
 }
 
+/// The library needs from many seconds to minutes for each of these.
+#[test]
+fn short_schemas_with_many_combinations_are_not_expanded() {
+    for (keyword, count, width, branch) in [
+        ("allOf", 9, 3, "{'not':{'required':[NAMES]}}"),
+        ("allOf", 3, 60, "{'not':{'required':[NAMES]}}"),
+        ("allOf", 5, 20, "{'if':{'required':[NAMES]},'then':{'required':['z']}}"),
+        ("anyOf", 9, 30, "{'required':[NAMES]}"),
+    ] {
+        let [old, new] = [0, 1].map(|shift| {
+            let branches = joined(count, ",", |n| {
+                branch.replace("NAMES", &joined(width, ",", |m| format!("'{n}_{}'", m + shift)))
+            });
+            parse(JsonSchema, &format!("{{'{keyword}':[{branches}]}}"))
+        });
+        assert_ne!(new.check(&[old], Compatibility::Backward, Strictness::Strict), []);
+    }
+}
+
 #[test]
 fn long_lists_are_compared() {
     for (keyword, expected) in [("enum", Direction::Forward), ("required", Direction::Backward)] {

@@ -17,6 +17,7 @@ fn invalid_schemas_are_refused_with_their_position() {
         (JsonSchema, &format!("true{}", joined(9, "", |n| format!("¶r{n}¶true{}", " ".repeat(250_000)))), "limit of 2097152"),
         (JsonSchema, "true¶a¶true¶a¶false", "two different definitions"),
         (JsonSchema, "{\r\n'é': §x}", "invalid JSON"),
+        (JsonSchema, "{'type':§'record','name':'R','fields':[]}", "specify the format avro"),
         (JsonSchema, "§7", "object"),
         (JsonSchema, "{'type':'string','type':§'null'}", "duplicate key"),
         (JsonSchema, "{'allOf':[{}, {'properties':{'a/b':\n{'type':§'text'}}}]}", "not a valid type"),
@@ -87,4 +88,24 @@ fn invalid_schemas_are_refused_with_their_position() {
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn keywords_without_effect_are_reported() {
+    let seven = "'$schema':'http://json-schema.org/draft-07/schema#'";
+    #[rustfmt::skip]
+    let cases: &[(&str, usize, &str)] = &[
+        ("{'requierd':['a']}", 1, "column 13: \"requierd\" is ignored because"),
+        ("{'id':1,'name':'a record, not a schema'}", 2, "not a JSON Schema keyword"),
+        ("{'items':[{'nullable':true}],'$defs':{'a':{'properties':{'b':{'minlength':1}}}}}", 2, "not a JSON Schema keyword"),
+        (&format!("{{{seven},'not':{{'unevaluatedProperties':false}}}}"), 1, "in this draft"),
+        (&format!("{{{seven},'items':{{'$ref':'#','title':'a','maxItems':1}}}}"), 1, "next to $ref"),
+        (&format!("{{{}}}", joined(20, ",", |n| format!("'a{n}':1"))), 10, "is ignored"),
+        ("{'x-a':1,'connect.index':1,'properties':{'a':{'$ref':'#','const':{'b':1},'default':{'b':1}}}}", 0, ""),
+    ];
+    for &(text, count, expected) in cases {
+        let warnings = crate::ignored_keywords(&quoted(text));
+        assert_eq!(warnings.len(), count, "{warnings:?}");
+        assert!(warnings.iter().all(|warning| warning.to_string().contains(expected)), "{warnings:?}");
+    }
 }
