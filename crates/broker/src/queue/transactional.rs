@@ -43,7 +43,7 @@ impl QueueManager {
         let result = self.try_add_settlements(context, holder, group, settlements).await;
         match &result {
             Ok(failures) => {
-                self.metrics.transaction_settlements("refused", failures.iter().flatten().count())
+                self.metrics.transaction_settlements("refused", failures.iter().flatten().count());
             }
             Err(error) => metrics::count(&self.metrics.transaction_errors, error.describe().reason),
         }
@@ -83,7 +83,8 @@ impl QueueManager {
                 return Err(error);
             }
             // Other partitions may have accepted their settlements.
-            Err(error) => return Err(error.with_outcome_unknown()),
+            Err(error) if error.is_redirect() => return Err(error.with_outcome_unknown()),
+            Err(error) => return Err(error),
         };
         if failures.iter().all(Option::is_none) {
             let confirm = ConfirmSettlements { holder: holder.clone(), digest };

@@ -9,11 +9,11 @@ use flotilla_broker::transactions::{
     TransactionState,
 };
 use flotilla_broker::{Context, admin, forward};
-use flotilla_proto::convert::{Invalid, duration_from_wire, duration_to_wire, timestamp_to_wire};
+use flotilla_proto::convert::{Invalid, duration_from_wire, duration_to_wire, errors, timestamp_to_wire};
+use flotilla_proto::v1;
 use flotilla_proto::v1::add_to_transaction_request::Item;
 use flotilla_proto::v1::transaction::State;
 use flotilla_proto::v1::transactions_server::Transactions;
-use flotilla_proto::{errors, v1};
 use flotilla_types::error::Describe;
 use flotilla_types::{ProducerEpoch, ProducerId, TransactionalId};
 use tonic::{Request, Response, Status};
