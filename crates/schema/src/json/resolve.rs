@@ -274,7 +274,11 @@ fn join(base: &str, address: &str) -> std::result::Result<String, String> {
         return Ok(base.to_owned());
     }
     let joined = uri::from_str(base).and_then(|base| uri::resolve_against(&base.borrow(), address));
-    let joined = joined.map_err(|_| format!("{address:?} is not a valid URI reference"))?.into_string();
+    let joined = joined
+        .map_err(|_| {
+            format!("{address:?} is not a valid URI reference for the base {base:?}; use an absolute URI")
+        })?
+        .into_string();
     check_name_length(&joined)?;
     Ok(joined)
 }

@@ -18,6 +18,7 @@ fn invalid_schemas_are_refused_with_their_position() {
         (JsonSchema, "true¶a¶true¶a¶false", "two different definitions"),
         (JsonSchema, "{\r\n'é': §x}", "invalid JSON"),
         (JsonSchema, "{'type':§'record','name':'R','fields':[]}", "specify the format avro"),
+        (JsonSchema, "{'$id':'urn:a','$ref':§'b.json'}", "use an absolute URI"),
         (JsonSchema, "§7", "object"),
         (JsonSchema, "{'type':'string','type':§'null'}", "duplicate key"),
         (JsonSchema, "{'allOf':[{}, {'properties':{'a/b':\n{'type':§'text'}}}]}", "not a valid type"),
