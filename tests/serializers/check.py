@@ -84,8 +84,8 @@ def json_schema() -> None:
     round_trip("Json", VALUE, VALUE, lambda to, mode: JSONSerializer(schema, to, conf=mode), decode, schema=schema.to_dict())
 
 
-def compile_order() -> bytes:
-    """Compiles shop/order.proto against the client's own copies of its imports."""
+def compile_files() -> bytes:
+    """Compiles the files in shop/ against the client's own copies of their imports."""
     imports = descriptor_pb2.FileDescriptorSet()
     for name in IMPORTS:
         descriptor_pool.Default().FindFileByName(f"{name}.proto").CopyToProto(imports.file.add())
@@ -93,12 +93,12 @@ def compile_order() -> bytes:
         source, target = Path(directory, "in"), Path(directory, "out")
         source.write_bytes(imports.SerializeToString())
         options = [f"-I{HERE}", f"--descriptor_set_in={source}", f"-o{target}", "--include_imports"]
-        run(sys.executable, "-m", "grpc_tools.protoc", *options, "shop/order.proto")
+        run(sys.executable, "-m", "grpc_tools.protoc", *options, "shop/order.proto", "shop/price.proto")
         return target.read_bytes()
 
 
 def protobuf() -> None:
-    files, pool = compile_order(), descriptor_pool.Default()
+    files, pool = compile_files(), descriptor_pool.Default()
     for file in descriptor_pb2.FileDescriptorSet.FromString(files).file:
         if file.package == "shop":
             pool.Add(file)
@@ -107,7 +107,7 @@ def protobuf() -> None:
         "customer": {"name": "Zoë", "since": {"year": 2020}},
         "total": {"nanos": 5},
         "paid": "2020-01-02T03:04:05Z",
-        "rate": {"value": "AQ==", "scale": 2},
+        "rate": "AQ==",
         "items": {"tea": 2},
         "note": "",
     }
@@ -118,6 +118,11 @@ def protobuf() -> None:
     reference = "shop/customer.proto=shop/customer.proto@1"
     run(FLOTILLA, "schema", "register", "protobuf-value", str(HERE / "shop/order.proto"), "--reference", reference)
     assert client(1).get_versions("protobuf-value") == [1], "text and descriptor are one version"
+
+    price = message_factory.GetMessageClass(pool.FindMessageTypeByName("shop.Price"))
+    context = SerializationContext("prices", MessageField.VALUE)
+    data = ProtobufSerializer(price, client(0))(price(amount={"scale": 2}), context)
+    assert ProtobufDeserializer(price, {}, client(1))(data, context).amount.scale == 2
 
     context = SerializationContext("known-types", MessageField.VALUE)
     assert decode(ProtobufSerializer(order, client(0), {"skip.known.types": False})(message, context), context) == message

@@ -118,6 +118,17 @@ mod tests {
     }
 
     #[test]
+    fn the_descriptor_of_every_well_known_file_can_be_registered() {
+        use base64::prelude::{BASE64_STANDARD, Engine};
+        for file in prost_reflect::DescriptorPool::global().files() {
+            let encoded = BASE64_STANDARD.encode(file.encode_to_vec());
+            let schema = Schema::parse(Format::Protobuf, &encoded, &[]).unwrap();
+            let stored = Schema::parse(Format::Protobuf, schema.normalized(), &[]).unwrap();
+            assert_eq!(schema.fingerprint(), stored.fingerprint(), "{}", file.name());
+        }
+    }
+
+    #[test]
     fn a_reference_replaces_a_built_in_file() {
         let text = "syntax = 'proto3'; import 'google/type/date.proto'; message A { Own a = 1; }";
         let own = Reference { name: "google/type/date.proto", definition: "message Own {}" };

@@ -116,6 +116,13 @@ pub(super) fn read(
     if let Ok(mut bytes) = BASE64_STANDARD.decode(compact)
         && let Ok(file) = FileDescriptorProto::decode(bytes.as_slice())
     {
+        // Serializers may register every import. This one cannot be redefined, so it becomes an alias of the built-in file.
+        if file.name() == "google/protobuf/descriptor.proto" {
+            return read(
+                Source { text: "import public 'google/protobuf/descriptor.proto';", ..source },
+                name,
+            );
+        }
         precheck::encoded(&bytes).map_err(|message| source.error(message))?;
         // The last occurrence of a field wins.
         prost::encoding::string::encode(FILE_NAME_TAG, &name.to_owned(), &mut bytes);
