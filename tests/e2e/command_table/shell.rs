@@ -22,6 +22,7 @@ flotilla topic create sink -p 2
 flotilla topic create load -p 1
 cat line line line | flotilla produce orders -p 0 -k $TEXT -H a=$TEXT --linger 1s --trace-ratio 1
 flotilla produce sink -i line --transactional-id committed
+flotilla topic create routed -p 1; flotilla produce routed -i line --routing-key eu.paid -H correlation-id=trip-7
 flotilla consume orders -g readers -n 1
 flotilla queue receive orders -g workers -n 1 --reject $TEXT
 flotilla access grant =1+1 read topic:orders

@@ -36,8 +36,8 @@ A filter belongs to the group. --route and --where set it if the worker creates 
 the same as the group's. Without them, the worker uses the group's filter.
 
 With --exec, the shell command receives the value on stdin, or the record as formatted by --format or \
---output json. Its environment contains RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT and \
-RECORD_JOB_ID.
+--output json. Its environment contains RECORD_TOPIC, RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT, \
+RECORD_ROUTING_KEY, RECORD_CORRELATION_ID and RECORD_JOB_ID.
 
 A job is the shell command with all its descendants. It is terminated if it exceeds --job-timeout or loses its \
 lease. On the first SIGINT or SIGTERM, the worker waits for running jobs. The second terminates them, and the third \

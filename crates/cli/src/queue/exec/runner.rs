@@ -9,8 +9,9 @@ use crate::queue::worker::write;
 use crate::record_writer::Writer;
 use crate::stdout::{self, is_closed};
 use crate::stop::{IdleTimer, PartitionError};
-use flotilla_client::Admin;
 use flotilla_client::queue::{HandlerError, LeasedRecord, QueueHandle};
+use flotilla_client::{Admin, ROUTING_KEY};
+use flotilla_types::trace::CORRELATION_ID;
 use flotilla_types::{Clock, duration};
 use std::io;
 use std::process::ExitStatus;
@@ -193,6 +194,8 @@ impl Runner {
             ("RECORD_PARTITION", record.partition.to_string()),
             ("RECORD_OFFSET", record.offset.to_string()),
             ("RECORD_ATTEMPT", record.attempt().to_string()),
+            ("RECORD_ROUTING_KEY", header_variable(record, ROUTING_KEY)),
+            ("RECORD_CORRELATION_ID", header_variable(record, CORRELATION_ID)),
         ];
         let mut job = self.supervisor.spawn(&self.command, environment)?;
         let limit = self.job_timeout.unwrap_or_default();
@@ -253,4 +256,12 @@ fn report(record: &LeasedRecord, end: End, signal: Option<&str>) {
     };
     let action = signal.map(|signal| format!("; terminated with {signal}")).unwrap_or_default();
     eprintln!("warning: the job for {}/{}@{} {cause}{action}", record.topic, record.partition, record.offset);
+}
+
+/// Empty if the header is missing, or if its value could prevent the job from starting.
+fn header_variable(record: &LeasedRecord, name: &str) -> String {
+    const MAX_BYTES: usize = 4096;
+    let header = record.headers.iter().rfind(|header| header.key == name);
+    let text = header.and_then(|header| str::from_utf8(&header.value).ok());
+    text.filter(|text| text.len() <= MAX_BYTES && !text.contains('\0')).unwrap_or_default().to_owned()
 }
