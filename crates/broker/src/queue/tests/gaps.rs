@@ -13,6 +13,7 @@ async fn a_group_delivers_the_remaining_records_and_its_start_passes_every_gap()
             reader: Arc::new(reader(&node, thinned(remaining, 1), END)),
             admin: node.broker.queues.admin.clone(),
             groups: node.broker.groups.clone(),
+            transactions: node.broker.transactions.clone(),
             local: Local::default(),
         };
         let start = || read_queue(&shard(&node), &group(), |queue| queue.start().get());
