@@ -53,7 +53,7 @@ async fn accepted_settlements_return_credit_and_take_effect_on_commit() {
     assert_eq!((handle.settlements().total(), mock.with_queue(|q| q.settled.len())), (0, 0));
     transaction.commit().await.unwrap();
     mock.with_queue(|q| {
-        assert_eq!(q.settled, [(0, Outcome::Ack), (1, Outcome::Reject), (2, Outcome::Retry)])
+        assert_eq!(q.settled, [(0, Outcome::Ack), (1, Outcome::Reject), (2, Outcome::Retry)]);
     });
     let counts = handle.settlements();
     assert_eq!([counts.acknowledged, counts.rejected, counts.retried, counts.total()], [1, 1, 1, 3]);

@@ -90,7 +90,7 @@ fn unknown() -> Vec<Call> {
         }),
         changed("Queue/ReplayDeadLetters", |r: &mut v1::ReplayDeadLettersRequest| r.mode = UNKNOWN),
         changed("Schemas/CheckCompatibility", |r: &mut v1::CheckCompatibilityRequest| {
-            r.compatibility = UNKNOWN
+            r.compatibility = UNKNOWN;
         }),
         changed("Schemas/RegisterSchema", |r: &mut v1::RegisterSchemaRequest| {
             r.schema.as_mut().unwrap().format = UNKNOWN;
