@@ -331,6 +331,9 @@ impl Metrics {
         for reason in flotilla_machine::controller::MoveReason::ALL {
             drop(self.moves_started.get_or_create(&ReasonLabel { reason: reason.name() }));
         }
+        for outcome in ["added", "refused", "committed", "aborted"] {
+            self.transaction_settlements(outcome, 0);
+        }
         for cause in DROP_CAUSES {
             drop(self.queue_dropped.get_or_create(&CauseLabel { cause }));
         }

@@ -106,9 +106,9 @@ fn rows_of_another_kind_or_version_stop_the_shard() {
     let later = vec![(partition[0].0.clone(), bytes::Bytes::from_static(&[2, 0]))];
     let broken = Shard::load(Kind::Partition, &later).unwrap_err();
     assert!(broken.why.contains("version 2"), "{broken}");
-    let unknown = vec![(bytes::Bytes::from_static(&[99]), bytes::Bytes::from_static(&[1]))];
+    let unknown = vec![(bytes::Bytes::from_static(&[255]), bytes::Bytes::from_static(&[1]))];
     let broken = Shard::load(Kind::Partition, &unknown).unwrap_err();
-    assert!(broken.why.contains("kind 99"), "{broken}");
+    assert!(broken.why.contains("kind 255"), "{broken}");
 }
 
 #[test]
