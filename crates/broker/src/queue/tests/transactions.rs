@@ -153,7 +153,7 @@ async fn a_refused_settlement_prevents_the_commit() {
             "acknowledged" => assert_eq!(settle(broker, says(&held[0], Outcome::Acknowledge)).await, None),
             "rejected" => assert_eq!(settle(broker, says(&held[0], Outcome::Reject)).await, None),
             "other transaction" => {
-                assert_eq!(add(broker, &init(broker, "u").await, acks(&held)).await, Ok(vec![None]))
+                assert_eq!(add(broker, &init(broker, "u").await, acks(&held)).await, Ok(vec![None]));
             }
             "group deleted" => broker.delete_queue_group(&context(), &group(), true).await.unwrap(),
             _ => {
