@@ -1,0 +1,72 @@
+"""The Flotilla client. This module has the blocking API, and `flotilla_client.aio` the same API for asyncio.
+
+    with flotilla_client.connect("127.0.0.1:7401") as client:
+        client.producer().send("jobs", b"print").result()
+        client.work("jobs", group="printers", handler=print)
+
+Durations are seconds or `datetime.timedelta`. Modules and names that start with an underscore are private.
+"""
+
+from . import aio
+from ._blocking import Client, Consumer, Delivery, Producer, Reader, Worker, connect
+from ._errors import (
+    AlreadyExistsError,
+    AuthenticationError,
+    ClosedError,
+    CorruptBatchError,
+    FencedError,
+    FlotillaError,
+    InvalidArgumentError,
+    NotFoundError,
+    OffsetConflictError,
+    OffsetOutOfRangeError,
+    PermissionDeniedError,
+    ThrottledError,
+    UnavailableError,
+    UnsupportedError,
+)
+from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReaderOptions, TopicOptions, WorkerOptions
+from ._produce.partitioner import partition_for
+from ._queue.outcomes import Reject, Release, Retry
+from ._types import Job, NewRecord, Receipt, Record, Topic, TopicPartition
+
+__all__ = [
+    "AlreadyExistsError",
+    "AuthenticationError",
+    "Client",
+    "ClientOptions",
+    "ClosedError",
+    "Consumer",
+    "ConsumerOptions",
+    "CorruptBatchError",
+    "Delivery",
+    "FencedError",
+    "FlotillaError",
+    "InvalidArgumentError",
+    "Job",
+    "NewRecord",
+    "NotFoundError",
+    "OffsetConflictError",
+    "OffsetOutOfRangeError",
+    "PermissionDeniedError",
+    "Producer",
+    "ProducerOptions",
+    "Reader",
+    "ReaderOptions",
+    "Receipt",
+    "Record",
+    "Reject",
+    "Release",
+    "Retry",
+    "ThrottledError",
+    "Topic",
+    "TopicOptions",
+    "TopicPartition",
+    "UnavailableError",
+    "UnsupportedError",
+    "Worker",
+    "WorkerOptions",
+    "aio",
+    "connect",
+    "partition_for",
+]

@@ -1,0 +1,245 @@
+"""The blocking API. It has no logic of its own, and mirrors `aio`."""
+
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
+from typing import Generic, Literal, Self, TypeVar, Unpack
+
+from . import _topics
+from ._consume import offsets as _offsets
+from ._consume.consumer import ConsumerCore
+from ._consume.poller import Poller
+from ._consume.reader import ReaderCore
+from ._modes import BLOCKING, complete
+from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReaderOptions, TopicOptions, WorkerOptions
+from ._produce.batch import Batch
+from ._produce.producer import ProducerCore
+from ._produce.record import Prepared
+from ._queue.worker import WorkerCore
+from ._session import Resource, Session
+from ._types import Data, Duration, Headers, Job, NewRecord, Position, Receipt, Record, Topic, TopicPartition
+
+_R = TypeVar("_R", bound=Resource)
+_P = TypeVar("_P", bound=Poller)
+
+
+def connect(endpoints: str | Iterable[str] | None = None, **options: Unpack[ClientOptions]) -> "Client":
+    """Connects to a cluster. See `ClientOptions` for TLS, tokens and timeouts.
+
+    `endpoints` lists some of the nodes as HOST:PORT, in a list or separated by commas. The default is FLOTILLA_ENDPOINTS,
+    or else 127.0.0.1:7401. The prefix https:// enables TLS with the system's CAs.
+    """
+    return Client(Session(BLOCKING, endpoints, options))
+
+
+class _Closeable(Generic[_R]):
+    def __init__(self, core: _R) -> None:
+        self._core = core
+        complete(core.enter())
+
+    def close(self) -> None:
+        """Closes the object, as at the end of a `with` block. Closing it again has no effect."""
+        complete(self._core.close())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        complete(self._core.close(error))
+
+
+class Client(_Closeable[Session]):
+    """A connection to a cluster, from `connect`. Threads can share it.
+
+    Closing it stops its workers, and closes its readers, consumers and producers. This also happens at interpreter exit.
+    """
+
+    def producer(self, **options: Unpack[ProducerOptions]) -> "Producer":
+        """Creates a producer. Reuse it, because batching and ordering are per producer. See `ProducerOptions`."""
+        return Producer(ProducerCore(self._core, options))
+
+    def reader(self, topic: str, **options: Unpack[ReaderOptions]) -> "Reader":
+        """Starts to read a topic without a group. See `ReaderOptions`."""
+        return Reader(ReaderCore(self._core, topic, options))
+
+    def consumer(self, topics: str | Iterable[str], *, group: str, **options: Unpack[ConsumerOptions]) -> "Consumer":
+        """Joins a consumer group, whose members share the partitions of the topics. See `ConsumerOptions`."""
+        return Consumer(ConsumerCore(self._core, topics, group, options))
+
+    def worker(
+        self, topics: str | Iterable[str], *, group: str, handler: Callable[[Job], object], **options: Unpack[WorkerOptions]
+    ) -> "Worker":
+        """Creates a worker of a queue group, which starts with `Worker.run`. See `WorkerOptions`."""
+        return Worker(WorkerCore(self._core, topics, group, handler, options))
+
+    def work(
+        self, topics: str | Iterable[str], *, group: str, handler: Callable[[Job], object], **options: Unpack[WorkerOptions]
+    ) -> None:
+        """Creates a `Worker` and runs it."""
+        complete(WorkerCore(self._core, topics, group, handler, options).run())
+
+    def create_topic(self, topic: str, *, exist_ok: bool = False, **options: Unpack[TopicOptions]) -> Topic:
+        """Creates a topic. With `exist_ok`, an existing topic is returned unchanged. See `TopicOptions`."""
+        return complete(self._core.call(_topics.create, self._core, topic, exist_ok, options))
+
+    def describe_topic(self, topic: str) -> Topic:
+        """Returns a topic, or raises `NotFoundError`."""
+        return complete(self._core.call(_topics.describe, self._core, topic))
+
+    def list_topics(self) -> list[Topic]:
+        """Returns all topics that the caller may describe."""
+        return complete(self._core.call(_topics.list_all, self._core))
+
+    def update_topic(self, topic: str, **options: Unpack[TopicOptions]) -> Topic:
+        """Changes the given settings. Adding partitions changes the mapping of keys to partitions."""
+        return complete(self._core.call(_topics.update, self._core, topic, options))
+
+    def delete_topic(self, topic: str, *, missing_ok: bool = False) -> None:
+        """Deletes a topic and all its records."""
+        complete(self._core.call(_topics.delete, self._core, topic, missing_ok))
+
+    def list_offsets(self, topic: str, at: Literal["earliest", "latest"] | datetime = "latest") -> dict[int, int]:
+        """Returns the offset in each partition at which a read-committed reader with this `start` would begin."""
+        return complete(self._core.call(_offsets.of_topic, self._core, topic, at))
+
+
+class Producer(_Closeable[ProducerCore]):
+    """An idempotent producer, which stores the records of each partition once and in order. Threads can share it.
+
+    Closing it flushes it, but for at most 10 seconds after Ctrl-C or a cancellation.
+    """
+
+    def send(
+        self,
+        topic: str,
+        value: Data | None,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        partition: int | None = None,
+        message_id: str | None = None,
+        routing_key: str | None = None,
+        delay: Duration | None = None,
+        ttl: Duration | None = None,
+        timestamp_ms: int | None = None,
+    ) -> "Delivery":
+        """Buffers a record, which is sent in the background. `NewRecord` describes the arguments.
+
+        Waits only for the first lookup of a topic, and while the buffer is full. For high throughput, send many records
+        before you wait for a delivery. The record carries the caller's OpenTelemetry context.
+        """
+        record = Prepared(value, key, headers, message_id, routing_key, delay, ttl, timestamp_ms)
+        while not (buffered := self._core.try_send(topic, partition, record)):
+            complete(self._core.ready(topic, partition))
+        return Delivery(self._core, *buffered)
+
+    def send_batch(
+        self, topic: str, records: Iterable[NewRecord | Data], *, partition: int, expected_offset: int | None = None
+    ) -> "Delivery":
+        """Buffers records that are stored atomically, at consecutive offsets. Returns the delivery of the first.
+
+        With `expected_offset`, the delivery fails with `OffsetConflictError` if the batch would start at another offset.
+        """
+        buffered = complete(self._core.send_batch(topic, records, partition, expected_offset))
+        return Delivery(self._core, *buffered)
+
+    def flush(self, timeout: Duration | None = None) -> None:
+        """Waits for all records sent so far, and raises the first failure that no delivery or flush has raised yet.
+
+        After `timeout`, it raises the built-in `TimeoutError`, and the producer continues to send.
+        """
+        complete(self._core.flush(timeout))
+
+
+class Delivery:
+    """The pending acknowledgement of a record."""
+
+    __slots__ = ("_batch", "_core", "_index")
+
+    def __init__(self, core: ProducerCore, batch: Batch, index: int) -> None:
+        self._core, self._batch, self._index = core, batch, index
+
+    def done(self) -> bool:
+        """Returns whether the record is stored or has failed."""
+        return self._batch.done
+
+    def result(self, timeout: Duration | None = None) -> Receipt:
+        """Waits until a majority of the replicas has stored the record, or raises its `FlotillaError`.
+
+        After `timeout`, it raises the built-in `TimeoutError`. Ending the wait does not withdraw the record.
+        """
+        if not self._batch.done:
+            complete(self._core.wait(self._batch, timeout))
+        return self._core.receipt(self._batch, self._index)
+
+
+class _Records(_Closeable[_P]):
+    def poll(self, timeout: Duration | None = None, *, max_records: int = 500) -> list[Record]:
+        """Returns records as soon as there are any, or an empty list after `timeout`. Transient errors are retried."""
+        return complete(self._core.poll(timeout, max_records))
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Record:
+        record = complete(self._core.next())
+        if record is None:
+            raise StopIteration
+        return record
+
+
+class Reader(_Records[ReaderCore]):
+    """Reads each partition of a topic in order. Iteration waits for new records until the reader is closed."""
+
+    def seek(self, partition: int, to: Position) -> None:
+        """Continues a partition at an offset, at a datetime, at "earliest" or at "latest"."""
+        complete(self._core.seek(partition, to))
+
+    def positions(self) -> dict[int, int]:
+        """Returns the next offset of each partition, which can be the `start` of a later reader."""
+        return self._core.positions()
+
+
+class Consumer(_Records[ConsumerCore]):
+    """A member of a consumer group, for one thread or task. Iteration waits for new records until it is closed.
+
+    Delivery is at least once. Automatic commits cover a record once you request the next records, or close the consumer
+    in the same thread or task. If an exception ends the `with` block, the last records are delivered again.
+    """
+
+    def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
+        """Commits all records returned so far, or else the given offsets of the next records to read.
+
+        Raises `FencedError` if the partitions were lost or reset. You can continue to poll.
+        """
+        complete(self._core.commit(offsets))
+
+    def seek(self, partition: TopicPartition, to: Position) -> None:
+        """Continues an assigned partition at an offset, at a datetime, at "earliest" or at "latest"."""
+        complete(self._core.seek(partition, to))
+
+    def assignment(self) -> list[TopicPartition]:
+        """Returns the member's partitions as of the last poll."""
+        return self._core.assignment()
+
+
+class Worker:
+    """Calls a handler for each job, and extends the job's lease meanwhile. Delivery is at least once.
+
+    Returning from the handler acknowledges the job. An exception is logged, and the job is retried after the group's
+    backoff. Raise `Retry`, `Reject` or `Release` to select an outcome.
+    """
+
+    def __init__(self, core: WorkerCore) -> None:
+        self._core = core
+
+    def run(self) -> None:
+        """Runs until `stop`, SIGTERM, Ctrl-C or a permanent error. The last two are raised after the shutdown.
+
+        The shutdown releases prefetched jobs and waits for running handlers. After `shutdown_timeout` or a second
+        interruption, it releases their jobs too. Their threads continue, and should check `Job.lease_lost`.
+        """
+        complete(self._core.run())
+
+    def stop(self) -> None:
+        """Starts the shutdown and returns. Handlers, signal handlers and other threads can call it."""
+        self._core.stop()

@@ -1,0 +1,220 @@
+"""The group consumer. It applies assignments inside `poll`, so a partition never moves while its records are in use."""
+
+import asyncio
+import math
+import sys
+import time
+from collections.abc import Iterable, Mapping
+
+from .. import _check, _runtime
+from .._errors import UnavailableError
+from .._modes import IO
+from .._options import ConsumerOptions
+from .._proto.groups_pb2 import Assignment
+from .._session import CLOSE_TIMEOUT, Session
+from .._types import Position, Record, TopicPartition
+from .commits import Committer, Progress
+from .fetcher import Checkpoint, FetchSettings
+from .member import Member, entries, is_same_ownership
+from .poller import Poller
+
+
+class ConsumerCore(Poller):
+    kind = "consumer"
+
+    def __init__(self, session: Session, topics: str | Iterable[str], group: str, options: ConsumerOptions) -> None:
+        _check.keywords(options, ConsumerOptions)
+        super().__init__(session, FetchSettings(options, _check.name("group", group)))
+        self._topics = _check.topics(topics)
+        self._start = options.get("start", "earliest")
+        _check.choice("start", self._start, "earliest", "latest")
+        self._auto_commit = _check.flag("auto_commit", options.get("auto_commit", True))
+        self._interval = _check.seconds("auto_commit_interval", options.get("auto_commit_interval", 5), 0.01)
+        self._callbacks = {
+            "on_assign": options.get("on_assign"),
+            "on_revoke": options.get("on_revoke"),
+            "on_lost": options.get("on_lost"),
+        }
+        for name, callback in self._callbacks.items():
+            if callback is not None:
+                session.mode.check_callback(name, callback, "partitions")
+        self._member = Member(session.transport, group, self._topics, options, self._buffer.changed)
+        self._committer = Committer(session.transport, self._member)
+        self._has_started = self._is_closing = False
+        # The thread or task that has received the last records.
+        self._poller: object = None
+        # What the application has seen, which can be behind the member.
+        self._membership = self._member.current
+        self._applied: Assignment | None = None
+        self._owned: dict[TopicPartition, Progress] = {}
+        session.resources.add(self)
+
+    def assignment(self) -> list[TopicPartition]:
+        return sorted(self._owned)
+
+    async def commit(self, offsets: Mapping[TopicPartition, int] | None) -> None:
+        self.check()
+        if offsets is None:
+            partitions = self._owned.copy()
+            for source, progress in partitions.items():
+                progress.processed = self._buffer.cursors[source].position
+        else:
+            partitions = self._with_offsets(offsets)
+        await self.session.call(self._committer.commit, self._membership, partitions, self.session.transport.settings.timeout)
+
+    async def seek(self, source: TopicPartition, to: Position) -> None:
+        if not isinstance(source, tuple):
+            raise _check.wrong_type("partition", source, "a TopicPartition")
+        source = TopicPartition(*source)
+        offset = await self._resolve(source, to)
+        progress = self._owned[source]
+        progress.processed = Checkpoint(offset, None, progress.entry.topic_id)
+        self._buffer.seek(source, progress.processed)
+
+    def _with_offsets(self, offsets: Mapping[TopicPartition, int]) -> dict[TopicPartition, Progress]:
+        if not isinstance(offsets, Mapping):
+            raise _check.wrong_type("offsets", offsets, "a mapping from TopicPartition to the next offset to read")
+        if self._auto_commit:
+            raise _check.invalid("auto_commit", True, "False, because automatic commits would overwrite explicit offsets")
+        partitions = {}
+        for source, offset in offsets.items():
+            self._check_assigned(source)
+            position = self._buffer.cursors[source].position._replace(offset=_check.integer("offset", offset, 0))
+            self._owned[source].committed = None
+            partitions[TopicPartition(*source)] = Progress(self._owned[source].entry, position, None)
+        return partitions
+
+    async def _poll(self, timeout: float | None, limit: int) -> list[Record]:
+        self.check()
+        member = self._member
+        if member.polled_at == math.inf:
+            raise RuntimeError("the consumer is already in a poll; create one consumer for each thread or task")
+        self._mark_processed()
+        try:
+            member.polled_at, self._poller = math.inf, self.session.mode.caller()
+            member.polling.notify()
+            return await super()._poll(timeout, limit)
+        finally:
+            member.polled_at = time.monotonic()
+
+    def _mark_processed(self) -> None:
+        advanced = self._buffer.advanced
+        while self._auto_commit and advanced:
+            source, position = advanced.popitem()
+            if progress := self._owned.get(source):
+                progress.processed = position
+
+    def _must_rebalance(self) -> bool:
+        if self._is_closing:
+            return False
+        if self._membership.has_ended():
+            return bool(self._owned) or self._membership is not self._member.current
+        return self._membership.assignment is not self._applied
+
+    async def _rebalance(self) -> None:
+        """If this is interrupted or a callback raises, the next poll continues it."""
+        if self._membership.has_ended():
+            lost = self._drop(self.assignment())
+            self._membership, self._applied = self._member.current, None
+            await self._notify("on_lost", lost)
+            return
+        assignment = self._membership.assignment
+        assert assignment is not None
+        assigned = entries(assignment)
+        if revoked := [source for source, progress in self._owned.items() if progress.is_revoked or source not in assigned]:
+            await self._revoke(sorted(revoked))
+            return
+        if (expression := assignment.filter.expression or None) != self._buffer.settings.filter:
+            self._buffer.settings.filter = expression
+            for source, cursor in list(self._buffer.cursors.items()):
+                self._buffer.seek(source, cursor.position)
+        added = sorted(assigned.keys() - self._owned.keys())
+        for source, entry in assigned.items():
+            if source not in self._owned or not is_same_ownership(self._owned[source].entry, entry):
+                self._add(source, entry)
+        _runtime.post(self._member.acknowledge, assignment)
+        try:
+            await self._notify("on_assign", added)
+        except BaseException:
+            self._drop(added)  # The callback may not have completed its seeks.
+            raise
+        self._applied = assignment
+
+    def _add(self, source: TopicPartition, entry: Assignment.Entry) -> None:
+        start = Checkpoint(
+            entry.committed_offset if entry.HasField("committed_offset") else self._start,
+            entry.committed_leader_epoch if entry.HasField("committed_leader_epoch") else None,
+            entry.topic_id,
+        )
+        self._buffer.seek(source, start)
+        self._owned[source] = Progress(entry, start, start)
+
+    async def _revoke(self, sources: list[TopicPartition]) -> None:
+        partitions = {source: self._owned[source] for source in sources}
+        try:
+            await self._notify("on_revoke", [source for source in sources if not partitions[source].is_revoked])
+            for progress in partitions.values():
+                progress.is_revoked = True
+            if self._auto_commit:
+                commit = self._committer.commit if self._is_closing else self._committer.try_commit
+                await self.session.call(commit, self._membership, partitions, CLOSE_TIMEOUT)
+        except Exception:
+            self._drop(sources)
+            raise
+        self._drop(sources)
+
+    def _drop(self, sources: list[TopicPartition]) -> list[TopicPartition]:
+        for source in sources:
+            self._buffer.remove(source)
+            self._owned.pop(source, None)
+        return sources
+
+    async def _notify(self, name: str, sources: list[TopicPartition]) -> None:
+        if sources and (callback := self._callbacks[name]):
+            await self.session.mode.resolve(callback(list(sources)))
+
+    def _has_processed_last_poll(self) -> bool:
+        """False while an exception propagates, and if another thread or task may still be using the records."""
+        poller = self._poller
+        if sys.exception():
+            return False
+        if isinstance(poller, asyncio.Task) and poller.done():  # asyncio.wait_for can poll in a task of its own.
+            return not poller.cancelled() and not poller.exception()
+        return poller is self.session.mode.caller()
+
+    async def _close(self, cause: BaseException | None) -> None:
+        if self._is_closing:
+            return
+        self._is_closing = True
+        try:
+            if cause is None and self._has_processed_last_poll():
+                self._mark_processed()
+            if self._membership.has_ended() or self._failure:
+                await self._notify("on_lost", self._drop(self.assignment()))
+            else:
+                await self._revoke(self.assignment())
+        finally:
+            await super()._close(cause)
+            await self.session.call(self._member.leave, self._member.current.epoch)
+
+    # The remaining methods run on the I/O thread.
+
+    async def _open(self) -> None:
+        for topic in self._topics:
+            await self.session.routes.lookup(topic)
+        if not self._has_started:
+            self._has_started = True
+            self._tasks.spawn(self._member.run())
+            if self._auto_commit:
+                self._tasks.spawn(self._run_auto_commit())
+        member, timeout = self._member, self.session.transport.settings.timeout
+        if not await IO.until(self._buffer.changed, lambda: member.current.epoch or self._failure or self.closed, timeout):
+            raise UnavailableError(f"could not join group {member.group} within {timeout} s", action="RETRY")
+        if self._failure:
+            raise self._failure
+
+    async def _run_auto_commit(self) -> None:
+        while True:
+            await asyncio.sleep(self._interval)
+            if not self._membership.has_ended():
+                await self._committer.try_commit(self._membership, self._owned.copy(), CLOSE_TIMEOUT)

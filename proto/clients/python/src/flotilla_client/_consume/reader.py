@@ -1,0 +1,62 @@
+"""Reads a topic without a group."""
+
+from collections.abc import Iterable, Mapping
+
+from .. import _check
+from .._options import ReaderOptions
+from .._session import Session
+from .._types import Position, TopicPartition
+from . import offsets
+from .fetcher import Checkpoint, FetchSettings
+from .poller import Poller
+
+
+class ReaderCore(Poller):
+    kind = "reader"
+
+    def __init__(self, session: Session, topic: str, options: ReaderOptions) -> None:
+        _check.keywords(options, ReaderOptions)
+        super().__init__(session, FetchSettings(options, None))
+        self._topic = _check.name("topic", topic)
+        self._partitions: list[int] = []
+        if (partitions := options.get("partitions")) is not None:
+            if not isinstance(partitions, Iterable):
+                raise _check.wrong_type("partitions", partitions, "a list of partition numbers")
+            self._partitions = [_check.integer("partition", partition, 0, 9999) for partition in partitions]
+            _check.integer("the number of partitions", len(self._partitions), 1, 10_000)
+        start = options.get("start", "earliest")
+        self._starts = dict(start) if isinstance(start, Mapping) else {}
+        self._default: Position = "earliest" if isinstance(start, Mapping) else _check.position("start", start)
+        for partition, position in self._starts.items():
+            _check.integer("a partition in start", partition, 0, 9999)
+            _check.position("start", position)
+        session.resources.add(self)
+
+    async def seek(self, partition: int, to: Position) -> None:
+        source = TopicPartition(self._topic, _check.integer("partition", partition, 0, 9999))
+        self._buffer.seek(source, Checkpoint(await self._resolve(source, to)))
+
+    def positions(self) -> dict[int, int]:
+        cursors = sorted(self._buffer.cursors.copy().items())
+        return {source.partition: offset for source, cursor in cursors if isinstance(offset := cursor.position.offset, int)}
+
+    async def _open(self) -> None:
+        leaders = await self.session.routes.lookup(self._topic, max([0, *self._partitions, *self._starts]), fresh=True)
+        starts = {
+            partition: self._starts.get(partition, self._default) for partition in self._partitions or range(len(leaders))
+        }
+        resolved = await offsets.resolve_all(self.session, self._topic, starts, self._buffer.settings.isolation)
+        if not self._buffer.cursors:
+            for partition, offset in resolved.items():
+                self._buffer.seek(TopicPartition(self._topic, partition), Checkpoint(offset, None, leaders[0].topic_id))
+            if not self._partitions:
+                self._tasks.spawn(self._follow_partitions(len(resolved)))
+
+    async def _follow_partitions(self, known: int) -> None:
+        while True:
+            count = await self.session.routes.next_partition_count(self._topic, known)
+            for partition in range(known, count):
+                self._buffer.seek(TopicPartition(self._topic, partition), Checkpoint("earliest"))
+            for partition in range(count, known):  # The topic was recreated with fewer partitions.
+                self._buffer.remove(TopicPartition(self._topic, partition))
+            known = count

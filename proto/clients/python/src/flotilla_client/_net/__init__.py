@@ -1,0 +1,1 @@
+"""Connections, credentials, retries and routing."""

@@ -1,0 +1,108 @@
+"""Validates a new record and converts it to its message, in the application's thread."""
+
+import math
+import time
+from collections.abc import Mapping, Sequence
+
+from .. import _check, _tracing
+from .._errors import InvalidArgumentError
+from .._proto import records_pb2 as pb
+from .._types import ROUTING_KEY, Data, Duration, Headers, NewRecord
+
+_RECORD_MAX = 1 << 20
+_HEADERS_MAX = 1000
+_DELAY_MAX = 3650 * _check.DAY
+_TIMESTAMP_MAX = 253_402_300_799_999  # The end of the year 9999.
+# Upper bounds for tags, lengths and times.
+_RECORD_OVERHEAD = 48
+_HEADER_OVERHEAD = 12
+
+
+class Prepared:
+    """A valid record. `size` is an upper bound for its encoding, and `trace` its context if that is sampled."""
+
+    __slots__ = ("hash_key", "size", "timestamp", "trace", "wire")
+
+    def __init__(
+        self,
+        value: Data | None,
+        key: Data | None,
+        headers: Headers | None,
+        message_id: str | None,
+        routing_key: str | None,
+        delay: Duration | None,
+        ttl: Duration | None,
+        timestamp_ms: int | None,
+    ) -> None:
+        self.wire = wire = pb.Record()
+        self.timestamp = now = time.time_ns() // 1_000_000
+        self.hash_key: bytes | None = None
+        self.trace: _tracing.Carrier | None = None
+        self.size = _RECORD_OVERHEAD
+        content = 0
+        if value is not None:
+            wire.value = value = value if type(value) is bytes else _check.data("value", value)
+            content += len(value)
+        if message_id is not None:
+            self.hash_key = _check.text("message_id", message_id).encode()
+            wire.message_id = message_id
+            content += len(self.hash_key)
+        if key is not None:
+            wire.key = self.hash_key = key if type(key) is bytes else _check.data("key", key)
+            content += len(self.hash_key)
+        if timestamp_ms is not None:
+            self.timestamp = _check.integer("timestamp_ms", timestamp_ms, 1, _TIMESTAMP_MAX)
+        if delay is not None:
+            wire.deliver_at_ms = now + math.ceil(1000 * _check.seconds("delay", delay, 0, _DELAY_MAX))
+        if ttl is not None:
+            wire.expire_at_ms = now + math.ceil(1000 * _check.seconds("ttl", ttl, high=_DELAY_MAX))
+            if wire.expire_at_ms <= wire.deliver_at_ms:
+                raise _check.invalid("ttl", ttl, f"more than the delay of {delay}, because both start now")
+        context = _tracing.current()
+        if context or headers is not None or routing_key is not None:
+            content += self._add_headers(
+                [] if headers is None else _pairs(headers), routing_key, context, _RECORD_MAX - content
+            )
+        if content > _RECORD_MAX:
+            message = (
+                f"the record has {content} bytes, expected at most {_RECORD_MAX}; split it, or send a reference to the data"
+            )
+            raise InvalidArgumentError(message, reason="BATCH_TOO_LARGE")
+        self.size += content
+
+    def _add_headers(
+        self, headers: list[tuple[str, bytes]], routing_key: str | None, context: _tracing.Carrier, room: int
+    ) -> int:
+        if routing_key is not None:
+            headers = [header for header in headers if header[0] != ROUTING_KEY]
+            headers.append((ROUTING_KEY, _check.text("routing_key", routing_key).encode()))
+        _check.integer("the number of headers", len(headers), 0, _HEADERS_MAX)
+        if "traceparent" in (own := _tracing.from_headers(headers)):
+            context = own
+        elif context:
+            # Tracing must not push a valid record over a limit.
+            traced = headers + [(name, value.encode()) for name, value in context.items()]
+            if len(traced) <= _HEADERS_MAX and _size(traced) <= room:
+                headers = traced
+        if context and _tracing.is_sampled(context):
+            self.trace = context
+        for name, value in headers:
+            self.wire.headers.add(key=name, value=value)
+        self.size += _HEADER_OVERHEAD * len(headers)
+        return _size(headers)
+
+
+def prepare(record: NewRecord | Data) -> Prepared:
+    new = record if isinstance(record, NewRecord) else NewRecord(record)
+    return Prepared(new.value, new.key, new.headers, new.message_id, new.routing_key, new.delay, new.ttl, new.timestamp_ms)
+
+
+def _pairs(headers: Headers) -> list[tuple[str, bytes]]:
+    pairs = list(headers.items()) if isinstance(headers, Mapping) else headers
+    if not isinstance(pairs, Sequence) or not all(isinstance(pair, tuple | list) and len(pair) == 2 for pair in pairs):
+        raise _check.wrong_type("headers", headers, "a mapping or a list of (name, value) pairs")
+    return [(_check.text("a header name", name), _check.data(f"header {name}", value)) for name, value in pairs]
+
+
+def _size(headers: list[tuple[str, bytes]]) -> int:
+    return sum(len(name.encode()) + len(value) for name, value in headers)

@@ -1,0 +1,460 @@
+import datetime
+
+from flotilla_client._proto import errors_pb2 as _errors_pb2
+from flotilla_client._proto import log_pb2 as _log_pb2
+from flotilla_client._proto import records_pb2 as _records_pb2
+from google.protobuf import duration_pb2 as _duration_pb2
+from google.protobuf import timestamp_pb2 as _timestamp_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class QueuePolicy(_message.Message):
+    __slots__ = ("lease_duration", "max_deliveries", "max_in_flight", "order", "backoff", "dead_letter_topic", "dead_letter_copy_value")
+    class Order(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        ORDER_UNSPECIFIED: _ClassVar[QueuePolicy.Order]
+        ORDER_NONE: _ClassVar[QueuePolicy.Order]
+        ORDER_KEY: _ClassVar[QueuePolicy.Order]
+    ORDER_UNSPECIFIED: QueuePolicy.Order
+    ORDER_NONE: QueuePolicy.Order
+    ORDER_KEY: QueuePolicy.Order
+    class Backoff(_message.Message):
+        __slots__ = ("initial", "max", "multiplier", "jitter")
+        INITIAL_FIELD_NUMBER: _ClassVar[int]
+        MAX_FIELD_NUMBER: _ClassVar[int]
+        MULTIPLIER_FIELD_NUMBER: _ClassVar[int]
+        JITTER_FIELD_NUMBER: _ClassVar[int]
+        initial: _duration_pb2.Duration
+        max: _duration_pb2.Duration
+        multiplier: float
+        jitter: float
+        def __init__(self, initial: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., multiplier: _Optional[float] = ..., jitter: _Optional[float] = ...) -> None: ...
+    LEASE_DURATION_FIELD_NUMBER: _ClassVar[int]
+    MAX_DELIVERIES_FIELD_NUMBER: _ClassVar[int]
+    MAX_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    ORDER_FIELD_NUMBER: _ClassVar[int]
+    BACKOFF_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTER_TOPIC_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTER_COPY_VALUE_FIELD_NUMBER: _ClassVar[int]
+    lease_duration: _duration_pb2.Duration
+    max_deliveries: int
+    max_in_flight: int
+    order: QueuePolicy.Order
+    backoff: QueuePolicy.Backoff
+    dead_letter_topic: str
+    dead_letter_copy_value: bool
+    def __init__(self, lease_duration: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_deliveries: _Optional[int] = ..., max_in_flight: _Optional[int] = ..., order: _Optional[_Union[QueuePolicy.Order, str]] = ..., backoff: _Optional[_Union[QueuePolicy.Backoff, _Mapping]] = ..., dead_letter_topic: _Optional[str] = ..., dead_letter_copy_value: _Optional[bool] = ...) -> None: ...
+
+class Rate(_message.Message):
+    __slots__ = ("records", "period")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    PERIOD_FIELD_NUMBER: _ClassVar[int]
+    records: int
+    period: _duration_pb2.Duration
+    def __init__(self, records: _Optional[int] = ..., period: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+
+class ReceiveRequest(_message.Message):
+    __slots__ = ("open", "credit", "settle")
+    class Probe(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        PROBE_UNSPECIFIED: _ClassVar[ReceiveRequest.Probe]
+        PROBE_FRESH_ONLY: _ClassVar[ReceiveRequest.Probe]
+        PROBE_FRESH_FIRST: _ClassVar[ReceiveRequest.Probe]
+    PROBE_UNSPECIFIED: ReceiveRequest.Probe
+    PROBE_FRESH_ONLY: ReceiveRequest.Probe
+    PROBE_FRESH_FIRST: ReceiveRequest.Probe
+    class Open(_message.Message):
+        __slots__ = ("group_id", "member_id", "member_epoch", "partitions", "credit", "filter", "held", "confirms_start", "report_group", "require_group", "probe", "canary", "report_idle")
+        GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+        MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
+        MEMBER_EPOCH_FIELD_NUMBER: _ClassVar[int]
+        PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+        CREDIT_FIELD_NUMBER: _ClassVar[int]
+        FILTER_FIELD_NUMBER: _ClassVar[int]
+        HELD_FIELD_NUMBER: _ClassVar[int]
+        CONFIRMS_START_FIELD_NUMBER: _ClassVar[int]
+        REPORT_GROUP_FIELD_NUMBER: _ClassVar[int]
+        REQUIRE_GROUP_FIELD_NUMBER: _ClassVar[int]
+        PROBE_FIELD_NUMBER: _ClassVar[int]
+        CANARY_FIELD_NUMBER: _ClassVar[int]
+        REPORT_IDLE_FIELD_NUMBER: _ClassVar[int]
+        group_id: str
+        member_id: str
+        member_epoch: int
+        partitions: _containers.RepeatedCompositeFieldContainer[_records_pb2.TopicPartition]
+        credit: _log_pb2.Credit
+        filter: _log_pb2.Filter
+        held: _containers.RepeatedScalarFieldContainer[bytes]
+        confirms_start: bool
+        report_group: bool
+        require_group: bool
+        probe: ReceiveRequest.Probe
+        canary: bool
+        report_idle: bool
+        def __init__(self, group_id: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[_records_pb2.TopicPartition, _Mapping]]] = ..., credit: _Optional[_Union[_log_pb2.Credit, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., held: _Optional[_Iterable[bytes]] = ..., confirms_start: _Optional[bool] = ..., report_group: _Optional[bool] = ..., require_group: _Optional[bool] = ..., probe: _Optional[_Union[ReceiveRequest.Probe, str]] = ..., canary: _Optional[bool] = ..., report_idle: _Optional[bool] = ...) -> None: ...
+    OPEN_FIELD_NUMBER: _ClassVar[int]
+    CREDIT_FIELD_NUMBER: _ClassVar[int]
+    SETTLE_FIELD_NUMBER: _ClassVar[int]
+    open: ReceiveRequest.Open
+    credit: _log_pb2.Credit
+    settle: SettleRequest
+    def __init__(self, open: _Optional[_Union[ReceiveRequest.Open, _Mapping]] = ..., credit: _Optional[_Union[_log_pb2.Credit, _Mapping]] = ..., settle: _Optional[_Union[SettleRequest, _Mapping]] = ...) -> None: ...
+
+class ReceiveResponse(_message.Message):
+    __slots__ = ("deliveries", "settled", "lease_lost", "group", "idle")
+    class GroupState(_message.Message):
+        __slots__ = ("created", "custom_policy", "filter", "max_rate", "canary_percent", "canary", "report_idle")
+        CREATED_FIELD_NUMBER: _ClassVar[int]
+        CUSTOM_POLICY_FIELD_NUMBER: _ClassVar[int]
+        FILTER_FIELD_NUMBER: _ClassVar[int]
+        MAX_RATE_FIELD_NUMBER: _ClassVar[int]
+        CANARY_PERCENT_FIELD_NUMBER: _ClassVar[int]
+        CANARY_FIELD_NUMBER: _ClassVar[int]
+        REPORT_IDLE_FIELD_NUMBER: _ClassVar[int]
+        created: bool
+        custom_policy: QueuePolicy
+        filter: _log_pb2.Filter
+        max_rate: Rate
+        canary_percent: float
+        canary: bool
+        report_idle: bool
+        def __init__(self, created: _Optional[bool] = ..., custom_policy: _Optional[_Union[QueuePolicy, _Mapping]] = ..., filter: _Optional[_Union[_log_pb2.Filter, _Mapping]] = ..., max_rate: _Optional[_Union[Rate, _Mapping]] = ..., canary_percent: _Optional[float] = ..., canary: _Optional[bool] = ..., report_idle: _Optional[bool] = ...) -> None: ...
+    DELIVERIES_FIELD_NUMBER: _ClassVar[int]
+    SETTLED_FIELD_NUMBER: _ClassVar[int]
+    LEASE_LOST_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    IDLE_FIELD_NUMBER: _ClassVar[int]
+    deliveries: Deliveries
+    settled: SettleResponse
+    lease_lost: LeaseLost
+    group: ReceiveResponse.GroupState
+    idle: bool
+    def __init__(self, deliveries: _Optional[_Union[Deliveries, _Mapping]] = ..., settled: _Optional[_Union[SettleResponse, _Mapping]] = ..., lease_lost: _Optional[_Union[LeaseLost, _Mapping]] = ..., group: _Optional[_Union[ReceiveResponse.GroupState, _Mapping]] = ..., idle: _Optional[bool] = ...) -> None: ...
+
+class Deliveries(_message.Message):
+    __slots__ = ("deliveries",)
+    DELIVERIES_FIELD_NUMBER: _ClassVar[int]
+    deliveries: _containers.RepeatedCompositeFieldContainer[Delivery]
+    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ...) -> None: ...
+
+class Delivery(_message.Message):
+    __slots__ = ("topic", "partition", "offset", "delivery_id", "delivery_count", "acquire_count", "lease_expires", "timestamp_ms", "record", "schema_id", "confirm_start")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
+    DELIVERY_COUNT_FIELD_NUMBER: _ClassVar[int]
+    ACQUIRE_COUNT_FIELD_NUMBER: _ClassVar[int]
+    LEASE_EXPIRES_FIELD_NUMBER: _ClassVar[int]
+    TIMESTAMP_MS_FIELD_NUMBER: _ClassVar[int]
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_ID_FIELD_NUMBER: _ClassVar[int]
+    CONFIRM_START_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    offset: int
+    delivery_id: bytes
+    delivery_count: int
+    acquire_count: int
+    lease_expires: _timestamp_pb2.Timestamp
+    timestamp_ms: int
+    record: _records_pb2.Record
+    schema_id: int
+    confirm_start: bool
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., delivery_id: _Optional[bytes] = ..., delivery_count: _Optional[int] = ..., acquire_count: _Optional[int] = ..., lease_expires: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., timestamp_ms: _Optional[int] = ..., record: _Optional[_Union[_records_pb2.Record, _Mapping]] = ..., schema_id: _Optional[int] = ..., confirm_start: _Optional[bool] = ...) -> None: ...
+
+class LeaseLost(_message.Message):
+    __slots__ = ("delivery_ids",)
+    DELIVERY_IDS_FIELD_NUMBER: _ClassVar[int]
+    delivery_ids: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, delivery_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class PullRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "max_records", "max_wait_ms", "lease_duration", "canary")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    MAX_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    MAX_WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    LEASE_DURATION_FIELD_NUMBER: _ClassVar[int]
+    CANARY_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    max_records: int
+    max_wait_ms: int
+    lease_duration: _duration_pb2.Duration
+    canary: bool
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., max_records: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., lease_duration: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., canary: _Optional[bool] = ...) -> None: ...
+
+class PullResponse(_message.Message):
+    __slots__ = ("deliveries", "canary")
+    DELIVERIES_FIELD_NUMBER: _ClassVar[int]
+    CANARY_FIELD_NUMBER: _ClassVar[int]
+    deliveries: _containers.RepeatedCompositeFieldContainer[Delivery]
+    canary: bool
+    def __init__(self, deliveries: _Optional[_Iterable[_Union[Delivery, _Mapping]]] = ..., canary: _Optional[bool] = ...) -> None: ...
+
+class SettleRequest(_message.Message):
+    __slots__ = ("group_id", "settlements")
+    class Outcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        OUTCOME_UNSPECIFIED: _ClassVar[SettleRequest.Outcome]
+        OUTCOME_ACK: _ClassVar[SettleRequest.Outcome]
+        OUTCOME_RELEASE: _ClassVar[SettleRequest.Outcome]
+        OUTCOME_RETRY: _ClassVar[SettleRequest.Outcome]
+        OUTCOME_REJECT: _ClassVar[SettleRequest.Outcome]
+        OUTCOME_EXTEND: _ClassVar[SettleRequest.Outcome]
+    OUTCOME_UNSPECIFIED: SettleRequest.Outcome
+    OUTCOME_ACK: SettleRequest.Outcome
+    OUTCOME_RELEASE: SettleRequest.Outcome
+    OUTCOME_RETRY: SettleRequest.Outcome
+    OUTCOME_REJECT: SettleRequest.Outcome
+    OUTCOME_EXTEND: SettleRequest.Outcome
+    class Settlement(_message.Message):
+        __slots__ = ("delivery_id", "outcome", "delay", "reason", "unprocessed")
+        DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
+        OUTCOME_FIELD_NUMBER: _ClassVar[int]
+        DELAY_FIELD_NUMBER: _ClassVar[int]
+        REASON_FIELD_NUMBER: _ClassVar[int]
+        UNPROCESSED_FIELD_NUMBER: _ClassVar[int]
+        delivery_id: bytes
+        outcome: SettleRequest.Outcome
+        delay: _duration_pb2.Duration
+        reason: str
+        unprocessed: bool
+        def __init__(self, delivery_id: _Optional[bytes] = ..., outcome: _Optional[_Union[SettleRequest.Outcome, str]] = ..., delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., reason: _Optional[str] = ..., unprocessed: _Optional[bool] = ...) -> None: ...
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    SETTLEMENTS_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    settlements: _containers.RepeatedCompositeFieldContainer[SettleRequest.Settlement]
+    def __init__(self, group_id: _Optional[str] = ..., settlements: _Optional[_Iterable[_Union[SettleRequest.Settlement, _Mapping]]] = ...) -> None: ...
+
+class SettleResult(_message.Message):
+    __slots__ = ("delivery_id", "error")
+    DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    delivery_id: bytes
+    error: _errors_pb2.Error
+    def __init__(self, delivery_id: _Optional[bytes] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ...) -> None: ...
+
+class SettleResponse(_message.Message):
+    __slots__ = ("results",)
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    results: _containers.RepeatedCompositeFieldContainer[SettleResult]
+    def __init__(self, results: _Optional[_Iterable[_Union[SettleResult, _Mapping]]] = ...) -> None: ...
+
+class DeadLetter(_message.Message):
+    __slots__ = ("topic", "partition", "offset", "group_id", "cause", "reason", "delivery_count", "first_delivery", "dead_lettered", "trace_id", "record", "stored_in", "stored_offset", "timestamp_ms", "deliver_at_ms", "expire_at_ms", "correlation_id", "schema_id")
+    class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        CAUSE_UNSPECIFIED: _ClassVar[DeadLetter.Cause]
+        CAUSE_MAX_DELIVERIES: _ClassVar[DeadLetter.Cause]
+        CAUSE_REJECTED: _ClassVar[DeadLetter.Cause]
+        CAUSE_EXPIRED: _ClassVar[DeadLetter.Cause]
+        CAUSE_INVALID_RECORD: _ClassVar[DeadLetter.Cause]
+    CAUSE_UNSPECIFIED: DeadLetter.Cause
+    CAUSE_MAX_DELIVERIES: DeadLetter.Cause
+    CAUSE_REJECTED: DeadLetter.Cause
+    CAUSE_EXPIRED: DeadLetter.Cause
+    CAUSE_INVALID_RECORD: DeadLetter.Cause
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    DELIVERY_COUNT_FIELD_NUMBER: _ClassVar[int]
+    FIRST_DELIVERY_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTERED_FIELD_NUMBER: _ClassVar[int]
+    TRACE_ID_FIELD_NUMBER: _ClassVar[int]
+    RECORD_FIELD_NUMBER: _ClassVar[int]
+    STORED_IN_FIELD_NUMBER: _ClassVar[int]
+    STORED_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TIMESTAMP_MS_FIELD_NUMBER: _ClassVar[int]
+    DELIVER_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRE_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    CORRELATION_ID_FIELD_NUMBER: _ClassVar[int]
+    SCHEMA_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    offset: int
+    group_id: str
+    cause: DeadLetter.Cause
+    reason: str
+    delivery_count: int
+    first_delivery: _timestamp_pb2.Timestamp
+    dead_lettered: _timestamp_pb2.Timestamp
+    trace_id: str
+    record: _records_pb2.Record
+    stored_in: _records_pb2.TopicPartition
+    stored_offset: int
+    timestamp_ms: int
+    deliver_at_ms: int
+    expire_at_ms: int
+    correlation_id: str
+    schema_id: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., group_id: _Optional[str] = ..., cause: _Optional[_Union[DeadLetter.Cause, str]] = ..., reason: _Optional[str] = ..., delivery_count: _Optional[int] = ..., first_delivery: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., dead_lettered: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., trace_id: _Optional[str] = ..., record: _Optional[_Union[_records_pb2.Record, _Mapping]] = ..., stored_in: _Optional[_Union[_records_pb2.TopicPartition, _Mapping]] = ..., stored_offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ..., deliver_at_ms: _Optional[int] = ..., expire_at_ms: _Optional[int] = ..., correlation_id: _Optional[str] = ..., schema_id: _Optional[int] = ...) -> None: ...
+
+class ListDeadLettersRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "page_size", "page_token", "filter")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    page_size: int
+    page_token: str
+    filter: str
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., filter: _Optional[str] = ...) -> None: ...
+
+class ListDeadLettersResponse(_message.Message):
+    __slots__ = ("dead_letters", "next_page_token", "total_count")
+    DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_COUNT_FIELD_NUMBER: _ClassVar[int]
+    dead_letters: _containers.RepeatedCompositeFieldContainer[DeadLetter]
+    next_page_token: str
+    total_count: int
+    def __init__(self, dead_letters: _Optional[_Iterable[_Union[DeadLetter, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., total_count: _Optional[int] = ...) -> None: ...
+
+class ReplayDeadLettersRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "filter", "stored_offsets", "mode", "records_per_second", "validate_only", "rate")
+    class Mode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        MODE_UNSPECIFIED: _ClassVar[ReplayDeadLettersRequest.Mode]
+        MODE_REDELIVER: _ClassVar[ReplayDeadLettersRequest.Mode]
+        MODE_REPUBLISH: _ClassVar[ReplayDeadLettersRequest.Mode]
+    MODE_UNSPECIFIED: ReplayDeadLettersRequest.Mode
+    MODE_REDELIVER: ReplayDeadLettersRequest.Mode
+    MODE_REPUBLISH: ReplayDeadLettersRequest.Mode
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    STORED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    MODE_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    RATE_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    filter: str
+    stored_offsets: _containers.RepeatedScalarFieldContainer[int]
+    mode: ReplayDeadLettersRequest.Mode
+    records_per_second: int
+    validate_only: bool
+    rate: Rate
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., filter: _Optional[str] = ..., stored_offsets: _Optional[_Iterable[int]] = ..., mode: _Optional[_Union[ReplayDeadLettersRequest.Mode, str]] = ..., records_per_second: _Optional[int] = ..., validate_only: _Optional[bool] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ...) -> None: ...
+
+class PurgeDeadLettersRequest(_message.Message):
+    __slots__ = ("group_id", "topic", "filter", "stored_offsets", "validate_only")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    FILTER_FIELD_NUMBER: _ClassVar[int]
+    STORED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    filter: str
+    stored_offsets: _containers.RepeatedScalarFieldContainer[int]
+    validate_only: bool
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ..., filter: _Optional[str] = ..., stored_offsets: _Optional[_Iterable[int]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
+
+class DeadLetterProgress(_message.Message):
+    __slots__ = ("matched", "done", "failed", "finished", "failures")
+    class Failure(_message.Message):
+        __slots__ = ("cause", "count")
+        CAUSE_FIELD_NUMBER: _ClassVar[int]
+        COUNT_FIELD_NUMBER: _ClassVar[int]
+        cause: str
+        count: int
+        def __init__(self, cause: _Optional[str] = ..., count: _Optional[int] = ...) -> None: ...
+    MATCHED_FIELD_NUMBER: _ClassVar[int]
+    DONE_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
+    matched: int
+    done: int
+    failed: int
+    finished: bool
+    failures: _containers.RepeatedCompositeFieldContainer[DeadLetterProgress.Failure]
+    def __init__(self, matched: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., finished: _Optional[bool] = ..., failures: _Optional[_Iterable[_Union[DeadLetterProgress.Failure, _Mapping]]] = ...) -> None: ...
+
+class StatsRequest(_message.Message):
+    __slots__ = ("group_id", "topic")
+    GROUP_ID_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    group_id: str
+    topic: str
+    def __init__(self, group_id: _Optional[str] = ..., topic: _Optional[str] = ...) -> None: ...
+
+class StatsResponse(_message.Message):
+    __slots__ = ("partitions",)
+    class PartitionStats(_message.Message):
+        __slots__ = ("topic", "partition", "error", "available", "acquired", "delayed", "blocked", "archiving", "oldest_age", "past_retention", "dropped", "in_transaction", "transactional_id", "unscanned", "paused_until", "stable", "canary", "pending_commit", "pending_transactional_id")
+        TOPIC_FIELD_NUMBER: _ClassVar[int]
+        PARTITION_FIELD_NUMBER: _ClassVar[int]
+        ERROR_FIELD_NUMBER: _ClassVar[int]
+        AVAILABLE_FIELD_NUMBER: _ClassVar[int]
+        ACQUIRED_FIELD_NUMBER: _ClassVar[int]
+        DELAYED_FIELD_NUMBER: _ClassVar[int]
+        BLOCKED_FIELD_NUMBER: _ClassVar[int]
+        ARCHIVING_FIELD_NUMBER: _ClassVar[int]
+        OLDEST_AGE_FIELD_NUMBER: _ClassVar[int]
+        PAST_RETENTION_FIELD_NUMBER: _ClassVar[int]
+        DROPPED_FIELD_NUMBER: _ClassVar[int]
+        IN_TRANSACTION_FIELD_NUMBER: _ClassVar[int]
+        TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
+        UNSCANNED_FIELD_NUMBER: _ClassVar[int]
+        PAUSED_UNTIL_FIELD_NUMBER: _ClassVar[int]
+        STABLE_FIELD_NUMBER: _ClassVar[int]
+        CANARY_FIELD_NUMBER: _ClassVar[int]
+        PENDING_COMMIT_FIELD_NUMBER: _ClassVar[int]
+        PENDING_TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
+        topic: str
+        partition: int
+        error: _errors_pb2.Error
+        available: int
+        acquired: int
+        delayed: int
+        blocked: int
+        archiving: int
+        oldest_age: _duration_pb2.Duration
+        past_retention: int
+        dropped: int
+        in_transaction: int
+        transactional_id: str
+        unscanned: int
+        paused_until: _timestamp_pb2.Timestamp
+        stable: StatsResponse.SideStats
+        canary: StatsResponse.SideStats
+        pending_commit: int
+        pending_transactional_id: str
+        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ..., available: _Optional[int] = ..., acquired: _Optional[int] = ..., delayed: _Optional[int] = ..., blocked: _Optional[int] = ..., archiving: _Optional[int] = ..., oldest_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., past_retention: _Optional[int] = ..., dropped: _Optional[int] = ..., in_transaction: _Optional[int] = ..., transactional_id: _Optional[str] = ..., unscanned: _Optional[int] = ..., paused_until: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., stable: _Optional[_Union[StatsResponse.SideStats, _Mapping]] = ..., canary: _Optional[_Union[StatsResponse.SideStats, _Mapping]] = ..., pending_commit: _Optional[int] = ..., pending_transactional_id: _Optional[str] = ...) -> None: ...
+    class SideStats(_message.Message):
+        __slots__ = ("workers", "acknowledged", "retried", "rejected", "released", "lease_expired", "processing_time")
+        WORKERS_FIELD_NUMBER: _ClassVar[int]
+        ACKNOWLEDGED_FIELD_NUMBER: _ClassVar[int]
+        RETRIED_FIELD_NUMBER: _ClassVar[int]
+        REJECTED_FIELD_NUMBER: _ClassVar[int]
+        RELEASED_FIELD_NUMBER: _ClassVar[int]
+        LEASE_EXPIRED_FIELD_NUMBER: _ClassVar[int]
+        PROCESSING_TIME_FIELD_NUMBER: _ClassVar[int]
+        workers: int
+        acknowledged: int
+        retried: int
+        rejected: int
+        released: int
+        lease_expired: int
+        processing_time: _duration_pb2.Duration
+        def __init__(self, workers: _Optional[int] = ..., acknowledged: _Optional[int] = ..., retried: _Optional[int] = ..., rejected: _Optional[int] = ..., released: _Optional[int] = ..., lease_expired: _Optional[int] = ..., processing_time: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    partitions: _containers.RepeatedCompositeFieldContainer[StatsResponse.PartitionStats]
+    def __init__(self, partitions: _Optional[_Iterable[_Union[StatsResponse.PartitionStats, _Mapping]]] = ...) -> None: ...

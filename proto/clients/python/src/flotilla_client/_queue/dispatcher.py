@@ -1,0 +1,166 @@
+"""Connects a worker's streams to its handlers: prefetching, credit and lease extension."""
+
+import asyncio
+import math
+import threading
+import time
+import uuid
+from collections import deque
+from collections.abc import Callable
+
+from .. import _check
+from .._errors import FlotillaError
+from .._modes import IO, Signal
+from .._options import WorkerOptions
+from .._proto.queue_pb2 import ReceiveRequest
+from .._runtime import Tasks
+from .._session import CLOSE_TIMEOUT, Session
+from .._types import Job, TopicPartition
+from .leases import LEASE_MAX, RELEASE, UNPROCESSED, Lease, Leases, Settlement
+from .stream import Stream
+
+# Records are requested this long before a handler is expected to be free.
+_LOOKAHEAD = 0.2
+# A prefetched record that has not started after this time is released to other workers.
+PREFETCH_WAIT_MAX = 1.0
+_MAINTENANCE_INTERVAL = 0.1
+
+
+class Dispatcher:
+    def __init__(
+        self,
+        session: Session,
+        group: str,
+        options: WorkerOptions,
+        report: Callable[[Job, FlotillaError | None], None],
+        on_error: Callable[[BaseException], None],
+    ) -> None:
+        self.concurrency = _check.integer("concurrency", options.get("concurrency", 1), 1, 10_000)
+        self._prefetch = _check.integer("prefetch", options.get("prefetch", 500), 0, 10_000)
+        lease = options.get("lease")
+        self._lease = None if lease is None else _check.seconds("lease", lease, 1, LEASE_MAX)
+        self._template = ReceiveRequest.Open(
+            group_id=_check.name("group", group),
+            member_id=str(uuid.uuid4()),
+            canary=_check.flag("canary", options.get("canary", False)),
+            confirms_start=True,
+            report_group=True,
+        )
+        if expression := _check.optional_text("filter", options.get("filter")):
+            self._template.filter.expression = expression
+        self.is_stopping = False
+        self.available = Signal()
+        self._session = session
+        self._report = report
+        self._tasks = Tasks(on_error)
+        self._streams: list[Stream] = []
+        self._progressed = Signal()
+        # Guards the following fields.
+        self._lock = threading.Lock()
+        self.ready: deque[Lease] = deque()
+        self._running: set[Lease] = set()
+        # The moving average of the handler's duration, or 0 if it is unknown.
+        self._average = 0.0
+
+    def take(self) -> Lease | None:
+        with self._lock:
+            if not self.ready or self.is_stopping:
+                return None
+            self._running.add(lease := self.ready.popleft())
+        return lease
+
+    def finish(self, lease: Lease, outcome: Settlement, duration: float) -> None:
+        with self._lock:
+            if lease not in self._running:
+                return  # The shutdown has released it.
+            self._running.remove(lease)
+            if outcome is not UNPROCESSED:
+                self._average = (7 * (self._average or duration) + duration) / 8
+        lease.table.settle(lease, outcome)
+
+    # The remaining methods run on the I/O thread.
+
+    def start(self, topics: list[str]) -> None:
+        self._tasks.spawn(self._run_maintenance())
+        for topic in topics:
+            self._tasks.spawn(self._follow_partitions(topic))
+
+    def stop_receiving(self) -> None:
+        for stream in self._streams:
+            stream.withdraw_credit()
+            stream.leases.extended.notify()
+        self._release_prefetched(math.inf)
+
+    async def close(self) -> None:
+        """Releases the jobs that are still running, and waits for the responses to all settlements."""
+        try:
+            self.stop_receiving()
+            for lease in self._running.copy():
+                self.finish(lease, RELEASE, 0)
+                lease.job._expires = 0
+            await IO.until(self._progressed, self._is_drained, CLOSE_TIMEOUT)
+        finally:
+            await self._tasks.close()
+            for stream in self._streams:
+                stream.leases.abandon("the stream to the leader has failed")
+
+    def _is_drained(self) -> bool:
+        return all(stream.has_ended or not (stream.leases.held or stream.is_withdrawing) for stream in self._streams)
+
+    async def _follow_partitions(self, topic: str) -> None:
+        tasks: list[asyncio.Task[None]] = []
+        count = len(await self._session.routes.lookup(topic))
+        while True:
+            for partition in range(len(tasks), count):
+                leases = Leases(TopicPartition(topic, partition), self._template.group_id, self._lease, self._report)
+                self._streams.append(stream := Stream(self._session, self._template, leases, self._on_progress))
+                tasks.append(self._tasks.spawn(stream.run()))
+            while len(tasks) > count:  # The topic was recreated with fewer partitions.
+                tasks.pop().cancel()
+            count = await self._session.routes.next_partition_count(topic, count)
+
+    def _on_progress(self, delivered: list[Lease]) -> None:
+        self.ready.extend(delivered)
+        if self.is_stopping:
+            self._release_prefetched(math.inf)
+            self._progressed.notify()
+        else:
+            if delivered:
+                self.available.notify(len(delivered))
+            self._grant_credit()
+
+    def _grant_credit(self) -> None:
+        """Every partition gets at least one record of credit, because any of them can be the one with records."""
+        average = self._average
+        ahead = min(self._prefetch, int(_LOOKAHEAD / max(average, 1e-6) * self.concurrency)) if average else 0
+        if (free := self.concurrency + ahead - len(self.ready) - len(self._running)) > 0:
+            streams = [stream for stream in self._streams if stream.is_open and not stream.is_withdrawing]
+            share = math.ceil(free / max(1, len(streams)))
+            for stream in streams:
+                if 2 * stream.credit <= share:
+                    stream.grant(share - stream.credit)
+
+    def _release_prefetched(self, now: float) -> None:
+        with self._lock:
+            while self.ready and now >= min(self.ready[0].received + PREFETCH_WAIT_MAX, self.ready[0].extend_at):
+                lease = self.ready.popleft()
+                lease.table.settle(lease, UNPROCESSED)
+                if self._average:
+                    # The handlers have slowed down, and remaining credit would bring the same records back.
+                    self._average = 0
+                    for stream in self._streams:
+                        if stream.credit > 1:
+                            stream.withdraw_credit()
+
+    async def _run_maintenance(self) -> None:
+        while True:
+            now = time.monotonic()
+            self._release_prefetched(now)
+            for lease in self._running.copy():
+                if lease.extend_at <= now < lease.received + LEASE_MAX:
+                    lease.table.extend(lease)
+            for stream in self._streams:
+                stream.leases.retry_deferred()
+            self._on_progress([])
+            shortest = min((stream.leases.group_duration for stream in self._streams), default=0.1)
+            await asyncio.sleep(min(_MAINTENANCE_INTERVAL, shortest / 6))

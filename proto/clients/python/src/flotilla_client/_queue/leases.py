@@ -1,0 +1,171 @@
+"""The leases of one partition, and the settlements that wait to be sent."""
+
+import math
+import time
+from collections import deque
+from collections.abc import Callable
+
+from .. import _codec
+from .._errors import FencedError, FlotillaError
+from .._modes import Signal
+from .._net import status
+from .._proto import queue_pb2 as pb
+from .._types import Job, TopicPartition
+
+Settlement = pb.SettleRequest.Settlement
+
+ACK = Settlement(outcome=pb.SettleRequest.OUTCOME_ACK)
+RELEASE = Settlement(outcome=pb.SettleRequest.OUTCOME_RELEASE)
+UNPROCESSED = Settlement(outcome=pb.SettleRequest.OUTCOME_RELEASE, unprocessed=True)
+_EXTEND = Settlement(outcome=pb.SettleRequest.OUTCOME_EXTEND)
+
+DEFAULT_LEASE = 30.0
+LEASE_MAX = 12 * 3600
+_SETTLE_TIMEOUT = 60
+_SETTLEMENTS_PER_REQUEST = 1000
+
+
+class Lease:
+    __slots__ = ("extend_at", "failing_since", "id", "is_confirmed", "is_revoked", "job", "outcome", "received", "table")
+
+    def __init__(self, table: "Leases", delivery: pb.Delivery, now: float) -> None:
+        schema_id = delivery.schema_id if delivery.HasField("schema_id") else None
+        self.job = _codec.convert(
+            Job, delivery.record, table.source, delivery.offset, delivery.timestamp_ms, schema_id, table.group
+        )
+        self.job.attempt = delivery.delivery_count
+        # Delivery.lease_expires is not used, because the node's clock can differ from this one.
+        self.job._expires = now + table.group_duration
+        self.table = table
+        self.id = delivery.delivery_id
+        self.received = now
+        self.extend_at = now + min(table.group_duration, table.duration) / 3
+        self.is_confirmed = not delivery.confirm_start
+        self.is_revoked = False
+        self.outcome: Settlement | None = None
+        self.failing_since = math.inf
+
+    def revoke(self) -> None:
+        self.is_revoked, self.job._expires = True, 0
+        self.table.extended.notify()
+
+
+class Leases:
+    """Any thread can call `settle` and `extend`. The rest runs on the I/O thread."""
+
+    def __init__(
+        self, source: TopicPartition, group: str, duration: float | None, report: Callable[[Job, FlotillaError | None], None]
+    ) -> None:
+        self.source = source
+        self.group = group
+        self.group_duration = DEFAULT_LEASE
+        # From the delivery until the leader has responded to the outcome.
+        self.held: dict[bytes, Lease] = {}
+        self.outbox: deque[tuple[Lease, Settlement]] = deque()
+        # One request is in flight at a time. Outcomes accumulate meanwhile, without waking the I/O thread.
+        self.in_flight: list[tuple[Lease, Settlement]] = []
+        self.sent_at = 0.0
+        self.sendable = Signal()
+        self.extended = Signal()
+        self._own_duration = duration
+        self._sent_duration = 0.0
+        self._report = report
+        self._deferred: list[tuple[Lease, Settlement]] = []
+
+    @property
+    def duration(self) -> float:
+        return self._own_duration or self.group_duration
+
+    def settle(self, lease: Lease, outcome: Settlement) -> None:
+        lease.outcome = outcome
+        self._post(lease, outcome)
+
+    def extend(self, lease: Lease) -> None:
+        lease.extend_at = math.inf
+        self._post(lease, _EXTEND)
+
+    def _post(self, lease: Lease, settlement: Settlement) -> None:
+        self.outbox.append((lease, settlement))
+        if not self.in_flight:
+            self.sendable.notify()
+
+    def add(self, deliveries: pb.Deliveries) -> list[Lease]:
+        now = time.monotonic()
+        leases = [Lease(self, delivery, now) for delivery in deliveries.deliveries]
+        self.held.update((lease.id, lease) for lease in leases)
+        return leases
+
+    def next_request(self) -> pb.ReceiveRequest | None:
+        request = pb.ReceiveRequest(settle=pb.SettleRequest(group_id=self.group))
+        add = request.settle.settlements.add
+        self.sent_at, self._sent_duration = time.monotonic(), self.duration
+        for _ in range(min(len(self.outbox), _SETTLEMENTS_PER_REQUEST)):
+            lease, settlement = entry = self.outbox.popleft()
+            if settlement is _EXTEND and (lease.outcome or lease.is_revoked):
+                continue
+            if lease.id not in self.held:
+                self._end(lease, FencedError("the topic was deleted", reason="LEASE_EXPIRED"))
+                continue
+            self.in_flight.append(entry)
+            wire = add(delivery_id=lease.id, outcome=settlement.outcome)
+            if settlement is _EXTEND:
+                wire.delay.FromMilliseconds(round(1000 * self._sent_duration))
+            elif settlement is not ACK:
+                wire.MergeFrom(settlement)
+        return request if self.in_flight else None
+
+    def apply(self, response: pb.SettleResponse) -> None:
+        for (lease, settlement), result in zip(self.in_flight, response.results, strict=True):
+            error = status.from_message(result.error) if result.HasField("error") else None
+            if error and (error.retriable or error.outcome_unknown) and self.sent_at < lease.failing_since + _SETTLE_TIMEOUT:
+                self._defer(lease, settlement)
+            elif settlement is not _EXTEND:
+                self._end(lease, error and _interpret(lease, error))
+            elif error:
+                lease.revoke()
+            elif not lease.is_revoked:
+                lease.job._expires = self.sent_at + self._sent_duration
+                lease.extend_at, lease.is_confirmed = self.sent_at + self._sent_duration / 3, True
+        self.in_flight = []
+        self.extended.notify()
+        self.sendable.notify()
+
+    def disconnect(self) -> None:
+        """Schedules the request in flight to be sent again."""
+        for entry in self.in_flight:
+            self._defer(*entry)
+        self.in_flight = []
+
+    def retry_deferred(self) -> None:
+        while self._deferred:
+            self._post(*self._deferred.pop())
+
+    def abandon(self, cause: str) -> None:
+        """Ends all leases without a response from the leader."""
+        self.disconnect()
+        self.retry_deferred()
+        while self.outbox:
+            lease, settlement = self.outbox.popleft()
+            if settlement is not _EXTEND:
+                self._end(lease, FencedError(cause, reason="LEASE_EXPIRED", outcome_unknown=lease.failing_since < math.inf))
+        while self.held:
+            self.held.popitem()[1].revoke()
+
+    def _defer(self, lease: Lease, settlement: Settlement) -> None:
+        if settlement is not _EXTEND:
+            lease.failing_since = min(lease.failing_since, self.sent_at)
+        self._deferred.append((lease, settlement))
+
+    def _end(self, lease: Lease, error: FlotillaError | None) -> None:
+        self.held.pop(lease.id, None)
+        if lease.outcome is not UNPROCESSED:
+            self._report(lease.job, error)
+
+
+def _interpret(lease: Lease, error: FlotillaError) -> FlotillaError | None:
+    """A retried settlement also fails if its first attempt took effect."""
+    applied = error.metadata.get("applied")
+    if applied is None and lease.failing_since < math.inf:
+        is_ruled_out = lease.outcome is ACK and isinstance(error, FencedError) and error.metadata.get("state") != "SETTLED"
+        error.outcome_unknown = not is_ruled_out
+    return None if applied == "true" else error

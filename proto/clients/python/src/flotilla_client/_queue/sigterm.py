@@ -1,0 +1,36 @@
+"""Shares SIGTERM among the workers that run in the main thread."""
+
+import signal
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from .. import _runtime
+
+_callbacks: list[Callable[[], None]] = []
+
+
+@contextmanager
+def handled_by(callback: Callable[[], None]) -> Iterator[None]:
+    """Does nothing if the application handles or ignores the signal."""
+    is_main = threading.current_thread() is threading.main_thread()
+    if not is_main or signal.getsignal(signal.SIGTERM) not in (signal.SIG_DFL, _handle):
+        yield
+        return
+    _callbacks.append(callback)
+    signal.signal(signal.SIGTERM, _handle)
+    try:
+        yield
+    finally:
+        _callbacks.remove(callback)
+        if not _callbacks and signal.getsignal(signal.SIGTERM) is _handle:
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
+
+def _handle(number: int, _frame: object) -> None:
+    if _runtime.forked:
+        # A handler has forked this process, which has no worker to stop.
+        signal.signal(number, signal.SIG_DFL)
+        signal.raise_signal(number)
+    for callback in _callbacks:
+        callback()

@@ -1,0 +1,151 @@
+"""The Receive stream of one partition, which follows its leader. Runs on the I/O thread."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TypeAlias
+
+import grpc
+
+from .._errors import FlotillaError, UnavailableError, UnsupportedError
+from .._modes import IO
+from .._net.retry import ATTEMPT_TIMEOUT, Backoff
+from .._proto import queue_pb2 as pb
+from .._proto.log_pb2 import Credit
+from .._runtime import log
+from .._session import Session
+from .leases import DEFAULT_LEASE, Lease, Leases
+
+_Call: TypeAlias = "grpc.aio.StreamStreamCall[bytes, bytes]"
+
+
+class Stream:
+    def __init__(
+        self, session: Session, template: pb.ReceiveRequest.Open, leases: Leases, on_progress: Callable[[list[Lease]], None]
+    ) -> None:
+        """All streams of a worker share `template`. `on_progress` receives the new leases, if any, after each message."""
+        self.leases = leases
+        self.is_open = False
+        self.has_ended = False
+        # The number of records that the leader may still deliver.
+        self.credit = 0
+        self.is_withdrawing = False
+        self._unsent_credit = 0
+        self._session = session
+        self._template = template
+        self._on_progress = on_progress
+        self._backoff = Backoff(f"receive from {leases.source}")
+
+    def grant(self, records: int) -> None:
+        self.credit += records
+        self._unsent_credit += records
+        self.leases.sendable.notify()
+
+    def withdraw_credit(self) -> None:
+        """Reopens the stream, which also returns the deliveries that are still in transit."""
+        if self.credit:
+            self.is_withdrawing = True
+            self.leases.sendable.notify()
+
+    async def run(self) -> None:
+        topic_id = ""
+        try:
+            while True:
+                try:
+                    async with self._session.routes.leader(self.leases.source) as leader:
+                        if topic_id != leader.topic_id:
+                            topic_id = leader.topic_id
+                            self.leases.abandon("the topic was deleted and recreated")
+                        async with self._session.transport.stream(leader.endpoint, "Queue/Receive") as call:
+                            await self._exchange(call)
+                except FlotillaError as error:
+                    self.is_withdrawing = False
+                    await (self._backoff.wait if error.action == "REJOIN" else self._backoff.retry)(error)
+        finally:
+            self.has_ended = True
+            self.leases.abandon("the worker stopped before the leader responded")
+
+    async def _exchange(self, call: _Call) -> None:
+        tasks = [asyncio.create_task(self._read(call)), asyncio.create_task(self._write(call))]
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            for task in done:
+                if task.cancelled():  # gRPC reports a call that it has cancelled itself in this way.
+                    raise UnavailableError("the stream was cancelled", action="RETRY")
+                task.result()
+        finally:
+            for task in tasks:
+                task.cancel()
+            self.is_open, self.credit, self._unsent_credit = False, 0, 0
+            self.leases.disconnect()
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def _write(self, call: _Call) -> None:
+        """Returns when the stream must be reopened."""
+        leases = self.leases
+        first = pb.ReceiveRequest(open=self._template)
+        first.open.partitions.add(topic=leases.source.topic, partition=leases.source.partition)
+        first.open.held.extend(lease.id for lease in leases.held.values() if not lease.is_revoked)
+        await _send(call, first)
+        is_responsive = await IO.until(leases.sendable, lambda: self.is_open, ATTEMPT_TIMEOUT)
+        while is_responsive:
+            if not leases.in_flight:
+                if self.is_withdrawing:
+                    return
+                if leases.outbox:
+                    if request := leases.next_request():
+                        await _send(call, request)
+                    self._on_progress([])
+            if records := self._unsent_credit:
+                self._unsent_credit = 0
+                await _send(call, pb.ReceiveRequest(credit=Credit(records=records)))
+            await IO.until(leases.sendable, self._can_write, ATTEMPT_TIMEOUT)
+            is_responsive = not leases.in_flight or time.monotonic() < leases.sent_at + ATTEMPT_TIMEOUT
+        raise UnavailableError(f"the leader of {leases.source} did not respond", action="RETRY")
+
+    def _can_write(self) -> bool:
+        return bool(self._unsent_credit or (not self.leases.in_flight and (self.leases.outbox or self.is_withdrawing)))
+
+    async def _read(self, call: _Call) -> None:
+        while isinstance(message := await call.read(), bytes):
+            response = pb.ReceiveResponse.FromString(message)
+            delivered = []
+            match response.WhichOneof("response"):
+                case "group":
+                    self._update_group(response.group)
+                case "deliveries":
+                    delivered = self.leases.add(response.deliveries)
+                    self.credit = max(0, self.credit - len(delivered))
+                    self._backoff.reset()
+                case "settled":
+                    self.leases.apply(response.settled)
+                    self._backoff.reset()
+                case "lease_lost":
+                    for delivery_id in response.lease_lost.delivery_ids:
+                        if lease := self.leases.held.get(delivery_id):
+                            lease.revoke()
+            self._on_progress(delivered)
+        raise UnavailableError(f"the leader of {self.leases.source} closed the stream", action="RETRY")
+
+    def _update_group(self, state: pb.ReceiveResponse.GroupState) -> None:
+        template = self._template
+        if template.canary and not state.canary:
+            raise UnsupportedError("the node does not support canary workers; upgrade the cluster to feature level 7")
+        if template.filter.expression and not state.filter.expression:
+            raise UnsupportedError("the node ignored the filter; upgrade the cluster to feature level 6")
+        if state.created:
+            log.info("created queue group %s in %s with the default policy", template.group_id, self.leases.source)
+        # From now on, follow changes of the filter, and do not replace a deleted group's settings with the defaults.
+        template.ClearField("filter")
+        template.require_group = any(map(state.HasField, ("custom_policy", "filter", "max_rate", "canary_percent")))
+        self.leases.group_duration = state.custom_policy.lease_duration.ToMilliseconds() / 1000 or DEFAULT_LEASE
+        if not self.is_open:
+            self.is_open, self.is_withdrawing = True, False
+            self.leases.sendable.notify()
+
+
+async def _send(call: _Call, request: pb.ReceiveRequest) -> None:
+    # The reading side reports why a stream has ended.
+    with suppress(asyncio.InvalidStateError, grpc.aio.AioRpcError):
+        await call.write(request.SerializeToString())

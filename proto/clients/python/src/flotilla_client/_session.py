@@ -1,0 +1,133 @@
+"""A client's connections, and the lifetime of everything that uses them."""
+
+import atexit
+import functools
+import multiprocessing.util
+import sys
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Coroutine, Iterable
+from typing import Any, ClassVar, TypeVar, TypeVarTuple
+
+from . import _runtime
+from ._errors import ClosedError
+from ._modes import BLOCKING, Mode, complete
+from ._net.routes import Routes
+from ._net.settings import Settings
+from ._net.transport import Transport
+from ._options import ClientOptions
+from ._runtime import Tasks, log
+
+T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
+
+# How long a step of closing waits for an unavailable cluster.
+CLOSE_TIMEOUT = 10.0
+
+
+class Resource(ABC):
+    """An object that is opened once, and closed by the application, by its client or at exit."""
+
+    kind: ClassVar[str]
+
+    def __init__(self, session: "Session") -> None:
+        self.session = session
+        self.closed = False
+        self.opened = False
+        self.check()
+
+    def check(self) -> None:
+        _runtime.check_fork()
+        if self.closed or self.session.closed:
+            raise ClosedError(f"the {'client' if self.session.closed else self.kind} is closed; create a new one")
+
+    async def open(self) -> None:
+        self.check()
+        if not self.opened:
+            await self.session.call(self._open)
+            self.opened = True
+
+    async def enter(self) -> None:
+        """Like `open`, for a caller that gets no object to close if this fails."""
+        try:
+            await self.open()
+        except BaseException as error:
+            await self.close(error)
+            raise
+
+    async def close(self, cause: BaseException | None = None) -> None:
+        """`cause` is the exception that is propagating. A failure to close is then logged, so that it does not hide it."""
+        if self.closed or _runtime.forked:
+            return
+        try:
+            await self._close(cause)
+        except Exception as error:
+            if cause is None:
+                raise
+            log.error("failed to close the %s: %s", self.kind, error)
+        finally:
+            self.closed = True
+            self.session.resources.discard(self)
+
+    async def _open(self) -> None:  # noqa: B027
+        """Runs on the I/O thread, and again if it was cancelled."""
+
+    @abstractmethod
+    async def _close(self, cause: BaseException | None) -> None:
+        """Runs on the application's side."""
+
+
+class Session(Resource):
+    kind = "client"
+
+    def __init__(self, mode: Mode, endpoints: str | Iterable[str] | None, options: ClientOptions) -> None:
+        super().__init__(self)
+        self.mode = mode
+        self.transport = Transport(Settings(endpoints, options))
+        self.routes = Routes(self.transport)
+        self.resources: set[Resource] = set()
+        self._tasks = Tasks()
+        _runtime.post(lambda: self._tasks.spawn(self.routes.run()))
+        _open_sessions().add(self)
+
+    async def call(self, function: Callable[[*Arguments], Coroutine[Any, Any, T]], *arguments: *Arguments) -> T:
+        """Calls a coroutine function on the I/O thread."""
+        self.check()
+        return await self.mode.run(function(*arguments))
+
+    async def _open(self) -> None:
+        await self.routes.bootstrap()
+
+    async def _close(self, cause: BaseException | None) -> None:
+        failure: BaseException | None = None
+        # Handlers and rebalance callbacks can still send, so producers are last.
+        for kind in ("worker", "reader", "consumer", "producer"):
+            for resource in list(self.resources):
+                try:
+                    if resource.kind == kind:
+                        await resource.close(failure or cause)
+                except BaseException as error:
+                    failure = failure or error
+        self.closed = True
+        _open_sessions().discard(self)
+        await self.mode.run(self._disconnect())
+        if failure:
+            raise failure
+
+    async def _disconnect(self) -> None:
+        await self._tasks.close()
+        await self.transport.close()
+
+
+@functools.cache
+def _open_sessions() -> set[Session]:
+    atexit.register(_close_at_exit)
+    if multiprocessing.parent_process():
+        # Such a process can end without running atexit handlers.
+        multiprocessing.util.Finalize(None, _close_at_exit, exitpriority=0)
+    return set()
+
+
+def _close_at_exit() -> None:
+    for session in list(_open_sessions()):
+        session.mode = BLOCKING  # The application's event loop has ended.
+        complete(session.close(getattr(sys, "last_value", None) or SystemExit()))

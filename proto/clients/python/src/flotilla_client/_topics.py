@@ -1,0 +1,106 @@
+"""Topic administration. Runs on the I/O thread."""
+
+from collections.abc import Mapping
+
+from google.protobuf.field_mask_pb2 import FieldMask
+
+from . import _check
+from ._errors import AlreadyExistsError, NotFoundError
+from ._options import TopicOptions
+from ._proto import admin_pb2 as pb
+from ._session import Session
+from ._types import Topic
+
+# The other options are fields of the topic's configuration.
+_PATHS = {"partitions": "partition_count", "replication_factor": "replication_factor", "labels": "labels"}
+
+
+async def create(session: Session, name: str, exist_ok: bool, options: TopicOptions) -> Topic:
+    request = pb.CreateTopicRequest(topic=_to_wire(name, options))
+    _check.flag("exist_ok", exist_ok)
+    try:
+        created = await session.transport.call_any("Admin/CreateTopic", request, pb.Topic, idempotent=exist_ok)
+    except AlreadyExistsError:
+        if not exist_ok:
+            raise
+        return await describe(session, name)
+    session.routes.forget(name)
+    return _from_wire(created)
+
+
+async def describe(session: Session, name: str) -> Topic:
+    request = pb.GetTopicRequest(topic=_check.name("topic", name))
+    return _from_wire(await session.transport.call_any("Admin/GetTopic", request, pb.Topic))
+
+
+async def list_all(session: Session) -> list[Topic]:
+    request = pb.ListTopicsRequest()
+    topics: list[Topic] = []
+    while True:
+        page = await session.transport.call_any("Admin/ListTopics", request, pb.ListTopicsResponse)
+        topics += map(_from_wire, page.topics)
+        if not page.next_page_token:
+            return topics
+        request.page_token = page.next_page_token
+
+
+async def update(session: Session, name: str, options: TopicOptions) -> Topic:
+    if not options:
+        raise TypeError("update_topic requires at least one setting, such as partitions=6")
+    mask = FieldMask(paths=[_PATHS.get(option, f"config.{option}") for option in options])
+    request = pb.UpdateTopicRequest(topic=_to_wire(name, options), update_mask=mask)
+    topic = _from_wire(await session.transport.call_any("Admin/UpdateTopic", request, pb.Topic))
+    if name in session.routes.topics:
+        await session.routes.lookup(name, topic.partitions - 1)
+    return topic
+
+
+async def delete(session: Session, name: str, missing_ok: bool) -> None:
+    request = pb.DeleteTopicRequest(topic=_check.name("topic", name))
+    _check.flag("missing_ok", missing_ok)
+    try:
+        # A retry could delete a topic that another client has recreated.
+        await session.transport.call_any("Admin/DeleteTopic", request, pb.DeleteTopicResponse, idempotent=False)
+    except NotFoundError:
+        if not missing_ok:
+            raise
+    session.routes.forget(name)
+
+
+def _to_wire(name: str, options: TopicOptions) -> pb.Topic:
+    _check.keywords(options, TopicOptions)
+    labels = options.get("labels", {})
+    if not isinstance(labels, Mapping) or not all(isinstance(text, str) for label in labels.items() for text in label):
+        raise _check.wrong_type("labels", labels, "a mapping from strings to strings")
+    topic = pb.Topic(topic=_check.name("topic", name), labels=labels)
+    config = topic.config
+    if "partitions" in options:
+        topic.partition_count = _check.integer("partitions", options["partitions"], 1, 10_000)
+    if "replication_factor" in options:
+        topic.replication_factor = _check.integer("replication_factor", options["replication_factor"], 1, 7)
+    if "retention" in options:
+        retention = options["retention"]
+        seconds = -1 if retention is None else _check.seconds("retention", retention, 1, 36_500 * _check.DAY)
+        config.retention.FromMilliseconds(round(1000 * seconds))
+    if "retention_bytes" in options:
+        size = options["retention_bytes"]
+        config.retention_bytes = -1 if size is None else _check.integer("retention_bytes", size, 1024)
+    if "max_batch_bytes" in options:
+        config.max_batch_bytes = _check.integer("max_batch_bytes", options["max_batch_bytes"], 1024, 8 << 20)
+    if (window := options.get("dedup_window")) is not None:
+        config.dedup_window.FromMilliseconds(round(1000 * _check.seconds("dedup_window", window, 1, 7 * _check.DAY)))
+    return topic
+
+
+def _from_wire(topic: pb.Topic) -> Topic:
+    return Topic(
+        name=topic.topic,
+        id=topic.topic_id,
+        partitions=topic.partition_count,
+        replication_factor=topic.replication_factor,
+        retention=max(0, topic.config.retention.ToMilliseconds()) / 1000 or None,
+        retention_bytes=max(0, topic.config.retention_bytes) or None,
+        max_batch_bytes=topic.config.max_batch_bytes,
+        dedup_window=topic.config.dedup_window.ToMilliseconds() / 1000 or None,
+        labels=dict(topic.labels),
+    )

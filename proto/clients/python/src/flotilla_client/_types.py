@@ -1,0 +1,122 @@
+"""The values that the application sends and receives."""
+
+import math
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import KW_ONLY, dataclass, field
+from datetime import datetime, timedelta
+from typing import Literal, NamedTuple
+
+from . import _tracing
+
+Data = bytes | bytearray | memoryview | str
+Duration = float | timedelta
+Headers = Mapping[str, Data] | Sequence[tuple[str, Data]]
+Position = Literal["earliest", "latest"] | int | datetime
+
+ROUTING_KEY = "routing-key"
+
+
+class TopicPartition(NamedTuple):
+    """A partition of a topic."""
+
+    topic: str
+    partition: int
+
+    def __str__(self) -> str:
+        return f"{self.topic}/{self.partition}"
+
+
+@dataclass(slots=True)
+class NewRecord:
+    """A record for `Producer.send_batch`. `Producer.send` takes the same fields as arguments. Text is sent as UTF-8.
+
+    Attributes:
+        value: The payload, or None for a tombstone. The limit is 1 MiB, including the key, headers and message ID.
+        key: Selects the partition.
+        headers: A mapping, or pairs if a name repeats. At most 1,000.
+        message_id: Deduplicates the record if the topic has a `dedup_window`. Selects the partition if there is no key.
+        routing_key: Words separated by dots, for filters such as `route("eu.#")`.
+        delay: How long queue groups wait before they deliver the record.
+        ttl: The time from sending after which queue groups dead-letter the record instead of delivering it.
+        timestamp_ms: Milliseconds since the Unix epoch. Default: now.
+    """
+
+    value: Data | None
+    _: KW_ONLY
+    key: Data | None = None
+    headers: Headers | None = None
+    message_id: str | None = None
+    routing_key: str | None = None
+    delay: Duration | None = None
+    ttl: Duration | None = None
+    timestamp_ms: int | None = None
+
+
+@dataclass(slots=True)
+class Receipt:
+    """Where a record is stored. If `duplicate` is set, an earlier attempt or the same message ID had stored it there."""
+
+    topic: str
+    partition: int
+    offset: int
+    duplicate: bool = False
+
+
+@dataclass(slots=True)
+class Record:
+    """A stored record. `value` is None for a tombstone, and `timestamp_ms` is the producer's time."""
+
+    topic: str
+    partition: int
+    offset: int
+    value: bytes | None
+    key: bytes | None = None
+    headers: Sequence[tuple[str, bytes]] = ()
+    timestamp_ms: int = 0
+    message_id: str | None = None
+    schema_id: int | None = None
+    _group: str | None = field(default=None, init=False, repr=False, compare=False)
+
+    def header(self, name: str) -> bytes | None:
+        """Returns the last value of a header, or None."""
+        return dict(self.headers).get(name)
+
+    @property
+    def routing_key(self) -> str | None:
+        """The routing key, or None."""
+        value = self.header(ROUTING_KEY)
+        return None if value is None else value.decode(errors="replace")
+
+    def process_span(self) -> AbstractContextManager[None]:
+        """Continues the record's OpenTelemetry trace, if any, in a `with` block. A worker does this for its handler."""
+        return _tracing.process_span(self.topic, self.partition, self.offset, self._group, self.headers)
+
+
+@dataclass(slots=True)
+class Job(Record):
+    """A record that is leased to a worker. `attempt` is the number of failed attempts plus one."""
+
+    attempt: int = field(default=1, kw_only=True)
+    _expires: float = field(default=math.inf, init=False, repr=False, compare=False)
+
+    @property
+    def lease_lost(self) -> bool:
+        """Whether another worker may have received the record. A long-running handler should check this and return."""
+        return time.monotonic() >= self._expires
+
+
+@dataclass(frozen=True, kw_only=True)
+class Topic:
+    """A topic with its settings, as in `TopicOptions`. Durations are in seconds. None means unlimited or disabled."""
+
+    name: str
+    id: str
+    partitions: int
+    replication_factor: int
+    retention: float | None
+    retention_bytes: int | None
+    max_batch_bytes: int
+    dedup_window: float | None
+    labels: Mapping[str, str]

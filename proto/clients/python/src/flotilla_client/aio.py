@@ -1,0 +1,273 @@
+"""The asyncio API. Records, options and errors are in `flotilla_client`.
+
+    async with flotilla_client.aio.connect("127.0.0.1:7401") as client:
+        delivery = await client.producer().send("jobs", b"print")
+        print(await delivery)
+
+Open a client, reader or consumer with `async with` or `await`. Otherwise it opens on first use. A cancelled `send` has
+not buffered its record, and a cancelled `poll` has consumed none.
+"""
+
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
+from datetime import datetime
+from typing import Any, Generic, Literal, Self, TypeVar, Unpack
+
+from . import _topics
+from ._consume import offsets as _offsets
+from ._consume.consumer import ConsumerCore
+from ._consume.poller import Poller
+from ._consume.reader import ReaderCore
+from ._modes import Async
+from ._options import ClientOptions, ConsumerOptions, ProducerOptions, ReaderOptions, TopicOptions, WorkerOptions
+from ._produce.batch import Batch
+from ._produce.producer import ProducerCore
+from ._produce.record import Prepared
+from ._queue.worker import WorkerCore
+from ._session import Resource, Session
+from ._types import Data, Duration, Headers, Job, NewRecord, Position, Receipt, Record, Topic, TopicPartition
+
+__all__ = ["Client", "Consumer", "Delivery", "Producer", "Reader", "Worker", "connect"]
+
+_R = TypeVar("_R", bound=Resource)
+_P = TypeVar("_P", bound=Poller)
+
+
+def connect(endpoints: str | Iterable[str] | None = None, **options: Unpack[ClientOptions]) -> "Client":
+    """Connects to a cluster. See `ClientOptions` for TLS, tokens and timeouts.
+
+    `endpoints` lists some of the nodes as HOST:PORT, in a list or separated by commas. The default is FLOTILLA_ENDPOINTS,
+    or else 127.0.0.1:7401. The prefix https:// enables TLS with the system's CAs.
+    """
+    return Client(Session(Async(), endpoints, options))
+
+
+class _Closeable(Generic[_R]):
+    def __init__(self, core: _R) -> None:
+        self._core = core
+
+    async def close(self) -> None:
+        """Closes the object, as at the end of an `async with` block. Closing it again has no effect."""
+        await self._core.close()
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Self:
+        await self._core.enter()
+        return self
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        await self._core.close(error)
+
+
+class Client(_Closeable[Session]):
+    """A connection to a cluster, from `connect`. Tasks can share it.
+
+    Closing it stops its workers, and closes its readers, consumers and producers. This also happens at interpreter exit.
+    """
+
+    def producer(self, **options: Unpack[ProducerOptions]) -> "Producer":
+        """Creates a producer. Reuse it, because batching and ordering are per producer. See `ProducerOptions`."""
+        return Producer(ProducerCore(self._core, options))
+
+    def reader(self, topic: str, **options: Unpack[ReaderOptions]) -> "Reader":
+        """Starts to read a topic without a group. See `ReaderOptions`."""
+        return Reader(ReaderCore(self._core, topic, options))
+
+    def consumer(self, topics: str | Iterable[str], *, group: str, **options: Unpack[ConsumerOptions]) -> "Consumer":
+        """Joins a consumer group, whose members share the partitions of the topics. See `ConsumerOptions`."""
+        return Consumer(ConsumerCore(self._core, topics, group, options))
+
+    def worker(
+        self,
+        topics: str | Iterable[str],
+        *,
+        group: str,
+        handler: Callable[[Job], Awaitable[object]],
+        **options: Unpack[WorkerOptions],
+    ) -> "Worker":
+        """Creates a worker of a queue group, which starts with `Worker.run`. See `WorkerOptions`."""
+        return Worker(WorkerCore(self._core, topics, group, handler, options))
+
+    async def work(
+        self,
+        topics: str | Iterable[str],
+        *,
+        group: str,
+        handler: Callable[[Job], Awaitable[object]],
+        **options: Unpack[WorkerOptions],
+    ) -> None:
+        """Creates a `Worker` and runs it."""
+        await WorkerCore(self._core, topics, group, handler, options).run()
+
+    async def create_topic(self, topic: str, *, exist_ok: bool = False, **options: Unpack[TopicOptions]) -> Topic:
+        """Creates a topic. With `exist_ok`, an existing topic is returned unchanged. See `TopicOptions`."""
+        return await self._core.call(_topics.create, self._core, topic, exist_ok, options)
+
+    async def describe_topic(self, topic: str) -> Topic:
+        """Returns a topic, or raises `NotFoundError`."""
+        return await self._core.call(_topics.describe, self._core, topic)
+
+    async def list_topics(self) -> list[Topic]:
+        """Returns all topics that the caller may describe."""
+        return await self._core.call(_topics.list_all, self._core)
+
+    async def update_topic(self, topic: str, **options: Unpack[TopicOptions]) -> Topic:
+        """Changes the given settings. Adding partitions changes the mapping of keys to partitions."""
+        return await self._core.call(_topics.update, self._core, topic, options)
+
+    async def delete_topic(self, topic: str, *, missing_ok: bool = False) -> None:
+        """Deletes a topic and all its records."""
+        await self._core.call(_topics.delete, self._core, topic, missing_ok)
+
+    async def list_offsets(self, topic: str, at: Literal["earliest", "latest"] | datetime = "latest") -> dict[int, int]:
+        """Returns the offset in each partition at which a read-committed reader with this `start` would begin."""
+        return await self._core.call(_offsets.of_topic, self._core, topic, at)
+
+
+class Producer(_Closeable[ProducerCore]):
+    """An idempotent producer, which stores the records of each partition once and in order. Tasks can share it.
+
+    Closing it flushes it, but for at most 10 seconds after Ctrl-C or a cancellation.
+    """
+
+    async def send(
+        self,
+        topic: str,
+        value: Data | None,
+        *,
+        key: Data | None = None,
+        headers: Headers | None = None,
+        partition: int | None = None,
+        message_id: str | None = None,
+        routing_key: str | None = None,
+        delay: Duration | None = None,
+        ttl: Duration | None = None,
+        timestamp_ms: int | None = None,
+    ) -> "Delivery":
+        """Buffers a record, which is sent in the background. `NewRecord` describes the arguments.
+
+        Waits only for the first lookup of a topic, and while the buffer is full. For high throughput, send many records
+        before you wait for a delivery. The record carries the caller's OpenTelemetry context.
+        """
+        record = Prepared(value, key, headers, message_id, routing_key, delay, ttl, timestamp_ms)
+        await self._core.session.mode.checkpoint()
+        while not (buffered := self._core.try_send(topic, partition, record)):
+            await self._core.ready(topic, partition)
+        return Delivery(self._core, *buffered)
+
+    async def send_batch(
+        self, topic: str, records: Iterable[NewRecord | Data], *, partition: int, expected_offset: int | None = None
+    ) -> "Delivery":
+        """Buffers records that are stored atomically, at consecutive offsets. Returns the delivery of the first.
+
+        With `expected_offset`, the delivery fails with `OffsetConflictError` if the batch would start at another offset.
+        """
+        await self._core.session.mode.checkpoint()
+        buffered = await self._core.send_batch(topic, records, partition, expected_offset)
+        return Delivery(self._core, *buffered)
+
+    async def flush(self, timeout: Duration | None = None) -> None:
+        """Waits for all records sent so far, and raises the first failure that no delivery or flush has raised yet.
+
+        After `timeout`, it raises the built-in `TimeoutError`, and the producer continues to send.
+        """
+        await self._core.flush(timeout)
+
+
+class Delivery:
+    """The pending acknowledgement of a record. Awaiting it is the same as awaiting `result()`."""
+
+    __slots__ = ("_batch", "_core", "_index")
+
+    def __init__(self, core: ProducerCore, batch: Batch, index: int) -> None:
+        self._core, self._batch, self._index = core, batch, index
+
+    def __await__(self) -> Generator[Any, None, Receipt]:
+        return self.result().__await__()
+
+    def done(self) -> bool:
+        """Returns whether the record is stored or has failed."""
+        return self._batch.done
+
+    async def result(self, timeout: Duration | None = None) -> Receipt:
+        """Waits until a majority of the replicas has stored the record, or raises its `FlotillaError`.
+
+        After `timeout`, it raises the built-in `TimeoutError`. Ending the wait does not withdraw the record.
+        """
+        if not self._batch.done:
+            await self._core.wait(self._batch, timeout)
+        return self._core.receipt(self._batch, self._index)
+
+
+class _Records(_Closeable[_P]):
+    async def poll(self, timeout: Duration | None = None, *, max_records: int = 500) -> list[Record]:
+        """Returns records as soon as there are any, or an empty list after `timeout`. Transient errors are retried."""
+        return await self._core.poll(timeout, max_records)
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Record:
+        record = await self._core.next()
+        if record is None:
+            raise StopAsyncIteration
+        return record
+
+
+class Reader(_Records[ReaderCore]):
+    """Reads each partition of a topic in order. Iteration waits for new records until the reader is closed."""
+
+    async def seek(self, partition: int, to: Position) -> None:
+        """Continues a partition at an offset, at a datetime, at "earliest" or at "latest"."""
+        await self._core.seek(partition, to)
+
+    def positions(self) -> dict[int, int]:
+        """Returns the next offset of each partition, which can be the `start` of a later reader."""
+        return self._core.positions()
+
+
+class Consumer(_Records[ConsumerCore]):
+    """A member of a consumer group, for one thread or task. Iteration waits for new records until it is closed.
+
+    Delivery is at least once. Automatic commits cover a record once you request the next records, or close the consumer
+    in the same thread or task. If an exception ends the `async with` block, the last records are delivered again.
+    """
+
+    async def commit(self, offsets: Mapping[TopicPartition, int] | None = None) -> None:
+        """Commits all records returned so far, or else the given offsets of the next records to read.
+
+        Raises `FencedError` if the partitions were lost or reset. You can continue to poll.
+        """
+        await self._core.commit(offsets)
+
+    async def seek(self, partition: TopicPartition, to: Position) -> None:
+        """Continues an assigned partition at an offset, at a datetime, at "earliest" or at "latest"."""
+        await self._core.seek(partition, to)
+
+    def assignment(self) -> list[TopicPartition]:
+        """Returns the member's partitions as of the last poll."""
+        return self._core.assignment()
+
+
+class Worker:
+    """Calls a handler for each job, and extends the job's lease meanwhile. Delivery is at least once.
+
+    Returning from the handler acknowledges the job. An exception is logged, and the job is retried after the group's
+    backoff. Raise `Retry`, `Reject` or `Release` to select an outcome.
+    """
+
+    def __init__(self, core: WorkerCore) -> None:
+        self._core = core
+
+    async def run(self) -> None:
+        """Runs until `stop`, SIGTERM, cancellation or a permanent error. The last two are raised after the shutdown.
+
+        The shutdown releases prefetched jobs and waits for running handlers. After `shutdown_timeout` or a second
+        interruption, it cancels them and releases their jobs too.
+        """
+        await self._core.run()
+
+    def stop(self) -> None:
+        """Starts the shutdown and returns. Handlers, signal handlers and other threads can call it."""
+        self._core.stop()
