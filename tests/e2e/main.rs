@@ -50,6 +50,7 @@ mod mixed_load;
 mod mock;
 mod moved;
 mod nodes;
+mod partitioner;
 mod pause;
 mod produce;
 mod profiles;

@@ -1,1 +1,32 @@
-"""x"""
+"""Fixtures that isolate a test from the environment and give it a fake node."""
+
+import os
+from collections.abc import Iterator
+
+import pytest
+from fake import FakeNode
+
+import flotilla_client as fc
+from flotilla_client._net import routes
+
+
+@pytest.fixture(autouse=True)
+def environment(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in list(os.environ):
+        if name.startswith(("FLOTILLA_", "OTEL_")):
+            monkeypatch.delenv(name)
+
+
+@pytest.fixture
+def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeNode]:
+    monkeypatch.setattr(routes, "REFRESH_INTERVAL", 0.01)
+    monkeypatch.setattr(routes, "UNKNOWN_TOPIC_WAIT", 0.05)
+    with FakeNode() as node:
+        monkeypatch.setenv("FLOTILLA_ENDPOINTS", node.endpoint)
+        yield node
+
+
+@pytest.fixture
+def client(node: FakeNode) -> Iterator[fc.Client]:
+    with fc.connect() as client:
+        yield client

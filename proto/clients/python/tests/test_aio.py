@@ -1,0 +1,85 @@
+"""The asyncio API mirrors the blocking one, and cancellation loses nothing."""
+
+import asyncio
+import inspect
+
+import pytest
+from fake import FakeNode, batch, wait_for
+
+import flotilla_client as fc
+from flotilla_client import aio
+
+
+def test_both_apis_have_the_same_methods_and_parameters() -> None:
+    def surface(kind: type) -> dict[str, object]:
+        return {
+            name: [(one.name, one.kind, one.default) for one in inspect.signature(method).parameters.values()]
+            for name, method in inspect.getmembers(kind)
+            if not name.startswith("_")
+        }
+
+    for name in aio.__all__:
+        assert surface(getattr(aio, name)) == surface(getattr(fc, name))
+
+
+def test_a_full_buffer_blocks_and_a_cancelled_send_buffers_nothing(node: FakeNode) -> None:
+    async def main() -> None:
+        held = node.hold("Produce")
+        async with aio.connect() as client, client.producer(buffer_bytes=1024) as producer:
+            delivery = await producer.send("t", bytes(1024))
+            for waiting in (producer.send("t", "cancelled"), delivery.result(), producer.flush()):
+                with pytest.raises(TimeoutError):
+                    await asyncio.wait_for(waiting, 0.02)
+            held.set()
+            assert (await delivery).offset == 0
+
+    asyncio.run(main())
+    assert node.values() == [bytes(1024)]
+
+
+def test_a_cancelled_close_fails_the_remaining_records(node: FakeNode) -> None:
+    async def main() -> None:
+        node.hold("Produce")
+        async with aio.connect() as client:
+            producer = client.producer()
+            deliveries = [await producer.send_batch("t", ["v"], partition=0) for _ in range(2)]
+            wait_for(lambda: node.requests["Produce"])
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(producer.close(), 0.02)
+            for delivery, was_sent in zip(deliveries, (True, False), strict=True):
+                with pytest.raises(fc.ClosedError) as raised:
+                    await delivery
+                assert raised.value.outcome_unknown is was_sent
+
+    asyncio.run(main())
+
+
+def test_a_cancelled_poll_consumes_nothing(node: FakeNode) -> None:
+    async def main() -> None:
+        node.assign(0)
+        async with aio.connect() as client, client.consumer("t", group="g") as consumer:
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(consumer.poll(), 0.02)
+            node.log[0] = [batch(0, 2)]
+            assert len(await asyncio.create_task(consumer.poll())) == 2
+
+    asyncio.run(main())
+    assert node.commits() == [2]
+
+
+@pytest.mark.parametrize(("shutdown_timeout", "duration", "outcome"), [(600, 0.05, "ACK"), (0, 600, "RELEASE")])
+def test_cancellation_shuts_a_worker_down(node: FakeNode, shutdown_timeout: int, duration: float, outcome: str) -> None:
+    async def main() -> None:
+        async def handler(job: fc.Job) -> None:
+            wait_for(lambda: "EXTEND" in node.outcomes(b"a"))  # Blocks the event loop.
+            task.cancel()
+            await asyncio.sleep(duration)
+
+        node.enqueue(b"a")
+        async with aio.connect() as client:
+            task = asyncio.create_task(client.work("t", group="g", handler=handler, lease=1, shutdown_timeout=shutdown_timeout))
+            with pytest.raises(asyncio.CancelledError):
+                await task
+
+    asyncio.run(main())
+    assert node.outcomes(b"a")[-1] == outcome

@@ -1,0 +1,99 @@
+"""Invalid arguments, and the sources of connection settings."""
+
+import asyncio
+import pickle
+from collections.abc import Callable
+from datetime import datetime
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+from fake import FakeNode
+
+import flotilla_client as fc
+
+INVALID: list[tuple[str, dict[str, Any], str]] = [
+    ("connect", {"endpoints": "127.0.0.1:99999"}, "99999.*65535"),
+    ("connect", {"endpoints": []}, "at least one"),
+    ("connect", {"token": "Bearer secret"}, "only the token"),
+    ("connect", {"token": "secret", "token_file": "f"}, "only one"),
+    ("connect", {"token_file": "eyJsecret"}, "expected the path"),
+    ("connect", {"token_file": "/dev/zero"}, "1 MiB"),
+    ("connect", {"cafile": __file__}, "no certificate"),
+    ("connect", {"cert_key": __file__}, "set both"),
+    ("connect", {"timeout": float("nan")}, "nan"),
+    ("producer", {"compression": "gzip"}, "gzip.*lz4"),
+    ("producer", {"linger": 5}, "linger.*batch_bytes"),
+    ("producer", {"batch_bytes": 1}, "1024 to 8388608"),
+    ("send", {"topic": "a b"}, "'a b'.*249"),
+    ("send", {"topic": "missing"}, "create it first"),
+    ("send", {"value": {"a": 1}}, "json.dumps"),
+    ("send", {"value": bytes(1 << 20), "key": "k"}, "1048577.*1048576"),
+    ("send", {"key": 7}, "key is 7"),
+    ("send", {"partition": 1}, "0 to 0"),
+    ("send", {"partition": -1}, "is -1"),
+    ("send", {"headers": ["ab"]}, "pairs"),
+    ("send", {"headers": [("a", "")] * 1001}, "1001.*1000"),
+    ("send", {"message_id": ""}, "at least one character"),
+    ("send", {"delay": "30s"}, "seconds or a timedelta"),
+    ("send", {"delay": 5, "ttl": 5}, "more than the delay"),
+    ("send_batch", {"records": "text"}, "a list"),
+    ("send_batch", {"records": []}, "1 to 10000"),
+    ("reader", {"start": "end"}, "latest"),
+    ("reader", {"start": datetime(2020, 1, 1)}, "time zone"),
+    ("reader", {"partitions": []}, "number of partitions"),
+    ("reader", {"start": {3: 0}}, "no partition 3"),
+    ("consumer", {"auto_commit": "false"}, "True or False"),
+    ("consumer", {"on_revoke": lambda: None}, r"on_revoke\(partitions\)"),
+    ("work", {"topics": "missing"}, "create it first"),
+    ("work", {"concurrency": 0}, "1 to 10000"),
+    ("work", {"lease": 0.5}, "1 to 43200"),
+    ("work", {"handler": asyncio.sleep}, "flotilla_client.aio"),
+    ("work", {"handler": lambda job: (yield)}, "does not yield"),
+    ("create_topic", {"partitions": 0}, "1 to 10000"),
+]
+
+
+def test_invalid_arguments_report_the_value_and_the_remedy(node: FakeNode, client: fc.Client) -> None:
+    calls: dict[str, Callable[..., object]] = {
+        "connect": fc.connect,
+        "producer": client.producer,
+        "send": partial(client.producer().send, topic="t", value="v"),
+        "send_batch": partial(client.producer().send_batch, "t", partition=0),
+        "reader": partial(client.reader, "t"),
+        "consumer": partial(client.consumer, "t", group="g"),
+        "work": partial(client.work, topics="t", group="g", handler=print),
+        "create_topic": partial(client.create_topic, "t"),
+    }
+    for call, arguments, message in INVALID:
+        with pytest.raises((TypeError, fc.InvalidArgumentError, fc.NotFoundError), match=message) as raised:
+            calls[call](**arguments)
+        assert "secret" not in str(raised.value)
+        assert str(pickle.loads(pickle.dumps(raised.value))) == str(raised.value)
+    assert list(node.requests) == ["GetMetadata"]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_rotated_token_file_is_reloaded(node: FakeNode, tmp_path: Path, encoding: str) -> None:
+    file = tmp_path / "token"
+    file.write_text("old")
+    with fc.connect(token_file=file) as client:
+        file.write_text("new\r\n", encoding)
+        node.token = "new"
+        assert client.producer().send("t", "v").result().offset == 0
+
+
+def test_arguments_precede_variables_and_the_profile(node: FakeNode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def sent(token: str | None = None) -> str:
+        fc.connect(token=token).close()
+        return node.headers["authorization"]
+
+    (tmp_path / "flotilla").mkdir()
+    (tmp_path / "token").write_text("profile")
+    (tmp_path / "flotilla/config.toml").write_text(f"[profiles.p]\ntoken_file = '{tmp_path}/token'")
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setenv("FLOTILLA_PROFILE", "p")
+    assert sent() == "Bearer profile"
+    monkeypatch.setenv("FLOTILLA_TOKEN", "variable")
+    assert (sent(), sent("argument")) == ("Bearer variable", "Bearer argument")

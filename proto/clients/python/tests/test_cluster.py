@@ -1,0 +1,155 @@
+"""The package against three real nodes and the Rust client of the CLI."""
+
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
+from itertools import islice
+from pathlib import Path
+from typing import Any
+
+import pytest
+from cluster import Cluster
+from fake import wait_for
+
+import flotilla_client as fc
+
+pytestmark = pytest.mark.skipif("FLOTILLA_BIN" not in os.environ, reason="requires the programs in $FLOTILLA_BIN/plain")
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    cluster = Cluster(tmp_path_factory.mktemp("cluster"))
+    try:
+        cluster.control("up")
+        yield cluster
+    finally:
+        cluster.control("down")
+
+
+@pytest.fixture
+def client(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[fc.Client]:
+    for name, value in cluster.variables.items():
+        monkeypatch.setenv(name, value)
+    with fc.connect() as client:
+        yield client
+
+
+def test_the_readme_examples_run(client: fc.Client) -> None:
+    worker, consumer = re.findall(r"```python\n(.*?)```", (Path(__file__).parents[1] / "README.md").read_text(), re.DOTALL)
+    for example in (worker, consumer):
+        with subprocess.Popen([sys.executable, "-uc", example], stdout=subprocess.PIPE, text=True) as child:
+            try:
+                assert child.stdout and "b'print'" in child.stdout.readline()
+            finally:
+                child.terminate()
+
+
+def test_credentials_are_verified(cluster: Cluster, client: fc.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    with pytest.raises(fc.AuthenticationError):
+        fc.connect(token="wrong")
+    with pytest.raises(fc.UnavailableError, match="cafile"):
+        fc.connect(cafile=cluster.directory / "billing.crt")
+    monkeypatch.delenv("FLOTILLA_TOKEN")
+    monkeypatch.setenv("FLOTILLA_CERT", str(cluster.directory / "billing.crt"))
+    monkeypatch.setenv("FLOTILLA_CERT_KEY", str(cluster.directory / "billing.key"))
+    with fc.connect() as billing, pytest.raises(fc.PermissionDeniedError, match="billing"):
+        billing.create_topic("denied")
+
+
+def test_topic_administration(client: fc.Client) -> None:
+    topic = client.create_topic("admin", partitions=1, retention=60, dedup_window=5, labels={"team": "a"})
+    assert (topic.retention, topic.dedup_window, topic.labels) == (60, 5, {"team": "a"})
+    assert client.create_topic("admin", exist_ok=True) == topic
+    assert topic in client.list_topics()
+    with pytest.raises(fc.AlreadyExistsError):
+        client.create_topic("admin")
+    topic = client.update_topic("admin", retention=None, dedup_window=None, retention_bytes=4096, labels={"b": "c"})
+    assert (topic.retention, topic.dedup_window, topic.retention_bytes, topic.labels) == (None, None, 4096, {"b": "c"})
+    client.update_topic("admin", partitions=2)
+    assert client.list_offsets("admin", datetime.now(UTC)) == {0: 0, 1: 0}
+    client.delete_topic("admin")
+    client.delete_topic("admin", missing_ok=True)
+    with pytest.raises(fc.NotFoundError):
+        client.describe_topic("admin")
+
+
+@pytest.mark.parametrize("codec", ["none", "lz4", "zstd"])
+def test_rust_and_python_read_each_others_records(cluster: Cluster, client: fc.Client, codec: Any) -> None:
+    value = "compressible" * 30_000
+    client.create_topic(codec, partitions=3)
+    cluster.cli(f"produce {codec} --key order-7 --compression {codec}", value)
+    assert client.producer(compression=codec).send(codec, value, key="order-7").result().offset == 1
+    assert [record.value for record in islice(client.reader(codec), 2)] == [value.encode()] * 2
+    assert cluster.cli(f"consume {codec} --until-end -f %v\\n").split() == [value] * 2
+
+
+def test_a_conditional_batch_above_grpcs_default_limit(client: fc.Client) -> None:
+    client.create_topic("large", partitions=1, max_batch_bytes=8 << 20)
+    producer, values = client.producer(), [os.urandom(1 << 20) for _ in range(5)]
+    producer.send_batch("large", values, partition=0, expected_offset=0)
+    with pytest.raises(fc.OffsetConflictError) as raised:
+        producer.send_batch("large", ["late"], partition=0, expected_offset=0).result()
+    assert raised.value.metadata["actual_offset"] == "5"
+    assert [record.value for record in client.reader("large").poll()] == values
+
+
+def test_message_ids_filters_delays_and_dead_letters(client: fc.Client) -> None:
+    client.create_topic("orders", partitions=1, dedup_window=600)
+    producer, only_eu, seen = client.producer(), 'route("eu.#")', []
+    producer.send("orders", "delayed", routing_key="eu.new", delay=3600)
+    sent = [producer.send("orders", id, message_id=id, routing_key=f"{id}.paid") for id in ("us", "eu", "us", "eu")]
+    assert [delivery.result().offset for delivery in sent] == [1, 2, 1, 2]
+    for source in (client.reader("orders", filter=only_eu), client.consumer("orders", group="eu", filter=only_eu)):
+        assert [(record.offset, record.routing_key) for record in islice(source, 2)] == [(0, "eu.new"), (2, "eu.paid")]
+
+    def handler(job: fc.Job) -> None:
+        seen.append((job.value, job.attempt))
+        if job.attempt == 1:
+            raise fc.Retry(delay=0)
+        worker.stop()
+        raise fc.Reject("invalid")
+
+    client.create_topic("orders.billing.dlq", partitions=1)
+    worker = client.worker("orders", group="billing", handler=handler, filter=only_eu)
+    worker.run()
+    assert seen == [(b"eu", 1), (b"eu", 2)]
+    assert next(client.reader("orders.billing.dlq")).value == b"eu"
+
+
+def test_no_record_is_lost_when_a_member_joins_and_a_leader_is_killed(cluster: Cluster, client: fc.Client) -> None:
+    client.create_topic("events", partitions=3, replication_factor=3)
+    producer, values = client.producer(), [b"%04d" % number for number in range(900)]
+    handled: set[bytes | None] = set()
+    consumed: set[bytes | None] = set()
+
+    def send(part: list[bytes]) -> None:
+        for value in part:
+            producer.send("events", value, partition=int(value) % 3)
+
+    def join() -> None:
+        member = client.consumer("events", group="members")
+        running.append(pool.submit(lambda: consumed.update(record.value for record in member)))
+        wait_for(member.assignment)
+
+    with ThreadPoolExecutor() as pool, client:
+        running = [pool.submit(client.work, "events", group="workers", handler=lambda job: handled.add(job.value))]
+        reader = client.reader("events")
+        join()
+        send(values[:300])
+        join()
+        leader = client._core.routes.topics["events"][0].endpoint
+        send(values[300:600])
+        cluster.control("kill", str(int(leader.split(":")[1]) - cluster.port + 1))
+        send(values[600:])
+        producer.flush()
+        assert client.list_offsets("events") == {0: 300, 1: 300, 2: 300}
+        records = list(islice(reader, len(values)))
+        for partition in range(3):
+            assert [record.value for record in records if record.partition == partition] == values[partition::3]
+        wait_for(lambda: handled == consumed == set(values) or any(future.done() for future in running))
+    assert [future.result() for future in running] == [None] * 3
+    assert handled == consumed == set(values)

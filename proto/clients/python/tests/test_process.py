@@ -1,0 +1,65 @@
+"""Signals, interpreter exit and fork, in child processes."""
+
+import signal
+import subprocess
+import sys
+
+import pytest
+from fake import FakeNode, wait_for
+
+# A shell starts background commands with SIGINT ignored.
+PRELUDE = "import asyncio, os, signal, flotilla_client as fc\nsignal.signal(signal.SIGINT, signal.default_int_handler)\n"
+WORKERS = {
+    "blocking": "fc.connect().work('t', group='g', handler=lambda job: input('started\\n'))",
+    "aio": "asyncio.run(fc.aio.connect().work('t', group='g', handler=lambda job: asyncio.to_thread(input, 'started\\n')))",
+}
+UNFLUSHED = {
+    "blocking": "fc.connect().producer().send('t', 'v')",
+    "aio": "asyncio.run(fc.aio.connect().producer().send('t', 'v'))",
+    "multiprocessing": """
+import multiprocessing
+multiprocessing.get_context("fork").Process(target=lambda: fc.connect().producer().send('t', 'v')).start()
+""",
+}
+FORK = """
+client = fc.connect()
+producer, reader = client.producer(), client.reader("t")
+delivery = producer.send("t", "before")
+if not os.fork():
+    for call in (lambda: producer.send("t", "child"), producer.flush, reader.poll, client.list_topics, fc.connect):
+        try:
+            call()
+        except fc.ClosedError as error:
+            print("spawn" in str(error), flush=True)
+    raise SystemExit
+print(os.wait()[1])
+producer.send("t", "after")
+"""
+
+
+def start(program: str) -> subprocess.Popen[str]:
+    return subprocess.Popen([sys.executable, "-c", PRELUDE + program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+
+@pytest.mark.parametrize("api", WORKERS)
+@pytest.mark.parametrize(("number", "status"), [(signal.SIGTERM, 0), (signal.SIGINT, -signal.SIGINT)])
+def test_a_signal_releases_waiting_jobs_and_finishes_running_ones(node: FakeNode, api: str, number: int, status: int) -> None:
+    node.enqueue(b"running", b"waiting")
+    with start("fc._queue.dispatcher.PREFETCH_WAIT_MAX = 600\n" + WORKERS[api]) as child:
+        assert child.stdout and child.stdout.readline() == "started\n"
+        child.send_signal(number)
+        wait_for(lambda: node.outcomes(b"waiting"))
+        child.communicate("\n")
+    assert (child.returncode, node.outcomes(b"running"), node.outcomes(b"waiting")) == (status, ["ACK"], ["UNPROCESSED"])
+
+
+@pytest.mark.parametrize("api", UNFLUSHED)
+def test_buffered_records_are_flushed_at_exit(node: FakeNode, api: str) -> None:
+    with start(UNFLUSHED[api]) as child:
+        assert (child.wait(), node.values()) == (0, [b"v"])
+
+
+def test_a_forked_child_raises_and_the_parent_continues(node: FakeNode) -> None:
+    with start(FORK) as child:
+        assert child.communicate()[0].split() == ["True"] * 5 + ["0"]
+    assert node.values() == [b"before", b"after"]

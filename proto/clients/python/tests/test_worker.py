@@ -1,0 +1,117 @@
+"""Outcomes, leases and shutdown."""
+
+import asyncio
+import sys
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from fake import LOST, FakeNode, error, wait_for
+
+import flotilla_client as fc
+
+
+def run_one(client: fc.Client, handler: Callable[[fc.Job], object]) -> fc.FlotillaError | None:
+    results = []
+
+    def on_settled(job: fc.Job, failure: fc.FlotillaError | None) -> None:
+        results.append(failure)
+        worker.stop()
+
+    worker = client.worker("t", group="g", handler=handler, on_settled=on_settled)
+    worker.run()
+    return results[0]
+
+
+@pytest.mark.parametrize(
+    ("raised", "expected"),
+    [
+        (None, ("ACK", "", 0)),
+        (ValueError("bad \udc80"), ("RETRY", "ValueError: bad ?", 0)),
+        (asyncio.CancelledError(), ("RETRY", "CancelledError: ", 0)),
+        (fc.Retry("later", delay=7), ("RETRY", "later", 7)),
+        (fc.Reject("€" * 1000), ("REJECT", "€" * 333, 0)),
+        (fc.Release(), ("RELEASE", "", 0)),
+    ],
+)
+def test_the_handler_selects_the_outcome(node: FakeNode, client: fc.Client, raised: Any, expected: Any) -> None:
+    def handler(job: fc.Job) -> None:
+        if raised:
+            raise raised
+
+    node.enqueue(b"a")
+    assert run_one(client, handler) is None
+    [settlement] = node.requests["Settle"]
+    assert (*node.outcomes(b"a"), settlement.reason, settlement.delay.seconds) == expected
+
+
+@pytest.mark.parametrize(("handler", "raised"), [(lambda _: sys.exit(3), SystemExit), (lambda _: asyncio.sleep(0), TypeError)])
+def test_a_handler_that_cannot_complete_stops_the_worker(node: FakeNode, client: fc.Client, handler: Any, raised: Any) -> None:
+    node.enqueue(b"a")
+    with pytest.raises(raised):
+        client.work("t", group="g", handler=handler)
+    assert node.outcomes(b"a") == ["RELEASE"]
+
+
+def test_a_blocked_handler_keeps_its_lease_and_releases_prefetched_jobs(node: FakeNode, client: fc.Client) -> None:
+    node.group = {"custom_policy": {"lease_duration": {"seconds": 1}}}
+    node.enqueue(b"a", b"b")
+    run_one(client, lambda _: wait_for(lambda: len(node.outcomes(b"a")) >= 2))
+    assert (node.outcomes(b"a")[:2], node.outcomes(b"b")) == (["EXTEND", "EXTEND"], ["UNPROCESSED"])
+
+
+@pytest.mark.parametrize(
+    ("retried", "is_unknown"),
+    [
+        (error("INVALID_RECORD_STATE", applied="true"), None),
+        (error("NOT_LEADER", "REFRESH_METADATA"), None),
+        (error("INVALID_RECORD_STATE", applied="false"), False),
+        (error("INVALID_RECORD_STATE", state="SETTLED"), True),
+        (error("LEASE_EXPIRED"), False),
+    ],
+)
+def test_a_settlement_is_retried_on_a_new_stream(node: FakeNode, client: fc.Client, retried: Any, is_unknown: Any) -> None:
+    node.enqueue(b"a")
+    node.script["Settle"] += [LOST, retried]
+    failure = run_one(client, lambda _: None)
+    assert (failure and failure.outcome_unknown) is is_unknown
+    assert node.requests["Open"][1].held == [b"a"]
+
+
+def test_a_job_starts_only_after_its_confirmation(node: FakeNode, client: fc.Client) -> None:
+    node.enqueue(b"expired", confirm_start=True)
+    node.enqueue(b"valid", confirm_start=True)
+    node.script["Settle"].append(error("LEASE_EXPIRED"))
+    seen = []
+    run_one(client, lambda job: seen.append((job.value, node.outcomes(b"valid"))))
+    assert seen == [(b"valid", ["EXTEND"])]
+
+
+def test_a_handler_sees_that_its_lease_is_lost(node: FakeNode, client: fc.Client) -> None:
+    def handler(job: fc.Job) -> None:
+        assert not job.lease_lost
+        node.pushed.put({"lease_lost": {"delivery_ids": [b"a"]}})
+        wait_for(lambda: job.lease_lost)
+
+    node.enqueue(b"a")
+    run_one(client, handler)
+    assert node.outcomes(b"a") == ["ACK"]
+
+
+def test_the_shutdown_timeout_releases_running_jobs(node: FakeNode, client: fc.Client) -> None:
+    def handler(job: fc.Job) -> None:
+        worker.stop()
+        wait_for(lambda: job.lease_lost)
+
+    node.enqueue(b"a")
+    worker = client.worker("t", group="g", handler=handler, shutdown_timeout=0)
+    worker.run()
+    assert node.outcomes(b"a") == ["RELEASE"]
+
+
+@pytest.mark.parametrize("options", [{"canary": True}, {"filter": "has(key)"}])
+def test_an_option_that_the_node_ignores_is_an_error(node: FakeNode, client: fc.Client, options: Any) -> None:
+    node.enqueue(b"a")
+    with pytest.raises(fc.UnsupportedError):
+        client.work("t", group="g", handler=print, **options)
+    assert node.jobs
