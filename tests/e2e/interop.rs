@@ -1,4 +1,4 @@
-//! A client in Python, made from the contract alone, and OpenTelemetry's own SDK: records join their traces.
+//! The Python package and OpenTelemetry's own SDK: records join their traces.
 
 use crate::traces::{PRODUCE, TOPIC, assert_replicated, cluster, is_whole, services, settings};
 use flotilla_proto::v1;
@@ -15,7 +15,10 @@ use std::process::{Command, Stdio};
 fn run(python: &Path, program: &str, arguments: &[&str]) -> Value {
     let path = flotilla_tests::root().join("tests/interop").join(program);
     let mut command = Command::new(python);
-    command.arg(path).args(arguments);
+    command
+        .arg(path)
+        .args(arguments)
+        .env("PYTHONPATH", flotilla_tests::root().join("proto/clients/python/src"));
     told(&mut command, program)
 }
 

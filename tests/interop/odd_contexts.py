@@ -10,8 +10,7 @@ import json
 import sys
 from collections.abc import Mapping
 
-import batch
-from node import Leader, reason
+from leader import Leader
 
 TRACE = "12345678901234567890123456789012"
 SPAN = "1234567890123456"
@@ -64,25 +63,24 @@ ODD = {
 
 
 def main(nodes: str, topic: str) -> None:
-    leader = Leader(nodes.split(","), topic)
+    leader = Leader(nodes, topic)
 
-    def produce(name: str, headers: Mapping[str, str], context: Mapping[str, str] | None) -> None:
-        answer = leader.produce(batch.of_one(name.encode(), headers), context)
-        if reason(answer):
-            sys.exit(f"odd_contexts: {name}: refused: {answer.error}")
+    def produce(name: str, headers: Mapping[str, str], traceparent: str) -> None:
+        if reason := leader.produce(headers, traceparent):
+            sys.exit(f"odd_contexts: {name}: rejected: {reason}")
 
     counted = 0
     for name, text in (MALFORMED | MALFORMED_FIELDS).items():
-        produce(name, {}, {"traceparent": text})
-        produce(name, {"traceparent": text}, None)
+        produce(name, {}, text)
+        produce(name, {"traceparent": text}, "")
         counted += 2
     for text in MALFORMED.values():
-        leader.look(text)
+        leader.node_id({"traceparent": text})
         counted += 1
     odd = {}
     for number, (name, text) in enumerate(ODD.items(), 1):
         odd[name] = f"{0x0DD << 96 | number:032x}"
-        produce(name, {}, {"traceparent": text.format(odd[name], SPAN)})
+        produce(name, {}, text.format(odd[name], SPAN))
     print(json.dumps({"malformed": counted, "trace": TRACE, "parent": SPAN, "odd": odd}))
 
 

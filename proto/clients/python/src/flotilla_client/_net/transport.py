@@ -19,6 +19,8 @@ M = TypeVar("M", bound=Message)
 _Metadata = tuple[tuple[str, str], ...]
 
 _CONNECT_TIMEOUT = 2
+# The calls that continue the application's trace. A produce request has its context in the message.
+_TRACED = ("Admin/", "Groups/CommitOffsets")
 # By default, a node serves 256 calls per connection. Further ones would wait behind long polls.
 _CALLS_PER_CHANNEL = 100
 _CHANNEL_OPTIONS = (
@@ -53,6 +55,8 @@ class Transport:
     async def call(self, endpoint: str, method: str, request: Message, response: type[M], timeout: float) -> M:
         """Sends one attempt."""
         async with self._channel(endpoint) as (channel, metadata):
+            if method.startswith(_TRACED):
+                metadata += tuple(_tracing.current().items())
             stub: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(f"/flotilla.v1.{method}")
             return response.FromString(await stub(request.SerializeToString(), timeout=timeout, metadata=metadata))
 
@@ -109,7 +113,7 @@ class Transport:
         calls = self._channels.setdefault(endpoint, {})
         channel = next((channel for channel in calls if calls[channel] < _CALLS_PER_CHANNEL), None) or self._open(endpoint)
         token = self.settings.token.get()
-        headers = {"authorization": token and f"Bearer {token}", "flotilla-cluster-id": self.cluster_id, **_tracing.current()}
+        headers = {"authorization": token and f"Bearer {token}", "flotilla-cluster-id": self.cluster_id}
         calls[channel] = calls.get(channel, 0) + 1
         try:
             if channel.get_state() != grpc.ChannelConnectivity.READY:
