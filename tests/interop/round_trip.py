@@ -43,12 +43,12 @@ def main(nodes: str, topic: str, collector: str, trace_id: str) -> None:
     leader = Leader(nodes, topic)
     caller = dict(CALLER, traceparent=CALLER["traceparent"].format(int(trace_id, 16)))
     told: dict[str, object] = {"leader": leader.node_id({}), "spoiled": leader.produce({}, corrupt=True)}
-    with flotilla_client.connect(nodes) as client:
-        with (
-            tracer.start_as_current_span("checkout", context=W3C.extract(caller), kind=SpanKind.SERVER),
-            tracer.start_as_current_span(f"create {topic}", kind=SpanKind.PRODUCER) as create,
-        ):
-            told["offset"] = offset = client.producer().send(topic, b"from Python").result().offset
+    with (
+        flotilla_client.connect(nodes) as client,
+        tracer.start_as_current_span("checkout", context=W3C.extract(caller), kind=SpanKind.SERVER),
+        tracer.start_as_current_span(f"create {topic}", kind=SpanKind.PRODUCER) as create,
+    ):
+        told["offset"] = offset = client.producer().send(topic, b"from Python").result().offset
 
     # The package's readers prefetch outside any span, so a single call tests the context of a fetch.
     with tracer.start_as_current_span(f"receive {topic}", kind=SpanKind.CLIENT, links=[Link(create.get_span_context())]):

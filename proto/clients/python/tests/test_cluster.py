@@ -67,6 +67,8 @@ def test_topic_administration(client: fc.Client) -> None:
     assert topic in client.list_topics()
     with pytest.raises(fc.AlreadyExistsError):
         client.create_topic("admin")
+    with fc.connect(timeout=3600) as patient, pytest.raises(fc.FlotillaError, match="replication factor 5"):
+        patient.create_topic("wide", replication_factor=5)
     topic = client.update_topic("admin", retention=None, dedup_window=None, retention_bytes=4096, labels={"b": "c"})
     assert (topic.retention, topic.dedup_window, topic.retention_bytes, topic.labels) == (None, None, 4096, {"b": "c"})
     client.update_topic("admin", partitions=2)

@@ -115,3 +115,11 @@ def test_an_option_that_the_node_ignores_is_an_error(node: FakeNode, client: fc.
     with pytest.raises(fc.UnsupportedError):
         client.work("t", group="g", handler=print, **options)
     assert node.jobs
+
+
+@pytest.mark.parametrize(("callback", "outcome"), [("handler", "RELEASE"), ("on_settled", "ACK")])
+def test_a_callback_can_close_the_client(node: FakeNode, client: fc.Client, callback: str, outcome: str) -> None:
+    node.enqueue(b"a")
+    options: dict[str, Any] = {"handler": print, callback: lambda *_: client.close()}
+    client.work("t", group="g", shutdown_timeout=3600, **options)
+    assert node.outcomes(b"a") == [outcome]

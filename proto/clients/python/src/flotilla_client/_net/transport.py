@@ -68,7 +68,9 @@ class Transport:
             try:
                 return await self.call(self.preferred, method, request, response, timeout)
             except FlotillaError as error:
-                if error.outcome_unknown and not idempotent:
+                # Only an operator can add nodes or raise a limit, so waiting would only delay the error.
+                needs_operator = error.reason in ("NOT_ENOUGH_REPLICAS", "QUOTA_EXCEEDED") and method.startswith("Admin/")
+                if needs_operator or (error.outcome_unknown and not idempotent):
                     raise
                 await backoff.retry(error)
 

@@ -103,6 +103,7 @@ class Dispatcher:
             await self._tasks.close()
             for stream in self._streams:
                 stream.leases.abandon("the stream to the leader has failed")
+            self._progressed.notify()
 
     def _is_drained(self) -> bool:
         return all(stream.has_ended or not (stream.leases.held or stream.is_withdrawing) for stream in self._streams)

@@ -52,6 +52,7 @@ class Stream:
         topic_id = ""
         try:
             while True:
+                started = time.monotonic()
                 try:
                     async with self._session.routes.leader(self.leases.source) as leader:
                         if topic_id != leader.topic_id:
@@ -61,6 +62,8 @@ class Stream:
                             await self._exchange(call)
                 except FlotillaError as error:
                     self.is_withdrawing = False
+                    if time.monotonic() > started + 2 * ATTEMPT_TIMEOUT:
+                        self._backoff.reset()  # The stream was healthy, but idle.
                     await (self._backoff.wait if error.action == "REJOIN" else self._backoff.retry)(error)
         finally:
             self.has_ended = True

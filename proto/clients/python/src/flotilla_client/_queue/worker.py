@@ -52,7 +52,9 @@ class WorkerCore(Resource):
         self._dispatcher = Dispatcher(session, group, options, self._report, self._fail)
         self._changed = Signal()
         self._settled: deque[tuple[Job, FlotillaError | None]] = deque()
-        self._slots: set[int] = set()
+        # The threads or tasks of the handlers, and that of `run`.
+        self._slots: set[object] = set()
+        self._runner: object = None
         self._failure: BaseException | None = None
         self._signalled_at: float | None = None
         self._is_aborted = False
@@ -67,14 +69,14 @@ class WorkerCore(Resource):
         self.check()
         if self.opened:
             raise RuntimeError("the worker is already running; set concurrency to run more handlers")
-        self.opened = True
+        self.opened, self._runner = True, self._mode.caller()
         self.session.resources.add(self)
         tasks: list[asyncio.Task[None]] = []
         with sigterm.handled_by(self._on_sigterm) if self._handles_sigterm else nullcontext():
             try:
                 _runtime.post(self._dispatcher.start, self._topics)
-                for slot in range(self._dispatcher.concurrency):
-                    if task := self._mode.spawn(self._run_slot(slot)):
+                for _ in range(self._dispatcher.concurrency):
+                    if task := self._mode.spawn(self._run_slot()):
                         tasks.append(task)
                 await self._supervise(lambda: self._dispatcher.is_stopping)
             finally:
@@ -108,14 +110,18 @@ class WorkerCore(Resource):
 
     async def _close(self, cause: BaseException | None) -> None:
         self.stop()
+        # The modes differ if the interpreter is exiting, and the event loop of `run` has ended.
         if self.session.mode is self._mode:
-            await self._mode.until(self._changed, lambda: self.closed, self._shutdown_timeout + 2 * CLOSE_TIMEOUT)
-        else:  # The interpreter is exiting, and the event loop of `run` has ended.
-            await self.session.call(self._dispatcher.close)
+            caller = self._mode.caller()
+            if caller is self._runner or caller in self._slots:  # A callback or signal handler cannot wait for itself.
+                await self._mode.until(self._changed, lambda: self._slots <= {caller}, self._shutdown_timeout)
+            else:
+                await self._mode.until(self._changed, lambda: self.closed, self._shutdown_timeout + 2 * CLOSE_TIMEOUT)
+        await self.session.call(self._dispatcher.close)
 
-    async def _run_slot(self, slot: int) -> None:
+    async def _run_slot(self) -> None:
         dispatcher = self._dispatcher
-        self._slots.add(slot)
+        self._slots.add(slot := self._mode.caller())
         try:
             while not dispatcher.is_stopping:
                 if lease := dispatcher.take():
