@@ -59,7 +59,8 @@ def test_buffered_records_are_flushed_at_exit(node: FakeNode, api: str) -> None:
         assert (child.wait(), node.values()) == (0, [b"v"])
 
 
-def test_a_forked_child_raises_and_the_parent_continues(node: FakeNode) -> None:
+def test_a_forked_child_raises_and_the_parent_continues(node: FakeNode, capfd: pytest.CaptureFixture[str]) -> None:
     with start(FORK) as child:
         assert child.communicate()[0].split() == ["True"] * 5 + ["0"]
     assert node.values() == [b"before", b"after"]
+    assert "fork_posix" not in capfd.readouterr().err, "gRPC's fork handlers are enabled"
