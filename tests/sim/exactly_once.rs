@@ -36,7 +36,8 @@ pub async fn audit(
             }
         }
     }
-    let letters = dead_letters(admin, &pipeline.group, &pipeline.input).await?;
+    let letters = dead_letters(admin, &pipeline.group, &pipeline.input).await;
+    let letters = letters.map_err(|why| format!("the dead letters cannot be listed: {why}"))?;
     println!(
         "processors: {} records, {} results, {} dead letters",
         inputs.len(),

@@ -49,7 +49,7 @@ pub fn admit_move(cluster: &Cluster, shard: ShardId, to: &[NodeId]) -> bool {
 /// The dead-letter topic gets as many replicas as its source has, and could be created on a disk that was just wiped.
 fn lacks_dead_letter_topic(cluster: &Cluster) -> bool {
     let mut running = cluster.ids().into_iter().filter_map(|node| cluster.running(node));
-    cluster.params.workers > 0
+    cluster.params.workers + cluster.params.processors > 0
         && !running
             .any(|(broker, _)| broker.routes().topics.keys().any(|name| name.as_str().contains(".dlq")))
 }
