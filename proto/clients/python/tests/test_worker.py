@@ -123,3 +123,12 @@ def test_a_callback_can_close_the_client(node: FakeNode, client: fc.Client, call
     options: dict[str, Any] = {"handler": print, callback: lambda *_: client.close()}
     client.work("t", group="g", shutdown_timeout=3600, **options)
     assert node.outcomes(b"a") == [outcome]
+
+
+@pytest.mark.parametrize(
+    ("returned", "expected"), [(fc.Retry(), "RETRY"), (fc.Reject("bad"), "REJECT"), (fc.Release, "RELEASE"), (False, "ACK")]
+)
+def test_a_returned_outcome_counts_as_raised(node: FakeNode, client: fc.Client, returned: object, expected: str) -> None:
+    node.enqueue(b"a")
+    run_one(client, lambda _: returned)
+    assert node.outcomes(b"a") == [expected]

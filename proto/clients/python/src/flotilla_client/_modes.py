@@ -78,8 +78,8 @@ class Mode(ABC):
         """Returns the current thread or task."""
 
     @abstractmethod
-    async def resolve(self, result: object) -> None:
-        """Completes the call of a callback that has returned `result`."""
+    async def resolve(self, result: object) -> object:
+        """Completes the call of a callback that has returned `result`, and returns its value."""
 
     @abstractmethod
     async def checkpoint(self) -> None:
@@ -102,10 +102,11 @@ class Blocking(Mode):
         if inspect.iscoroutinefunction(function):
             raise _check.wrong_type(what, function, self._EXPECTED)
 
-    async def resolve(self, result: object) -> None:
+    async def resolve(self, result: object) -> object:
         if inspect.iscoroutine(result):
             result.close()
             raise NotAwaitedError(f"the callback returned a coroutine, expected {self._EXPECTED}")
+        return result
 
     def caller(self) -> object:
         return threading.current_thread()
@@ -139,9 +140,8 @@ class Async(Mode):
     def caller(self) -> object:
         return asyncio.current_task()
 
-    async def resolve(self, result: object) -> None:
-        if inspect.isawaitable(result):
-            await result
+    async def resolve(self, result: object) -> object:
+        return await result if inspect.isawaitable(result) else result
 
     async def checkpoint(self) -> None:
         if time.monotonic() >= self._yield_at:

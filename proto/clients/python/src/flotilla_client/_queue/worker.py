@@ -158,7 +158,7 @@ class WorkerCore(Resource):
             with job.process_span() if job.headers else _NO_SPAN:
                 try:
                     if (result := self._handler(job)) is not None:
-                        await self._mode.resolve(result)
+                        _raise_if_outcome(await self._mode.resolve(result))
                 except Release:
                     return RELEASE
         except Reject as reject:
@@ -189,6 +189,13 @@ class WorkerCore(Resource):
         self._signalled_at = self._signalled_at or now
         self._is_aborted = now > self._signalled_at + _SIGNAL_DEBOUNCE
         self.stop()
+
+
+def _raise_if_outcome(result: object) -> None:
+    """An outcome that is returned instead of raised must not acknowledge the job."""
+    outcomes = (Reject, Release, Retry)
+    if isinstance(result, outcomes) or (isinstance(result, type) and issubclass(result, outcomes)):
+        raise result
 
 
 def _is_cancelled(task: asyncio.Task[object], error: BaseException) -> bool:
