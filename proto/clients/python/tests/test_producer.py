@@ -1,7 +1,9 @@
 """Sequences, unknown outcomes, batching and backpressure."""
 
 import json
+import time
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -144,3 +146,11 @@ def test_records_share_requests_and_survive_a_timed_out_wait(node: FakeNode, cli
         held.set()
     assert node.values() == values
     assert len(stamps(node)) <= 2
+
+
+def test_a_system_suspend_ends_the_retries(node: FakeNode, client: fc.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    clocks = SimpleNamespace(monotonic=time.monotonic, time=lambda: 3600 * len(node.requests["Produce"]))
+    monkeypatch.setattr(sender, "time", clocks)
+    node.script["Produce"].append(LOST)
+    assert outcome(client.producer().send("t", "v")) == "unknown"
+    assert stamps(node) == [(1, 0, 0)]

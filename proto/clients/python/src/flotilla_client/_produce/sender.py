@@ -4,6 +4,7 @@ One batch is in flight at a time, so a failure never affects the sequence number
 """
 
 import asyncio
+import math
 import time
 from collections.abc import Sequence
 
@@ -96,14 +97,20 @@ class Sender:
         if context := _tracing.current():
             request.traceparent, request.tracestate = context["traceparent"], context.get("tracestate", "")
         backoff = Backoff(f"produce to {self._target}", batch.deadline - time.monotonic())
+        # The monotonic clock stops while the system is suspended, so the wall clock also limits the retries.
+        wall_deadline = math.inf
         while True:
-            started = time.monotonic()
+            started, wall_started = time.monotonic(), time.time()
             try:
                 await self._prepare(backoff.deadline)
+                if time.time() >= wall_deadline:
+                    message = f"{self._target} did not respond while a retry could still be deduplicated"
+                    raise UnavailableError(message, reason="REQUEST_TIMED_OUT", action="FAIL")
                 return await self._attempt(batch, part, request, backoff.attempt_timeout())
             except FlotillaError as error:
                 if self._uncertain:
                     backoff.deadline = min(backoff.deadline, started + RETRY_WINDOW)
+                    wall_deadline = min(wall_deadline, wall_started + RETRY_WINDOW)
                 if error.reason in _IDENTITY_LOST or error.action == "REINIT_PRODUCER":
                     self._needs_id = True
                     # A new ID would defeat deduplication, or hide that the partition has lost acknowledged records.
