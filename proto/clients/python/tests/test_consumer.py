@@ -115,3 +115,9 @@ def test_an_ignored_filter_is_an_error(node: FakeNode, client: fc.Client) -> Non
     node.assign(0)
     with pytest.raises(fc.UnsupportedError):
         client.consumer("t", group="g", filter="has(key)")
+
+
+def test_a_join_that_times_out_reports_the_last_error(node: FakeNode) -> None:
+    node.script["Heartbeat"] += [LOST] * 1000
+    with fc.connect(timeout=2) as client, pytest.raises(fc.UnavailableError, match=r"could not join group g .*scripted"):
+        client.consumer("t", group="g")

@@ -209,7 +209,9 @@ class ConsumerCore(Poller):
                 self._tasks.spawn(self._run_auto_commit())
         member, timeout = self._member, self.session.transport.settings.timeout
         if not await IO.until(self._buffer.changed, lambda: member.current.epoch or self._failure or self.closed, timeout):
-            raise UnavailableError(f"could not join group {member.group} within {timeout} s", action="RETRY")
+            cause = member.last_error.message if member.last_error else "no response"
+            message = f"could not join group {member.group} within the client's timeout of {timeout} s: {cause}"
+            raise UnavailableError(message, action="RETRY") from member.last_error
         if self._failure:
             raise self._failure
 

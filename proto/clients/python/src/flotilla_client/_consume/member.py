@@ -53,6 +53,7 @@ class Member:
         # When the application's last poll returned, or infinity during a poll.
         self.polled_at = time.monotonic()
         self.polling = Signal()
+        self.last_error: FlotillaError | None = None
         self._transport = transport
         self._changed = changed
         self._start_at_end = options.get("start") == "latest"
@@ -104,6 +105,7 @@ class Member:
                 backoff.reset()
                 instance_deadline = math.inf
             except FlotillaError as error:
+                self.last_error = error
                 self._sends_owned = self._sends_subscription = True
                 if error.action == "REJOIN":
                     self.fence(self.current, error.message)
