@@ -12,6 +12,7 @@ import pytest
 from fake import FakeNode
 
 import flotilla_client as fc
+from flotilla_client._net import routes
 
 INVALID: list[tuple[str, dict[str, Any], str]] = [
     ("connect", {"endpoints": "127.0.0.1:99999"}, "99999.*65535"),
@@ -97,3 +98,12 @@ def test_arguments_precede_variables_and_the_profile(node: FakeNode, tmp_path: P
     assert sent() == "Bearer profile"
     monkeypatch.setenv("FLOTILLA_TOKEN", "variable")
     assert (sent(), sent("argument")) == ("Bearer variable", "Bearer argument")
+
+
+def test_endpoints_of_two_clusters_are_rejected(node: FakeNode, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(routes, "VERIFY_TIMEOUT", 60)
+    with FakeNode() as other:
+        fc.connect([node.endpoint, other.endpoint]).close()
+        other.script["GetMetadata"] += [{"cluster_id": "other", "controller_node_id": 1}] * 10
+        with pytest.raises(fc.InvalidArgumentError, match="different clusters"):
+            fc.connect([node.endpoint, other.endpoint])

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import NamedTuple
 
-from .._errors import FlotillaError, NotFoundError, PermissionDeniedError, UnavailableError
+from .._errors import FlotillaError, InvalidArgumentError, NotFoundError, PermissionDeniedError, UnavailableError
 from .._modes import IO, Signal
 from .._proto import cluster_pb2 as pb
 from .._types import TopicPartition
@@ -16,6 +16,8 @@ from .transport import Transport
 REFRESH_INTERVAL = 1.0
 _REFRESH_INTERVAL_MIN = 0.05
 _REFRESH_TIMEOUT = 2
+# How long an unresponsive endpoint delays a connection that another one has accepted.
+VERIFY_TIMEOUT = 0.5
 # A node can briefly omit a new topic.
 UNKNOWN_TOPIC_WAIT = 1.0
 # How long a replaced leader has to respond to the calls in flight.
@@ -47,7 +49,7 @@ class Routes:
             endpoint = self._transport.preferred
             try:
                 await self._refresh([])
-                return
+                break
             except FlotillaError as error:
                 if isinstance(error, UnavailableError):
                     failures[endpoint] = error.message
@@ -56,6 +58,21 @@ class Routes:
                     if all("handshake" in failures.get(tried, "").lower() for tried in self._transport.settings.endpoints):
                         raise
                 await backoff.retry(error)
+        others = [other for other in self._transport.settings.endpoints if other != endpoint]
+        for other, is_foreign in zip(others, await asyncio.gather(*map(self._is_other_cluster, others)), strict=True):
+            if is_foreign:
+                raise InvalidArgumentError(f"{endpoint} and {other} belong to different clusters; list the nodes of only one")
+
+    async def _is_other_cluster(self, endpoint: str) -> bool:
+        transport, request = self._transport, pb.GetMetadataRequest()
+        try:
+            async with asyncio.timeout(VERIFY_TIMEOUT):
+                metadata = await transport.call(endpoint, "Cluster/GetMetadata", request, pb.Metadata, VERIFY_TIMEOUT)
+        except TimeoutError:
+            return False
+        except FlotillaError as error:
+            return "expected_cluster_id" in error.metadata
+        return metadata.cluster_id not in ("", transport.cluster_id)
 
     async def run(self) -> None:
         """Refreshes the routes periodically, and soon after an error."""
