@@ -26,6 +26,7 @@ INVALID: list[tuple[str, dict[str, Any], str]] = [
     ("connect", {"timeout": float("nan")}, "nan"),
     ("producer", {"compression": "gzip"}, "gzip.*lz4"),
     ("producer", {"linger": 5}, "linger.*batch_bytes"),
+    ("producer", {"schema_id": 0}, "1 to 2147483647"),
     ("producer", {"batch_bytes": 1}, "1024 to 8388608"),
     ("send", {"topic": "a b"}, "'a b'.*249"),
     ("send", {"topic": "missing"}, "create it first"),

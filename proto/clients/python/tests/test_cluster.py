@@ -60,6 +60,45 @@ def test_credentials_are_verified(cluster: Cluster, client: fc.Client, monkeypat
         billing.create_topic("denied")
 
 
+@pytest.mark.parametrize(
+    ("port_offset", "unset", "remedy"),
+    [
+        (0, "FLOTILLA_CAFILE", "set cafile"),
+        (0, "FLOTILLA_TOKEN", "set token"),
+        (100, "FLOTILLA_ENDPOINTS", "instead of the peer port"),
+        (200, "FLOTILLA_ENDPOINTS", "not a gRPC port"),
+    ],
+)
+def test_a_failed_connection_has_a_remedy(
+    cluster: Cluster, client: fc.Client, monkeypatch: pytest.MonkeyPatch, port_offset: int, unset: str, remedy: str
+) -> None:
+    monkeypatch.delenv(unset)
+    with pytest.raises(fc.FlotillaError, match=remedy):
+        fc.connect(f"127.0.0.1:{cluster.port + port_offset}")
+
+
+def test_a_topics_schema_and_size_limit(cluster: Cluster, client: fc.Client) -> None:
+    (cluster.directory / "count.avsc").write_text('"int"')
+    cluster.cli("schema register count count.avsc")
+    cluster.cli("topic create counts --schema-subject count --schema-check id --max-batch-bytes 1KiB")
+    for schema_id in (None, 99):
+        with pytest.raises(fc.InvalidArgumentError, match="UNKNOWN_SCHEMA"):
+            client.producer(schema_id=schema_id).send("counts", b"\x54").result()
+    producer = client.producer(schema_id=1)
+    with pytest.raises(fc.InvalidArgumentError, match="raise max_batch_bytes of topic counts"):
+        producer.send("counts", os.urandom(2000)).result()
+    producer.send("counts", b"\x54").result()
+    assert next(client.reader("counts")).schema_id == 1
+    assert cluster.cli("consume counts --until-end -f %v") == "42"
+
+
+def test_a_consumer_reports_a_deleted_topic(client: fc.Client, caplog: pytest.LogCaptureFixture) -> None:
+    client.create_topic("deleted")
+    with client.consumer("deleted", group="deleted", auto_commit=False):
+        client.delete_topic("deleted")
+        wait_for(lambda: "topic deleted was deleted" in caplog.text)
+
+
 def test_topic_administration(client: fc.Client) -> None:
     topic = client.create_topic("admin", partitions=1, retention=60, dedup_window=5, labels={"team": "a"})
     assert (topic.retention, topic.dedup_window, topic.labels) == (60, 5, {"team": "a"})

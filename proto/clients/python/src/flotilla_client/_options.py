@@ -41,6 +41,7 @@ class ProducerOptions(TypedDict, total=False):
         batch_bytes: The batch size before compression, from 1 KiB to 8 MiB. Default 1 MiB.
         buffer_bytes: `send` waits while this many bytes are unacknowledged. Default 32 MiB.
         delivery_timeout: The timeout of a record, including retries. Default 120 s.
+        schema_id: The ID of the registered schema with which you encode all values. It is stored with the records.
     """
 
     compression: Literal["none", "lz4", "zstd"]
@@ -48,6 +49,7 @@ class ProducerOptions(TypedDict, total=False):
     batch_bytes: int
     buffer_bytes: int
     delivery_timeout: Duration
+    schema_id: int | None
 
 
 class FetchOptions(TypedDict, total=False):

@@ -7,10 +7,12 @@ import time
 from collections.abc import Iterable, Mapping
 
 from .. import _check, _runtime
-from .._errors import UnavailableError
+from .._errors import FlotillaError, NotFoundError, UnavailableError
 from .._modes import IO
+from .._net import routes
 from .._options import ConsumerOptions
 from .._proto.groups_pb2 import Assignment
+from .._runtime import log
 from .._session import CLOSE_TIMEOUT, Session
 from .._types import Position, Record, TopicPartition
 from .commits import Committer, Progress
@@ -205,6 +207,7 @@ class ConsumerCore(Poller):
         if not self._has_started:
             self._has_started = True
             self._tasks.spawn(self._member.run())
+            self._tasks.spawn(self._report_deleted_topics())
             if self._auto_commit:
                 self._tasks.spawn(self._run_auto_commit())
         member, timeout = self._member, self.session.transport.settings.timeout
@@ -214,6 +217,20 @@ class ConsumerCore(Poller):
             raise UnavailableError(message, action="RETRY") from member.last_error
         if self._failure:
             raise self._failure
+
+    async def _report_deleted_topics(self) -> None:
+        """The group only revokes their partitions, which looks like any other rebalance."""
+        deleted: set[str] = set()
+        while True:
+            await asyncio.sleep(routes.REFRESH_INTERVAL)
+            for topic in self._topics:
+                try:
+                    await self.session.routes.lookup(topic)
+                    deleted.discard(topic)
+                except FlotillaError as error:
+                    if isinstance(error, NotFoundError) and topic not in deleted:
+                        deleted.add(topic)
+                        log.warning("topic %s was deleted; group %s resumes it if it is recreated", topic, self._member.group)
 
     async def _run_auto_commit(self) -> None:
         while True:

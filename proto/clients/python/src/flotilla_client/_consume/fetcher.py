@@ -112,4 +112,6 @@ class Fetcher:
         else:
             diverging = error.metadata.get("diverging_offset")
             self.next = Checkpoint(int(diverging) if diverging else policy, None, self.next.topic_id)
-        log.warning("%s; %s continues at offset %s", error.message, self._source, self.next.offset)
+        offset = self.next.offset
+        position = f"the {offset} offset" if isinstance(offset, str) else f"offset {offset}"
+        log.warning("%s; %s continues at %s", error.message, self._source, position)

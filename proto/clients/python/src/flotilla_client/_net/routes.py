@@ -22,6 +22,15 @@ VERIFY_TIMEOUT = 0.5
 UNKNOWN_TOPIC_WAIT = 1.0
 # How long a replaced leader has to respond to the calls in flight.
 _PREVIOUS_LEADER_GRACE = 0.5
+# Parts of the messages with which a connection fails, and their remedies.
+_REMEDIES = {
+    "requires TLS": "set cafile or FLOTILLA_CAFILE",
+    "neither a token": "set token, token_file or FLOTILLA_TOKEN",
+    "requires a client certificate": "use the client port (7401 by default) instead of the peer port, or set cert and cert_key",
+    "NO_APPLICATION_PROTOCOL": "this is not a gRPC port, so use the client port (7401 by default)",
+    "Connection refused": "check the endpoints, and that the nodes are running",
+}
+_DEFAULT_REMEDY = "check the endpoints, and that cafile is set if and only if the cluster uses TLS"
 
 
 class Leader(NamedTuple):
@@ -53,10 +62,12 @@ class Routes:
             except FlotillaError as error:
                 if isinstance(error, UnavailableError):
                     failures[endpoint] = error.message
-                    remedy = "check the endpoints, and that cafile is set if and only if the cluster uses TLS"
-                    error.message = "; ".join([*failures.values(), remedy])
+                    remedies = dict.fromkeys(_remedy(failure) or _DEFAULT_REMEDY for failure in failures.values())
+                    error.message = "; ".join([*failures.values(), *remedies])
                     if all("handshake" in failures.get(tried, "").lower() for tried in self._transport.settings.endpoints):
                         raise
+                elif remedy := _remedy(error.message):
+                    error.message += f"; {remedy}"
                 await backoff.retry(error)
         others = [other for other in self._transport.settings.endpoints if other != endpoint]
         for other, is_foreign in zip(others, await asyncio.gather(*map(self._is_other_cluster, others)), strict=True):
@@ -196,3 +207,7 @@ class Routes:
         for call in self._calls.get(target, ()):
             if call.when() is None:
                 call.reschedule(asyncio.get_running_loop().time() + _PREVIOUS_LEADER_GRACE)
+
+
+def _remedy(message: str) -> str | None:
+    return next((remedy for symptom, remedy in _REMEDIES.items() if symptom in message), None)

@@ -1,6 +1,7 @@
 """gRPC calls to a given node or to any node. Runs on the I/O thread."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import TypeVar
@@ -148,5 +149,5 @@ class Transport:
         except grpc.aio.AioRpcError as failure:
             if self._closed or channel.get_state() != grpc.ChannelConnectivity.READY:
                 self.avoid(endpoint)
-                cause = (failure.details() or "").rpartition("last error: ")[2]
+                cause = re.sub(r"^.*last error: (\w+: ipv[46]:\S+ )?", "", failure.details() or "")
                 raise UnavailableError(f"cannot connect to {endpoint}: {cause}", action="RETRY") from None

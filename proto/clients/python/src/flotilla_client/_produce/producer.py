@@ -39,6 +39,8 @@ class ProducerCore(Resource):
         super().__init__(session)
         _check.keywords(options, ProducerOptions)
         self._shared = Shared(session, _check.choice("compression", options.get("compression", "lz4"), "none", "lz4", "zstd"))
+        if (schema_id := options.get("schema_id")) is not None:
+            self._shared.schema_id = _check.integer("schema_id", schema_id, 1, 2**31 - 1)
         self._hash = hash_function(options.get("partitioner", "murmur2"))
         self._batch_bytes = _check.integer("batch_bytes", options.get("batch_bytes", 1 << 20), 1024, 8 << 20)
         self._buffer_bytes = _check.integer("buffer_bytes", options.get("buffer_bytes", 32 << 20), 1024, 1 << 31)

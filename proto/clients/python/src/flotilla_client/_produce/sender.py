@@ -29,6 +29,7 @@ class Shared:
     def __init__(self, session: Session, compression: str) -> None:
         self.session = session
         self.compression = compression
+        self.schema_id: int | None = None
         self.throttled_until = 0.0
         self._identity: InitProducerResponse | None = None
         self._lock = asyncio.Lock()
@@ -94,6 +95,8 @@ class Sender:
             batch=_codec.encode([batch.records[index] for index in part], batch.timestamp, self._shared.compression),
             expected_offset=batch.expected_offset,
         )
+        if self._shared.schema_id is not None:
+            request.batch.schema_id = self._shared.schema_id
         if context := _tracing.current():
             request.traceparent, request.tracestate = context["traceparent"], context.get("tracestate", "")
         backoff = Backoff(f"produce to {self._target}", batch.deadline - time.monotonic())
@@ -176,6 +179,8 @@ class Sender:
     def _split(self, batch: Batch, part: Sequence[int], response: pb.ProduceResponse) -> list[Sequence[int]]:
         """Returns the records that a rejection does not concern, or raises it if it concerns all."""
         error = status.from_message(response.error)
+        if error.reason == "BATCH_TOO_LARGE":
+            error.message += f"; send less at once, or raise max_batch_bytes of topic {self._target.topic}"
         rejected = {part[entry.index]: status.from_message(entry.error) for entry in response.record_errors}
         is_for_ids = rejected and error.reason in ("ALREADY_EXISTS", "INVALID_RECORD") and "subject" not in error.metadata
         if is_for_ids:
