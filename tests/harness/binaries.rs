@@ -52,7 +52,10 @@ fn build(variant: &str, features: &[&str]) -> Binaries {
     }
     let release = release();
     let root = crate::root();
-    let done = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+    // A test binary that is run directly may belong to another checkout, whose build cache this build would invalidate.
+    let cargo = std::env::var_os("CARGO")
+        .expect("run this test with cargo, or set FLOTILLA_BIN to a directory with prebuilt binaries");
+    let done = Command::new(cargo)
         // The selection of `build_programs` in scripts/prepare, which reuses the tests' dependencies.
         .args(["build", "--release", "--quiet", "--workspace", "--example", "order_totals"])
         .args(["--bin", "flotilla", "--bin", "flotilla-server"])
