@@ -12,6 +12,7 @@ mod clocks;
 mod command_table;
 mod commands;
 mod compose;
+mod conformance;
 mod connections;
 mod dashboards;
 mod dedup;

@@ -20,8 +20,12 @@ pub fn start(command: &mut Command) -> Child {
 /// Starts one of the tests' own programs, which is told everything in one argument, and gives the lines that it
 /// will print.
 pub fn program(name: &str, argument: &str, errors: Stdio) -> (Child, impl Iterator<Item = String> + use<>) {
-    let mut command = Command::new(name);
-    let mut child = start(command.arg(argument).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors));
+    with_lines(Command::new(name).arg(argument).stderr(errors))
+}
+
+/// Starts a command and returns the lines of its standard output.
+pub fn with_lines(command: &mut Command) -> (Child, impl Iterator<Item = String> + use<>) {
+    let mut child = start(command.stdin(Stdio::null()).stdout(Stdio::piped()));
     let out = BufReader::new(child.stdout.take().expect("it was piped"));
     (child, out.lines().map_while(Result::ok))
 }

@@ -155,6 +155,9 @@ impl Digest {
                     digest.sight(*partition, records);
                     digest.groups.push(event.clone());
                 }
+                Operation::Handled { partition, offset, value, .. } => {
+                    digest.sight(*partition, &[(*offset, *value)]);
+                }
                 Operation::Owned { .. }
                 | Operation::Released { .. }
                 | Operation::Died { .. }

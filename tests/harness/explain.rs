@@ -76,6 +76,7 @@ fn concerns(named: &Named, event: &Event) -> bool {
                     && named.partitions.contains(partition)
                     && named.processes.contains(&event.process))
         }
+        Operation::Handled { partition, offset, value, .. } => records(*partition, &[(*offset, *value)]),
         Operation::Owned { partitions, .. } | Operation::Released { partitions, .. } => {
             partitions.iter().any(|partition| named.partitions.contains(partition))
         }

@@ -87,6 +87,17 @@ pub enum Operation {
         /// Offset and value of each, in their order.
         records: Vec<(u64, u64)>,
     },
+    /// The handler of a queue worker runs for a record.
+    Handled {
+        /// The queue group.
+        group: String,
+        /// The record's partition.
+        partition: u32,
+        /// The record's offset.
+        offset: u64,
+        /// The record's value.
+        value: u64,
+    },
     /// A group's offset: stored by a member, or looked at from outside.
     Committed {
         /// Which group.

@@ -25,6 +25,7 @@ pub mod cluster;
 pub mod collector;
 pub mod command;
 pub mod compose;
+pub mod conformance;
 pub mod dice;
 pub mod digest;
 pub mod disk;

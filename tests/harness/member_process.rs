@@ -7,7 +7,7 @@ use crate::node::LOOK;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use std::io::Write;
-use std::process::{Child, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -51,18 +51,29 @@ impl MemberProcess {
     /// Starts `program` (`flotilla-test-member`), whose notes go into the history.
     pub fn start(program: &str, manner: &Manner, history: &Arc<History>, process: u32) -> Self {
         let argument = serde_json::to_string(manner).expect("a manner is JSON");
-        let (child, lines) = child::program(program, &argument, Stdio::inherit());
+        Self::spawn(Command::new(program).arg(argument), &manner.group, history, process)
+    }
+
+    /// Starts any command that prints events in the same format, such as the driver of a client package.
+    pub fn spawn(command: &mut Command, group: &str, history: &Arc<History>, process: u32) -> Self {
+        let (child, lines) = child::with_lines(command);
         let into = Arc::clone(history);
         let reader = std::thread::spawn(move || {
             for text in lines {
                 // The last line of a killed process may be cut.
-                if let Ok(Line { noted, stage, operation }) = serde_json::from_str(&text) {
-                    into.add_from(process, noted, stage, operation);
+                match serde_json::from_str(&text) {
+                    Ok(Line { noted, stage, operation }) => into.add_from(process, noted, stage, operation),
+                    Err(error) => eprintln!("process {process} printed an invalid event ({error}): {text}"),
                 }
             }
         });
-        let (group, history) = (manner.group.clone(), Arc::clone(history));
+        let (group, history) = (group.to_owned(), Arc::clone(history));
         Self { process, group, history, child, reader: Some(reader) }
+    }
+
+    /// Returns the exit status if the process has ended. It must not be signalled afterwards.
+    pub fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().expect("a child can be waited for")
     }
 
     fn signal(&self, signal: Signal) {
@@ -95,7 +106,7 @@ impl MemberProcess {
     pub async fn stop(&mut self, limit: Duration) -> ExitStatus {
         self.signal(Signal::TERM);
         for _ in 0..limit.as_millis() / LOOK.as_millis() {
-            if let Some(status) = self.child.try_wait().expect("a child can be waited for") {
+            if let Some(status) = self.exit_status() {
                 if let Some(reader) = self.reader.take() {
                     reader.join().ok();
                 }

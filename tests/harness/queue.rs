@@ -220,7 +220,7 @@ impl Workers {
 }
 
 /// Records that the group has not settled. A partition whose leader cannot be asked is an error.
-async fn unsettled(client: &Client, part: &Part) -> Result<u64, Error> {
+pub(crate) async fn unsettled(client: &Client, part: &Part) -> Result<u64, Error> {
     let stats = client.admin().queue_stats(&part.group, Some(&part.topic)).await?;
     stats.into_iter().map(|partition| partition.depth.map(|depth| depth.total())).sum()
 }

@@ -273,8 +273,12 @@ async fn scan_at(
 
 /// Checks a history; a bad one is written beside the nodes' logs first.
 pub fn judge(cluster: &Cluster, history: &History) {
-    let events = history.events();
-    let found = crate::checkers::check_all(&events);
+    judge_with(cluster, history, crate::checkers::check_all);
+}
+
+/// Like [`judge`], with a custom check.
+pub fn judge_with(cluster: &Cluster, history: &History, check: fn(&[Event]) -> Vec<String>) {
+    let found = check(&history.events());
     if !found.is_empty() {
         let path = cluster.path().join("history.jsonl");
         let file = std::fs::File::create(&path).expect("the cluster's directory can be written");
