@@ -16,7 +16,7 @@ pub(super) fn assert_rejected(valid: &[Event]) {
             events.remove(first);
         });
         assert_finding(valid, &format!("repeated: {kind:?}"), |events| {
-            events.insert(first, valid[first].clone())
+            events.insert(first, valid[first].clone());
         });
         let stalled: Vec<Event> = valid.iter().filter(|event| !is_own(event)).cloned().collect();
         assert!(progress::flowing(&stalled).is_err(), "a stalled {kind:?} counts as progress");
@@ -56,7 +56,7 @@ pub(super) fn assert_rejected(valid: &[Event]) {
     ];
     for (rule, mutate) in mutations {
         assert_finding(valid, rule, |events| {
-            events.iter_mut().for_each(|event| mutate(&mut event.operation))
+            events.iter_mut().for_each(|event| mutate(&mut event.operation));
         });
     }
 }
