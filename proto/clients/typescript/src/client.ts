@@ -1,0 +1,147 @@
+// The entry point: a connection to a cluster.
+
+import * as check from "./check.js";
+import { Consumer } from "./consume/consumer.js";
+import { listOffsets } from "./consume/offsets.js";
+import { Reader } from "./consume/reader.js";
+import { bootstrap } from "./net/bootstrap.js";
+import { loadSettings } from "./net/settings.js";
+import type {
+  CallOptions,
+  ClientOptions,
+  ConsumerOptions,
+  CreateTopicOptions,
+  DeleteTopicOptions,
+  ProducerOptions,
+  ReaderOptions,
+  TopicOptions,
+  WorkerOptions,
+} from "./options.js";
+import { Producer } from "./produce/producer.js";
+import { LeaseThread } from "./queue/thread.js";
+import { Worker } from "./queue/worker.js";
+import { Session } from "./session.js";
+import * as topics from "./topics.js";
+
+/**
+ * Connects to a cluster. `endpoints` lists some of the nodes as `HOST:PORT`, in an array or separated by commas. The
+ * default is `FLOTILLA_ENDPOINTS`, or else `127.0.0.1:7401`. The prefix `https://` enables TLS with Node's default CAs.
+ */
+export function connect(endpoints?: string | readonly string[], options?: ClientOptions): Promise<Client>;
+/** Connects to the default endpoints. */
+export function connect(options: ClientOptions): Promise<Client>;
+export async function connect(first?: unknown, second?: ClientOptions): Promise<Client> {
+  const [endpoints, options = {}]: [unknown, ClientOptions?] =
+    check.isPlainObject(first) && !second ? [undefined, first] : [first, second];
+  const settings = await loadSettings(endpoints, options);
+  const { logger = console, connectTimeoutMs = 10_000, signal } = options;
+  const session = new Session(settings, (message) => {
+    try {
+      logger.warn(`flotilla: ${message}`);
+    } catch {
+      // A failing logger must not interrupt a background task.
+      process.emitWarning(message);
+    }
+  });
+  try {
+    await bootstrap(session.transport, connectTimeoutMs, signal);
+  } catch (error) {
+    session.transport.close();
+    throw error;
+  }
+  return new Client(session);
+}
+
+/** A connection to a cluster, from {@link connect}. One is enough for a process. */
+export class Client {
+  readonly #session: Session;
+  readonly #leaseThread: LeaseThread;
+  #closed: Promise<void> | undefined;
+
+  /** @internal */
+  constructor(session: Session) {
+    this.#session = session;
+    this.#leaseThread = new LeaseThread(session);
+  }
+
+  /** Creates a producer. Reuse it, because batching and ordering are per producer. */
+  producer(options: ProducerOptions = {}): Producer {
+    return new Producer(this.#openSession(), options);
+  }
+
+  /** Starts to read a topic without a group. */
+  async reader(topic: string, options: ReaderOptions = {}): Promise<Reader> {
+    return Reader.open(this.#openSession(), topic, options);
+  }
+
+  /** Joins a consumer group, whose members share the partitions of the topics. */
+  async consumer(topics: string | readonly string[], options: ConsumerOptions): Promise<Consumer> {
+    return Consumer.open(this.#openSession(), topics, options);
+  }
+
+  /**
+   * Calls a handler for each job of a queue group. Delivery is at least once. A background thread extends the leases,
+   * even while a handler blocks the event loop.
+   *
+   * The worker runs until `options.signal`, SIGTERM, SIGINT, {@link close} or a permanent error. It then releases
+   * prefetched jobs and waits for running handlers. After `shutdownTimeoutMs` or a second process signal, it aborts
+   * their `job.signal` and releases their jobs too.
+   */
+  async work(topics: string | readonly string[], options: WorkerOptions): Promise<void> {
+    await new Worker(this.#openSession(), topics, options).run(this.#leaseThread);
+  }
+
+  createTopic(topic: string, options: CreateTopicOptions = {}): Promise<topics.Topic> {
+    return topics.create(this.#session, topic, options);
+  }
+
+  /** Returns a topic, or rejects with `NotFoundError`. */
+  describeTopic(topic: string, options: CallOptions = {}): Promise<topics.Topic> {
+    return topics.describe(this.#session, topic, options);
+  }
+
+  /** Returns all topics that the caller may describe. */
+  listTopics(options: CallOptions = {}): Promise<topics.Topic[]> {
+    return topics.list(this.#session, options);
+  }
+
+  /** Changes the given settings. Adding partitions changes the mapping of keys to partitions. */
+  updateTopic(topic: string, options: TopicOptions): Promise<topics.Topic> {
+    return topics.update(this.#session, topic, options);
+  }
+
+  /** Deletes a topic and all its records. */
+  deleteTopic(topic: string, options: DeleteTopicOptions = {}): Promise<void> {
+    return topics.remove(this.#session, topic, options);
+  }
+
+  /** Returns the offset in each partition at which a read-committed reader with this `start` would begin. */
+  listOffsets(
+    topic: string,
+    at: "earliest" | "latest" | Date = "latest",
+    options: CallOptions = {},
+  ): Promise<Map<number, bigint>> {
+    return listOffsets(this.#session.routes, topic, at, options);
+  }
+
+  /**
+   * Stops the workers, closes the readers, consumers and producers, and disconnects. `signal` abandons running handlers
+   * and unacknowledged records. Do not await this in a handler, because it waits for the handler.
+   */
+  async close(options: CallOptions = {}): Promise<void> {
+    check.options(options, { signal: check.signal });
+    if (this.#closed) return this.#closed;
+    const closing = this.#session.close(options).finally(() => this.#leaseThread.close());
+    this.#closed = closing.catch(() => undefined);
+    await closing;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #openSession(): Session {
+    this.#session.transport.signal.throwIfAborted();
+    return this.#session;
+  }
+}

@@ -1,0 +1,101 @@
+// Offset commits of a group member.
+
+import { amend, createError, type FlotillaError, NotFoundError } from "../errors.js";
+import { type Assignment_Entry, Groups } from "../generated/flotilla/v1/groups_pb.js";
+import { fromWire } from "../net/status.js";
+import { nameOf } from "../records.js";
+import type { Checkpoint } from "./cursor.js";
+import { isSameOwnership, type Member, type Membership } from "./member.js";
+
+const OFFSETS_PER_REQUEST = 10_000;
+/** Leaves a final commit the time to try another node. */
+const COMMIT_ATTEMPT_MS = 4000;
+
+/** How far the application has processed an assigned partition. */
+export interface Progress {
+  readonly entry: Assignment_Entry;
+  processed: Checkpoint;
+  /** Unset if the outcome of the last commit is unknown. */
+  committed?: Checkpoint["offset"];
+  /** The number of the last commit that included the partition. */
+  commitNumber?: bigint;
+}
+
+/** Commits may overlap: each attempt sends the latest positions, and the coordinator orders them by their number. */
+export class Committer {
+  #number = 0n;
+
+  constructor(
+    private readonly member: Member,
+    private readonly signal: AbortSignal,
+  ) {}
+
+  /** Commits the processed positions that have changed. */
+  async commit(membership: Membership, partitions: Progress[], timeoutMs: number): Promise<void> {
+    const { member, signal } = this;
+    const shouldRetry = (error: FlotillaError) => {
+      if (error.action === "REJOIN") member.fence(membership, error.message);
+      return error.retriable || error.action === "REFRESH_MEMBER";
+    };
+    const options = { timeoutMs, attemptTimeoutMs: COMMIT_ATTEMPT_MS, signal, shouldRetry };
+    for (let at = 0; at < partitions.length; at += OFFSETS_PER_REQUEST) {
+      await member.transport.retry(`commit to group ${member.options.group}`, options, (ms) =>
+        this.#attempt(membership, partitions.slice(at, at + OFFSETS_PER_REQUEST), ms),
+      );
+    }
+  }
+
+  async #attempt(membership: Membership, partitions: Progress[], timeoutMs: number): Promise<void> {
+    const { transport, options, id: memberId } = this.member;
+    if (membership.hasEnded()) {
+      throw createError(
+        "FENCED_MEMBER_EPOCH",
+        `the consumer has lost its partitions in group ${options.group}: poll to rejoin`,
+        { action: "REJOIN" },
+      );
+    }
+    const commitNumber = ++this.#number;
+    const sent = new Map<string, [Progress, bigint]>();
+    const offsets = [];
+    const errors = [];
+    for (const progress of partitions) {
+      const {
+        entry,
+        processed: { offset, leaderEpoch },
+      } = progress;
+      if (offset === progress.committed || typeof offset !== "bigint") continue;
+      if (!isSameOwnership(entry, membership.owned.get(nameOf(entry)))) {
+        errors.push(createError("STALE_MEMBER_EPOCH", `${nameOf(entry)} was reset or reassigned: poll to continue`));
+        continue;
+      }
+      progress.committed = undefined;
+      progress.commitNumber = commitNumber;
+      sent.set(nameOf(entry), [progress, offset]);
+      const { topic, partition, topicId } = entry;
+      offsets.push({ topic, partition, topicId, committedOffset: offset, committedLeaderEpoch: leaderEpoch });
+    }
+    if (offsets.length > 0) {
+      const request = { groupId: options.group, memberId, memberEpoch: membership.epoch, commitNumber, offsets };
+      const response = await transport.call(
+        transport.preferred,
+        Groups.method.commitOffsets,
+        request,
+        timeoutMs,
+        this.signal,
+      );
+      for (const failed of response.errors) {
+        if (!failed.error) continue;
+        sent.delete(nameOf(failed));
+        const error = fromWire(failed.error);
+        // The topic with this ID was deleted.
+        errors.push(error instanceof NotFoundError ? amend(error, { action: "FAIL" }) : error);
+      }
+      for (const [progress, offset] of sent.values()) {
+        if (progress.commitNumber === commitNumber) progress.committed = offset;
+      }
+    }
+    // Permanent errors recur, so they are reported once the other partitions are committed.
+    const error = errors.find(({ action }) => action !== "FAIL") ?? errors[0];
+    if (error) throw error;
+  }
+}

@@ -1,0 +1,306 @@
+// The group consumer. It applies assignments inside a poll, so a partition never moves while its records are in use.
+
+import * as check from "../check.js";
+import { closed, describe, invalid, unavailable } from "../errors.js";
+import type { Assignment, Assignment_Entry } from "../generated/flotilla/v1/groups_pb.js";
+import type { ConsumerOptions } from "../options.js";
+import {
+  type ConsumedRecord,
+  nameOf,
+  type Position,
+  type TopicPartition,
+  type TopicPartitionOffset,
+} from "../records.js";
+import { CLOSE_TIMEOUT_MS, type Session } from "../session.js";
+import { now, sleep } from "../waiting.js";
+import { FETCH_RULES, FetchBuffer } from "./buffer.js";
+import { Committer, type Progress } from "./commits.js";
+import { entriesOf, isSameOwnership, Member, type Membership } from "./member.js";
+import { Poller } from "./poller.js";
+
+const RULES: check.Rules<ConsumerOptions> = {
+  group: check.name,
+  start: check.oneOf("earliest", "latest"),
+  autoCommit: check.boolean,
+  autoCommitIntervalMs: check.milliseconds(10, check.DAY_MS),
+  instanceId: check.text,
+  rebalanceTimeoutMs: check.milliseconds(1000, check.DAY_MS),
+  maxPollIntervalMs: check.milliseconds(100, check.DAY_MS),
+  onAssign: check.callback,
+  onRevoke: check.callback,
+  onLost: check.callback,
+  ...FETCH_RULES,
+};
+
+/**
+ * A member of a consumer group, for one loop at a time. Delivery is at least once.
+ *
+ * Automatic commits cover a record once you request the next records. After an exception or `break`, the last records
+ * are therefore delivered again, unless you call {@link commit}. To stop without repeats, use `records({ signal })`.
+ */
+export class Consumer extends Poller {
+  readonly #session: Session;
+  readonly #options: ConsumerOptions;
+  readonly #autoCommit: boolean;
+  readonly #buffer: FetchBuffer;
+  readonly #member: Member;
+  readonly #committer: Committer;
+  // What the application has seen, which can be behind the member.
+  readonly #owned = new Map<string, Progress>();
+  #membership: Membership;
+  #applied: Assignment | undefined;
+  #isRebalancing = false;
+  #closed: Promise<void> | undefined;
+
+  private constructor(session: Session, topics: string[], options: ConsumerOptions) {
+    super();
+    this.#session = session;
+    this.#options = options;
+    this.#autoCommit = options.autoCommit ?? true;
+    this.#buffer = new FetchBuffer(session.routes, options, options.group);
+    this.#member = new Member(session.transport, topics, options, this.#buffer.changed);
+    this.#committer = new Committer(this.#member, this.#buffer.signal);
+    this.#membership = this.#member.current;
+    session.receivers.add(this);
+  }
+
+  /** @internal */
+  static async open(session: Session, topics: string | readonly string[], options: ConsumerOptions): Promise<Consumer> {
+    const names = check.topics(topics);
+    check.options(options, RULES, ["group"]);
+    const consumer = new Consumer(session, names, { ...options });
+    try {
+      await consumer.#join(names);
+    } catch (error) {
+      await consumer.close();
+      throw error;
+    }
+    return consumer;
+  }
+
+  /** Returns the member's partitions as of the last poll. */
+  assignment(): TopicPartition[] {
+    return sourcesOf([...this.#owned.values()]);
+  }
+
+  /**
+   * Commits all records returned so far, or else the given offsets of the next records to read. Rejects with
+   * `FencedError` if the partitions were lost or reset. You can then continue to poll.
+   */
+  async commit(offsets?: readonly TopicPartitionOffset[]): Promise<void> {
+    this.#buffer.signal.throwIfAborted();
+    if (offsets === undefined) {
+      for (const progress of this.#owned.values()) progress.processed = this.#buffer.cursorOf(progress.entry).position;
+    } else {
+      this.#setOffsets(offsets);
+    }
+    await this.#committer.commit(
+      this.#membership,
+      [...this.#owned.values()],
+      this.#session.transport.settings.timeoutMs,
+    );
+  }
+
+  /** Continues an assigned partition at another position. */
+  async seek(partition: TopicPartition, to: Position): Promise<void> {
+    const start = await this.#buffer.seek(partition, to);
+    const progress = this.#owned.get(nameOf(partition));
+    if (progress && this.#autoCommit) progress.processed = start;
+  }
+
+  /** Ends iterations and waiting polls, revokes the partitions, commits if `autoCommit` is set, and leaves the group. */
+  async close(): Promise<void> {
+    if (this.#closed) return this.#closed;
+    const closing = this.#close();
+    this.#closed = closing.catch(() => undefined);
+    await closing;
+  }
+
+  /** @internal */
+  protected async take(limit: number, deadline: number, signal?: AbortSignal): Promise<ConsumedRecord[]> {
+    const member = this.#member;
+    if (member.polledAt === Infinity) {
+      throw invalid("the consumer is already in a poll: use one consumer for each loop");
+    }
+    member.polledAt = Infinity;
+    try {
+      this.#markProcessed();
+      while (!this.isClosed && !signal?.aborted) {
+        if (this.#mustRebalance()) {
+          await this.#rebalance();
+          continue;
+        }
+        if (member.failure) throw member.failure;
+        const records = this.#buffer.take(limit);
+        if (records.length > 0) return records;
+        // The positions also advance over filtered and aborted records.
+        this.#markProcessed();
+        if (now() >= deadline) break;
+        await this.#buffer.changed.wait(deadline - now(), signal);
+      }
+      return [];
+    } finally {
+      member.polledAt = now();
+    }
+  }
+
+  async #join(topics: string[]): Promise<void> {
+    const { routes, changed, signal } = this.#buffer;
+    const { timeoutMs } = routes.transport.settings;
+    const member = this.#member;
+    await Promise.all(topics.map((topic) => routes.lookup(topic, { signal })));
+    void member.run();
+    while (!(await changed.until(() => member.current.epoch > 0n || !!member.failure, timeoutMs, signal))) {
+      signal.throwIfAborted();
+      // The wait for an instance ID has its own timeout, which can be longer.
+      if (member.lastError?.reason === "UNRELEASED_INSTANCE_ID") continue;
+      throw unavailable(
+        `cannot join group ${this.#options.group} within ${timeoutMs} ms: ${member.lastError?.message ?? "no response"}`,
+      );
+    }
+    if (member.failure) throw member.failure;
+    if (this.#autoCommit) void this.#runAutoCommit();
+  }
+
+  #setOffsets(offsets: readonly TopicPartitionOffset[]): void {
+    check.rule("an array of { topic, partition, offset }", Array.isArray)("offsets", offsets);
+    if (this.#autoCommit) throw invalid("automatic commits would overwrite explicit offsets: set autoCommit to false");
+    const positions = offsets.map((given) => {
+      const { position } = this.#buffer.cursorOf(given);
+      check.offset("offset", given.offset);
+      return [this.#owned.get(nameOf(given)), { ...position, offset: given.offset }] as const;
+    });
+    for (const [progress, position] of positions) if (progress) progress.processed = position;
+  }
+
+  #markProcessed(): void {
+    if (!this.#autoCommit) return;
+    for (const { source, position } of this.#buffer.advanced) {
+      const progress = this.#owned.get(nameOf(source));
+      if (progress) progress.processed = position;
+    }
+    this.#buffer.advanced.clear();
+  }
+
+  #mustRebalance(): boolean {
+    if (this.#membership.hasEnded()) return this.#owned.size > 0 || this.#membership !== this.#member.current;
+    return this.#membership.assignment !== this.#applied;
+  }
+
+  /** Takes one step. If a callback throws, the next poll continues. */
+  async #rebalance(): Promise<void> {
+    const { assignment } = this.#membership;
+    this.#isRebalancing = true;
+    try {
+      if (this.#membership.hasEnded()) {
+        await this.#loseAll();
+        this.#membership = this.#member.current;
+        this.#applied = undefined;
+      } else if (assignment) {
+        const assigned = entriesOf(assignment);
+        const revoked = [...this.#owned.values()].filter(({ entry }) => !assigned.has(nameOf(entry)));
+        await (revoked.length > 0 ? this.#revoke(revoked) : this.#assign(assignment));
+      }
+    } finally {
+      this.#isRebalancing = false;
+      this.#buffer.changed.notify();
+    }
+  }
+
+  async #assign(assignment: Assignment): Promise<void> {
+    const buffer = this.#buffer;
+    if (assignment.filter?.expression !== buffer.filter) {
+      buffer.filter = assignment.filter?.expression;
+      for (const { source, position } of [...buffer.cursors.values()]) buffer.start(source, position);
+    }
+    const added = [];
+    for (const entry of assignment.entries) {
+      const previous = this.#owned.get(nameOf(entry));
+      if (!previous) added.push(this.#start(entry));
+      else if (!isSameOwnership(entry, previous.entry)) this.#start(entry);
+    }
+    this.#member.acknowledge(assignment);
+    try {
+      if (added.length > 0) await this.#options.onAssign?.(sourcesOf(added));
+    } catch (error) {
+      // The callback may not have completed its seeks.
+      this.#drop(added);
+      throw error;
+    }
+    this.#applied = assignment;
+  }
+
+  #start(entry: Assignment_Entry): Progress {
+    const offset = entry.committedOffset ?? this.#options.start ?? "earliest";
+    const processed: Progress["processed"] = {
+      offset,
+      leaderEpoch: entry.committedLeaderEpoch,
+      topicId: entry.topicId,
+    };
+    const progress = { entry, processed, committed: entry.committedOffset };
+    this.#buffer.start(entry, processed);
+    this.#owned.set(nameOf(entry), progress);
+    return progress;
+  }
+
+  async #revoke(partitions: Progress[]): Promise<void> {
+    try {
+      await this.#options.onRevoke?.(sourcesOf(partitions));
+      if (!this.#autoCommit) return;
+      if (this.#isRebalancing) await this.#tryCommit(partitions);
+      else await this.#committer.commit(this.#membership, partitions, CLOSE_TIMEOUT_MS);
+    } finally {
+      this.#drop(partitions);
+    }
+  }
+
+  async #loseAll(): Promise<void> {
+    const lost = [...this.#owned.values()];
+    this.#drop(lost);
+    if (lost.length > 0) await this.#options.onLost?.(sourcesOf(lost));
+  }
+
+  #drop(partitions: Progress[]): void {
+    for (const { entry } of partitions) {
+      this.#buffer.remove(entry);
+      this.#owned.delete(nameOf(entry));
+    }
+  }
+
+  async #tryCommit(partitions: Progress[]): Promise<void> {
+    try {
+      await this.#committer.commit(this.#membership, partitions, CLOSE_TIMEOUT_MS);
+    } catch (error) {
+      if (this.#buffer.signal.aborted) return;
+      this.#session.warn(`a commit failed, so records may be delivered again: ${describe(error)}`);
+    }
+  }
+
+  async #runAutoCommit(): Promise<void> {
+    while (!this.isClosed) {
+      if (!this.#membership.hasEnded()) await this.#tryCommit([...this.#owned.values()]);
+      await sleep(this.#options.autoCommitIntervalMs ?? 5000, this.#buffer.signal);
+    }
+  }
+
+  async #close(): Promise<void> {
+    this.isClosed = true;
+    this.#buffer.changed.notify();
+    try {
+      // The wait is limited because a callback may itself be waiting for `close`.
+      await this.#buffer.changed.until(() => !this.#isRebalancing, CLOSE_TIMEOUT_MS);
+      if (this.#membership.hasEnded() || this.#isRebalancing) await this.#loseAll();
+      else if (this.#owned.size > 0) await this.#revoke([...this.#owned.values()]);
+    } finally {
+      this.#buffer.close(closed("consumer"));
+      await this.#member.close();
+      this.#session.receivers.delete(this);
+    }
+  }
+}
+
+function sourcesOf(partitions: Progress[]): TopicPartition[] {
+  return partitions
+    .map(({ entry: { topic, partition } }) => ({ topic, partition }))
+    .sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition);
+}

@@ -1,0 +1,207 @@
+// Reads one partition from one position. A seek replaces the cursor.
+
+import { decodeBatch, Log } from "../codec/batch.js";
+import { loadZstd } from "../codec/compression.js";
+import {
+  amend,
+  createError,
+  type FlotillaError,
+  NotFoundError,
+  OffsetOutOfRangeError,
+  unavailable,
+} from "../errors.js";
+import type { FetchedPartition } from "../generated/flotilla/v1/log_pb.js";
+import { Compression, IsolationLevel } from "../generated/flotilla/v1/records_pb.js";
+import { ATTEMPT_TIMEOUT_MS } from "../net/retry.js";
+import type { Leader, Routes } from "../net/routes.js";
+import { fromWire } from "../net/status.js";
+import { ConsumedRecord, nameOf, type TopicPartition } from "../records.js";
+import { Condition, sleep } from "../waiting.js";
+import { resolveOffset } from "./offsets.js";
+
+const MAX_WAIT_MS = 5000;
+
+/** The next offset to read, with what identifies the log that it refers to. */
+export interface Checkpoint {
+  readonly offset: bigint | "earliest" | "latest";
+  readonly leaderEpoch?: bigint;
+  readonly topicId?: string;
+}
+
+/** What the cursors of a reader or consumer share. */
+export interface FetchContext {
+  readonly routes: Routes;
+  readonly group: string | undefined;
+  readonly isolation: IsolationLevel;
+  readonly outOfRange: "fail" | "earliest" | "latest";
+  readonly filter: string | undefined;
+  readonly partitionBytes: number;
+  onReadable(cursor: Cursor): void;
+}
+
+export class Cursor {
+  /** Set after the last record before a permanent error has been taken. */
+  error: FlotillaError | undefined;
+  readonly #closing = new AbortController();
+  readonly #drained = new Condition();
+  /** The response that the application is reading. One more is fetched meanwhile. */
+  #records: Generator<ConsumedRecord, undefined> | undefined;
+  #fetchFrom: Checkpoint;
+  #throttleMs = 0;
+
+  /** `position` follows the records that `take` returns. */
+  constructor(
+    private readonly context: FetchContext,
+    readonly source: TopicPartition,
+    public position: Checkpoint,
+  ) {
+    this.#fetchFrom = position;
+    void this.#run();
+  }
+
+  take(): ConsumedRecord | undefined {
+    try {
+      const record = this.#records?.next().value;
+      if (record) return record;
+    } catch (error) {
+      this.error = amend(error);
+      this.close();
+    }
+    this.#records = undefined;
+    this.#drained.notify();
+    return undefined;
+  }
+
+  close(): void {
+    this.#closing.abort();
+  }
+
+  async #run(): Promise<void> {
+    const { signal } = this.#closing;
+    const { routes, group } = this.context;
+    // The coordinator revokes the partitions of a deleted topic.
+    const shouldRetry = (error: FlotillaError) =>
+      error instanceof OffsetOutOfRangeError
+        ? this.#reset(error)
+        : error.retriable || (group !== undefined && error instanceof NotFoundError);
+    while (!this.error) {
+      let records, error;
+      try {
+        records = await routes.transport.retry(
+          `fetch from ${nameOf(this.source)}`,
+          { timeoutMs: Infinity, signal, shouldRetry },
+          () => this.#fetch(signal),
+        );
+      } catch (cause) {
+        error = this.#explain(amend(cause));
+      }
+      await this.#drained.until(() => !this.#records, Infinity, signal);
+      if (signal.aborted) return;
+      this.#records = records;
+      this.error = error;
+      this.context.onReadable(this);
+    }
+  }
+
+  async #fetch(signal: AbortSignal) {
+    const { routes, isolation } = this.context;
+    if (this.#throttleMs > 0) await sleep(this.#throttleMs, signal);
+    const offset = await resolveOffset(routes, this.source, this.#fetchFrom.offset, isolation, signal);
+    this.#fetchFrom = { ...this.#fetchFrom, offset };
+    const fetched = await routes.atLeader(this.source, ATTEMPT_TIMEOUT_MS, signal, (leader, signal) =>
+      this.#attempt(leader, offset, signal),
+    );
+    if (fetched.batches.some((batch) => batch.compression === Compression.ZSTD)) await loadZstd();
+    this.#fetchFrom = { ...this.#fetchFrom, offset: fetched.nextOffset, leaderEpoch: fetched.leaderEpoch };
+    return this.#decode(fetched, offset, this.#fetchFrom);
+  }
+
+  async #attempt(
+    { endpoint, epoch, topicId }: Leader,
+    fetchOffset: bigint,
+    signal: AbortSignal,
+  ): Promise<FetchedPartition> {
+    const { routes, group, isolation, filter, partitionBytes } = this.context;
+    if ((this.#fetchFrom.topicId ?? topicId) !== topicId) {
+      const reason = group ? "UNKNOWN_TOPIC_OR_PARTITION" : "OFFSET_OUT_OF_RANGE";
+      throw createError(reason, `topic ${this.source.topic} was deleted and recreated`, {
+        metadata: { new_topic_id: topicId },
+      });
+    }
+    this.#fetchFrom = { ...this.#fetchFrom, topicId };
+    const lastFetchedEpoch = this.#fetchFrom.leaderEpoch;
+    const request = {
+      partitions: [
+        { ...this.source, topicId, fetchOffset, currentLeaderEpoch: epoch, lastFetchedEpoch, maxBytes: partitionBytes },
+      ],
+      minBytes: 1,
+      maxWaitMs: MAX_WAIT_MS,
+      isolationLevel: isolation,
+      filter: filter ? { expression: filter } : undefined,
+      sparse: true,
+    };
+    const response = await routes.transport.call(
+      endpoint,
+      Log.method.fetch,
+      request,
+      MAX_WAIT_MS + ATTEMPT_TIMEOUT_MS,
+      signal,
+    );
+    this.#throttleMs = Number(response.throttleTimeMs);
+    const [fetched] = response.partitions;
+    if (!fetched) throw unavailable(`${endpoint} returned no partition`);
+    if (fetched.divergingOffset !== undefined) {
+      const message = `a forced recovery has lost the records from offset ${fetched.divergingOffset}`;
+      throw createError("OFFSET_OUT_OF_RANGE", message, {
+        metadata: { diverging_offset: String(fetched.divergingOffset) },
+      });
+    }
+    if (fetched.error) throw fromWire(fetched.error);
+    return fetched;
+  }
+
+  /** Decodes one batch at a time, which bounds the memory for decompressed records. */
+  *#decode(fetched: FetchedPartition, from: bigint, end: Checkpoint): Generator<ConsumedRecord, undefined> {
+    const { topic, partition } = this.source;
+    const allowsGaps = fetched.sparse || this.context.isolation === IsolationLevel.READ_COMMITTED;
+    let next = from;
+    const checkGap = (offset: bigint) => {
+      if (allowsGaps || offset <= next) return;
+      throw createError("CORRUPT_BATCH", `offsets ${next} to ${offset - 1n} of ${nameOf(this.source)} are missing`);
+    };
+    for (const batch of fetched.batches) {
+      for (const [index, record] of decodeBatch(batch, nameOf(this.source)).entries()) {
+        const offset = batch.baseOffset + (record.offsetDelta ?? BigInt(index));
+        if (offset < next) continue;
+        checkGap(offset);
+        next = offset + 1n;
+        this.position = { ...end, offset: next };
+        const timestampMs = batch.baseTimestamp + record.timestampDelta;
+        yield new ConsumedRecord(
+          { topic, partition, offset, timestampMs, record, schemaId: batch.schemaId },
+          this.context.group,
+        );
+      }
+    }
+    checkGap(fetched.nextOffset);
+    this.position = end;
+  }
+
+  /** Applies the `outOfRange` option, and returns whether to continue. */
+  #reset({ message, metadata }: FlotillaError): boolean {
+    const { outOfRange, routes } = this.context;
+    if (outOfRange === "fail") return false;
+    const offset = metadata.diverging_offset ? BigInt(metadata.diverging_offset) : outOfRange;
+    this.#fetchFrom = metadata.new_topic_id ? { offset: "earliest" } : { offset, topicId: this.#fetchFrom.topicId };
+    routes.transport.warn(`${message}; ${nameOf(this.source)} continues at offset ${this.#fetchFrom.offset}`);
+    return true;
+  }
+
+  #explain(error: FlotillaError): FlotillaError {
+    if (!(error instanceof OffsetOutOfRangeError)) return error;
+    return amend(error, {
+      message: `${error.message}; seek in ${nameOf(this.source)}, or set outOfRange to "earliest" or "latest"`,
+      metadata: { ...error.metadata, topic: this.source.topic, partition: String(this.source.partition) },
+    });
+  }
+}

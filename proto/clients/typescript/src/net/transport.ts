@@ -1,0 +1,274 @@
+// gRPC connections to the nodes, with credentials and the cluster ID.
+
+import { isIP } from "node:net";
+import { checkServerIdentity, createSecureContext } from "node:tls";
+import {
+  create,
+  type DescMessage,
+  type DescMethod,
+  fromBinary,
+  type MessageInitShape,
+  type MessageShape,
+  toBinary,
+} from "@bufbuild/protobuf";
+import * as grpc from "@grpc/grpc-js";
+import {
+  amend,
+  AuthenticationError,
+  closed,
+  describe,
+  type FlotillaError,
+  unavailable,
+  UnavailableError,
+} from "../errors.js";
+import { activeContext, inject } from "../tracing.js";
+import { deferred, now, onAbort, sharedController } from "../waiting.js";
+import { readToken } from "./credentials.js";
+import { Backoff, type RetryOptions, type Warn } from "./retry.js";
+import type { Settings } from "./settings.js";
+import { fromStatus } from "./status.js";
+
+/** Calls above a node's `streams_per_connection` (256 by default) would wait behind long polls. */
+const CALLS_PER_CONNECTION = 100;
+const TOKEN_RELOAD_MS = 10_000;
+const CHANNEL_OPTIONS: grpc.ChannelOptions = {
+  "grpc.max_receive_message_length": 32 << 20,
+  "grpc-node.flow_control_window": 4 << 20,
+  "grpc.keepalive_time_ms": 10_000,
+  "grpc.keepalive_timeout_ms": 5000,
+  "grpc.initial_reconnect_backoff_ms": 100,
+  "grpc.max_reconnect_backoff_ms": 1000,
+  "grpc.dns_min_time_between_resolutions_ms": 1000,
+  "grpc.service_config_disable_resolution": 1,
+  // Round robin reaches the other addresses of a name whose first node has no controller.
+  "grpc.service_config": JSON.stringify({ loadBalancingConfig: [{ round_robin: {} }] }),
+  "grpc.use_local_subchannel_pool": 1,
+  "grpc.enable_retries": 0,
+  "grpc.enable_channelz": 0,
+  "grpc.enable_http_proxy": 0,
+};
+
+type Method<I, O> = DescMethod & { input: I; output: O };
+
+interface Connection {
+  client: grpc.Client;
+  calls: number;
+}
+
+export interface Duplex<I extends DescMessage> {
+  write(request: MessageInitShape<I>): void;
+  cancel(): void;
+  /** Resolves after `cancel`, and rejects if the stream ends for another reason. */
+  ended: Promise<void>;
+}
+
+export class Transport {
+  /** The endpoint for requests that any node accepts. */
+  preferred: string;
+  /** The bootstrap endpoints and the advertised ones. */
+  endpoints: string[];
+  readonly #pools = new Map<string, Connection[]>();
+  readonly #closing = sharedController();
+  #tokenReadAt = now();
+  #hasWarnedOfPlaintext = false;
+
+  constructor(
+    readonly settings: Settings,
+    readonly warn: Warn,
+  ) {
+    this.endpoints = settings.endpoints;
+    this.preferred = settings.endpoints[0] ?? "";
+  }
+
+  /** Aborted by `close`, with a `ClosedError`. */
+  get signal(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  /** Sends one request. On the wire, this is the same as a stream with one request and one response. */
+  async call<I extends DescMessage, O extends DescMessage>(
+    endpoint: string,
+    method: Method<I, O>,
+    request: MessageInitShape<I>,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<MessageShape<O>> {
+    let response: MessageShape<O> | undefined;
+    const { call, ended } = this.#start(endpoint, method, timeoutMs, signal, (message) => (response = message));
+    call.end(request);
+    await ended;
+    if (!response) throw unavailable(`${endpoint} ended the call without a response`, true);
+    return response;
+  }
+
+  /** Sends a request that any node accepts, with retries. */
+  callAny<I extends DescMessage, O extends DescMessage>(
+    operation: string,
+    method: Method<I, O>,
+    request: MessageInitShape<I>,
+    options: RetryOptions = {},
+  ): Promise<MessageShape<O>> {
+    return this.retry(operation, options, (timeoutMs) =>
+      this.call(this.preferred, method, request, timeoutMs, options.signal),
+    );
+  }
+
+  /** Retries `attempt`, by default for the client's timeout. */
+  retry<T>(operation: string, options: RetryOptions, attempt: (timeoutMs: number) => Promise<T>): Promise<T> {
+    return new Backoff(operation, this.warn, { timeoutMs: this.settings.timeoutMs, ...options }).run(attempt);
+  }
+
+  stream<I extends DescMessage, O extends DescMessage>(
+    endpoint: string,
+    method: Method<I, O>,
+    signal: AbortSignal,
+    onMessage: (message: MessageShape<O>) => void,
+  ): Duplex<I> {
+    const { call, ended, end } = this.#start(endpoint, method, Infinity, signal, onMessage);
+    let isCancelled = false;
+    return {
+      write: (request) => call.write(request),
+      cancel: () => {
+        isCancelled = true;
+        end();
+      },
+      ended: ended.then(() => {
+        if (!isCancelled) throw unavailable(`${endpoint} closed the stream`, true);
+      }),
+    };
+  }
+
+  /** Selects the next endpoint if this one is the preferred one. */
+  avoid(endpoint: string): void {
+    if (endpoint !== this.preferred) return;
+    this.preferred = this.endpoints[(this.endpoints.indexOf(endpoint) + 1) % this.endpoints.length] ?? endpoint;
+  }
+
+  setNodes(advertised: string[]): void {
+    this.endpoints = [...new Set([...this.settings.endpoints, ...advertised])];
+    for (const [endpoint, pool] of this.#pools) {
+      if (this.endpoints.includes(endpoint) || pool.some(({ calls }) => calls > 0)) continue;
+      this.avoid(endpoint);
+      this.#disconnect(endpoint);
+    }
+  }
+
+  close(): void {
+    this.#closing.abort(closed("client"));
+    for (const endpoint of this.#pools.keys()) this.#disconnect(endpoint);
+  }
+
+  #start<I extends DescMessage, O extends DescMessage>(
+    endpoint: string,
+    method: Method<I, O>,
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+    onMessage: (message: MessageShape<O>) => void,
+  ) {
+    this.signal.throwIfAborted();
+    signal?.throwIfAborted();
+    const headers = this.#headers(method);
+    const { token } = this.settings;
+    const connection = this.#connection(endpoint);
+    const call = connection.client.makeBidiStreamRequest(
+      `/${method.parent.typeName}/${method.name}`,
+      (request: MessageInitShape<I>) => Buffer.from(toBinary<I>(method.input, create<I>(method.input, request))),
+      (bytes) => fromBinary<O>(method.output, bytes),
+      headers,
+      { deadline: Date.now() + Math.ceil(timeoutMs) },
+    );
+    connection.calls++;
+    const { promise: ended, resolve, reject } = deferred();
+    let hasEnded = false;
+    const end = (failure?: { error: unknown }) => {
+      if (hasEnded) return;
+      hasEnded = true;
+      connection.calls--;
+      for (const unsubscribe of subscriptions) unsubscribe();
+      call.cancel();
+      if (failure) reject(failure.error);
+      else resolve();
+    };
+    const subscriptions = [signal, this.signal].map((source) => onAbort(source, () => end({ error: source?.reason })));
+    call.on("data", (message: MessageShape<O>) => {
+      try {
+        if (!hasEnded) onMessage(message);
+      } catch (error) {
+        end({ error });
+      }
+    });
+    call.on("error", (status: grpc.ServiceError) => {
+      if (!hasEnded) end({ error: this.#interpret(fromStatus(status, endpoint), endpoint, token) });
+    });
+    call.on("end", () => end());
+    return { call, ended, end };
+  }
+
+  #interpret(error: FlotillaError, endpoint: string, sentToken: string | undefined): FlotillaError {
+    if (error instanceof AuthenticationError) {
+      this.#reloadToken();
+      return this.settings.token === sentToken ? error : amend(error, { action: "RETRY" });
+    }
+    // The address now belongs to another cluster, but the remaining nodes can still serve the request.
+    const isOtherCluster = "expected_cluster_id" in error.metadata;
+    if (isOtherCluster || error instanceof UnavailableError || error.reason === "STORAGE_FAILURE") this.avoid(endpoint);
+    return isOtherCluster ? amend(error, { action: "REFRESH_METADATA" }) : error;
+  }
+
+  #headers(method: DescMethod): grpc.Metadata {
+    if (now() >= this.#tokenReadAt + TOKEN_RELOAD_MS) this.#reloadToken();
+    const { token, clusterId } = this.settings;
+    const headers = new grpc.Metadata();
+    if (token) headers.set("authorization", `Bearer ${token}`);
+    if (clusterId) headers.set("flotilla-cluster-id", clusterId);
+    // Background calls inherit an unrelated context, and a produce request has its context in the message.
+    const { traceparent } = inject(method.parent.name === "Admin" ? activeContext() : undefined);
+    if (traceparent) headers.set("traceparent", traceparent);
+    return headers;
+  }
+
+  #reloadToken(): void {
+    this.#tokenReadAt = now();
+    try {
+      if (this.settings.tokenFile) this.settings.token = readToken(this.settings.tokenFile);
+    } catch (error) {
+      this.warn(`using the previous token: ${describe(error)}`);
+    }
+  }
+
+  #connection(endpoint: string): Connection {
+    const pool = this.#pools.get(endpoint) ?? [];
+    let connection = pool.find(({ calls }) => calls < CALLS_PER_CONNECTION);
+    if (!connection) {
+      connection = { client: this.#connect(endpoint), calls: 0 };
+      this.#pools.set(endpoint, [...pool, connection]);
+    }
+    return connection;
+  }
+
+  #connect(endpoint: string): grpc.Client {
+    const { tls, token } = this.settings;
+    const host = endpoint.replace(/^\[|\]?:\d+$/g, "");
+    if (!tls) {
+      if (token && !this.#hasWarnedOfPlaintext && !/^(localhost|127\.[\d.]+|::1)$/.test(host)) {
+        this.#hasWarnedOfPlaintext = true;
+        this.warn(`sending the token to ${endpoint} in plaintext because TLS is not enabled`);
+      }
+      return new grpc.Client(`dns:${endpoint}`, grpc.credentials.createInsecure(), CHANNEL_OPTIONS);
+    }
+    // grpc-js always sends a server name, and TLS does not allow an IP address there. The certificate is still verified
+    // against the address.
+    const serverName = isIP(host)
+      ? { "grpc.ssl_target_name_override": "flotilla.invalid", "grpc.default_authority": endpoint }
+      : {};
+    const credentials = grpc.credentials.createFromSecureContext(createSecureContext(tls), {
+      checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
+    });
+    return new grpc.Client(`dns:${endpoint}`, credentials, { ...CHANNEL_OPTIONS, ...serverName });
+  }
+
+  #disconnect(endpoint: string): void {
+    for (const { client } of this.#pools.get(endpoint) ?? []) client.close();
+    this.#pools.delete(endpoint);
+  }
+}

@@ -1,0 +1,180 @@
+// The options of the public API. An unknown option is an error, and `undefined` selects the default.
+
+import type { FlotillaError } from "./errors.js";
+import type { Partitioner } from "./produce/partitioner.js";
+import type { Job } from "./queue/job.js";
+import type { Data, Position, TopicPartition } from "./records.js";
+
+export interface CallOptions {
+  /** Ends the wait, which then rejects with the signal's reason. A request that was sent may still take effect. */
+  signal?: AbortSignal | undefined;
+}
+
+/** A missing option comes from its environment variable, and then from the CLI profile in `FLOTILLA_PROFILE`, if set. */
+export interface ClientOptions extends CallOptions {
+  /** The bearer token (`FLOTILLA_TOKEN`). */
+  token?: string | undefined;
+  /** A file with the bearer token. It is reloaded, so you can rotate the token. */
+  tokenFile?: string | undefined;
+  /** A PEM file of the CAs that verify the nodes (`FLOTILLA_CAFILE`). Enables TLS. */
+  cafile?: string | undefined;
+  /** A PEM file of the client certificate (`FLOTILLA_CERT`). Enables TLS. */
+  cert?: string | undefined;
+  /** A PEM file of its private key (`FLOTILLA_CERT_KEY`). Default: the `cert` file. */
+  certKey?: string | undefined;
+  /** How long `connect` tries to reach a node. Default 10 s. */
+  connectTimeoutMs?: number | undefined;
+  /** The timeout of lookups, commits and administrative calls, including retries. Default 30 s. */
+  timeoutMs?: number | undefined;
+  /** Receives warnings, such as handler failures and long outages. Default: `console`. */
+  logger?: { warn(message: string): void } | undefined;
+}
+
+export interface ProducerOptions {
+  /** Default `lz4`. */
+  compression?: ("none" | "lz4" | "zstd") | undefined;
+  /** The hash of keys. Default `murmur2`. */
+  partitioner?: Partitioner | undefined;
+  /** The batch size before compression, from 1 KiB to 8 MiB. Default 1 MiB. */
+  batchBytes?: number | undefined;
+  /** `Producer.ready` waits while this many bytes are unacknowledged. Default 32 MiB. */
+  bufferBytes?: number | undefined;
+  /** The timeout of a record, including retries. Default 120 s. */
+  deliveryTimeoutMs?: number | undefined;
+}
+
+export interface RecordOptions {
+  /** Selects the partition. */
+  key?: (Data | null) | undefined;
+  /** An object, a Map, or pairs if a name repeats. At most 1,000. */
+  headers?: (Readonly<Record<string, Data>> | Iterable<readonly [string, Data]>) | undefined;
+  /** Deduplicates the record if the topic has a deduplication window. Selects the partition if there is no key. */
+  messageId?: (string | null) | undefined;
+  /** Words separated by dots, for filters such as `route("eu.#")`. */
+  routingKey?: (string | null) | undefined;
+  /** How long queue groups wait before they deliver the record. */
+  delayMs?: number | undefined;
+  /** The time from sending after which queue groups dead-letter the record instead of delivering it. */
+  ttlMs?: number | undefined;
+  /** Milliseconds since the Unix epoch. Default: now. */
+  timestampMs?: number | undefined;
+}
+
+export interface SendOptions extends RecordOptions {
+  /** Overrides the partitioner. */
+  partition?: number | undefined;
+}
+
+export interface NewRecord extends RecordOptions {
+  /** The payload, or `null` for a tombstone. */
+  value: Data | null;
+}
+
+export interface SendBatchOptions {
+  partition: number;
+  /** The batch fails with `OffsetConflictError` if it would start at another offset. */
+  expectedOffset?: bigint | undefined;
+}
+
+export interface FetchOptions {
+  /** An expression such as `route("eu.#") && headers.tier == "gold"`. An existing group must have the same filter. */
+  filter?: string | undefined;
+  /** Default `read_committed`, which hides open and aborted transactions. */
+  isolation?: ("read_committed" | "read_uncommitted") | undefined;
+  /**
+   * Where to continue, with a warning, if the position is not in the log. With `fail`, the default, reading throws
+   * `OffsetOutOfRangeError` until you seek.
+   */
+  outOfRange?: ("fail" | "earliest" | "latest") | undefined;
+}
+
+export interface ReaderOptions extends FetchOptions {
+  /** Default: all, including those that are added later. */
+  partitions?: readonly number[] | undefined;
+  /** Default `earliest`, which also applies to the partitions that a Map omits. */
+  start?: (Position | ReadonlyMap<number, Position>) | undefined;
+}
+
+export interface PollOptions extends CallOptions {
+  /** How long to wait for the first record. Default: no limit. */
+  timeoutMs?: number | undefined;
+  /** Default 500. */
+  maxRecords?: number | undefined;
+}
+
+/** The callbacks run inside `poll`, iteration and `close`, which wait for a returned promise. */
+export interface ConsumerOptions extends FetchOptions {
+  group: string;
+  /** Where a partition without a committed offset starts. Default `earliest`. */
+  start?: ("earliest" | "latest") | undefined;
+  /** Whether to commit periodically, before a revocation and on close. Default true. */
+  autoCommit?: boolean | undefined;
+  /** Default 5 s. */
+  autoCommitIntervalMs?: number | undefined;
+  /** Enables static membership, in which a member keeps its partitions across a restart. */
+  instanceId?: string | undefined;
+  /** How long the group waits for this member to poll and release partitions. Default 30 s. */
+  rebalanceTimeoutMs?: number | undefined;
+  /** After this time without a poll, the member leaves the group until it polls. Default 300 s. */
+  maxPollIntervalMs?: number | undefined;
+  /** Receives new partitions before their first record. It can seek. */
+  onAssign?: ((partitions: TopicPartition[]) => unknown) | undefined;
+  /** Receives partitions before they move to another member. It can commit. */
+  onRevoke?: ((partitions: TopicPartition[]) => unknown) | undefined;
+  /** Receives partitions that may already belong to another member. It cannot commit them. */
+  onLost?: ((partitions: TopicPartition[]) => unknown) | undefined;
+}
+
+export interface WorkerOptions {
+  group: string;
+  /**
+   * Returning acknowledges the job. An exception is logged, and the job is retried after the group's backoff. Throw
+   * `Retry`, `Reject` or `Release` to select an outcome.
+   */
+  handler: (job: Job) => unknown;
+  /** The number of handlers that run at once. Default 1. */
+  concurrency?: number | undefined;
+  /** The limit of records that are requested ahead, if they can start within about 200 ms. Default 500. */
+  prefetch?: number | undefined;
+  /** The duration of each lease extension, from 1 s to 12 h. Default: the group's `lease_duration`. */
+  leaseMs?: number | undefined;
+  /** The filter of a new group. An existing group must have the same one. Default: the group's. */
+  filter?: string | undefined;
+  /** Whether the worker receives only the group's canary share. Default false. */
+  canary?: boolean | undefined;
+  /** How long running handlers have to finish before their jobs are released. Default 30 s. */
+  shutdownTimeoutMs?: number | undefined;
+  /** Whether SIGTERM and SIGINT stop the worker instead of terminating the process. Default true. */
+  handleSignals?: boolean | undefined;
+  /** Called for each handled job, with `null` if the cluster accepted its outcome. An exception stops the worker. */
+  onSettled?: ((job: Job, error: FlotillaError | null) => unknown) | undefined;
+  /** Stops the worker gracefully. */
+  signal?: AbortSignal | undefined;
+}
+
+export interface TopicOptions extends CallOptions {
+  /** From 1 to 10,000. An update can only increase it. */
+  partitions?: number | undefined;
+  /** From 1 to 7. */
+  replicationFactor?: number | undefined;
+  /** How long records are kept, or `null` for no limit. */
+  retentionMs?: (number | null) | undefined;
+  /** The retained size of each partition, or `null` for no limit. */
+  retentionBytes?: (number | null) | undefined;
+  /** The batch size after compression, from 1 KiB to 8 MiB. */
+  maxBatchBytes?: number | undefined;
+  /** How long message IDs are deduplicated, from 1 s to 7 days, or `null` to disable this. */
+  dedupWindowMs?: (number | null) | undefined;
+  /** An update replaces all labels. */
+  labels?: Readonly<Record<string, string>> | undefined;
+}
+
+export interface CreateTopicOptions extends TopicOptions {
+  /** Whether to return an existing topic unchanged instead of failing. Default false. */
+  existOk?: boolean | undefined;
+}
+
+export interface DeleteTopicOptions extends CallOptions {
+  /** Whether to succeed if the topic does not exist. Default false. */
+  missingOk?: boolean | undefined;
+}

@@ -1,0 +1,63 @@
+// What a worker on the application's thread exchanges with its dispatcher on the lease thread.
+
+import type { ErrorData } from "../errors.js";
+import type { Delivery, SettleRequest_Outcome } from "../generated/flotilla/v1/queue_pb.js";
+import { now } from "../waiting.js";
+
+/** The longest lease, and the longest time for which a lease is extended. */
+export const LEASE_MAX_MS = 12 * 3_600_000;
+
+export interface QueueSettings {
+  topics: string[];
+  group: string;
+  concurrency: number;
+  prefetch: number;
+  leaseMs?: number;
+  filter?: string;
+  canary?: boolean;
+}
+
+export interface Settlement {
+  outcome: SettleRequest_Outcome;
+  delayMs?: number;
+  reason?: string;
+  unprocessed?: boolean;
+}
+
+/** Leases are numbered consecutively in the order of delivery. */
+export type Command =
+  | { kind: "received" | "confirm"; lease: number }
+  | { kind: "settle"; lease: number; settlement: Settlement; durationMs?: number }
+  | { kind: "stop" }
+  | { kind: "close" };
+
+export type Notice =
+  | { kind: "delivered"; firstLease: number; deliveries: Delivery[]; memory: BigInt64Array }
+  | { kind: "confirmed" | "lost"; lease: number }
+  | { kind: "ended"; lease: number; error?: ErrorData }
+  | { kind: "failed"; error: ErrorData };
+
+/** The part of a lease that is in shared memory, so that both threads can use it while the event loop is blocked. */
+export class LeaseState {
+  static allocate(leases: number): BigInt64Array {
+    return new BigInt64Array(new SharedArrayBuffer(2 * leases * BigInt64Array.BYTES_PER_ELEMENT));
+  }
+
+  constructor(
+    private readonly memory: BigInt64Array,
+    private readonly index: number,
+  ) {}
+
+  /** Succeeds once: either the worker starts the job, or the dispatcher releases it. */
+  claim(): boolean {
+    return Atomics.exchange(this.memory, 2 * this.index, 1n) === 0n;
+  }
+
+  hasExpired(): boolean {
+    return now() >= Atomics.load(this.memory, 2 * this.index + 1);
+  }
+
+  expireAt(time: number): void {
+    Atomics.store(this.memory, 2 * this.index + 1, BigInt(Math.floor(time)));
+  }
+}

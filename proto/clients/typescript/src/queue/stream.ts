@@ -1,0 +1,288 @@
+// The Receive stream of one partition, with its leases and settlements. Runs on the lease thread.
+
+import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
+import { amend, createError, FencedError, type FlotillaError, unavailable } from "../errors.js";
+import * as pb from "../generated/flotilla/v1/queue_pb.js";
+import { ATTEMPT_TIMEOUT_MS, Backoff } from "../net/retry.js";
+import type { Leader, Routes } from "../net/routes.js";
+import { fromWire } from "../net/status.js";
+import type { Duplex } from "../net/transport.js";
+import { nameOf, type TopicPartition } from "../records.js";
+import { now } from "../waiting.js";
+import type { LeaseState, QueueSettings, Settlement } from "./messages.js";
+
+/** The `lease_duration` of the default policy, which leaders do not send. */
+const DEFAULT_LEASE_MS = 30_000;
+const SETTLE_TIMEOUT_MS = 60_000;
+const SETTLEMENTS_PER_REQUEST = 1000;
+const { ACK, EXTEND } = pb.SettleRequest_Outcome;
+
+export interface Lease {
+  readonly number: number;
+  readonly deliveryId: Uint8Array;
+  readonly stream: Stream;
+  readonly state: LeaseState;
+  readonly receivedAt: number;
+  extendAt: number;
+  isConfirmed: boolean;
+  isLost?: boolean;
+  settlement?: Settlement;
+  /** When the first attempt to settle was sent, if it had to be retried. */
+  failingSince?: number;
+  /** Whether an earlier attempt to settle may have taken effect. */
+  isUncertain?: boolean;
+}
+
+/** What the streams of a worker share. */
+export interface StreamOwner {
+  readonly routes: Routes;
+  readonly settings: QueueSettings;
+  readonly memberId: string;
+  /** The last state that any leader has reported. */
+  groupState?: pb.ReceiveResponse_GroupState;
+  onDelivered(stream: Stream, deliveries: pb.Delivery[]): void;
+  onConfirmed(lease: Lease): void;
+  onLost(lease: Lease): void;
+  onEnded(lease: Lease, error?: FlotillaError): void;
+  onProgress(): void;
+}
+
+export class Stream {
+  /** The leases from their delivery until the leader has responded to their settlement. */
+  readonly held = new Set<Lease>();
+  groupLeaseMs = DEFAULT_LEASE_MS;
+  /** The number of records that the leader may still deliver. */
+  credit = 0;
+  isOpen = false;
+  isWithdrawing = false;
+  readonly #closing = new AbortController();
+  readonly #backoff: Backoff;
+  /** The leases to settle, or to extend if they have no settlement. One request is in flight at a time. */
+  readonly #outbox = new Set<Lease>();
+  #inFlight: [Lease, Settlement][] = [];
+  #deferred: Lease[] = [];
+  #call: Duplex<typeof pb.ReceiveRequestSchema> | undefined;
+  #sentAt = 0;
+  #topicId = "";
+
+  constructor(
+    private readonly owner: StreamOwner,
+    private readonly source: TopicPartition,
+  ) {
+    this.#backoff = new Backoff(`receive from ${nameOf(source)}`, owner.routes.transport.warn, {
+      signal: this.#closing.signal,
+      shouldRetry: (error) => error.retriable || error.action === "REJOIN",
+    });
+  }
+
+  get leaseMs(): number {
+    return this.owner.settings.leaseMs ?? this.groupLeaseMs;
+  }
+
+  /** Follows the partition's leader until `close` or a permanent error. */
+  async run(): Promise<void> {
+    const { signal } = this.#closing;
+    try {
+      for (;;) {
+        await this.#backoff.run((timeoutMs) =>
+          this.owner.routes.atLeader(this.source, timeoutMs, signal, (leader, signal) =>
+            this.#exchange(leader, signal),
+          ),
+        );
+      }
+    } catch (error) {
+      if (!signal.aborted) throw error;
+    } finally {
+      this.close();
+    }
+  }
+
+  close(): void {
+    this.#closing.abort();
+    this.isWithdrawing = false;
+    this.#disconnect();
+    this.#abandon("the worker stopped before the leader responded");
+  }
+
+  grant(records: number): void {
+    this.credit += records;
+    this.#call?.write({ request: { case: "credit", value: { records: BigInt(records) } } });
+  }
+
+  /** Reopens the stream, which also returns the deliveries that are still in transit. */
+  withdrawCredit(): void {
+    if (this.credit > 0) this.isWithdrawing = true;
+  }
+
+  extend(lease: Lease): void {
+    lease.extendAt = Infinity;
+    this.#outbox.add(lease);
+  }
+
+  settle(lease: Lease, settlement: Settlement): void {
+    lease.settlement = settlement;
+    if (this.held.has(lease)) this.#outbox.add(lease);
+    else this.#end(lease, createError("LEASE_EXPIRED", `the stream of ${nameOf(this.source)} has ended`));
+  }
+
+  /** Sends the next request, if the stream is ready for it. */
+  flush(): void {
+    if (!this.isOpen || this.#inFlight.length > 0) return;
+    if (this.isWithdrawing) {
+      this.isOpen = false;
+      this.#call?.cancel();
+      return;
+    }
+    for (const lease of this.#outbox) {
+      if (this.#inFlight.length === SETTLEMENTS_PER_REQUEST) break;
+      this.#outbox.delete(lease);
+      if (this.held.has(lease)) {
+        this.#inFlight.push([lease, lease.settlement ?? { outcome: EXTEND, delayMs: this.leaseMs }]);
+      }
+    }
+    if (this.#inFlight.length === 0) return;
+    const settlements = this.#inFlight.map(([{ deliveryId }, { outcome, reason, unprocessed, delayMs }]) => {
+      const delay = delayMs === undefined ? undefined : durationFromMs(Math.ceil(delayMs));
+      return { deliveryId, outcome, reason, unprocessed, delay };
+    });
+    this.#sentAt = now();
+    this.#call?.write({ request: { case: "settle", value: { groupId: this.owner.settings.group, settlements } } });
+  }
+
+  /** Called periodically. Retries failed settlements, and reopens a stream whose leader does not respond. */
+  maintain(): void {
+    for (const lease of this.#deferred.splice(0)) this.#outbox.add(lease);
+    if ((!this.isOpen || this.#inFlight.length > 0) && now() > this.#sentAt + ATTEMPT_TIMEOUT_MS) {
+      this.isWithdrawing = false;
+      this.#call?.cancel();
+    }
+  }
+
+  async #exchange({ endpoint, topicId }: Leader, signal: AbortSignal): Promise<void> {
+    if (this.#topicId !== topicId) this.#abandon("the topic was deleted and recreated");
+    this.#topicId = topicId;
+    const { routes, settings, memberId, groupState: known } = this.owner;
+    const open = {
+      groupId: settings.group,
+      memberId,
+      partitions: [this.source],
+      held: Array.from(this.held, (lease) => lease.deliveryId),
+      canary: settings.canary,
+      confirmsStart: true,
+      reportGroup: true,
+      // A running worker follows changes of the filter, and does not replace a deleted group's settings with defaults.
+      filter: settings.filter && !known ? { expression: settings.filter } : undefined,
+      requireGroup: (known?.customPolicy ?? known?.filter ?? known?.maxRate ?? known?.canaryPercent) !== undefined,
+    };
+    try {
+      this.#sentAt = now();
+      this.#call = routes.transport.stream(endpoint, pb.Queue.method.receive, signal, (message) =>
+        this.#receive(message),
+      );
+      this.#call.write({ request: { case: "open", value: open } });
+      await this.#call.ended;
+      if (!this.isWithdrawing) throw unavailable(`the leader at ${endpoint} did not respond`);
+    } catch (error) {
+      this.isWithdrawing = false;
+      throw error;
+    } finally {
+      this.#disconnect();
+    }
+  }
+
+  #receive({ response }: pb.ReceiveResponse): void {
+    if (response.case === "group") {
+      this.#updateGroup(response.value);
+    } else if (response.case === "deliveries") {
+      this.credit = Math.max(0, this.credit - response.value.deliveries.length);
+      this.owner.onDelivered(this, response.value.deliveries);
+    } else if (response.case === "settled") {
+      const { results } = response.value;
+      if (results.length !== this.#inFlight.length) throw unavailable("the results do not match the settlements");
+      for (const [index, [lease, settlement]] of this.#inFlight.splice(0).entries()) {
+        const error = results[index]?.error;
+        this.#applyResult(lease, settlement, error && fromWire(error));
+      }
+    } else if (response.case === "leaseLost") {
+      const lost = new Set(response.value.deliveryIds.map((id) => id.join()));
+      for (const lease of this.held) if (lost.has(lease.deliveryId.join())) this.owner.onLost(lease);
+    }
+    this.#backoff.reset();
+    this.owner.onProgress();
+  }
+
+  #updateGroup(state: pb.ReceiveResponse_GroupState): void {
+    const { settings, groupState } = this.owner;
+    if (settings.canary && !state.canary) {
+      throw createError(
+        "UNSUPPORTED_VERSION",
+        "the node ignored the canary option: upgrade the cluster to feature level 7",
+      );
+    }
+    if (settings.filter && !groupState && !state.filter?.expression) {
+      throw createError("UNSUPPORTED_VERSION", "the node ignored the filter: upgrade the cluster to feature level 6");
+    }
+    this.owner.groupState = state;
+    const duration = state.customPolicy?.leaseDuration;
+    this.groupLeaseMs = duration ? durationMs(duration) : DEFAULT_LEASE_MS;
+    if (!this.isOpen) this.isWithdrawing = false;
+    this.isOpen = true;
+  }
+
+  #applyResult(lease: Lease, sent: Settlement, error: FlotillaError | undefined): void {
+    if (
+      error &&
+      (error.retriable || error.outcomeUnknown) &&
+      now() < (lease.failingSince ?? Infinity) + SETTLE_TIMEOUT_MS
+    ) {
+      this.#defer(lease, sent, error.outcomeUnknown);
+    } else if (sent.outcome !== EXTEND) {
+      this.#end(lease, error && interpret(lease, error));
+    } else if (error) {
+      this.owner.onLost(lease);
+    } else if (!lease.isLost) {
+      const leaseMs = sent.delayMs ?? 0;
+      lease.state.expireAt(this.#sentAt + leaseMs);
+      lease.extendAt = this.#sentAt + leaseMs / 3;
+      if (!lease.isConfirmed) this.owner.onConfirmed(lease);
+    }
+  }
+
+  #defer(lease: Lease, sent: Settlement, outcomeUnknown: boolean): void {
+    this.#deferred.push(lease);
+    if (sent.outcome === EXTEND) return;
+    lease.failingSince ??= this.#sentAt;
+    lease.isUncertain ||= outcomeUnknown;
+  }
+
+  #disconnect(): void {
+    this.#call = undefined;
+    this.isOpen = false;
+    this.credit = 0;
+    for (const [lease, sent] of this.#inFlight.splice(0)) this.#defer(lease, sent, true);
+  }
+
+  /** Ends all leases without a response from the leader. */
+  #abandon(cause: string): void {
+    for (const lease of this.held) {
+      this.held.delete(lease);
+      if (lease.settlement) {
+        this.#end(lease, createError("LEASE_EXPIRED", cause, { outcomeUnknown: lease.isUncertain }));
+      } else this.owner.onLost(lease);
+    }
+  }
+
+  #end(lease: Lease, error: FlotillaError | undefined): void {
+    this.held.delete(lease);
+    this.owner.onEnded(lease, error);
+  }
+}
+
+/** A retried settlement also fails if its first attempt took effect. */
+function interpret(lease: Lease, error: FlotillaError): FlotillaError | undefined {
+  const { applied, state } = error.metadata;
+  if (applied === "true") return undefined;
+  if (applied !== undefined || !lease.isUncertain) return error;
+  const isRuledOut = lease.settlement?.outcome === ACK && error instanceof FencedError && state !== "SETTLED";
+  return amend(error, { outcomeUnknown: !isRuledOut });
+}

@@ -1,0 +1,44 @@
+// What the producers, readers, consumers and workers of one client share.
+
+import type { Warn } from "./net/retry.js";
+import { Routes } from "./net/routes.js";
+import type { Settings } from "./net/settings.js";
+import { Transport } from "./net/transport.js";
+import type { CallOptions } from "./options.js";
+
+/** The timeout of final commits and settlements. */
+export const CLOSE_TIMEOUT_MS = 10_000;
+
+interface Resource {
+  close(options: CallOptions): Promise<void>;
+}
+
+export class Session {
+  readonly transport: Transport;
+  readonly routes: Routes;
+  /** Open readers, consumers and workers. They close first, because their callbacks may still send. */
+  readonly receivers = new Set<Resource>();
+  /** The producers that have unacknowledged records or unreported failures. */
+  readonly producers = new Set<Resource>();
+
+  constructor(
+    settings: Settings,
+    readonly warn: Warn,
+  ) {
+    this.transport = new Transport(settings, warn);
+    this.routes = new Routes(this.transport);
+  }
+
+  /** Closes everything, and then throws the first error. */
+  async close(options: CallOptions): Promise<void> {
+    const results = [];
+    while (this.receivers.size + this.producers.size > 0) {
+      const resources = this.receivers.size > 0 ? this.receivers : this.producers;
+      const closing = [...resources];
+      resources.clear();
+      results.push(...(await Promise.allSettled(closing.map((resource) => resource.close(options)))));
+    }
+    this.transport.close();
+    for (const result of results) if (result.status === "rejected") throw result.reason;
+  }
+}

@@ -1,0 +1,157 @@
+// Topic administration.
+
+import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
+import * as check from "./check.js";
+import { AlreadyExistsError, type FlotillaError, invalid, NotFoundError } from "./errors.js";
+import { Admin, type Topic as WireTopic } from "./generated/flotilla/v1/admin_pb.js";
+import type { CallOptions, CreateTopicOptions, DeleteTopicOptions, TopicOptions } from "./options.js";
+import type { Session } from "./session.js";
+
+type TopicSettings = { readonly [K in Exclude<keyof TopicOptions, "signal">]: Exclude<TopicOptions[K], undefined> };
+
+/** A topic with its settings. `null` means unlimited or disabled. */
+export interface Topic extends TopicSettings {
+  readonly name: string;
+  /** Changes if the topic is deleted and recreated. */
+  readonly id: string;
+}
+
+const RULES: check.Rules<TopicOptions> = {
+  partitions: check.integer(1, 10_000),
+  replicationFactor: check.integer(1, 7),
+  retentionMs: check.nullable(check.milliseconds(1000, 36_500 * check.DAY_MS)),
+  retentionBytes: check.nullable(check.integer(1024, Number.MAX_SAFE_INTEGER)),
+  maxBatchBytes: check.integer(1024, 8 << 20),
+  dedupWindowMs: check.nullable(check.milliseconds(1000, 7 * check.DAY_MS)),
+  labels: check.rule(
+    "an object with string values",
+    (value) => check.isPlainObject(value) && Object.values(value).every((label) => typeof label === "string"),
+  ),
+  signal: check.signal,
+};
+
+const UPDATE_PATHS: Record<keyof TopicSettings, string> = {
+  partitions: "partition_count",
+  replicationFactor: "replication_factor",
+  retentionMs: "config.retention",
+  retentionBytes: "config.retention_bytes",
+  maxBatchBytes: "config.max_batch_bytes",
+  dedupWindowMs: "config.dedup_window",
+  labels: "labels",
+};
+
+/** @internal */
+export async function create(session: Session, topic: string, options: CreateTopicOptions): Promise<Topic> {
+  check.options(options, { ...RULES, existOk: check.boolean });
+  const { existOk, signal } = options;
+  const request = { topic: toWire(topic, options) };
+  try {
+    const shouldRetry = existOk ? isTransient : hadNoEffect;
+    const created = await session.transport.callAny(`create topic ${topic}`, Admin.method.createTopic, request, {
+      signal,
+      shouldRetry,
+      attemptTimeoutMs: existOk ? undefined : Infinity,
+    });
+    session.routes.forget(topic);
+    return fromWire(created);
+  } catch (error) {
+    if (existOk && error instanceof AlreadyExistsError) return describe(session, topic, { signal });
+    throw error;
+  }
+}
+
+/** @internal */
+export async function describe({ transport }: Session, topic: string, options: CallOptions): Promise<Topic> {
+  check.name("topic", topic);
+  check.options(options, { signal: check.signal });
+  return fromWire(await transport.callAny(`describe topic ${topic}`, Admin.method.getTopic, { topic }, options));
+}
+
+/** @internal */
+export async function list({ transport }: Session, options: CallOptions): Promise<Topic[]> {
+  check.options(options, { signal: check.signal });
+  const topics = [];
+  let pageToken = "";
+  do {
+    const page = await transport.callAny("list topics", Admin.method.listTopics, { pageToken }, options);
+    topics.push(...page.topics.map(fromWire));
+    pageToken = page.nextPageToken;
+  } while (pageToken);
+  return topics;
+}
+
+/** @internal */
+export async function update({ transport, routes }: Session, topic: string, options: TopicOptions): Promise<Topic> {
+  check.options(options, RULES);
+  const paths = Object.entries(UPDATE_PATHS).flatMap(([key, path]) =>
+    options[key as keyof TopicOptions] === undefined ? [] : [path],
+  );
+  if (paths.length === 0) throw invalid("no setting to update: pass at least one, such as { partitions: 6 }");
+  const { signal } = options;
+  const request = { topic: toWire(topic, options), updateMask: { paths } };
+  const updated = await transport.callAny(`update topic ${topic}`, Admin.method.updateTopic, request, {
+    signal,
+    shouldRetry: isTransient,
+  });
+  if (routes.partitionCount(topic) > 0) await routes.lookup(topic, { partition: updated.partitionCount - 1, signal });
+  return fromWire(updated);
+}
+
+/** @internal */
+export async function remove(
+  { transport, routes }: Session,
+  topic: string,
+  options: DeleteTopicOptions,
+): Promise<void> {
+  check.name("topic", topic);
+  check.options(options, { missingOk: check.boolean, signal: check.signal });
+  try {
+    // A retry after an unknown outcome could delete a topic that another client has recreated.
+    await transport.callAny(
+      `delete topic ${topic}`,
+      Admin.method.deleteTopic,
+      { topic },
+      { signal: options.signal, shouldRetry: hadNoEffect, attemptTimeoutMs: Infinity },
+    );
+  } catch (error) {
+    if (!(options.missingOk && error instanceof NotFoundError)) throw error;
+  }
+  routes.forget(topic);
+}
+
+/** Only an operator can add nodes or raise a limit, so waiting for that would only delay the error. */
+function isTransient(error: FlotillaError): boolean {
+  return error.retriable && !["NOT_ENOUGH_REPLICAS", "QUOTA_EXCEEDED"].includes(error.reason);
+}
+
+function hadNoEffect(error: FlotillaError): boolean {
+  return isTransient(error) && !error.outcomeUnknown;
+}
+
+function toWire(topic: string, options: TopicOptions) {
+  check.name("topic", topic);
+  const { partitions, replicationFactor, labels, retentionMs, retentionBytes, maxBatchBytes, dedupWindowMs } = options;
+  const config = {
+    retention: retentionMs === undefined ? undefined : durationFromMs(Math.ceil(retentionMs ?? -1000)),
+    retentionBytes: retentionBytes === undefined ? undefined : BigInt(retentionBytes ?? -1),
+    dedupWindow: dedupWindowMs ? durationFromMs(Math.ceil(dedupWindowMs)) : undefined,
+    maxBatchBytes,
+  };
+  return { topic, partitionCount: partitions, replicationFactor, labels, config };
+}
+
+function fromWire({ topic, topicId, partitionCount, replicationFactor, config, labels }: WireTopic): Topic {
+  const limit = (value: number) => (value > 0 ? value : null);
+  const time = (duration?: Duration) => limit(duration ? durationMs(duration) : 0);
+  return {
+    name: topic,
+    id: topicId,
+    partitions: partitionCount,
+    replicationFactor,
+    retentionMs: time(config?.retention),
+    retentionBytes: limit(Number(config?.retentionBytes ?? 0)),
+    maxBatchBytes: config?.maxBatchBytes ?? 0,
+    dedupWindowMs: time(config?.dedupWindow),
+    labels,
+  };
+}
