@@ -33,6 +33,7 @@ macro_rules! package {
 }
 
 package!(python, super::python_driver());
+package!(typescript, super::typescript_driver());
 package!(
     #[ignore = "requires FLOTILLA_TEST_DRIVER"]
     custom,
@@ -42,6 +43,18 @@ package!(
 fn python_driver() -> Option<Driver> {
     let python = Driver::new("env").arg("PYTHONPATH=proto/clients/python/src").arg(provided::python()?);
     Some(python.arg("tests/interop/driver.py"))
+}
+
+fn typescript_driver() -> Option<Driver> {
+    const DRIVER: &str = "proto/clients/typescript/dist/tests/driver.js";
+    if !flotilla_tests::root().join(DRIVER).is_file() {
+        provided::absent(
+            "the TypeScript driver",
+            "run `npm ci && npm run build` in proto/clients/typescript",
+        );
+        return None;
+    }
+    Some(Driver::new("node").arg(DRIVER))
 }
 
 fn custom_driver() -> Option<Driver> {

@@ -1,0 +1,168 @@
+// Arguments, settings and tracing.
+
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { status } from "@grpc/grpc-js";
+import { trace } from "@opentelemetry/api";
+import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { Log } from "../src/codec/batch.js";
+import { Admin } from "../src/generated/flotilla/v1/admin_pb.js";
+import { connect, partitionFor, Retry } from "../src/index.js";
+import { Transport } from "../src/net/transport.js";
+import { FakeNode, setUp } from "./fake.js";
+
+test("an invalid argument fails with its value and the remedy", async (t) => {
+  const { node, client } = await setUp(t);
+  const { endpoint } = node;
+  const producer = client.producer();
+  const reader = await client.reader("t");
+  const module = { connect, partitionFor, retry: (...given: []) => new Retry(...given) };
+  const worker = { group: "g", handler: () => undefined };
+  const cases: [object, string, unknown[], RegExp][] = [
+    [module, "connect", [""], /endpoints '': pass at least one HOST:PORT/],
+    [module, "connect", [7401], /endpoints 7401/],
+    [module, "connect", ["127.0.0.1:70000"], /70000.*1 to 65535/],
+    [module, "connect", [{ endpoints: endpoint }], /first argument/],
+    [module, "connect", [endpoint, { timeout: 5 }], /"timeout".*timeoutMs/],
+    [module, "connect", [endpoint, { token: "Bearer secret" }], /^(?!.*secret).*without spaces/],
+    [module, "connect", [endpoint, { token: "a", tokenFile: "b" }], /only one/],
+    [module, "connect", [endpoint, { tokenFile: "/dev/zero" }], /exceeds 4194304 bytes/],
+    [module, "connect", [endpoint, { cafile: __filename }], /contains no certificate/],
+    [module, "connect", [endpoint, { cert: "-----BEGIN secret" }], /^(?!.*secret).*not its content/],
+    [module, "connect", [endpoint, { certKey: "key" }], /without cert/],
+    [module, "partitionFor", ["k", 0], /partitions 0: pass an integer from 1/],
+    [module, "retry", [{ delayMs: 5 }], /reason { delayMs: 5 }: pass a string/],
+    [module, "retry", ["", { delayMs: Infinity }], /Infinity.*0 to 604800000/],
+    [client, "producer", [{ compression: "gzip" }], /'gzip'.*"zstd"/],
+    [client, "producer", ["t"], /options 't': pass an object/],
+    [client, "producer", [{ deliveryTimeoutMs: 2 ** 31 }], /2147483648.*1 to 86400000/],
+    [client, "reader", ["t", { start: 5 }], /start 5.*42n/],
+    [client, "reader", ["t", { start: new Date(NaN) }], /Invalid Date/],
+    [client, "reader", ["t", { partitions: [0, "1"] }], /partitions\[1\] '1'/],
+    [client, "reader", ["t", { partitions: [0], start: new Map([[1, 0n]]) }], /add it to partitions/],
+    [client, "consumer", ["t"], /such as { group }/],
+    [client, "consumer", [[], { group: "g" }], /non-empty array/],
+    [client, "consumer", ["t", { group: "g", autoCommit: "false" }], /true or false/],
+    [client, "work", ["t", worker.handler], /such as { group, handler }/],
+    [client, "work", ["t", { group: "g" }], /handler undefined/],
+    [client, "work", ["t", { ...worker, leaseMs: 30 }], /leaseMs 30.*1000 to 43200000/],
+    [client, "work", ["t", { ...worker, concurrency: NaN }], /NaN.*1 to 10000/],
+    [client, "work", ["t", { ...worker, signal: new AbortController() }], /controller.signal/],
+    [client, "createTopic", ["a b"], /'a b'.*1 to 249/],
+    [client, "createTopic", ["t", { partitions: 1.5 }], /1.5.*1 to 10000/],
+    [client, "createTopic", ["t", { labels: new Map() }], /string values/],
+    [client, "updateTopic", ["t", {}], /at least one/],
+    [client, "deleteTopic", [], /topic undefined/],
+    [client, "listOffsets", ["t", "end"], /'end'.*"latest"/],
+    [producer, "send", ["t", { id: 1 }], /{ id: 1 }.*JSON.stringify/],
+    [producer, "send", ["t"], /value undefined/],
+    [producer, "send", ["t", "é".repeat(1 << 19), { key: "k" }], /1048577 bytes.*1048576: split/],
+    [producer, "send", ["t", "", { key: 7 }], /key 7/],
+    [producer, "send", ["t", "", { headers: { n: 1 } }], /header n 1/],
+    [producer, "send", ["t", "", { headers: ["ab"] }], /pair/],
+    [producer, "send", ["t", "", { headers: Array(1001).fill(["a", ""]) }], /1001 headers.*1000/],
+    [producer, "send", ["t", "", { delayMs: 5, ttlMs: 5 }], /more than the delayMs/],
+    [producer, "sendBatch", ["t", ["a"], {}], /partition undefined/],
+    [producer, "sendBatch", ["t", ["a"], { partition: 0, expectedOffset: 1 }], /42n/],
+    [producer, "sendBatch", ["t", Array(10_001).fill(""), { partition: 0 }], /10001 records.*10000/],
+    [producer, "flush", [1000], /such as { signal }/],
+    [reader, "poll", [1000], /timeoutMs/],
+    [reader, "seek", [4, 0n], /t\/4 is not assigned/],
+    [reader, "seek", [0, -1n], /-1n.*non-negative/],
+  ];
+  for (const [target, method, given, message] of cases) {
+    const call = () => (Reflect.get(target, method) as (...given: unknown[]) => unknown).apply(target, given);
+    await assert.rejects(Promise.resolve().then(call), { name: "InvalidArgumentError", action: "FAIL", message });
+  }
+});
+
+test("a profile applies, and a rotated token file is reloaded", async (t) => {
+  const node = await FakeNode.start(t);
+  const directory = mkdtempSync(join(tmpdir(), "flotilla-"));
+  t.after(() => {
+    process.env.FLOTILLA_PROFILE = "";
+    rmSync(directory, { recursive: true });
+  });
+  const file = join(directory, "token");
+  writeFileSync(file, "\ufeffold\r\n");
+  mkdirSync(join(directory, "flotilla"));
+  writeFileSync(
+    join(directory, "flotilla/config.toml"),
+    `[profiles.p]\r\nendpoints = ['${node.endpoint}']\r\ntoken_file = '${file}'`,
+  );
+  Object.assign(process.env, { XDG_CONFIG_HOME: directory, FLOTILLA_PROFILE: "p" });
+  await using client = await connect();
+  const listing = client.listTopics();
+  const first = await node.next(Admin.method.listTopics);
+  writeFileSync(file, "\ufeffnew", "utf16le");
+  first.fail(status.UNAUTHENTICATED);
+  const second = await node.next(Admin.method.listTopics);
+  assert.deepEqual([first.headers.authorization, second.headers.authorization], ["Bearer old", "Bearer new"]);
+  second.reply({ nextPageToken: "more" });
+  (await node.next(Admin.method.listTopics, ({ pageToken }) => pageToken === "more")).reply({
+    topics: [{ topic: "t" }],
+  });
+  assert.equal((await listing)[0]?.name, "t");
+});
+
+test("endpoints of two clusters are rejected", async (t) => {
+  const [one, other] = [await FakeNode.start(t), await FakeNode.start(t)];
+  other.metadata.clusterId = "other";
+  // With a stopped clock, the second response cannot be too late.
+  t.mock.method(process, "hrtime", () => [1, 0]);
+  await assert.rejects(connect([one.endpoint, other.endpoint]), /is in cluster other.*endpoints of one cluster/);
+});
+
+test("a deletion with an unknown outcome is not repeated", async (t) => {
+  const { node, client } = await setUp(t);
+  const deleting = client.deleteTopic("t");
+  (await node.next(Admin.method.deleteTopic)).fail();
+  await assert.rejects(deleting, { outcomeUnknown: true, message: /planned failure/ });
+});
+
+test("a request that could not connect has a known outcome", async (t) => {
+  const node = await FakeNode.start(t);
+  node.stop();
+  const transport = new Transport({ endpoints: [node.endpoint], timeoutMs: 30_000 }, () => undefined);
+  t.after(() => transport.close());
+  await assert.rejects(transport.call(transport.preferred, Admin.method.listTopics, {}, 30_000), {
+    retriable: true,
+    outcomeUnknown: false,
+    message: /^[\d.:]+ connect ECONNREFUSED/,
+  });
+});
+
+test("a record continues the trace of its sender", async (t) => {
+  const exporter = new InMemorySpanExporter();
+  new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
+  const { node, client } = await setUp(t);
+  const producer = client.producer();
+  const caller = trace.getTracer("test").startActiveSpan("caller", (span) => {
+    void producer.send("t", "traced");
+    return span.spanContext();
+  });
+  void producer.send("t", "untraced");
+  const produced = await node.next(Log.method.produce);
+  produced.reply({});
+  await producer.flush();
+  const reader = await client.reader("t");
+  (await node.next(Log.method.fetch)).reply({
+    partitions: [{ batches: [produced.request.batch ?? {}], nextOffset: 2n }],
+  });
+  const traces = (await reader.poll()).map((record) =>
+    record.withSpan(() => trace.getActiveSpan()?.spanContext().traceId),
+  );
+  assert.deepEqual(await Promise.all(traces), [caller.traceId, undefined]);
+  const spans = exporter.getFinishedSpans();
+  assert.deepEqual(
+    spans.map((span) => [span.name, span.parentSpanContext?.spanId]),
+    [
+      ["send t", caller.spanId],
+      ["process t", caller.spanId],
+    ],
+  );
+  assert.equal(produced.request.traceparent, `00-${caller.traceId}-${spans[0]?.spanContext().spanId}-01`);
+});

@@ -1,0 +1,223 @@
+// The public API on real nodes. The package is imported by name, so that these tests also apply to an installed copy.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { readFileSync, writeFileSync } from "node:fs";
+import { createSecureServer } from "node:http2";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { after, before, describe, test, type TestContext } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import * as flotilla from "flotilla-client";
+import { Cluster } from "./cluster.js";
+
+const skip = !process.env.FLOTILLA_BIN && "FLOTILLA_BIN is not set";
+
+describe("three nodes with TLS and tokens", { concurrency: true, skip }, () => {
+  const cluster = new Cluster();
+  let client: flotilla.Client;
+  before(async () => {
+    await cluster.start();
+    client = await flotilla.connect(cluster.endpoints, { cafile: cluster.cafile, token: cluster.token });
+  });
+  after(async () => {
+    try {
+      await client.close();
+    } finally {
+      await cluster.stop();
+    }
+  });
+
+  async function read(source: flotilla.Reader | flotilla.Consumer, count: number) {
+    const records = [];
+    while (records.length < count) records.push(...(await source.poll()));
+    return records;
+  }
+
+  async function work(topic: string, count: number, options: Partial<flotilla.WorkerOptions> = {}) {
+    const jobs: flotilla.Job[] = [];
+    const stopping = new AbortController();
+    const onSettled = (job: flotilla.Job, error: unknown) => {
+      assert.ifError(error);
+      if (jobs.push(job) === count) stopping.abort();
+    };
+    await client.work(topic, {
+      group: topic,
+      handler: () => undefined,
+      handleSignals: false,
+      signal: stopping.signal,
+      onSettled,
+      ...options,
+    });
+    return jobs;
+  }
+
+  /** Starts an ES module that has a `client`. It must exit by itself, without errors or warnings. */
+  function application(t: TestContext, code: string) {
+    const source = `import { connect } from "flotilla-client"; import fs from "node:fs"; const client = await connect(); ${code}`;
+    const child = spawn(process.execPath, ["--input-type=module", "--eval", source], {
+      cwd: __dirname,
+      env: cluster.env,
+    });
+    t.after(() => child.kill("SIGKILL"));
+    const result = Promise.all([text(child.stderr), once(child, "exit")]);
+    return { child, exited: async () => assert.deepEqual(await result, ["", [0, null]]) };
+  }
+
+  test("credentials are verified in both directions", async () => {
+    const { endpoints, cafile, token, directory } = cluster;
+    await assert.rejects(flotilla.connect(endpoints, { cafile }), flotilla.AuthenticationError);
+    await assert.rejects(flotilla.connect(`https://${endpoints}`, { token }), {
+      action: "FAIL",
+      message: /certificate/,
+    });
+    await assert.rejects(flotilla.connect(endpoints, { token }), /requires TLS.*set cafile/);
+    await using billing = await flotilla.connect(endpoints, {
+      cafile,
+      cert: join(directory, "billing.crt"),
+      certKey: join(directory, "billing.key"),
+    });
+    await assert.rejects(billing.createTopic("denied"), { name: "PermissionDeniedError", message: /billing/ });
+    await assert.rejects(billing.producer().send("denied", ""), {
+      reason: "PERMISSION_DENIED",
+      outcomeUnknown: false,
+    });
+  });
+
+  test("a certificate for another address is rejected", async (t) => {
+    await cluster.cli("cert node other flotilla.invalid --dir .");
+    const [cert, key] = ["other.crt", "other.key"].map((name) => readFileSync(join(cluster.directory, name)));
+    const server = createSecureServer({ cert, key }).listen(0, "127.0.0.2");
+    t.after(() => server.close());
+    await once(server, "listening");
+    const { port } = server.address() as { port: number };
+    await assert.rejects(flotilla.connect(`127.0.0.2:${port}`, { cafile: cluster.cafile }), /does not match/);
+  });
+
+  test("topics are created, updated and deleted", async () => {
+    const settings = {
+      partitions: 1,
+      replicationFactor: 3,
+      retentionMs: 60_000,
+      retentionBytes: 1 << 30,
+      maxBatchBytes: 2048,
+      dedupWindowMs: 5000,
+      labels: { team: "a" },
+    };
+    const created = await client.createTopic("admin", settings);
+    assert.deepEqual(created, { name: "admin", id: created.id, ...settings });
+    await assert.rejects(client.createTopic("admin"), flotilla.AlreadyExistsError);
+    await assert.rejects(client.createTopic("wide", { replicationFactor: 5 }), { reason: "NOT_ENOUGH_REPLICAS" });
+    assert.deepEqual(await client.createTopic("admin", { existOk: true }), created);
+    const changes = { retentionMs: null, retentionBytes: null, dedupWindowMs: null, maxBatchBytes: 4096, labels: {} };
+    assert.deepEqual(await client.updateTopic("admin", changes), { ...created, ...changes });
+    assert.equal((await client.updateTopic("admin", { partitions: 2 })).partitions, 2);
+    await client.deleteTopic("admin");
+    await client.deleteTopic("admin", { missingOk: true });
+    const uses = [
+      client.producer().send("absent", ""),
+      client.reader("absent"),
+      client.consumer("absent", { group: "g" }),
+      work("absent", 1),
+    ];
+    await Promise.all(uses.map((use) => assert.rejects(use, flotilla.NotFoundError)));
+  });
+
+  test("a batch above 4 MiB is written and read with each codec", async () => {
+    await client.createTopic("large", { partitions: 1, maxBatchBytes: 8 << 20 });
+    const values = [...Array.from({ length: 5 }, () => randomBytes(900_000)), Buffer.alloc(1 << 20)];
+    await using reader = await client.reader("large");
+    for (const compression of ["none", "lz4", "zstd"] as const) {
+      await client.producer({ compression }).sendBatch("large", values, { partition: 0 });
+      assert((await read(reader, 6)).every(({ value }, index) => value && values[index]?.equals(value)));
+    }
+    const conflicting = client.producer().sendBatch("large", ["a"], { partition: 0, expectedOffset: 0n });
+    await assert.rejects(
+      conflicting,
+      (error) => error instanceof flotilla.OffsetConflictError && error.metadata.actual_offset === "18",
+    );
+  });
+
+  test("batches are split for the topic's limit and for repeated message IDs", async () => {
+    await client.createTopic("ids", { partitions: 1, dedupWindowMs: 600_000, maxBatchBytes: 1024 });
+    const producer = client.producer();
+    const ids = ["a", "b", "a", "c", "d", "b", "e", "e", "f"];
+    const receipts = await Promise.all(ids.map((messageId) => producer.send("ids", randomBytes(200), { messageId })));
+    assert.equal(
+      receipts.map(({ offset, duplicate }) => `${offset}${duplicate ? "*" : ""}`).join(),
+      "0,1,0*,2,3,1*,4,4*,5",
+    );
+    await assert.rejects(producer.send("ids", randomBytes(2000)), { reason: "BATCH_TOO_LARGE" });
+    assert.deepEqual(await client.listOffsets("ids", new Date(Date.now() + 60_000)), new Map([[0, 6n]]));
+  });
+
+  test("readers, consumers and workers apply a filter", async (t) => {
+    await client.createTopic("orders", { partitions: 1 });
+    // Without `close`, the process still runs until its records are stored.
+    await application(
+      t,
+      `const producer = client.producer(); for (const routingKey of ["us.a", "eu.b", "us.c"]) producer.send("orders", "", { routingKey });`,
+    ).exited();
+    const filter = 'route("eu.#")';
+    await using reader = await client.reader("orders", { filter });
+    await using consumer = await client.consumer("orders", { group: "audit", filter });
+    const handler = () => Promise.reject(new flotilla.Reject("out of stock"));
+    const records = [await read(reader, 1), await read(consumer, 1), await work("orders", 1, { filter, handler })];
+    assert.deepEqual(
+      records.flat().map(({ routingKey }) => routingKey),
+      ["eu.b", "eu.b", "eu.b"],
+    );
+  });
+
+  test("a handler that blocks the event loop keeps its lease, and other jobs go to other workers", async (t) => {
+    await client.createTopic("blocked", { partitions: 1 });
+    await cluster.cli("queue create blocked -g blocked --lease-duration 3s");
+    await client.producer().sendBatch("blocked", ["slow", "prefetched"], { partition: 0 });
+    const flag = join(cluster.directory, "unblock");
+    const { child, exited } = application(
+      t,
+      `
+      const handler = (job) => {
+        fs.writeSync(1, "blocking");
+        while (!fs.existsSync("${flag}")) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+        if (job.leaseLost) console.error("lost");
+        client.close();
+      };
+      await client.work("blocked", { group: "blocked", concurrency: 2, handler });`,
+    );
+    await once(child.stdout, "data");
+    const others = work("blocked", 2);
+    await setTimeout(3500);
+    await client.producer().send("blocked", "last");
+    assert.deepEqual((await others).map(({ value, attempt }) => [value, attempt].join()).sort(), [
+      "last,1",
+      "prefetched,1",
+    ]);
+    writeFileSync(flag, "");
+    await exited();
+  });
+
+  test("SIGTERM completes the running job and releases the waiting ones", async (t) => {
+    await client.createTopic("stop", { partitions: 1 });
+    // A job that is not released stays leased for longer than the test may run.
+    await cluster.cli("queue create stop -g stop --lease-duration 1h");
+    await client.producer().sendBatch("stop", Array<string>(100).fill(""), { partition: 0 });
+    await application(
+      t,
+      `
+      await client.reader("stop");
+      await client.consumer("stop", { group: "idle" });
+      let count = 0;
+      const handler = () => ++count === 10 && new Promise((resolve) => process.once("SIGTERM", resolve).kill(process.pid));
+      await client.work("stop", { group: "stop", handler });
+      await client.close();`,
+    ).exited();
+    const jobs = await work("stop", 90);
+    assert.deepEqual(
+      jobs.map(({ offset, attempt }) => `${offset} ${attempt}`).sort(),
+      Array.from({ length: 90 }, (_, index) => `${index + 10} 1`),
+    );
+  });
+});

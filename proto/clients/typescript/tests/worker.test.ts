@@ -1,0 +1,132 @@
+// The worker against responses that real nodes rarely send. The tests share a client, and thus its lease thread.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { Queue, type ReceiveRequest, SettleRequest_Outcome as Outcome } from "../src/generated/flotilla/v1/queue_pb.js";
+import {
+  type Client,
+  type FlotillaError,
+  type Job,
+  Reject,
+  Release,
+  Retry,
+  UnsupportedError,
+  type WorkerOptions,
+} from "../src/index.js";
+import { Condition, deferred } from "../src/waiting.js";
+import { failure, type FakeNode, setUp } from "./fake.js";
+
+const { receive } = Queue.method;
+let groups = 0;
+
+/** Runs a worker that receives one record. `respond` returns the result of each settlement, or breaks the stream. */
+async function runOnce(
+  node: FakeNode,
+  client: Client,
+  options: Omit<WorkerOptions, "group">,
+  respond: (outcome: Outcome) => ReturnType<typeof failure> | "break" | undefined = () => undefined,
+  confirmStart = false,
+) {
+  const requests: ReceiveRequest["request"][] = [];
+  const deliveries = [{ topic: "t", deliveryId: Buffer.from("id"), deliveryCount: 1, confirmStart }];
+  const group = `g${++groups}`;
+  let isOpen = false;
+  node.on(receive, (call) => {
+    const { request } = call.request;
+    requests.push(request);
+    if (request.case === "open") {
+      isOpen = true;
+      call.reply({ response: { case: "group", value: {} } });
+    } else if (request.case === "credit" && isOpen && deliveries.length > 0) {
+      call.reply({ response: { case: "deliveries", value: { deliveries: deliveries.splice(0) } } });
+    } else if (request.case === "settle") {
+      const error = respond(request.value.settlements[0]?.outcome ?? Outcome.UNSPECIFIED);
+      if (error === "break") call.fail();
+      else call.reply({ response: { case: "settled", value: { results: [{ error }] } } });
+    }
+  });
+  const stopping = new AbortController();
+  const errors: (FlotillaError | null)[] = [];
+  const onSettled = (_: Job, error: FlotillaError | null) => {
+    errors.push(error);
+    stopping.abort();
+  };
+  await client.work("t", { group, signal: stopping.signal, onSettled, ...options });
+  return {
+    error: errors[0],
+    settlements: requests.flatMap((request) => (request.case === "settle" ? request.value.settlements : [])),
+    opens: requests.flatMap((request) => (request.case === "open" ? [request.value] : [])),
+  };
+}
+
+test("worker", async (t) => {
+  const { node, client, warnings } = await setUp(t);
+  const run = runOnce.bind(undefined, node, client);
+  const succeed = () => undefined;
+  const throwing = (error: unknown) => () => {
+    throw error;
+  };
+
+  await t.test("the way a handler ends selects the outcome", async () => {
+    const endings = [
+      [succeed, Outcome.ACK, ""],
+      [() => Promise.reject(new TypeError("bug")), Outcome.RETRY, "TypeError: bug"],
+      [throwing(undefined), Outcome.RETRY, "undefined"],
+      [throwing(new Retry("busy", { delayMs: 2000 })), Outcome.RETRY, "busy", 2n],
+      [throwing(new Reject("x".repeat(5000))), Outcome.REJECT, "x".repeat(1000)],
+      [throwing(new Reject("\ud83d")), Outcome.REJECT, "\ufffd"],
+      [() => new Reject("returned"), Outcome.REJECT, "returned"],
+      [throwing(new Release()), Outcome.RELEASE, ""],
+    ] as const;
+    for (const [handler, outcome, reason, delay] of endings) {
+      const [sent] = (await run({ handler })).settlements;
+      assert.deepEqual([sent?.outcome, sent?.reason, sent?.delay?.seconds], [outcome, reason, delay]);
+    }
+    assert.match(warnings.join(), /t\/0@0 in attempt 1: TypeError: bug/);
+    assert.equal(process.listenerCount("SIGTERM"), 0);
+  });
+
+  await t.test("a new stream keeps the lease, and a retried settlement reports what is known", async () => {
+    const cases = [
+      [{ applied: "true" }, undefined],
+      [{ applied: "false" }, false],
+      [{ state: "SETTLED" }, true],
+      [{ state: "DEAD" }, false],
+    ] as const;
+    for (const [metadata, outcomeUnknown] of cases) {
+      const results = ["break" as const, failure("INVALID_RECORD_STATE", "FAIL", metadata)];
+      const { error, opens } = await run({ handler: succeed }, () => results.shift());
+      assert.deepEqual([error?.outcomeUnknown, opens[1]?.held.length], [outcomeUnknown, 1]);
+    }
+  });
+
+  await t.test("a job that requires it starts after its confirmation", async () => {
+    const events: string[] = [];
+    await run({ handler: () => events.push("handler") }, (outcome) => void events.push(Outcome[outcome]), true);
+    assert.deepEqual(events, ["EXTEND", "handler", "ACK"]);
+  });
+
+  await t.test("a rejected extension aborts the job's signal", async () => {
+    const lost = deferred<boolean>();
+    const handler = (job: Job) => once(job.signal, "abort").then(() => lost.resolve(job.leaseLost));
+    const { error } = await run({ handler, leaseMs: 3000 }, () => failure("LEASE_EXPIRED"));
+    assert.deepEqual([await lost.promise, error?.name], [true, "FencedError"]);
+  });
+
+  await t.test("a handler that outlasts the shutdown has its job released", async () => {
+    const stopping = new AbortController();
+    const handler = () => {
+      stopping.abort();
+      return new Condition().wait();
+    };
+    const { settlements } = await run({ handler, signal: stopping.signal, shutdownTimeoutMs: 0 });
+    assert.equal(settlements.at(-1)?.outcome, Outcome.RELEASE);
+  });
+
+  await t.test("permanent errors reject with their class", async () => {
+    await assert.rejects(run({ handler: succeed, onSettled: throwing(new RangeError()) }), RangeError);
+    await assert.rejects(run({ handler: succeed, canary: true }), UnsupportedError);
+    await assert.rejects(run({ handler: succeed, filter: 'key == "a"' }), UnsupportedError);
+  });
+});
