@@ -109,7 +109,7 @@ test("a batch follows a leader hint, and leaves a replaced leader that does not 
   assert.equal((await send).offset, 4n);
 });
 
-test("a failure that nothing awaits is reported once, and is no unhandled rejection", async (t) => {
+test("a failure that nothing awaits is reported once, without an unhandled rejection", async (t) => {
   const { node, client, warnings } = await setUp(t);
   node.on(produce, (call) => call.reply({ error: failure("PERMISSION_DENIED") }));
   const producer = client.producer();
