@@ -41,6 +41,8 @@ export interface ProducerOptions {
   bufferBytes?: number | undefined;
   /** The timeout of a record, including retries. Default 120 s. */
   deliveryTimeoutMs?: number | undefined;
+  /** The ID of the registered schema with which you encode all values. It is stored with the records. */
+  schemaId?: number | undefined;
 }
 
 export interface RecordOptions {

@@ -73,7 +73,6 @@ describe("three nodes with TLS and tokens", { concurrency: true, skip }, () => {
       action: "FAIL",
       message: /certificate/,
     });
-    await assert.rejects(flotilla.connect(endpoints, { token }), /requires TLS.*set cafile/);
     await using billing = await flotilla.connect(endpoints, {
       cafile,
       cert: join(directory, "billing.crt"),
@@ -84,6 +83,41 @@ describe("three nodes with TLS and tokens", { concurrency: true, skip }, () => {
       reason: "PERMISSION_DENIED",
       outcomeUnknown: false,
     });
+  });
+
+  test("a failed connection has a remedy", async () => {
+    const { endpoints, cafile, token } = cluster;
+    for (const [portOffset, options, message] of [
+      [0, { token }, /requires TLS.*set cafile/],
+      [0, { cafile }, /set token/],
+      [100, { cafile, token }, /instead of the peer port/],
+      [200, { cafile, token }, /not a gRPC port/],
+    ] as const) {
+      const shifted = endpoints.replace(/(?<=:)\d+/g, (port) => String(Number(port) + portOffset));
+      await assert.rejects(flotilla.connect(shifted, options), { message, retriable: false });
+    }
+  });
+
+  test("records carry the producer's schema ID", async () => {
+    writeFileSync(join(cluster.directory, "count.avsc"), '"int"');
+    await cluster.cli("schema register count count.avsc");
+    await cluster.cli("topic create counts --schema-subject count --schema-check id");
+    const send = (schemaId?: number) => client.producer({ schemaId }).send("counts", Uint8Array.of(0x54));
+    for (const schemaId of [undefined, 99]) await assert.rejects(send(schemaId), { reason: "UNKNOWN_SCHEMA" });
+    assert.throws(() => send(0), /schemaId/);
+    await send(1);
+    assert.equal((await work("counts", 1))[0]?.schemaId, 1);
+  });
+
+  test("a consumer reports a deleted topic", async (t) => {
+    const { endpoints, cafile, token } = cluster;
+    const warnings: string[] = [];
+    const logger = { warn: (message: string) => warnings.push(message) };
+    await using own = await flotilla.connect(endpoints, { cafile, token, logger });
+    await own.createTopic("deleted");
+    await own.consumer("deleted", { group: "deleted", autoCommit: false });
+    await client.deleteTopic("deleted");
+    while (!warnings.join().includes("topic deleted was deleted")) await setTimeout(20, null, { signal: t.signal });
   });
 
   test("a certificate for another address is rejected", async (t) => {
@@ -149,7 +183,10 @@ describe("three nodes with TLS and tokens", { concurrency: true, skip }, () => {
       receipts.map(({ offset, duplicate }) => `${offset}${duplicate ? "*" : ""}`).join(),
       "0,1,0*,2,3,1*,4,4*,5",
     );
-    await assert.rejects(producer.send("ids", randomBytes(2000)), { reason: "BATCH_TOO_LARGE" });
+    await assert.rejects(producer.send("ids", randomBytes(2000)), {
+      reason: "BATCH_TOO_LARGE",
+      message: /raise maxBatchBytes of topic ids/,
+    });
     assert.deepEqual(await client.listOffsets("ids", new Date(Date.now() + 60_000)), new Map([[0, 6n]]));
   });
 

@@ -77,7 +77,7 @@ test("lost records are an error, or a warning with outOfRange", async (t) => {
     for (const call of calls) call.reply({ partitions: [response] });
     await assert.rejects(strict.poll(), { name: "OffsetOutOfRangeError", message: /set outOfRange/ });
     assert.deepEqual(offsetsOf(await lenient.poll()), [resumeAt]);
-    assert.match(warnings.join(), /continues at offset/);
+    assert.match(warnings.join(), /continues at (offset \d|the \w+ offset)/);
   }
 });
 

@@ -1,8 +1,9 @@
 // The group consumer. It applies assignments inside a poll, so a partition never moves while its records are in use.
 
 import * as check from "../check.js";
-import { closed, describe, invalid, unavailable } from "../errors.js";
+import { closed, describe, invalid, NotFoundError, unavailable } from "../errors.js";
 import type { Assignment, Assignment_Entry } from "../generated/flotilla/v1/groups_pb.js";
+import { REFRESH_INTERVAL_MS } from "../net/routes.js";
 import type { ConsumerOptions } from "../options.js";
 import {
   type ConsumedRecord,
@@ -160,6 +161,7 @@ export class Consumer extends Poller {
     }
     if (member.failure) throw member.failure;
     if (this.#autoCommit) void this.#runAutoCommit();
+    void this.#reportDeletedTopics(topics);
   }
 
   #setOffsets(offsets: readonly TopicPartitionOffset[]): void {
@@ -273,6 +275,25 @@ export class Consumer extends Poller {
     } catch (error) {
       if (this.#buffer.signal.aborted) return;
       this.#session.warn(`a commit failed, so records may be delivered again: ${describe(error)}`);
+    }
+  }
+
+  /** The group only revokes their partitions, which looks like any other rebalance. */
+  async #reportDeletedTopics(topics: string[]): Promise<void> {
+    const { routes, signal } = this.#buffer;
+    const deleted = new Set<string>();
+    while (!signal.aborted && !this.#member.failure) {
+      for (const topic of topics) {
+        try {
+          await routes.lookup(topic, { signal });
+          deleted.delete(topic);
+        } catch (error) {
+          if (!(error instanceof NotFoundError) || deleted.has(topic)) continue;
+          deleted.add(topic);
+          this.#session.warn(`topic ${topic} was deleted; group ${this.#options.group} resumes it if it is recreated`);
+        }
+      }
+      await sleep(REFRESH_INTERVAL_MS, signal);
     }
   }
 

@@ -193,7 +193,9 @@ export class Cursor {
     if (outOfRange === "fail") return false;
     const offset = metadata.diverging_offset ? BigInt(metadata.diverging_offset) : outOfRange;
     this.#fetchFrom = metadata.new_topic_id ? { offset: "earliest" } : { offset, topicId: this.#fetchFrom.topicId };
-    routes.transport.warn(`${message}; ${nameOf(this.source)} continues at offset ${this.#fetchFrom.offset}`);
+    const next = this.#fetchFrom.offset;
+    const position = typeof next === "string" ? `the ${next} offset` : `offset ${next}`;
+    routes.transport.warn(`${message}; ${nameOf(this.source)} continues at ${position}`);
     return true;
   }
 

@@ -7,7 +7,17 @@ import type { Transport } from "./transport.js";
 
 /** How long the other endpoints have to respond after the first one. */
 const VERIFY_MS = 500;
-const CERTIFICATE_ERROR = /certificate|altnames|does not use TLS|unknown ca/i;
+const TLS_ERROR = /certificate|altnames|does not use TLS|unknown ca|no application protocol/i;
+/** Parts of the messages with which a connection fails, and their remedies. */
+const REMEDIES = {
+  "requires TLS": "set cafile or FLOTILLA_CAFILE",
+  "neither a token": "set token, tokenFile or FLOTILLA_TOKEN",
+  "requires a client certificate":
+    "use the client port (7401 by default) instead of the peer port, or set cert and certKey",
+  "no application protocol": "this is not a gRPC port, so use the client port (7401 by default)",
+  ECONNREFUSED: "check the endpoints, and that the nodes are running",
+};
+const DEFAULT_REMEDY = "check the endpoints, and that cafile is the cluster's CA if it uses TLS and unset otherwise";
 
 /** Queries all endpoints, verifies that they belong to one cluster, and stores its ID and nodes. */
 export async function bootstrap(transport: Transport, timeoutMs: number, signal?: AbortSignal): Promise<void> {
@@ -47,13 +57,16 @@ async function queryAll(transport: Transport, timeoutMs: number, signal?: AbortS
   if (responses.size > 0) return responses;
 
   const permanent = errors.find((error) => !error.retriable);
-  if (permanent?.message.includes("requires TLS")) {
-    throw amend(permanent, { message: `${permanent.message}; set cafile or FLOTILLA_CAFILE` });
+  if (permanent) {
+    const remedy = remedyFor(permanent.message);
+    throw remedy ? amend(permanent, { message: `${permanent.message}; ${remedy}` }) : permanent;
   }
-  if (permanent) throw permanent;
   const causes = errors.map(({ message }) => message);
-  const error = unavailable(
-    `${causes.join("; ")}; check the endpoints, and that cafile is the cluster's CA if it uses TLS and unset otherwise`,
-  );
-  throw causes.every((cause) => CERTIFICATE_ERROR.test(cause)) ? amend(error, { action: "FAIL" }) : error;
+  const remedies = new Set(causes.map((cause) => remedyFor(cause) ?? DEFAULT_REMEDY));
+  const error = unavailable([...causes, ...remedies].join("; "));
+  throw causes.every((cause) => TLS_ERROR.test(cause)) ? amend(error, { action: "FAIL" }) : error;
+}
+
+function remedyFor(message: string): string | undefined {
+  return Object.entries(REMEDIES).find(([symptom]) => message.includes(symptom))?.[1];
 }

@@ -6,7 +6,7 @@ import { nameOf, type TopicPartition } from "../records.js";
 import { Condition, now, onAbort } from "../waiting.js";
 import type { Transport } from "./transport.js";
 
-const REFRESH_INTERVAL_MS = 1000;
+export const REFRESH_INTERVAL_MS = 1000;
 const REFRESH_TIMEOUT_MS = 2000;
 /** A node can briefly omit a new topic. */
 const UNKNOWN_TOPIC_WAIT_MS = 1000;

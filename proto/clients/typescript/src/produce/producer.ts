@@ -24,6 +24,7 @@ const RULES: check.Rules<ProducerOptions> = {
   batchBytes: check.integer(1024, BATCH_MAX_BYTES),
   bufferBytes: check.integer(1024, 2 ** 40),
   deliveryTimeoutMs: check.milliseconds(1, check.DAY_MS),
+  schemaId: check.integer(1, 2 ** 31 - 1),
 };
 const SEND_RULES = { ...RECORD_RULES, partition: check.partition };
 const NEW_RECORD_RULES = { value: checkValue, ...RECORD_RULES };
@@ -67,6 +68,7 @@ export class Producer {
       routes: session.routes,
       compression: CODECS[options.compression ?? "lz4"],
       batchBytes: options.batchBytes ?? 1 << 20,
+      schemaId: options.schemaId,
       signal: this.#abandoned.signal,
       throttledUntil: 0,
     };
@@ -213,7 +215,7 @@ export class Producer {
     if (this.#unreported.length < UNREPORTED_MAX) this.#unreported.push({ delivery, error });
     if (now() < this.#warnedAt + WARNING_INTERVAL_MS) return;
     this.#warnedAt = now();
-    this.#session.warn(`a send that is not awaited has failed: ${error.message}`);
+    this.#session.warn(`a send that is not awaited yet has failed: ${error.message}`);
   }
 
   /** Allows an unclosed producer to be garbage collected. */

@@ -41,6 +41,7 @@ export interface Shared {
   readonly routes: Routes;
   readonly compression: Compression;
   readonly batchBytes: number;
+  readonly schemaId: number | undefined;
   readonly signal: AbortSignal;
   throttledUntil: number;
   identity?: Promise<InitProducerResponse>;
@@ -116,6 +117,7 @@ export class Sender {
       BigInt(base),
       compression,
     );
+    batch.schemaId = this.shared.schemaId;
     const options = {
       timeoutMs: deadline - now(),
       signal,
@@ -216,6 +218,10 @@ export class Sender {
 
   /** Returns the entries that a rejection does not concern, or throws it if it concerns all. */
   #split(entries: Entry[], error: FlotillaError, { recordErrors }: ProduceResponse): Entry[] {
+    if (error.reason === "BATCH_TOO_LARGE" && entries.length === 1) {
+      const remedy = `send less at once, or raise maxBatchBytes of topic ${this.target.topic}`;
+      throw amend(error, { message: `${error.message}; ${remedy}` });
+    }
     const isForIds =
       recordErrors.length > 0 && ["ALREADY_EXISTS", "INVALID_RECORD"].includes(error.reason) && !error.metadata.subject;
     // The partition checks the sequence number before the IDs, so no earlier attempt was stored.
@@ -234,7 +240,7 @@ export class Sender {
       settle(entry, offset ? { ...this.target, offset: BigInt(offset), duplicate: true } : cause);
     }
     if (rest.size < entries.length) return [...rest];
-    if (error.reason !== "BATCH_TOO_LARGE" || entries.length === 1) throw error;
+    if (error.reason !== "BATCH_TOO_LARGE") throw error;
     const bytes = entries.reduce((sum, { size }) => sum + size, 0);
     const limit = Number(error.metadata.limit);
     this.#batchBytes = limit < bytes ? limit : bytes / 2;
