@@ -3,11 +3,12 @@
 //! Each `sh` block is a step. A `text` block after it is its expected stdout, in which `*` matches any text within a
 //! line, a line `...` matches any number of lines, and the width of whitespace is ignored. The line
 //! `<!-- test: skip -->` before a block excludes it, and `<!-- test: jaeger -->` runs it only if Jaeger is available.
+//! A step that starts with `python` runs only if Python is available, and uses the package in this checkout.
 
 use flotilla_tests::cluster::own_network;
 use flotilla_tests::jaeger::Jaeger;
 use flotilla_tests::wait::until;
-use flotilla_tests::{binaries, child};
+use flotilla_tests::{binaries, child, provided};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -161,7 +162,13 @@ async fn the_commands_print_what_the_page_shows() {
         page =
             page.replace("http://127.0.0.1:4317", &jaeger.endpoint).replace("127.0.0.1:16686", &jaeger.page);
     }
+    if let Some(python) = provided::python() {
+        let package = flotilla_tests::root().join("proto/clients/python/src");
+        let command = format!("\nPYTHONPATH='{}' '{}' -B ", package.display(), python.display());
+        page = page.replace("\npython ", &command);
+    }
     let mut steps = parse(&page.replace("127.0.0.1:", &format!("{host}:")));
+    steps.retain(|step| !step.commands.starts_with("python "));
     steps.retain(|step| jaeger.is_some() || !step.needs_jaeger);
     assert!(steps.iter().any(|step| step.expected.is_some()), "the page shows no output");
 

@@ -16,6 +16,8 @@ class Cluster:
         self.port = int(os.environ.get("FLOTILLA_PORT") or _free_port())
         self._programs = Path(os.environ["FLOTILLA_BIN"]).resolve() / "plain"
         self._environment = {"PATH": os.environ["PATH"], "HOME": str(directory)}
+        # Further TOML tables for the nodes.
+        self.settings = ""
         self.variables: dict[str, str] = {}
         for arguments in ("ca", "node node 127.0.0.1", "client billing"):
             self.cli(f"cert {arguments} --dir .")
@@ -47,6 +49,7 @@ class Cluster:
                 [auth]
                 mode = 'required'
                 admin_token_file = '{self.directory}/admin.token'
+                {self.settings}
             """,
         }
         subprocess.check_call([SCRIPT, *arguments], env=self._environment | variables)
