@@ -75,9 +75,9 @@ def extract(language: str, *, jaeger: bool = False) -> list[Example]:
 
 def check_types(language: str, paths: Sequence[Path]) -> None:
     if language == "python":
-        command = ["mypy", "--python-executable", sys.executable, "--follow-imports", "silent"]
+        command = [os.environ["MYPY"], "--python-executable", sys.executable, "--follow-imports", "silent"]
     else:
-        command = ["tsc", "--noEmit", "--skipLibCheck", "--module", "node16", "--target", "es2022", "--types", "node"]
+        command = [os.environ["TSC"], "--noEmit", "--skipLibCheck", "--module", "node16", "--types", "node"]
     subprocess.check_call([*command, "--strict", *paths])
 
 
