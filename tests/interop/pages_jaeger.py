@@ -38,7 +38,9 @@ def main(binary: str) -> None:
     ports = {f"JAEGER_{name}_PORT": str(cluster.port + 300 + index) for index, name in enumerate(("OTLP", "PAGE", "QUERY"))}
     otlp, api = f"http://127.0.0.1:{ports['JAEGER_OTLP_PORT']}", f"http://127.0.0.1:{ports['JAEGER_PAGE_PORT']}/api"
     cluster.settings = f"[telemetry.traces]\nendpoint = '{otlp}'"
-    with subprocess.Popen([binary, "--config", ROOT / "deploy/jaeger/memory.yaml"], env=ports) as jaeger:
+    # Jaeger traces its own queries, and would export them to the default port.
+    environment = ports | {"OTEL_TRACES_SAMPLER": "always_off", "OTEL_EXPORTER_OTLP_ENDPOINT": otlp}
+    with subprocess.Popen([binary, "--config", ROOT / "deploy/jaeger/memory.yaml"], env=environment) as jaeger:
         try:
             query(f"{api}/services", bool)
             with running(cluster) as variables:
