@@ -4,10 +4,11 @@ import os
 from collections.abc import Iterator
 
 import pytest
-from fake import FakeNode
+from fake import FakeNode, LeaseClock
 
 import flotilla_client as fc
 from flotilla_client._net import routes
+from flotilla_client._queue import dispatcher
 
 
 @pytest.fixture(autouse=True)
@@ -18,9 +19,16 @@ def environment(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def node(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeNode]:
+def clock(monkeypatch: pytest.MonkeyPatch) -> LeaseClock:
+    monkeypatch.setattr(dispatcher, "time", clock := LeaseClock())
+    return clock
+
+
+@pytest.fixture
+def node(monkeypatch: pytest.MonkeyPatch, clock: LeaseClock) -> Iterator[FakeNode]:
     monkeypatch.setattr(routes, "REFRESH_INTERVAL", 0.01)
     monkeypatch.setattr(routes, "UNKNOWN_TOPIC_WAIT", 0.05)
+    monkeypatch.setattr("flotilla_client._consume.member._RESPONSE_TIMEOUT", 60)
     with FakeNode() as node:
         monkeypatch.setenv("FLOTILLA_ENDPOINTS", node.endpoint)
         yield node

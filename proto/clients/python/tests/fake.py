@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Any, Self
 
 import grpc
+from google.rpc import error_details_pb2, status_pb2
 
 from flotilla_client import TopicPartition, _codec
 from flotilla_client._proto import cluster_pb2, errors_pb2, groups_pb2, log_pb2, queue_pb2, records_pb2, transactions_pb2
@@ -35,6 +36,15 @@ def batch(offset: int, count: int, body: bytes | None = None) -> records_pb2.Rec
     return result
 
 
+class LeaseClock:
+    """Replaces the clock of a worker's maintenance, which then neither releases nor extends a lease until `is_late`."""
+
+    is_late = False
+
+    def monotonic(self) -> float:
+        return time.monotonic() + 300 if self.is_late else 0
+
+
 class FakeNode:
     """Each entry of `script[method]` replaces one response: its fields, a status code, or an event that delays it."""
 
@@ -43,6 +53,8 @@ class FakeNode:
         self.requests: dict[str, list[Any]] = defaultdict(list)
         self.headers: dict[str, str] = {}
         self.token: str | None = None
+        # The methods that respond as a node of another cluster.
+        self.foreign: set[str] = set()
         self.topic_id, self.partitions, self.leader_epoch = "first", 1, 1
         self.log: dict[int, list[records_pb2.RecordBatch]] = defaultdict(list)
         self.session_seconds = 600
@@ -105,8 +117,18 @@ class FakeNode:
             [grpc.method_handlers_generic_handler(f"flotilla.v1.{service}", {method: handler})]
         )
 
+    def _check_cluster(self, method: str, context: Any) -> None:
+        if method in self.foreign:
+            status, metadata = status_pb2.Status(), {"expected_cluster_id": "fake"}
+            status.details.add().Pack(
+                error_details_pb2.ErrorInfo(reason="INVALID_ARGUMENT", domain="flotilla.v1", metadata=metadata)
+            )
+            context.set_trailing_metadata([("grpc-status-details-bin", status.SerializeToString())])
+            context.abort(grpc.StatusCode.INVALID_ARGUMENT, "another cluster")
+
     def _add(self, service: str, method: str, module: Any, default: Callable[[Any], Any], response: str = "") -> None:
         def handle(message: bytes, context: Any) -> Any:
+            self._check_cluster(method, context)
             self.headers = headers = dict(context.invocation_metadata())
             if self.token and headers.get("authorization") != f"Bearer {self.token}":
                 context.abort(grpc.StatusCode.UNAUTHENTICATED, "invalid token")
@@ -151,6 +173,7 @@ class FakeNode:
         requests = map(queue_pb2.ReceiveRequest.FromString, messages)
         if not (first := next(requests, None)):
             return
+        self._check_cluster("Receive", context)
         self.requests["Open"].append(first.open)
         self.pushed = queue.SimpleQueue()
         pushed = self.pushed

@@ -4,7 +4,7 @@ import asyncio
 import inspect
 
 import pytest
-from fake import FakeNode, batch, wait_for
+from fake import FakeNode, LeaseClock, batch, wait_for
 
 import flotilla_client as fc
 from flotilla_client import aio
@@ -68,18 +68,52 @@ def test_a_cancelled_poll_consumes_nothing(node: FakeNode) -> None:
 
 
 @pytest.mark.parametrize(("shutdown_timeout", "duration", "outcome"), [(600, 0.05, "ACK"), (0, 600, "RELEASE")])
-def test_cancellation_shuts_a_worker_down(node: FakeNode, shutdown_timeout: int, duration: float, outcome: str) -> None:
+def test_cancellation_shuts_a_worker_down(
+    node: FakeNode, clock: LeaseClock, shutdown_timeout: int, duration: float, outcome: str
+) -> None:
     async def main() -> None:
         async def handler(job: fc.Job) -> None:
+            clock.is_late = True
             wait_for(lambda: "EXTEND" in node.outcomes(b"a"))  # Blocks the event loop.
             task.cancel()
             await asyncio.sleep(duration)
 
         node.enqueue(b"a")
         async with aio.connect() as client:
-            task = asyncio.create_task(client.work("t", group="g", handler=handler, lease=1, shutdown_timeout=shutdown_timeout))
+            task = asyncio.create_task(client.work("t", group="g", handler=handler, shutdown_timeout=shutdown_timeout))
             with pytest.raises(asyncio.CancelledError):
                 await task
 
     asyncio.run(main())
     assert node.outcomes(b"a")[-1] == outcome
+
+
+@pytest.mark.parametrize("concurrency", [1, 2, 3, 100])
+def test_a_blocked_event_loop_requests_no_jobs_until_it_continues(node: FakeNode, clock: LeaseClock, concurrency: int) -> None:
+    def await_extensions() -> None:
+        count = len(node.outcomes(b"blocking"))
+        wait_for(lambda: len(node.outcomes(b"blocking")) > count + 2)
+
+    async def main() -> None:
+        async def handler(job: fc.Job) -> None:
+            if job.value == b"later":
+                worker.stop()
+                return
+            clock.is_late = True
+            await_extensions()
+            node.enqueue(b"later")
+            node.pushed.put(None)  # A new stream would get new credit.
+            await_extensions()
+            clock.is_late = False
+            if not node.jobs:
+                worker.stop()
+            while concurrency > 1 and not node.outcomes(b"later"):  # A free handler must resume by itself.
+                await asyncio.sleep(0.005)
+
+        node.enqueue(b"blocking", b"waiting")
+        async with aio.connect() as client:
+            worker = client.worker("t", group="g", handler=handler, concurrency=concurrency)
+            await worker.run()
+
+    asyncio.run(main())
+    assert (node.outcomes(b"waiting"), node.outcomes(b"later")) == (["UNPROCESSED"], ["ACK"])

@@ -1,6 +1,8 @@
 """Commits, rebalances and fencing."""
 
+import asyncio
 from contextlib import suppress
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -117,7 +119,15 @@ def test_an_ignored_filter_is_an_error(node: FakeNode, client: fc.Client) -> Non
         client.consumer("t", group="g", filter="has(key)")
 
 
-def test_a_join_that_times_out_reports_the_last_error(node: FakeNode) -> None:
-    node.script["Heartbeat"] += [LOST] * 1000
-    with fc.connect(timeout=2) as client, pytest.raises(fc.UnavailableError, match=r"could not join group g .*scripted"):
+def test_a_join_that_times_out_reports_the_last_error(
+    node: FakeNode, client: fc.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def time_out(*_: object) -> bool:
+        while len(node.requests["Heartbeat"]) < 2:  # The second request follows the failure of the first.
+            await asyncio.sleep(0.005)
+        return False
+
+    node.script["Heartbeat"].append(LOST)
+    monkeypatch.setattr("flotilla_client._consume.consumer.IO", SimpleNamespace(until=time_out))
+    with pytest.raises(fc.UnavailableError, match=r"could not join group g .*scripted"):
         client.consumer("t", group="g")

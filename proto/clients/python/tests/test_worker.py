@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from fake import LOST, FakeNode, error, wait_for
+from fake import LOST, FakeNode, LeaseClock, error, wait_for
 
 import flotilla_client as fc
 
@@ -53,10 +53,17 @@ def test_a_handler_that_cannot_complete_stops_the_worker(node: FakeNode, client:
     assert node.outcomes(b"a") == ["RELEASE"]
 
 
-def test_a_blocked_handler_keeps_its_lease_and_releases_prefetched_jobs(node: FakeNode, client: fc.Client) -> None:
-    node.group = {"custom_policy": {"lease_duration": {"seconds": 1}}}
+def test_a_blocked_handler_keeps_its_lease_and_releases_prefetched_jobs(
+    node: FakeNode, client: fc.Client, clock: LeaseClock
+) -> None:
+    def handler(job: fc.Job) -> None:
+        clock.is_late = True
+        wait_for(lambda: len(node.outcomes(b"a")) >= 2)
+
+    node.group = {"custom_policy": {"lease_duration": {"seconds": 600}}}
     node.enqueue(b"a", b"b")
-    run_one(client, lambda _: wait_for(lambda: len(node.outcomes(b"a")) >= 2))
+    run_one(client, handler)
+    assert {one.delay.seconds for one in node.requests["Settle"]} == {0, 600}
     assert (node.outcomes(b"a")[:2], node.outcomes(b"b")) == (["EXTEND", "EXTEND"], ["UNPROCESSED"])
 
 
@@ -115,14 +122,6 @@ def test_an_option_that_the_node_ignores_is_an_error(node: FakeNode, client: fc.
     with pytest.raises(fc.UnsupportedError):
         client.work("t", group="g", handler=print, **options)
     assert node.jobs
-
-
-@pytest.mark.parametrize(("callback", "outcome"), [("handler", "RELEASE"), ("on_settled", "ACK")])
-def test_a_callback_can_close_the_client(node: FakeNode, client: fc.Client, callback: str, outcome: str) -> None:
-    node.enqueue(b"a")
-    options: dict[str, Any] = {"handler": print, callback: lambda *_: client.close()}
-    client.work("t", group="g", shutdown_timeout=3600, **options)
-    assert node.outcomes(b"a") == [outcome]
 
 
 @pytest.mark.parametrize(

@@ -8,11 +8,13 @@ import contextvars
 import logging
 import os
 import threading
-from collections.abc import Callable, Coroutine
-from typing import Any, TypeVarTuple
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from typing import Any, TypeVar, TypeVarTuple
 
 from ._errors import ClosedError
 
+T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 
 log = logging.getLogger("flotilla_client")
@@ -46,6 +48,17 @@ def loop() -> asyncio.AbstractEventLoop:
 def post(function: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
     """Calls a function on the I/O thread, outside the caller's trace context."""
     loop().call_soon_threadsafe(function, *arguments, context=contextvars.Context())
+
+
+@contextmanager
+def bound(variable: contextvars.ContextVar[T], value: T) -> Iterator[None]:
+    """Sets a context variable for a block, and for the tasks that it starts."""
+    previous = variable.get()
+    variable.set(value)
+    try:
+        yield
+    finally:
+        variable.set(previous)  # `reset` would raise if the garbage collector ends an abandoned coroutine.
 
 
 class Tasks:

@@ -4,13 +4,15 @@ import atexit
 import functools
 import multiprocessing.util
 import sys
+import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable
+from contextvars import ContextVar
 from typing import Any, ClassVar, TypeVar, TypeVarTuple
 
 from . import _runtime
 from ._errors import ClosedError
-from ._modes import BLOCKING, Mode, complete
+from ._modes import BLOCKING, Mode, Signal, complete
 from ._net.routes import Routes
 from ._net.settings import Settings
 from ._net.transport import Transport
@@ -22,6 +24,8 @@ Arguments = TypeVarTuple("Arguments")
 
 # How long a step of closing waits for an unavailable cluster.
 CLOSE_TIMEOUT = 10.0
+# The client whose `close` has invoked the current code.
+_CLOSING: ContextVar[object] = ContextVar("flotilla_closing", default=None)
 
 
 class Resource(ABC):
@@ -68,6 +72,9 @@ class Resource(ABC):
             self.closed = True
             self.session.resources.discard(self)
 
+    def prepare_close(self) -> None:  # noqa: B027
+        """Called on all resources of a closing client, before it waits for any of them."""
+
     async def _open(self) -> None:  # noqa: B027
         """Runs on the I/O thread, and again if it was cancelled."""
 
@@ -86,6 +93,9 @@ class Session(Resource):
         self.routes = Routes(self.transport)
         self.resources: set[Resource] = set()
         self._tasks = Tasks()
+        # Never released. Of concurrent calls to `close`, the one that acquires it commits and flushes.
+        self._first_closer = threading.Lock()
+        self._became_closed = Signal()
         _runtime.post(lambda: self._tasks.spawn(self.routes.run()))
         _open_sessions().add(self)
 
@@ -99,15 +109,31 @@ class Session(Resource):
 
     async def _close(self, cause: BaseException | None) -> None:
         failure: BaseException | None = None
-        # Handlers and rebalance callbacks can still send, so producers are last.
-        for kind in ("worker", "reader", "consumer", "producer"):
+
+        async def close_all(kind: str) -> None:
+            nonlocal failure
             for resource in list(self.resources):
                 try:
                     if resource.kind == kind:
                         await resource.close(failure or cause)
                 except BaseException as error:
                     failure = failure or error
+
+        for resource in list(self.resources):
+            resource.prepare_close()
+        await close_all("worker")
+        if not self._first_closer.acquire(blocking=False) and _CLOSING.get() is not self:
+            try:
+                # The wait is limited because the event loop of the first call may have ended.
+                await self.mode.until(self._became_closed, lambda: self.closed, 3 * CLOSE_TIMEOUT)
+            except BaseException as error:
+                failure = failure or error
+        with _runtime.bound(_CLOSING, self):
+            # Handlers and rebalance callbacks can still send, so producers are last.
+            for kind in ("reader", "consumer", "producer"):
+                await close_all(kind)
         self.closed = True
+        self._became_closed.notify()
         _open_sessions().discard(self)
         await self.mode.run(self._disconnect())
         if failure:

@@ -5,6 +5,7 @@ import math
 import sys
 import time
 from collections.abc import Iterable, Mapping
+from contextvars import ContextVar
 
 from .. import _check, _runtime
 from .._errors import FlotillaError, NotFoundError, UnavailableError
@@ -19,6 +20,9 @@ from .commits import Committer, Progress
 from .fetcher import Checkpoint, FetchSettings
 from .member import Member, entries, is_same_ownership
 from .poller import Poller
+
+# The consumer that has invoked the current callback, and the partitions that it is revoking.
+_CALLBACK: ContextVar[tuple[object, Iterable[Progress]]] = ContextVar("flotilla_callback", default=(None, ()))
 
 
 class ConsumerCore(Poller):
@@ -42,7 +46,7 @@ class ConsumerCore(Poller):
                 session.mode.check_callback(name, callback, "partitions")
         self._member = Member(session.transport, group, self._topics, options, self._buffer.changed)
         self._committer = Committer(session.transport, self._member)
-        self._has_started = self._is_closing = False
+        self._has_started = self._is_closing = self._has_left = False
         # The thread or task that has received the last records.
         self._poller: object = None
         # What the application has seen, which can be behind the member.
@@ -157,7 +161,7 @@ class ConsumerCore(Poller):
             await self._notify("on_revoke", [source for source in sources if not partitions[source].is_revoked])
             for progress in partitions.values():
                 progress.is_revoked = True
-            if self._auto_commit:
+            if self._auto_commit and not self._has_left:
                 commit = self._committer.commit if self._is_closing else self._committer.try_commit
                 await self.session.call(commit, self._membership, partitions, CLOSE_TIMEOUT)
         except Exception:
@@ -173,7 +177,9 @@ class ConsumerCore(Poller):
 
     async def _notify(self, name: str, sources: list[TopicPartition]) -> None:
         if sources and (callback := self._callbacks[name]):
-            await self.session.mode.resolve(callback(list(sources)))
+            revoking = [self._owned[source] for source in sources] if name == "on_revoke" else []
+            with _runtime.bound(_CALLBACK, (self, revoking)):
+                await self.session.mode.resolve(callback(list(sources)))
 
     def _has_processed_last_poll(self) -> bool:
         """False while an exception propagates, and if another thread or task may still be using the records."""
@@ -185,19 +191,26 @@ class ConsumerCore(Poller):
         return poller is self.session.mode.caller()
 
     async def _close(self, cause: BaseException | None) -> None:
-        if self._is_closing:
+        invoker, revoking = _CALLBACK.get()
+        if invoker is self:
+            # This call completes the callback's revocation, because the client may be disconnected afterwards.
+            for progress in revoking:
+                progress.is_revoked = True
+        elif self._is_closing:
             return
-        self._is_closing = True
+        was_closing, self._is_closing = self._is_closing, True
         try:
-            if cause is None and self._has_processed_last_poll():
+            if cause is None and not was_closing and self._has_processed_last_poll():
                 self._mark_processed()
             if self._membership.has_ended() or self._failure:
                 await self._notify("on_lost", self._drop(self.assignment()))
             else:
                 await self._revoke(self.assignment())
         finally:
-            await super()._close(cause)
-            await self.session.call(self._member.leave, self._member.current.epoch)
+            if not self._has_left:
+                self._has_left = True
+                await super()._close(cause)
+                await self.session.call(self._member.leave, self._member.current.epoch)
 
     # The remaining methods run on the I/O thread.
 

@@ -11,6 +11,7 @@ from .._modes import IO, Signal
 from .._proto import cluster_pb2 as pb
 from .._types import TopicPartition
 from .retry import Backoff
+from .status import is_wrong_cluster
 from .transport import Transport
 
 REFRESH_INTERVAL = 1.0
@@ -82,7 +83,7 @@ class Routes:
         except TimeoutError:
             return False
         except FlotillaError as error:
-            return "expected_cluster_id" in error.metadata
+            return is_wrong_cluster(error)
         return metadata.cluster_id not in ("", transport.cluster_id)
 
     async def run(self) -> None:
@@ -149,7 +150,11 @@ class Routes:
         except TimeoutError:
             message = f"the previous leader of {target} did not respond"
             raise UnavailableError(message, reason="NOT_LEADER", action="RETRY", outcome_unknown=True) from None
-        except (UnavailableError, NotFoundError) as error:
+        except FlotillaError as error:
+            if is_wrong_cluster(error):
+                error.action = "FAIL"  # No other node can serve the request.
+            elif not isinstance(error, UnavailableError | NotFoundError):
+                raise
             hint = Leader(
                 error.metadata.get("leader_endpoint", ""), int(error.metadata.get("leader_epoch", 0)), leader.topic_id
             )
@@ -165,10 +170,12 @@ class Routes:
         request = pb.GetMetadataRequest(topics=topics)
         metadata = await transport.call(endpoint, "Cluster/GetMetadata", request, pb.Metadata, _REFRESH_TIMEOUT)
         transport.cluster_id = transport.cluster_id or metadata.cluster_id
-        is_current = metadata.metadata_epoch >= self._epoch and metadata.controller_node_id != 0
+        # Older nodes do not check the cluster ID of a request.
+        is_usable = metadata.metadata_epoch >= self._epoch and metadata.cluster_id in ("", transport.cluster_id)
+        is_current = is_usable and metadata.controller_node_id != 0
         if not is_current:
             transport.avoid(endpoint)
-        if metadata.metadata_epoch < self._epoch:
+        if not is_usable:
             return False
         self._epoch = metadata.metadata_epoch
         nodes = {node.node_id: node.endpoint for node in metadata.nodes}

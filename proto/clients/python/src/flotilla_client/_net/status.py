@@ -53,5 +53,10 @@ def from_status(status: grpc.aio.AioRpcError, endpoint: str) -> FlotillaError:
     return error
 
 
+def is_wrong_cluster(error: FlotillaError) -> bool:
+    """Whether a node of another cluster has rejected the request without reading it."""
+    return "expected_cluster_id" in error.metadata
+
+
 def _create(reason: str, message: str, action: str) -> FlotillaError:
     return _CLASSES.get(reason, FlotillaError)(message, reason=reason, action=action)

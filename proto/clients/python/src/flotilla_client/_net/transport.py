@@ -48,6 +48,8 @@ class Transport:
         self._endpoints = list(dict.fromkeys(settings.endpoints))
         # The channels of each endpoint, with their numbers of calls.
         self._channels: dict[str, dict[grpc.aio.Channel, int]] = {}
+        # The endpoints whose last response came from another cluster.
+        self._foreign: set[str] = set()
         self._closed = False
         is_local = all(endpoint.startswith(("127.", "localhost:", "[::1]")) for endpoint in settings.endpoints)
         if settings.token.get() and not settings.tls and not is_local:
@@ -122,11 +124,15 @@ class Transport:
             if channel.get_state() != grpc.ChannelConnectivity.READY:
                 await self._connect(channel, endpoint)
             yield channel, tuple((name, value) for name, value in headers.items() if value)
+            self._foreign.discard(endpoint)
         except grpc.aio.AioRpcError as failure:
             error = status.from_status(failure, endpoint)
             if isinstance(error, AuthenticationError) and self.settings.token.get(reload=True) != token:
                 error.action = "RETRY"
-            if isinstance(error, UnavailableError) or "expected_cluster_id" in error.metadata:
+            if status.is_wrong_cluster(error):
+                self._foreign.add(endpoint)
+                error.action = "FAIL" if self._foreign.issuperset(self._endpoints) else "RETRY"
+            if isinstance(error, UnavailableError) or status.is_wrong_cluster(error) or error.reason == "STORAGE_FAILURE":
                 self.avoid(endpoint)
             raise error from None
         except asyncio.CancelledError:

@@ -61,9 +61,16 @@ class Dispatcher:
         self._running: set[Lease] = set()
         # The moving average of the handler's duration, or 0 if it is unknown.
         self._average = 0.0
+        # From the release of a prefetched job until a handler requests one. On a blocked event loop, even free ones cannot.
+        self.is_stalled = False
+
+    def needs_handler(self) -> bool:
+        """Whether a free handler must stop waiting for `available`."""
+        return bool(self.ready or self.is_stalled or self.is_stopping)
 
     def take(self) -> Lease | None:
         with self._lock:
+            self.is_stalled = False
             if not self.ready or self.is_stopping:
                 return None
             self._running.add(lease := self.ready.popleft())
@@ -132,6 +139,8 @@ class Dispatcher:
 
     def _grant_credit(self) -> None:
         """Every partition gets at least one record of credit, because any of them can be the one with records."""
+        if self.is_stalled:
+            return
         average = self._average
         ahead = min(self._prefetch, int(_LOOKAHEAD / max(average, 1e-6) * self.concurrency)) if average else 0
         if (free := self.concurrency + ahead - len(self.ready) - len(self._running)) > 0:
@@ -142,16 +151,19 @@ class Dispatcher:
                     stream.grant(share - stream.credit)
 
     def _release_prefetched(self, now: float) -> None:
+        released: set[Leases] = set()
         with self._lock:
             while self.ready and now >= min(self.ready[0].received + PREFETCH_WAIT_MAX, self.ready[0].extend_at):
                 lease = self.ready.popleft()
                 lease.table.settle(lease, UNPROCESSED)
-                if self._average:
-                    # The handlers have slowed down, and remaining credit would bring the same records back.
-                    self._average = 0
-                    for stream in self._streams:
-                        if stream.credit > 1:
-                            stream.withdraw_credit()
+                released.add(lease.table)
+                self._average, self.is_stalled = 0, True
+        if released:
+            # The handlers have slowed down, and remaining credit would bring the same records back.
+            for stream in self._streams:
+                if stream.credit > 1 or stream.leases in released:
+                    stream.withdraw_credit()
+            self.available.notify(1)
 
     async def _run_maintenance(self) -> None:
         while True:

@@ -5,6 +5,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext
+from contextvars import ContextVar
 
 from .. import _check, _runtime
 from .._errors import FlotillaError
@@ -25,6 +26,8 @@ _CANCEL_TIMEOUT = 1
 # Supervisors such as timeout(1) signal both a process and its group.
 _SIGNAL_DEBOUNCE = 0.1
 _NO_SPAN = nullcontext()
+# The thread or task that has invoked the current callback. The callback's own tasks inherit it.
+_INVOKER: ContextVar[object] = ContextVar("flotilla_invoker", default=None)
 
 
 class WorkerCore(Resource):
@@ -55,6 +58,8 @@ class WorkerCore(Resource):
         # The threads or tasks of the handlers, and that of `run`.
         self._slots: set[object] = set()
         self._runner: object = None
+        # The threads or tasks that are closing the client.
+        self._closers: set[object] = set()
         self._failure: BaseException | None = None
         self._signalled_at: float | None = None
         self._is_aborted = False
@@ -106,29 +111,38 @@ class WorkerCore(Resource):
         while not is_done():
             await self._mode.until(self._changed, lambda: self._settled or is_done())
             if self._settled and self._on_settled:
-                await self._mode.resolve(self._on_settled(*self._settled.popleft()))
+                with _runtime.bound(_INVOKER, self._runner):
+                    await self._mode.resolve(self._on_settled(*self._settled.popleft()))
+
+    def prepare_close(self) -> None:
+        self._closers |= {_INVOKER.get(), self.session.mode.caller()}
+        self.stop()
 
     async def _close(self, cause: BaseException | None) -> None:
         self.stop()
         # The modes differ if the interpreter is exiting, and the event loop of `run` has ended.
         if self.session.mode is self._mode:
-            caller = self._mode.caller()
-            if caller is self._runner or caller in self._slots:  # A callback or signal handler cannot wait for itself.
-                await self._mode.until(self._changed, lambda: self._slots <= {caller}, self._shutdown_timeout)
-            else:
-                await self._mode.until(self._changed, lambda: self.closed, self._shutdown_timeout + 2 * CLOSE_TIMEOUT)
-        await self.session.call(self._dispatcher.close)
+            timeout = self._shutdown_timeout + (0 if self._is_closed_by_callback() else 2 * CLOSE_TIMEOUT)
+            await self._mode.until(
+                self._changed, lambda: self.closed or (self._is_closed_by_callback() and self._slots <= self._closers), timeout
+            )
+        await self.session.mode.run(self._dispatcher.close())
+
+    def _is_closed_by_callback(self) -> bool:
+        """If so, `run` cannot end before `close` returns. This includes a signal handler."""
+        return self._runner in self._closers or bool(self._slots & self._closers)
 
     async def _run_slot(self) -> None:
         dispatcher = self._dispatcher
         self._slots.add(slot := self._mode.caller())
+        _INVOKER.set(slot)
         try:
             while not dispatcher.is_stopping:
                 if lease := dispatcher.take():
                     await self._process(lease)
                     await self._mode.checkpoint()
                 else:
-                    await self._mode.until(dispatcher.available, lambda: dispatcher.ready or dispatcher.is_stopping)
+                    await self._mode.until(dispatcher.available, dispatcher.needs_handler)
         except asyncio.CancelledError:
             self.stop()
         except BaseException as error:  # Such as sys.exit() in a handler.

@@ -1,0 +1,52 @@
+"""Runs one test body, written as a coroutine function, with either API."""
+
+import asyncio
+import inspect
+from collections.abc import Callable, Coroutine
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+
+import flotilla_client as fc
+from flotilla_client import aio
+from flotilla_client._modes import complete
+
+Body = Callable[..., Coroutine[Any, Any, Any]]
+
+
+async def done(result: Any) -> Any:
+    """Completes a call of either API. A coroutine runs in another task, as it does in `asyncio.gather`."""
+    return await asyncio.create_task(result) if inspect.iscoroutine(result) else result
+
+
+@dataclass
+class Api:
+    is_async: bool
+
+    def run(self, body: Body) -> None:
+        """Calls `body` with a client."""
+
+        async def main() -> None:
+            async with aio.connect() as client:
+                await body(client)
+
+        if self.is_async:
+            asyncio.run(main())
+        else:
+            with fc.connect() as client:
+                complete(body(client))
+
+    def callback(self, body: Body) -> Any:
+        return body if self.is_async else lambda *arguments: complete(body(*arguments))
+
+    async def run_workers(self, workers: list[Any]) -> None:
+        if self.is_async:
+            await asyncio.gather(*(worker.run() for worker in workers))
+        else:
+            with ThreadPoolExecutor() as threads:
+                list(threads.map(lambda worker: worker.run(), workers))
+
+
+each_api = pytest.mark.parametrize("api", [Api(False), Api(True)], ids=["blocking", "asyncio"])
