@@ -56,7 +56,6 @@ export async function connect(first?: unknown, second?: ClientOptions): Promise<
 export class Client {
   readonly #session: Session;
   readonly #leaseThread: LeaseThread;
-  #closed: Promise<void> | undefined;
 
   /** @internal */
   constructor(session: Session) {
@@ -126,14 +125,18 @@ export class Client {
 
   /**
    * Stops the workers, closes the readers, consumers and producers, and disconnects. `signal` abandons running handlers
-   * and unacknowledged records. Do not await this in a handler, because it waits for the handler.
+   * and unacknowledged records.
+   *
+   * In a handler or another callback, this resolves once the other callbacks have returned and the producers are
+   * flushed. The rest follows when the callback returns, so a handler's job is settled as usual.
    */
   async close(options: CallOptions = {}): Promise<void> {
     check.options(options, { signal: check.signal });
-    if (this.#closed) return this.#closed;
-    const closing = this.#session.close(options).finally(() => this.#leaseThread.close());
-    this.#closed = closing.catch(() => undefined);
-    await closing;
+    const session = this.#session;
+    await session.closer.close(
+      () => session.close(options).finally(() => this.#leaseThread.close()),
+      () => session.flush(options),
+    );
   }
 
   [Symbol.asyncDispose](): Promise<void> {

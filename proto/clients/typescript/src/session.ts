@@ -1,5 +1,6 @@
 // What the producers, readers, consumers and workers of one client share.
 
+import { Closer } from "./closing.js";
 import type { Warn } from "./net/retry.js";
 import { Routes } from "./net/routes.js";
 import type { Settings } from "./net/settings.js";
@@ -16,10 +17,11 @@ interface Resource {
 export class Session {
   readonly transport: Transport;
   readonly routes: Routes;
+  readonly closer: Closer;
   /** Open readers, consumers and workers. They close first, because their callbacks may still send. */
   readonly receivers = new Set<Resource>();
   /** The producers that have unacknowledged records or unreported failures. */
-  readonly producers = new Set<Resource>();
+  readonly producers = new Set<Resource & { flush(options: CallOptions): Promise<void> }>();
 
   constructor(
     settings: Settings,
@@ -27,6 +29,12 @@ export class Session {
   ) {
     this.transport = new Transport(settings, warn);
     this.routes = new Routes(this.transport);
+    this.closer = new Closer(warn);
+  }
+
+  async flush(options: CallOptions): Promise<void> {
+    if (options.signal?.aborted) return;
+    await Promise.all([...this.producers].map((producer) => producer.flush(options)));
   }
 
   /** Closes everything, and then throws the first error. */

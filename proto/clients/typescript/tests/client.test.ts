@@ -10,7 +10,8 @@ import { trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { Log } from "../src/codec/batch.js";
 import { Admin } from "../src/generated/flotilla/v1/admin_pb.js";
-import { connect, partitionFor, Retry } from "../src/index.js";
+import { Groups } from "../src/generated/flotilla/v1/groups_pb.js";
+import { type Client, connect, partitionFor, Retry } from "../src/index.js";
 import { Transport } from "../src/net/transport.js";
 import { FakeNode, setUp } from "./fake.js";
 
@@ -114,6 +115,42 @@ test("endpoints of two clusters are rejected", async (t) => {
   // With a stopped clock, the second response cannot be too late.
   t.mock.method(process, "hrtime", () => [1, 0]);
   await assert.rejects(connect([one.endpoint, other.endpoint]), /is in cluster other.*endpoints of one cluster/);
+});
+
+test("a node of another cluster is skipped, unless no other node can serve the request", async (t) => {
+  const send = (client: Client) => client.producer().send("t", "v");
+  const calls: [method: string, needsLeader: boolean, call: (client: Client) => Promise<unknown>][] = [
+    ["GetMetadata", false, (client) => client.listOffsets("t")],
+    ["DeleteTopic", false, (client) => client.deleteTopic("t")],
+    ["InitProducer", false, send],
+    ["Heartbeat", false, (client) => client.consumer("t", { group: "g" })],
+    ["Produce", true, send],
+    ["ListOffsets", true, (client) => client.listOffsets("t")],
+    ["Fetch", true, async (client) => (await client.reader("t")).poll()],
+    ["Receive", true, (client) => client.work("t", { group: "g", handler: () => undefined })],
+  ];
+  for (const [method, needsLeader, call] of calls) {
+    await t.test(method, async (t) => {
+      const [first, leader] = [await FakeNode.start(t), await FakeNode.start(t)];
+      first.leader = leader;
+      leader.on(Admin.method.deleteTopic, (call) => call.reply({}));
+      leader.on(Log.method.produce, (call) => call.reply({}));
+      leader.on(Groups.method.heartbeat, (call) => call.reply({ memberEpoch: 1n, sessionTimeout: { seconds: 600n } }));
+      await using client = await connect(first.endpoint);
+      if (!needsLeader) {
+        await using skipping = await connect(first.endpoint);
+        first.foreign = [method];
+        await call(skipping);
+      }
+      leader.foreign = [method];
+      await assert.rejects(call(client), {
+        name: "InvalidArgumentError",
+        message: /another cluster/,
+        retriable: false,
+        outcomeUnknown: false,
+      });
+    });
+  }
 });
 
 test("a deletion with an unknown outcome is not repeated", async (t) => {

@@ -193,7 +193,9 @@ test("after an event loop that was blocked for a session, buffered records are d
 });
 
 test("a member that stops polling leaves, and rejoins with its next poll", async (t) => {
-  const { consumer, events } = await joined(t, { maxPollIntervalMs: 100 });
+  const { consumer, events } = await joined(t, { maxPollIntervalMs: 200_000 });
+  const { hrtime } = process;
+  t.mock.method(process, "hrtime", () => hrtime().map((part, index) => (index === 0 ? part + 201 : part)));
   while (!events.includes("leave")) await sleep(10);
   assert.equal((await consumer.poll())[0]?.offset, 10n);
 });
@@ -201,4 +203,42 @@ test("a member that stops polling leaves, and rejoins with its next poll", async
 test("a cluster that ignores the filter is detected", async (t) => {
   const { client } = await joined(t);
   await assert.rejects(client.consumer("t", { group: "g", filter: 'key == "a"' }), UnsupportedError);
+});
+
+test("every rebalance callback can close the consumer or the client", async (t) => {
+  const cases = [
+    ["onAssign", "assignment", ["returned", "revoke", "commit 11", "leave"]],
+    ["onRevoke", "revocation", ["returned", "commit 11", "leave"]],
+    ["onRevoke", "consumer", ["returned", "leave"]],
+    ["onRevoke", "client", ["returned", "leave"]],
+    ["onLost", "fencing", ["commit 11", "returned", "leave"]],
+  ] as const;
+  for (const [name, cause, expected] of cases) {
+    for (const target of ["consumer", "client"] as const) {
+      await t.test(`${name} after ${cause} closes the ${target}`, async (t) => {
+        let callback = () => Promise.resolve();
+        const member = await joined(t, { [name]: () => callback() });
+        const { client, consumer, group, events } = member;
+        // With a stopped clock, no timeout can end a deadlock.
+        const time = process.hrtime();
+        t.mock.method(process, "hrtime", () => time);
+        callback = async () => {
+          await member[target].close();
+          events.push("returned");
+        };
+        if (cause === "consumer" || cause === "client") {
+          await member[cause].close();
+        } else {
+          if (cause === "fencing") {
+            group.errors = [failure("FENCED_MEMBER_EPOCH", "REJOIN")];
+            await assert.rejects(consumer.commit(), FencedError);
+          } else group.entries = cause === "revocation" ? [] : [entry, { ...entry, topic: "u" }];
+          await member.synchronize();
+          assert.deepEqual(await consumer.poll(), []);
+        }
+        await client.close();
+        assert.deepEqual(events, expected);
+      });
+    }
+  }
 });

@@ -12,6 +12,7 @@ import {
   type MessageShape,
   toBinary,
 } from "@bufbuild/protobuf";
+import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import * as grpc from "@grpc/grpc-js";
 import { checksum, encodeBatch, Log } from "../src/codec/batch.js";
 import { Admin } from "../src/generated/flotilla/v1/admin_pb.js";
@@ -42,6 +43,8 @@ export class FakeNode {
   /** The node that leads all partitions. */
   leader: FakeNode = this;
   metadata = { clusterId: "fake", topicId: "first", partitions: 1, leaderEpoch: 1n };
+  /** The methods that respond as a node of another cluster. */
+  foreign: string[] = [];
   readonly #server = new grpc.Server({ "grpc.max_concurrent_streams": 256 });
   readonly #handlers = new Map<string, (call: Call) => void>();
   readonly #calls: [string, Call][] = [];
@@ -103,13 +106,32 @@ export class FakeNode {
           fail: (code = grpc.status.UNAVAILABLE) => stream.emit("error", { code, details: "planned failure" }),
         };
         const handler = this.#handlers.get(name);
-        if (handler) handler(call);
+        if (this.foreign.includes(name)) stream.emit("error", wrongCluster());
+        else if (handler) handler(call);
         else this.#calls.push([name, call]);
         this.#received.notify();
       });
     const encode = (response: Response) => Buffer.from(toBinary(output, create(output, response)));
     this.#server.register(`/${parent.typeName}/${name}`, handle, encode, (bytes) => fromBinary(input, bytes), "bidi");
   }
+}
+
+function wrongCluster() {
+  const message = (fields: Record<number, string | Uint8Array>) => {
+    const writer = new BinaryWriter();
+    for (const [number, value] of Object.entries(fields)) {
+      writer.tag(Number(number), WireType.LengthDelimited).bytes(Buffer.from(value));
+    }
+    return Buffer.from(writer.finish());
+  };
+  const info = message({
+    1: "INVALID_ARGUMENT",
+    2: "flotilla.v1",
+    3: message({ 1: "expected_cluster_id", 2: "fake" }),
+  });
+  const metadata = new grpc.Metadata();
+  metadata.set("grpc-status-details-bin", message({ 3: message({ 1: "/google.rpc.ErrorInfo", 2: info }) }));
+  return { code: grpc.status.INVALID_ARGUMENT, details: "another cluster", metadata };
 }
 
 export async function setUp(t: TestContext, options: ClientOptions = {}) {

@@ -3,6 +3,8 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { MessageChannel } from "node:worker_threads";
+import { Log } from "../src/codec/batch.js";
 import { Queue, type ReceiveRequest, SettleRequest_Outcome as Outcome } from "../src/generated/flotilla/v1/queue_pb.js";
 import {
   type Client,
@@ -14,10 +16,14 @@ import {
   UnsupportedError,
   type WorkerOptions,
 } from "../src/index.js";
+import { Dispatcher } from "../src/queue/dispatcher.js";
+import { type Notice, LeaseState } from "../src/queue/messages.js";
+import { Session } from "../src/session.js";
 import { Condition, deferred } from "../src/waiting.js";
 import { failure, type FakeNode, setUp } from "./fake.js";
 
 const { receive } = Queue.method;
+const GROUP = { customPolicy: { leaseDuration: { seconds: 3600n } } };
 let groups = 0;
 
 /** Runs a worker that receives one record. `respond` returns the result of each settlement, or breaks the stream. */
@@ -29,15 +35,22 @@ async function runOnce(
   confirmStart = false,
 ) {
   const requests: ReceiveRequest["request"][] = [];
-  const deliveries = [{ topic: "t", deliveryId: Buffer.from("id"), deliveryCount: 1, confirmStart }];
+  const delivery = { topic: "t", deliveryId: Buffer.from("id"), deliveryCount: 1, confirmStart };
+  const deliveries = [delivery];
   const group = `g${++groups}`;
   let isOpen = false;
   node.on(receive, (call) => {
     const { request } = call.request;
+    if (request.case === "settle" && request.value.settlements[0]?.unprocessed) {
+      // On a busy machine, the job can be released before it starts.
+      deliveries.push(delivery);
+      call.reply({ response: { case: "settled", value: { results: [{}] } } });
+      return;
+    }
     requests.push(request);
     if (request.case === "open") {
       isOpen = true;
-      call.reply({ response: { case: "group", value: {} } });
+      call.reply({ response: { case: "group", value: GROUP } });
     } else if (request.case === "credit" && isOpen && deliveries.length > 0) {
       call.reply({ response: { case: "deliveries", value: { deliveries: deliveries.splice(0) } } });
     } else if (request.case === "settle") {
@@ -129,4 +142,89 @@ test("worker", async (t) => {
     await assert.rejects(run({ handler: succeed, canary: true }), UnsupportedError);
     await assert.rejects(run({ handler: succeed, filter: 'key == "a"' }), UnsupportedError);
   });
+});
+
+test("every callback can stop, flush and close, and its job is still acknowledged", async (t) => {
+  for (const name of ["handler", "onSettled"]) {
+    const { node, client, warnings } = await setUp(t);
+    const events: string[] = [];
+    node.on(Log.method.produce, (call) => {
+      events.push("produced");
+      call.reply({});
+    });
+    const stopping = new AbortController();
+    const callback = async () => {
+      stopping.abort();
+      for (const step of ["flush", "close", "client"] as const) {
+        const producer = client.producer();
+        void producer.send("t", step);
+        await (step === "client" ? client.close() : producer[step]());
+        events.push(step);
+      }
+    };
+    const options = {
+      handler: () => undefined,
+      [name]: callback,
+      signal: stopping.signal,
+      shutdownTimeoutMs: 3_600_000,
+    };
+    const { settlements } = await runOnce(node, client, options);
+    await client.close();
+    assert.deepEqual(events, ["produced", "flush", "produced", "close", "produced", "client"]);
+    assert.deepEqual([settlements.map(({ outcome }) => outcome), warnings], [[Outcome.ACK], []]);
+  }
+});
+
+test("a blocked event loop gets no jobs until it responds", async (t) => {
+  const { hrtime } = process;
+  let time = hrtime()[0];
+  t.mock.method(process, "hrtime", () => [time, 0]);
+  for (const concurrency of [2, 3, 100]) {
+    const { node } = await setUp(t);
+    const session = new Session(
+      { endpoints: [node.endpoint], clusterId: "fake", timeoutMs: 3_600_000 },
+      () => undefined,
+    );
+    const changed = new Condition();
+    const deliveries = ["running", "waiting"].map((id) => ({ topic: "t", deliveryId: Buffer.from(id) }));
+    let [credit, settles] = [0, 0];
+    node.on(receive, (call) => {
+      const { request } = call.request;
+      if (request.case === "open") {
+        credit = 0;
+        call.reply({ response: { case: "group", value: GROUP } });
+      } else if (request.case === "credit") {
+        credit += Number(request.value.records) - deliveries.length;
+        call.reply({ response: { case: "deliveries", value: { deliveries: deliveries.splice(0) } } });
+      } else if (request.case === "settle") {
+        settles++;
+        call.reply({ response: { case: "settled", value: { results: request.value.settlements.map(() => ({})) } } });
+      }
+      changed.notify();
+    });
+    // The test takes the place of the application's thread.
+    const { port1, port2 } = new MessageChannel();
+    new Dispatcher(
+      session.routes,
+      { topics: ["t"], group: "g", concurrency, prefetch: 500, leaseMs: 6000 },
+      port2,
+    ).start();
+    const [[delivered]] = (await once(port1, "message")) as [Notice[]];
+    assert(delivered?.kind === "delivered" && new LeaseState(delivered.memory, 0).claim());
+    for (const round of [1, 2]) {
+      time += 2;
+      await changed.until(() => settles >= round);
+    }
+    const creditWhileBlocked = credit;
+    port1.postMessage({ kind: "pong" });
+    await changed.until(() => credit > 0);
+    port1.postMessage({ kind: "settle", lease: 0, settlement: { outcome: Outcome.ACK } });
+    port1.postMessage({ kind: "close" });
+    await once(
+      port1.on("message", () => undefined),
+      "close",
+    );
+    await session.close({});
+    assert.equal(creditWhileBlocked, 0);
+  }
 });

@@ -1,6 +1,7 @@
 // The group consumer. It applies assignments inside a poll, so a partition never moves while its records are in use.
 
 import * as check from "../check.js";
+import { Closer } from "../closing.js";
 import { closed, describe, invalid, NotFoundError, unavailable } from "../errors.js";
 import type { Assignment, Assignment_Entry } from "../generated/flotilla/v1/groups_pb.js";
 import { REFRESH_INTERVAL_MS } from "../net/routes.js";
@@ -46,17 +47,18 @@ export class Consumer extends Poller {
   readonly #buffer: FetchBuffer;
   readonly #member: Member;
   readonly #committer: Committer;
+  readonly #closer: Closer;
   // What the application has seen, which can be behind the member.
   readonly #owned = new Map<string, Progress>();
   #membership: Membership;
   #applied: Assignment | undefined;
   #isRebalancing = false;
-  #closed: Promise<void> | undefined;
 
   private constructor(session: Session, topics: string[], options: ConsumerOptions) {
     super();
     this.#session = session;
     this.#options = options;
+    this.#closer = new Closer(session.warn);
     this.#autoCommit = options.autoCommit ?? true;
     this.#buffer = new FetchBuffer(session.routes, options, options.group);
     this.#member = new Member(session.transport, topics, options, this.#buffer.changed);
@@ -109,12 +111,12 @@ export class Consumer extends Poller {
     if (progress && this.#autoCommit) progress.processed = start;
   }
 
-  /** Ends iterations and waiting polls, revokes the partitions, commits if `autoCommit` is set, and leaves the group. */
-  async close(): Promise<void> {
-    if (this.#closed) return this.#closed;
-    const closing = this.#close();
-    this.#closed = closing.catch(() => undefined);
-    await closing;
+  /**
+   * Ends iterations and waiting polls, revokes the partitions, commits if `autoCommit` is set, and leaves the group. In
+   * a callback of this consumer, it resolves early, and these steps follow when the callback returns.
+   */
+  close(): Promise<void> {
+    return this.#closer.close(() => this.#close());
   }
 
   /** @internal */
@@ -223,7 +225,7 @@ export class Consumer extends Poller {
     }
     this.#member.acknowledge(assignment);
     try {
-      if (added.length > 0) await this.#options.onAssign?.(sourcesOf(added));
+      await this.#notify("onAssign", added);
     } catch (error) {
       // The callback may not have completed its seeks.
       this.#drop(added);
@@ -247,7 +249,7 @@ export class Consumer extends Poller {
 
   async #revoke(partitions: Progress[]): Promise<void> {
     try {
-      await this.#options.onRevoke?.(sourcesOf(partitions));
+      await this.#notify("onRevoke", partitions);
       if (!this.#autoCommit) return;
       if (this.#isRebalancing) await this.#tryCommit(partitions);
       else await this.#committer.commit(this.#membership, partitions, CLOSE_TIMEOUT_MS);
@@ -259,7 +261,13 @@ export class Consumer extends Poller {
   async #loseAll(): Promise<void> {
     const lost = [...this.#owned.values()];
     this.#drop(lost);
-    if (lost.length > 0) await this.#options.onLost?.(sourcesOf(lost));
+    await this.#notify("onLost", lost);
+  }
+
+  async #notify(name: "onAssign" | "onRevoke" | "onLost", partitions: Progress[]): Promise<void> {
+    const callback = this.#options[name];
+    if (!callback || partitions.length === 0) return;
+    await this.#session.closer.invoke(() => this.#closer.invoke(() => callback(sourcesOf(partitions))));
   }
 
   #drop(partitions: Progress[]): void {
@@ -308,7 +316,7 @@ export class Consumer extends Poller {
     this.isClosed = true;
     this.#buffer.changed.notify();
     try {
-      // The wait is limited because a callback may itself be waiting for `close`.
+      // The wait is limited because a callback may never return.
       await this.#buffer.changed.until(() => !this.#isRebalancing, CLOSE_TIMEOUT_MS);
       if (this.#membership.hasEnded() || this.#isRebalancing) await this.#loseAll();
       else if (this.#owned.size > 0) await this.#revoke([...this.#owned.values()]);

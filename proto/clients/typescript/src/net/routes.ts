@@ -4,6 +4,7 @@ import { amend, createError, FlotillaError, PermissionDeniedError, unavailable }
 import { Cluster } from "../generated/flotilla/v1/cluster_pb.js";
 import { nameOf, type TopicPartition } from "../records.js";
 import { Condition, now, onAbort } from "../waiting.js";
+import { isWrongCluster } from "./status.js";
 import type { Transport } from "./transport.js";
 
 export const REFRESH_INTERVAL_MS = 1000;
@@ -101,6 +102,8 @@ export class Routes {
         const { leader_endpoint: endpoint = "", leader_epoch: epoch = "0" } = error.metadata;
         if (BigInt(epoch) > route.leader.epoch) update(route, { ...route.leader, endpoint, epoch: BigInt(epoch) });
         void this.#refreshAll();
+        // No other node can serve the request.
+        if (isWrongCluster(error)) throw amend(error, { action: "FAIL" });
       }
       throw error;
     } finally {

@@ -48,6 +48,11 @@ export function fromStatus(status: StatusObject, endpoint: string): FlotillaErro
   });
 }
 
+/** Whether a node of another cluster has rejected the request without reading it. */
+export function isWrongCluster(error: FlotillaError): boolean {
+  return "expected_cluster_id" in error.metadata;
+}
+
 /** Reads `google.rpc.Status`, `ErrorInfo` and `RetryInfo` by field number, which saves a dependency on their code. */
 function fromDetails(status: StatusObject): FlotillaError | undefined {
   const [encoded] = status.metadata.get("grpc-status-details-bin") as Buffer[];

@@ -26,7 +26,7 @@ import { deferred, now, onAbort, sharedController } from "../waiting.js";
 import { readToken } from "./credentials.js";
 import { Backoff, type RetryOptions, type Warn } from "./retry.js";
 import type { Settings } from "./settings.js";
-import { fromStatus } from "./status.js";
+import { fromStatus, isWrongCluster } from "./status.js";
 
 /** Calls above a node's `streams_per_connection` (256 by default) would wait behind long polls. */
 const CALLS_PER_CONNECTION = 100;
@@ -68,6 +68,8 @@ export class Transport {
   /** The bootstrap endpoints and the advertised ones. */
   endpoints: string[];
   readonly #pools = new Map<string, Connection[]>();
+  /** The endpoints whose last response came from another cluster. */
+  readonly #foreign = new Set<string>();
   readonly #closing = sharedController();
   #tokenReadAt = now();
   #hasWarnedOfPlaintext = false;
@@ -98,6 +100,7 @@ export class Transport {
     call.end(request);
     await ended;
     if (!response) throw unavailable(`${endpoint} ended the call without a response`, true);
+    this.#foreign.delete(endpoint);
     return response;
   }
 
@@ -209,10 +212,13 @@ export class Transport {
       this.#reloadToken();
       return this.settings.token === sentToken ? error : amend(error, { action: "RETRY" });
     }
-    // The address now belongs to another cluster, but the remaining nodes can still serve the request.
-    const isOtherCluster = "expected_cluster_id" in error.metadata;
-    if (isOtherCluster || error instanceof UnavailableError || error.reason === "STORAGE_FAILURE") this.avoid(endpoint);
-    return isOtherCluster ? amend(error, { action: "REFRESH_METADATA" }) : error;
+    if (isWrongCluster(error)) {
+      this.#foreign.add(endpoint);
+      this.avoid(endpoint);
+      return this.endpoints.every((known) => this.#foreign.has(known)) ? error : amend(error, { action: "RETRY" });
+    }
+    if (error instanceof UnavailableError || error.reason === "STORAGE_FAILURE") this.avoid(endpoint);
+    return error;
   }
 
   #headers(method: DescMethod): grpc.Metadata {

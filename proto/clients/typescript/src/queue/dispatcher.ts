@@ -28,9 +28,8 @@ export class Dispatcher implements StreamOwner {
   #nextLease = 0;
   /** The moving average of the handler's duration, or 0 if it is unknown. */
   #averageMs = 0;
-  /** The number of the last lease that the worker has received, and of the last that it did not start in time. */
-  #lastReceived = -1;
-  #lastReleased = -1;
+  /** From the release of a prefetched job until the application's thread responds to a ping. */
+  #isStalled = false;
   #isStopping = false;
   #closeBy: number | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -101,8 +100,8 @@ export class Dispatcher implements StreamOwner {
   #execute(command: Command): void {
     const lease = "lease" in command ? this.#active.get(command.lease) : undefined;
     switch (command.kind) {
-      case "received":
-        this.#lastReceived = command.lease;
+      case "pong":
+        this.#isStalled = false;
         break;
       case "confirm":
         lease?.stream.extend(lease);
@@ -142,7 +141,7 @@ export class Dispatcher implements StreamOwner {
   /** Every partition gets at least one record of credit, because any of them can be the one with records. */
   #grantCredit(): void {
     // While the application's event loop is blocked, even its free handlers cannot start a job.
-    if (this.#isStopping || this.#lastReceived < this.#lastReleased) return;
+    if (this.#isStopping || this.#isStalled) return;
     const { concurrency, prefetch } = this.settings;
     const ahead = this.#averageMs && Math.min(prefetch, Math.floor((LOOKAHEAD_MS / this.#averageMs) * concurrency));
     const free = concurrency + ahead - this.#active.size;
@@ -194,7 +193,8 @@ export class Dispatcher implements StreamOwner {
   #releaseIfWaiting(lease: Lease): boolean {
     if (!lease.state.claim()) return false;
     this.#active.delete(lease.number);
-    this.#lastReleased = Math.max(this.#lastReleased, lease.number);
+    if (!this.#isStalled) this.#notify({ kind: "ping" });
+    this.#isStalled = true;
     lease.stream.settle(lease, { outcome: SettleRequest_Outcome.RELEASE, unprocessed: true });
     return true;
   }

@@ -26,8 +26,9 @@ export interface Settlement {
 
 /** Leases are numbered consecutively in the order of delivery. */
 export type Command =
-  | { kind: "received" | "confirm"; lease: number }
+  | { kind: "confirm"; lease: number }
   | { kind: "settle"; lease: number; settlement: Settlement; durationMs?: number }
+  | { kind: "pong" }
   | { kind: "stop" }
   | { kind: "close" };
 
@@ -35,6 +36,7 @@ export type Notice =
   | { kind: "delivered"; firstLease: number; deliveries: Delivery[]; memory: BigInt64Array }
   | { kind: "confirmed" | "lost"; lease: number }
   | { kind: "ended"; lease: number; error?: ErrorData }
+  | { kind: "ping" }
   | { kind: "failed"; error: ErrorData };
 
 /** The part of a lease that is in shared memory, so that both threads can use it while the event loop is blocked. */

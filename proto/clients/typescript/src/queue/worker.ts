@@ -151,6 +151,9 @@ export class Worker {
         case "ended":
           if (task) void this.#report(task, notice.error ? fromData(notice.error) : null);
           break;
+        case "ping":
+          this.#post({ kind: "pong" });
+          break;
         case "failed":
           this.#fail(fromData(notice.error));
       }
@@ -168,7 +171,6 @@ export class Worker {
       this.#tasks.set(task.lease, task);
       this.#waiting.add(task);
     }
-    this.#post({ kind: "received", lease: firstLease + deliveries.length - 1 });
   }
 
   #startHandlers(): void {
@@ -214,7 +216,7 @@ export class Worker {
   async #handle(job: Job): Promise<Settlement> {
     try {
       await job.withSpan(async () => {
-        const result = await this.#options.handler(job);
+        const result = await this.session.closer.invoke(() => this.#options.handler(job));
         // An outcome that is returned instead of thrown must not acknowledge the job.
         if (result instanceof Retry || result instanceof Reject || result instanceof Release) throw result;
       });
@@ -245,7 +247,7 @@ export class Worker {
     }
     this.#pendingCallbacks++;
     try {
-      await onSettled(task.job, error);
+      await this.session.closer.invoke(() => onSettled(task.job, error));
     } catch (cause) {
       this.#fail(cause);
     }
