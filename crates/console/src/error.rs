@@ -1,0 +1,85 @@
+//! Errors with an HTTP status, a reason and a remedy.
+
+use flotilla_types::error::Describe;
+use flotilla_types::text::abbreviate;
+use flotilla_types::{Action, Failure, Reason};
+use http::StatusCode;
+
+const MESSAGE_MAX_BYTES: usize = 2048;
+
+/// Why a request, or one part of a page, failed.
+#[derive(Clone, Debug)]
+pub struct Error {
+    /// The status of the response.
+    pub status: StatusCode,
+    /// The reason and the message.
+    pub failure: Box<Failure>,
+    remedy: Option<&'static str>,
+}
+
+impl Error {
+    /// Derives the status from the reason.
+    pub fn of(mut failure: Failure) -> Self {
+        let status = match failure.reason {
+            Reason::Unauthenticated => StatusCode::UNAUTHORIZED,
+            Reason::PermissionDenied => StatusCode::FORBIDDEN,
+            Reason::NotFound | Reason::UnknownTopicOrPartition => StatusCode::NOT_FOUND,
+            Reason::InvalidArgument | Reason::InvalidRecord | Reason::BatchTooLarge => StatusCode::BAD_REQUEST,
+            _ if failure.action == Action::Fail => StatusCode::CONFLICT,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        failure.message = abbreviate(&failure.message, MESSAGE_MAX_BYTES);
+        Self { status, failure: Box::new(failure), remedy: None }
+    }
+
+    /// An error that the console detects itself.
+    pub fn new(reason: Reason, message: impl Into<String>) -> Self {
+        Self::of(Failure::new(reason, message))
+    }
+
+    /// An error in a parameter.
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self::new(Reason::InvalidArgument, message)
+    }
+
+    /// Replaces the status.
+    pub fn with_status(self, status: StatusCode) -> Self {
+        Self { status, ..self }
+    }
+
+    /// Replaces the general remedy for the reason.
+    pub fn with_remedy(self, remedy: &'static str) -> Self {
+        Self { remedy: Some(remedy), ..self }
+    }
+
+    pub(crate) fn title(&self) -> &'static str {
+        match self.status {
+            _ if self.failure.outcome_unknown => "Outcome unknown",
+            StatusCode::UNAUTHORIZED => "Not signed in",
+            StatusCode::FORBIDDEN => "Permission denied",
+            StatusCode::NOT_FOUND => "Not found",
+            StatusCode::CONFLICT => "Request refused",
+            StatusCode::SERVICE_UNAVAILABLE => "Temporarily unavailable",
+            _ => "Invalid request",
+        }
+    }
+
+    pub(crate) fn remedy(&self) -> &'static str {
+        self.remedy.unwrap_or(match self.status {
+            _ if self.failure.outcome_unknown => "The change may have taken effect. Check before you retry.",
+            _ if self.failure.reason == Reason::UnsupportedVersion => "Complete the upgrade of all nodes.",
+            StatusCode::UNAUTHORIZED => "Sign in with a valid token.",
+            StatusCode::FORBIDDEN => "An administrator can grant this permission.",
+            StatusCode::NOT_FOUND => "Check the address. The resource may have been deleted.",
+            StatusCode::CONFLICT => "Resolve the cause, then try again.",
+            StatusCode::SERVICE_UNAVAILABLE => "Try again. If the error persists, check the cluster's health.",
+            _ => "Correct the input and try again.",
+        })
+    }
+}
+
+impl<E: Describe> From<E> for Error {
+    fn from(error: E) -> Self {
+        Self::of(error.describe())
+    }
+}

@@ -1,0 +1,113 @@
+//! The parameters of a query or a submitted form.
+
+use crate::error::Error;
+use crate::url::Url;
+use percent_encoding::percent_decode;
+use std::fmt::Display;
+use std::str::FromStr;
+
+const PARAMS_MAX: usize = 256;
+
+/// Decoded parameters with unique names. It has no `Debug`, because the sign-in form contains a token.
+#[derive(Clone, Default)]
+pub struct Params(Vec<(String, String)>);
+
+impl Params {
+    /// Adds the parameters of a query or body in the format `application/x-www-form-urlencoded`.
+    pub(crate) fn decode(mut self, encoded: &[u8]) -> Result<Self, Error> {
+        for pair in encoded.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty()) {
+            let mut parts = pair.splitn(2, |byte| *byte == b'=');
+            let mut next = || decode_text(parts.next().unwrap_or_default());
+            let name = next().ok_or_else(|| Error::invalid("a parameter name is not valid UTF-8"))?;
+            let value = next().ok_or_else(|| Error::invalid(format!("parameter {name} is not valid UTF-8")))?;
+            if self.0.iter().any(|(other, _)| *other == name) {
+                return Err(Error::invalid(format!("parameter {name} is specified more than once")));
+            }
+            if self.0.len() == PARAMS_MAX {
+                return Err(Error::invalid(format!("the request has more than {PARAMS_MAX} parameters")));
+            }
+            self.0.push((name, value));
+        }
+        Ok(self)
+    }
+
+    /// The value of a parameter. Browsers submit blank fields, so an empty value counts as missing.
+    pub fn text(&self, name: &str) -> Option<&str> {
+        let (_, value) = self.0.iter().find(|(other, _)| other == name)?;
+        (!value.is_empty()).then_some(value.as_str())
+    }
+
+    /// Parses a parameter that may be missing.
+    pub fn optional<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, Error> {
+        let Some(text) = self.text(name) else { return Ok(None) };
+        text.parse().map(Some).map_err(|error| invalid(name, text, error))
+    }
+
+    /// Parses a parameter that must be present.
+    pub fn required<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, Error> {
+        self.optional(name)?.ok_or_else(|| Error::invalid(format!("{name} is required")))
+    }
+
+    /// Selects one of `choices` by its name. The first is the default.
+    pub fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<T, Error> {
+        let text = self.text(name).unwrap_or(choices[0].0);
+        choices.iter().find(|choice| choice.0 == text).map(|choice| choice.1).ok_or_else(|| {
+            let names: Vec<&str> = choices.iter().map(|choice| choice.0).collect();
+            invalid(name, text, format!("expected one of {}", names.join(", ")))
+        })
+    }
+
+    /// A URL with these parameters as its query.
+    pub(crate) fn to_url(&self, path: &'static str) -> Url {
+        self.0.iter().fold(Url::new(path), |url, (name, value)| url.with(name, value))
+    }
+}
+
+fn invalid(name: &str, text: &str, reason: impl Display) -> Error {
+    Error::invalid(format!("invalid value {text:?} for {name}: {reason}"))
+}
+
+fn decode_text(encoded: &[u8]) -> Option<String> {
+    let spaced: Vec<u8> = encoded.iter().map(|&byte| if byte == b'+' { b' ' } else { byte }).collect();
+    String::from_utf8(percent_decode(&spaced).collect()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(query: &str) -> Result<Params, Error> {
+        Params::default().decode(query.as_bytes())
+    }
+
+    #[test]
+    fn every_name_survives_a_url() {
+        for name in [".", "..", "a/../b", "a b+c", "%2F", "a&b=c#d?", "注文 🚢", "\"'<>\\", "\r\n\0"] {
+            let url = Url::new("/console/x").with("name", "replaced").with("name", name).to_string();
+            let query = url.strip_prefix("/console/x?").unwrap();
+            assert!(query.chars().all(|c| c.is_ascii_alphanumeric() || "%=.".contains(c)), "{url}");
+            assert_eq!(parse(query).unwrap().text("name"), Some(name));
+        }
+    }
+
+    #[test]
+    fn errors_name_the_parameter() {
+        let many: Vec<String> = (0..=PARAMS_MAX).map(|index| index.to_string()).collect();
+        for (query, expected) in [
+            ("", "n is required"),
+            ("n=", "n is required"),
+            ("n=a+b", "invalid value \"a b\" for n: invalid digit found in string"),
+            ("n=1&n=2", "parameter n is specified more than once"),
+            ("n=%ff", "parameter n is not valid UTF-8"),
+            ("%ff=1", "a parameter name is not valid UTF-8"),
+            ("n=1&order=left", "invalid value \"left\" for order: expected one of up, down"),
+            (&many.join("&"), "the request has more than 256 parameters"),
+        ] {
+            let result = parse(query).and_then(|params| {
+                params.required::<u8>("n")?;
+                params.choice("order", &[("up", 1), ("down", 2)])
+            });
+            assert_eq!(result.unwrap_err().failure.message, expected);
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! The input of a handler.
+
+use crate::params::Params;
+use crate::url::Url;
+use flotilla_broker::{Broker, Context};
+use flotilla_types::Clock;
+use std::sync::Arc;
+
+/// An authenticated request.
+pub(crate) struct Request {
+    pub broker: Arc<Broker>,
+    /// The user and the deadline. Every call to the broker takes it.
+    pub context: Context,
+    pub clock: Arc<dyn Clock>,
+    /// The query, and the fields of a submitted form.
+    pub params: Params,
+    /// The path and the query.
+    pub url: Url,
+    /// Whether actions are refused. Pages then omit the links to them.
+    pub is_read_only: bool,
+}
