@@ -9,11 +9,11 @@ mod tests;
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::output::{Column, Output, Shape};
-use crate::plural::counted;
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::Args;
 use entry::Entry;
+use flotilla_types::plural::counted;
 use std::collections::BTreeSet;
 
 /// The number of hidden subjects that a warning names.

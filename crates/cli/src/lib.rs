@@ -17,7 +17,6 @@
 //! - What deletes asks first on a terminal, and refuses elsewhere without `--yes` (`confirm`).
 //! - A record is committed for a group after its line is written and flushed (`consume::member`), and a queue's
 //!   record is acknowledged at the same point (`queue::receive`).
-//! - A picture of a trace has every span once, whatever its parents say (`trace::tree::tests`).
 //! - A load test fails when an acknowledged record is lost, repeated or out of order (`load::check::tests`).
 
 #![allow(missing_docs, reason = "an internal crate: clap turns doc comments into help text")]
@@ -57,7 +56,6 @@ pub mod node;
 pub mod offset;
 pub mod output;
 mod partitions;
-mod plural;
 pub mod produce;
 pub mod profile;
 pub mod progress;

@@ -8,6 +8,7 @@ use crate::signals::Signals;
 use clap::Args;
 use flotilla_client::admin::{MoveProgress, Moves};
 use flotilla_client::{Class, Error};
+use flotilla_types::format::size;
 use flotilla_types::time::SystemClock;
 use flotilla_types::{Clock, Monotonic};
 use serde_json::{Value, json};
@@ -103,15 +104,6 @@ pub(crate) fn row(state: &str, progress: &MoveProgress) -> Value {
         "bytes_total": progress.bytes_total, "bytes_done": progress.bytes_done,
         "waiting": progress.waiting, "warnings": progress.warnings,
     })
-}
-
-/// A rounded size, such as `1.5GiB`.
-pub(crate) fn size(bytes: u64) -> String {
-    let units = [("TiB", 1_u64 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
-    match units.into_iter().find(|(_, unit)| bytes >= *unit) {
-        Some((name, unit)) => format!("{:.1}{name}", bytes as f64 / unit as f64),
-        None => format!("{bytes}B"),
-    }
 }
 
 fn describe(activity: &str, progress: &MoveProgress) -> String {

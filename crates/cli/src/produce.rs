@@ -12,7 +12,6 @@ use crate::existence::require_topics;
 use crate::exit::Failed;
 use crate::input::{InputFormat, Records};
 use crate::output::Output;
-use crate::plural::{counted, counted_as};
 use crate::progress::Progress;
 use crate::schema::encoder::Encoder;
 use crate::send_target::SendTarget;
@@ -25,6 +24,7 @@ use flotilla_client::transactions::{Ended, Transaction};
 use flotilla_client::{
     Admin, Client, Error, Header, Producer, ProducerOptions, TimedRecord, TransactionOptions,
 };
+use flotilla_types::plural::{counted, counted_as};
 use flotilla_types::{Clock, PartitionId, Reason};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! How long work is going: one line on stderr every five seconds, and one at the end.
 
-use crate::plural::counted;
+use flotilla_types::plural::counted;
 use flotilla_types::{Clock, Monotonic, bytesize::ByteSize};
 use std::sync::Arc;
 use std::time::Duration;

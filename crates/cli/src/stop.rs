@@ -1,9 +1,9 @@
 //! The conditions that stop a consumer, worker or benchmark early, and their exit codes.
 
 use crate::exit::Failed;
-use crate::plural::counted;
 use crate::signals::Signals;
 use flotilla_client::Error;
+use flotilla_types::plural::counted;
 use flotilla_types::{Monotonic, PartitionId, TopicName, duration};
 use std::time::Duration;
 

@@ -6,15 +6,15 @@ use crate::args::{OutputArgument, pair, partition_count, replication_factor};
 use crate::confirm::confirm;
 use crate::exit::{Failed, is_not_found};
 use crate::move_progress;
-use crate::offset::Point;
 use crate::output::{Column, Printer, Shape};
 use crate::partitions::{PARTITION, partition_row};
-use crate::plural::counted;
 use crate::session::Session;
 use crate::warnings;
 use clap::{Args, Subcommand};
 use flotilla_client::admin::{MoveScope, Topic, TopicDescription};
 use flotilla_client::{Admin, Isolation, NewTopic, OffsetQuery, TopicUpdate};
+use flotilla_types::plural::counted;
+use flotilla_types::position::Point;
 use flotilla_types::topic::{SETTINGS, TopicSettings};
 use flotilla_types::{Offset, PartitionId};
 use serde_json::{Value, json};
@@ -346,7 +346,7 @@ async fn update_with_factor(
 /// Prints what a change of the replication factor would move.
 fn report_factor_change(topic: &Topic, factor: u32) {
     let changed = || topic.partitions.iter().filter(|partition| partition.replicas.len() != factor as usize);
-    let size = move_progress::size(changed().map(|partition| partition.size_bytes).sum());
+    let size = flotilla_types::format::size(changed().map(|partition| partition.size_bytes).sum());
     eprintln!(
         "the replicas of {} of {} would change ({size})",
         changed().count(),
@@ -362,7 +362,7 @@ async fn offsets(
 ) -> Result<(), Failed> {
     let printer = output.printer(&OFFSETS)?;
     let time = at
-        .map(|text| crate::offset::time(text, session.clock.wall()))
+        .map(|text| flotilla_types::position::time(text, session.clock.wall()))
         .transpose()
         .map_err(|why| Failed::Usage(format!("--at: {why}")))?;
     let admin = session.client().await?.admin();

@@ -2,10 +2,10 @@
 //! see the other side of a contradiction gets none. A check that does not complete is reported.
 
 use crate::escape::shell;
-use crate::plural::{counted, counted_as};
 use flotilla_client::admin::Topic;
 use flotilla_client::{Admin, Class, Error, ProducerOptions};
 use flotilla_types::bytesize::ByteSize;
+use flotilla_types::plural::{counted, counted_as};
 use flotilla_types::{NodeId, Reason, duration, limits};
 use std::time::Duration;
 

@@ -35,6 +35,7 @@ mod view;
 pub use access::{AccessRule, NewToken, TokenInfo};
 pub use balancer::{Balancer, BalancerPlan, BalancerUpdate, CancelledMoves, MoveList, MoveReason, ShardMove};
 pub use features::{Features, UpgradeState};
+pub use flotilla_types::trace::{TraceEvent, TraceSpan};
 pub use log_time::LogTimeReset;
 pub use moves::{MoveProgress, MoveScope, Moves, PartitionMove};
 pub use nodes::{ControllerRole, NodeDescription, NodeState, StopCheck};
@@ -44,7 +45,7 @@ pub use schemas::{
     RegisteredSchema, SchemaFormat, SchemaReference, Subject, SubjectUpdate,
 };
 pub use scrub::{ScrubReport, ScrubbedReplica};
-pub use traces::{KeptTrace, NodeKept, NodeTrace, TraceEvent, TraceSpan};
+pub use traces::{KeptTrace, NodeKept, NodeTrace};
 pub use view::{
     Check, Cluster, Health, HealthStatus, Node, PartitionState, Replica, ReplicaRole, Topic, TopicDescription,
 };

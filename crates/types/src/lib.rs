@@ -17,6 +17,7 @@
 //!
 //! - A number with a meaning is a type: `Offset` and `LogIndex` never mix (compiler).
 //! - Length fields from outside are never trusted (`record::tests`).
+//! - The tree of a trace has every span once, even if parents are missing or form a cycle (`trace::tree::tests`).
 
 pub mod access;
 pub mod batch;
@@ -27,7 +28,9 @@ pub mod compression;
 pub mod duration;
 pub mod endpoint;
 pub mod error;
+pub mod escape;
 pub mod file;
+pub mod format;
 pub mod group;
 pub mod id;
 pub mod level;
@@ -36,6 +39,8 @@ mod metrics;
 pub mod mutant;
 pub mod name;
 pub mod offset;
+pub mod plural;
+pub mod position;
 pub mod principal;
 pub mod quota;
 pub mod random;

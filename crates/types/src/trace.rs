@@ -6,12 +6,15 @@
 //!
 //! Names, parents and attributes of all spans are in `docs/operating/traces.md`.
 
+mod collected;
 mod context;
 mod correlation;
 mod journey;
 mod span;
 mod tracer;
+pub mod tree;
 
+pub use collected::{TraceEvent, TraceSpan, correlation_ids};
 pub use context::{Carried, SpanId, TraceContext, TraceId, TraceState};
 pub use correlation::{
     CONVERSATION_ID, CORRELATION_ID, correlation_of, correlation_of_batch, correlation_text,

@@ -2,13 +2,13 @@
 
 use crate::args::OutputArgument;
 use crate::exit::Failed;
-use crate::move_progress::size;
 use crate::output::{Column, Printer, Shape, timestamp};
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::Class;
 use flotilla_client::admin::{MoveList, ShardMove};
+use flotilla_types::format::size;
 use flotilla_types::{PartitionId, duration};
 use serde_json::{Value, json};
 use std::time::Duration;

@@ -3,11 +3,11 @@
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
-use crate::plural::{counted, counted_as};
 use crate::progress::EVERY;
 use crate::session::Session;
 use clap::Args;
 use flotilla_client::admin::ScrubReport;
+use flotilla_types::plural::{counted, counted_as};
 use serde_json::json;
 
 /// `flotilla cluster scrub`.

@@ -2,9 +2,9 @@
 
 use crate::escape::shell;
 use crate::output::timestamp;
-use crate::plural::counted;
 use flotilla_client::groups::admin::{Group, Member};
 use flotilla_types::TimestampMs;
+use flotilla_types::plural::counted;
 use std::collections::BTreeMap;
 
 /// The reasons why a member lacks topics or partitions, derived from its group's description. Empty if there are none.

@@ -7,7 +7,7 @@ pub(crate) mod range;
 
 use crate::exit::Failed;
 use crate::hints::{Hints, partition_hints};
-use crate::offset::{Point, Span, resolve};
+use crate::offset::resolve;
 use crate::output::Output;
 use crate::record_filter::FilterArgs;
 use crate::record_writer::{Printing, Writer};
@@ -20,6 +20,7 @@ use clap::{Args, ValueEnum};
 use flotilla_client::{
     Admin, Client, ConsumedRecord, Consumer, ConsumerOptions, Isolation, OutOfRange, Position,
 };
+use flotilla_types::position::{Point, Span};
 use flotilla_types::{Offset, PartitionId, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;

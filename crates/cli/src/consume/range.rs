@@ -1,9 +1,9 @@
 //! Checks of offset ranges that contain no records, so that a mistyped offset is not mistaken for an empty topic.
 
 use crate::exit::Failed;
-use crate::offset::{Point, Span};
 use crate::warnings::warn;
 use flotilla_client::{Client, ConsumerOptions, Isolation, OffsetQuery, Position};
+use flotilla_types::position::{Point, Span};
 use flotilla_types::{Offset, PartitionId, Reason};
 use std::time::Duration;
 

@@ -7,7 +7,6 @@ use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::filter::DurationCondition;
 use crate::output::{Column, Output, Shape, timestamp};
-use crate::plural::{counted, counted_as};
 use crate::record_writer::{Destination, Writer};
 use crate::schema::decoder::{DecodeOptions, Decoder};
 use crate::session::Session;
@@ -16,6 +15,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use flotilla_client::queue::admin::{DeadLetter, DeadLetterDetails};
 use flotilla_client::traces::Received;
 use flotilla_client::{Admin, ConsumedRecord, RecordTimes};
+use flotilla_types::plural::{counted, counted_as};
 use flotilla_types::{Offset, Term, TopicName};
 use serde_json::{Value, json};
 

@@ -14,7 +14,6 @@ use crate::args::OutputArgument;
 use crate::confirm::confirm;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
-use crate::plural::counted;
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::Args;
@@ -22,6 +21,7 @@ use flotilla_client::Admin;
 use flotilla_client::groups::admin::{Move, SeekTo};
 use flotilla_client::groups::{CommitOffset, TopicPartition};
 use flotilla_types::file::FileKind;
+use flotilla_types::plural::counted;
 use flotilla_types::{Offset, PartitionId, TimestampMs, TopicName};
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashSet};
@@ -89,7 +89,8 @@ impl Destination {
                 }
                 (Some(("file", path)), _) if !path.is_empty() => Some(Self::File(path.to_owned())),
                 (_, Some(("@", moment))) => {
-                    return crate::offset::time(moment, now).map(|time| Self::To(SeekTo::Time(time)));
+                    return flotilla_types::position::time(moment, now)
+                        .map(|time| Self::To(SeekTo::Time(time)));
                 }
                 (_, Some(("+", count))) => shift(count, 1),
                 (_, Some(("-", count))) => shift(count, -1),
@@ -97,7 +98,7 @@ impl Destination {
             },
         };
         destination
-            .or_else(|| Some(Self::To(SeekTo::Time(crate::offset::time(text, now).ok()?))))
+            .or_else(|| Some(Self::To(SeekTo::Time(flotilla_types::position::time(text, now).ok()?))))
             .ok_or_else(|| format!("{text:?} is not a valid position, expected start, end, N, +N, -N, @TIME, group:GROUP or file:FILE"))
     }
 }

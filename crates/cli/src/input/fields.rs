@@ -78,6 +78,6 @@ fn time(bytes: &[u8], style: Style) -> Result<i64, String> {
             Ok(time) => Ok(time.as_millisecond()),
             Err(_) => Err(format!("{text:?} is not an RFC 3339 time, such as 2026-11-01T10:00:00Z")),
         },
-        _ => crate::offset::unix_ms(text),
+        _ => flotilla_types::position::unix_ms(text),
     }
 }

@@ -5,12 +5,12 @@ use crate::args::{
     replication_factor, size,
 };
 use crate::exit::Failed;
-use crate::plural::counted;
 use crate::warnings;
 use clap::Args;
 use flotilla_client::{Client, NewTopic, ProducerOptions};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::limits::{BATCH_MAX_BYTES, PRODUCER_REMEMBERED_BATCHES};
+use flotilla_types::plural::counted;
 use flotilla_types::random::Seeded;
 use flotilla_types::{Random, Reason};
 use std::time::Duration;

@@ -6,7 +6,7 @@ use super::measure::{Measure, Measured};
 use super::plan::Plan;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
-use crate::plural::counted;
+use flotilla_types::plural::counted;
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -16,13 +16,13 @@ use super::worker::{
 };
 use crate::exit::Failed;
 use crate::hints::Hints;
-use crate::plural::counted;
 use crate::record_writer::Writer;
 use crate::session::Session;
 use crate::signals::{RunnerSignals, Signals};
 use crate::stop::{check_count, check_readable};
 use flotilla_client::queue::{LeasedRecord, QueueHandle, SettlementCounts};
 use flotilla_client::{Admin, QueueOptions};
+use flotilla_types::plural::counted;
 use runner::Runner;
 use shutdown::Stage;
 use std::sync::Arc;

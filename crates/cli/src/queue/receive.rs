@@ -17,7 +17,6 @@ use super::worker::{
 use super::{exec, preview};
 use crate::exit::Failed;
 use crate::hints::Hints;
-use crate::plural::counted;
 use crate::record_writer::{Destination, Printing, Writer};
 use crate::session::Session;
 use crate::signals::Signals;
@@ -27,6 +26,7 @@ use clap::Args;
 use flotilla_client::queue::{LeasedRecord, QueueConsumer};
 use flotilla_client::{Admin, QueueOptions};
 use flotilla_types::Reason;
+use flotilla_types::plural::counted;
 use std::time::Duration;
 
 const EXAMPLES: &str = "Without --ack, --reject or --exec, the command previews records: it prints them and \

@@ -10,7 +10,6 @@ use crate::args::OutputArgument;
 use crate::escape::printable;
 use crate::exit::Failed;
 use crate::output::{Column, Output, Shape};
-use crate::plural::counted;
 use crate::session::Session;
 use crate::stdout::print_result;
 use crate::warnings::warn;
@@ -22,6 +21,7 @@ use flotilla_schema::limits::CHANGES_MAX;
 use flotilla_schema::{Compatibility, Schema, Strictness};
 use flotilla_types::SubjectName;
 use flotilla_types::file::FileKind;
+use flotilla_types::plural::counted;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 

@@ -1,11 +1,12 @@
 //! The waterfall: one line per span with a bar for its time, below its parent.
 
-use super::tree::{Placed, Row, Tree, What};
 use crate::escape::printable;
-use crate::plural::counted;
 use anstyle::{AnsiColor, Style};
 use flotilla_client::admin::TraceSpan;
-use flotilla_types::trace::{CONVERSATION_ID, SpanId, TraceId};
+use flotilla_types::format::elapsed;
+use flotilla_types::plural::counted;
+use flotilla_types::trace::tree::{Placed, Row, Tree, What};
+use flotilla_types::trace::{SpanId, TraceId, correlation_ids};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Write};
 
@@ -62,12 +63,6 @@ pub fn draw(trace: TraceId, spans: &[TraceSpan], canvas: Canvas, out: &mut impl 
         picture.row(row, out)?;
     }
     picture.foot(out)
-}
-
-/// The distinct correlation ids of the spans.
-pub(super) fn correlation_ids(spans: &[TraceSpan]) -> BTreeSet<&str> {
-    let attributes = spans.iter().flat_map(|span| &span.attributes);
-    attributes.filter(|(key, _)| key == CONVERSATION_ID).map(|(_, id)| id.as_str()).collect()
 }
 
 struct Picture<'a> {
@@ -190,7 +185,7 @@ impl<'a> Picture<'a> {
         self.open.push(row.depth > 0 && !row.last);
         let below = self.stem() + if row.has_children { "│  " } else { "   " };
         if span.failed {
-            writeln!(out, "{below}{}", self.paint(FAILED, &why(span)))?;
+            writeln!(out, "{below}{}", self.paint(FAILED, &printable(&span.error_text())))?;
         }
         if self.canvas.verbose {
             for detail in self.details(placed, whole) {
@@ -269,13 +264,6 @@ fn numbered(deeper: usize) -> String {
     format!("+{deeper} ")
 }
 
-fn why(span: &TraceSpan) -> String {
-    let error_type = span.attributes.iter().find(|(key, _)| key == "error.type").map(|(_, value)| &**value);
-    let message = Some(&*span.status_message).filter(|message| !message.is_empty());
-    let told: Vec<_> = error_type.into_iter().chain(message).collect();
-    if told.is_empty() { "failed".to_owned() } else { printable(&told.join(": ")) }
-}
-
 fn chars(text: &str) -> usize {
     text.chars().count()
 }
@@ -286,32 +274,6 @@ fn fit(text: &str, width: usize) -> String {
         return format!("{text:width$}");
     }
     text.chars().take(width.saturating_sub(1)).chain(['…']).collect()
-}
-
-/// A time in three digits or so: `0`, `812ns`, `12.3µs`, `1.23s`, `2m03s`, `26h05m`.
-pub fn elapsed(nanos: i128) -> String {
-    let sign = if nanos < 0 { "-" } else { "" };
-    let nanos = nanos.unsigned_abs();
-    let short = |unit: u128, name: &str| {
-        let number = nanos as f64 / unit as f64;
-        match nanos / unit {
-            0..10 => format!("{number:.2}{name}"),
-            10..100 => format!("{number:.1}{name}"),
-            whole => format!("{whole}{name}"),
-        }
-    };
-    let seconds = nanos / 1_000_000_000;
-    let text = match nanos {
-        0 => "0".to_owned(),
-        1..1_000 => format!("{nanos}ns"),
-        1_000..1_000_000 => short(1_000, "µs"),
-        1_000_000..1_000_000_000 => short(1_000_000, "ms"),
-        _ if seconds < 60 => short(1_000_000_000, "s"),
-        _ if seconds < 3_600 => format!("{}m{:02}s", seconds / 60, seconds % 60),
-        _ if seconds < 360_000 => format!("{}h{:02}m", seconds / 3_600, seconds / 60 % 60),
-        _ => format!("{}d{:02}h", seconds / 86_400, seconds / 3_600 % 24),
-    };
-    format!("{sign}{text}")
 }
 
 #[cfg(test)]

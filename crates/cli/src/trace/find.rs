@@ -6,7 +6,7 @@ use crate::jaeger::Jaeger;
 use crate::session::Session;
 use flotilla_client::admin::{KeptTrace, NodeTrace, TraceSpan};
 use flotilla_client::{Client, ConsumerOptions, Isolation, OffsetQuery, OutOfRange, Position};
-use flotilla_types::TimestampMs;
+use flotilla_types::format::rfc3339;
 use flotilla_types::trace::{Carried, TRACEPARENT, TraceId};
 use std::collections::HashSet;
 use std::time::Duration;
@@ -141,7 +141,7 @@ fn why_unknown(nodes: &[NodeTrace]) -> String {
     let since: Vec<_> = nodes
         .iter()
         .filter_map(|node| Some((node.node, node.answer.as_ref().ok()?.since?)))
-        .map(|(node, since)| format!("node {node} since {}", moment(since)))
+        .map(|(node, since)| format!("node {node} since {}", rfc3339(since)))
         .collect();
     let since = if since.is_empty() { "none evicted yet".to_owned() } else { since.join(", ") };
     format!(
@@ -149,10 +149,6 @@ fn why_unknown(nodes: &[NodeTrace]) -> String {
          (the topic's trace_sample_ratio, or telemetry.traces.sample_ratio); each node keeps its latest \
          telemetry.traces.ring_spans spans ({since}); use --jaeger URL to query older traces"
     )
-}
-
-fn moment(ms: TimestampMs) -> String {
-    jiff::Timestamp::from_millisecond(ms).map_or_else(|_| ms.to_string(), |at| at.to_string())
 }
 
 impl Found {
@@ -166,7 +162,7 @@ impl Found {
                 notes.push(format!(
                     "node {} has evicted spans older than {}: some may be missing",
                     node.node,
-                    moment(since)
+                    rfc3339(since)
                 ));
             }
         }
@@ -197,6 +193,7 @@ mod tests {
     use crate::trace::testing::{TEN, produced, span, trace};
     use flotilla_client::admin::NodeKept;
     use flotilla_types::NodeId;
+    use flotilla_types::TimestampMs;
 
     fn node(id: u32, spans: usize, since: Option<TimestampMs>) -> NodeTrace {
         let answer = Ok(NodeKept { spans, since });

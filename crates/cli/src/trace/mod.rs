@@ -7,7 +7,6 @@ pub mod find;
 pub mod target;
 #[cfg(test)]
 pub(crate) mod testing;
-pub mod tree;
 
 use crate::args::OutputArgument;
 use crate::exit::Failed;
@@ -128,7 +127,7 @@ fn whole(found: &Found, notes: &[String]) -> Value {
     });
     json!({
         "trace_id": found.trace.to_string(),
-        "correlation_ids": draw::correlation_ids(&found.spans),
+        "correlation_ids": flotilla_types::trace::correlation_ids(&found.spans),
         "spans": rows(&found.spans),
         "nodes": nodes.collect::<Vec<_>>(),
         "jaeger": found.jaeger.as_ref().map(ToString::to_string),

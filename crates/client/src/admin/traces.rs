@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use flotilla_proto::convert::timestamp_from_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::get_trace_request::Of;
-use flotilla_types::trace::{SpanId, SpanKind, TraceId};
+use flotilla_types::trace::{SpanId, SpanKind, TraceEvent, TraceId, TraceSpan};
 use flotilla_types::{NodeId, Offset, PartitionId, Reason, TimestampMs};
 use std::collections::HashSet;
 use std::time::Duration;
@@ -19,48 +19,6 @@ use std::time::Duration;
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The span of the request that appended a record.
 const PRODUCE: &str = "flotilla.v1.Log/Produce";
-
-/// A completed span.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TraceSpan {
-    /// The trace ID.
-    pub trace: TraceId,
-    /// The span ID.
-    pub span: SpanId,
-    /// The parent span ID, or `None` for a root span.
-    pub parent: Option<SpanId>,
-    /// The span name.
-    pub name: String,
-    /// The span kind, or `None` if it was not recorded.
-    pub kind: Option<SpanKind>,
-    /// The service that recorded the span, such as `flotilla-node-1`.
-    pub service: String,
-    /// The start time in nanoseconds since the Unix epoch, by the service's clock.
-    pub start: u64,
-    /// The end time in nanoseconds since the Unix epoch. Never earlier than `start`.
-    pub end: u64,
-    /// The span attributes, as strings.
-    pub attributes: Vec<(String, String)>,
-    /// The span events, in chronological order.
-    pub events: Vec<TraceEvent>,
-    /// Links to related spans other than the parent.
-    pub links: Vec<(TraceId, SpanId)>,
-    /// Whether the span has an error status.
-    pub failed: bool,
-    /// A human-readable description of the error.
-    pub status_message: String,
-}
-
-/// An event within a span.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TraceEvent {
-    /// The event name.
-    pub name: String,
-    /// The event time in nanoseconds since the Unix epoch.
-    pub time: u64,
-    /// The event attributes, as strings.
-    pub attributes: Vec<(String, String)>,
-}
 
 /// The spans of a trace, collected from the nodes that responded.
 #[derive(Clone, Debug)]
@@ -178,7 +136,7 @@ fn merge(trace: Option<TraceId>, answers: Vec<NodeAnswer>) -> KeptTrace {
     let (mut spans, mut nodes, mut known) = (Vec::new(), Vec::new(), HashSet::new());
     for NodeAnswer { node, endpoint, answer } in answers {
         let answer = answer.map(|answer| {
-            let own: Vec<_> = answer.spans.into_iter().filter_map(TraceSpan::from_wire).collect();
+            let own: Vec<_> = answer.spans.into_iter().filter_map(span_from_wire).collect();
             let kept = NodeKept {
                 spans: own.len(),
                 since: answer.kept_since.and_then(|at| timestamp_from_wire("kept_since", at).ok()),
@@ -193,42 +151,40 @@ fn merge(trace: Option<TraceId>, answers: Vec<NodeAnswer>) -> KeptTrace {
     KeptTrace { trace, spans, nodes }
 }
 
-impl TraceSpan {
-    /// `None` if its ids are none.
-    fn from_wire(wire: v1::TraceSpan) -> Option<Self> {
-        use v1::trace_span::Kind;
-        let kind = match wire.kind() {
-            Kind::Unspecified => None,
-            Kind::Internal => Some(SpanKind::Internal),
-            Kind::Server => Some(SpanKind::Server),
-            Kind::Client => Some(SpanKind::Client),
-            Kind::Producer => Some(SpanKind::Producer),
-            Kind::Consumer => Some(SpanKind::Consumer),
-        };
-        let event = |event: v1::trace_span::SpanEvent| TraceEvent {
-            name: event.name,
-            time: event.time_unix_ns,
-            attributes: attributes(event.attributes),
-        };
-        let link = |link: &v1::trace_span::SpanLink| {
-            Some((TraceId::parse(&link.trace_id)?, SpanId::parse(&link.span_id)?))
-        };
-        Some(Self {
-            trace: TraceId::parse(&wire.trace_id)?,
-            span: SpanId::parse(&wire.span_id)?,
-            parent: SpanId::parse(&wire.parent_span_id),
-            name: wire.name,
-            kind,
-            service: wire.service,
-            start: wire.start_unix_ns,
-            end: wire.end_unix_ns.max(wire.start_unix_ns),
-            attributes: attributes(wire.attributes),
-            events: wire.events.into_iter().map(event).collect(),
-            links: wire.links.iter().filter_map(link).collect(),
-            failed: wire.failed,
-            status_message: wire.status_message,
-        })
-    }
+/// `None` if its ids are invalid.
+fn span_from_wire(wire: v1::TraceSpan) -> Option<TraceSpan> {
+    use v1::trace_span::Kind;
+    let kind = match wire.kind() {
+        Kind::Unspecified => None,
+        Kind::Internal => Some(SpanKind::Internal),
+        Kind::Server => Some(SpanKind::Server),
+        Kind::Client => Some(SpanKind::Client),
+        Kind::Producer => Some(SpanKind::Producer),
+        Kind::Consumer => Some(SpanKind::Consumer),
+    };
+    let event = |event: v1::trace_span::SpanEvent| TraceEvent {
+        name: event.name,
+        time: event.time_unix_ns,
+        attributes: attributes(event.attributes),
+    };
+    let link = |link: &v1::trace_span::SpanLink| {
+        Some((TraceId::parse(&link.trace_id)?, SpanId::parse(&link.span_id)?))
+    };
+    Some(TraceSpan {
+        trace: TraceId::parse(&wire.trace_id)?,
+        span: SpanId::parse(&wire.span_id)?,
+        parent: SpanId::parse(&wire.parent_span_id),
+        name: wire.name,
+        kind,
+        service: wire.service,
+        start: wire.start_unix_ns,
+        end: wire.end_unix_ns.max(wire.start_unix_ns),
+        attributes: attributes(wire.attributes),
+        events: wire.events.into_iter().map(event).collect(),
+        links: wire.links.iter().filter_map(link).collect(),
+        failed: wire.failed,
+        status_message: wire.status_message,
+    })
 }
 
 fn attributes(wire: Vec<v1::trace_span::Attribute>) -> Vec<(String, String)> {
@@ -305,7 +261,7 @@ mod tests {
             status_message: "crc".to_owned(),
             ..span(TRACE, 1, 5)
         };
-        let read = TraceSpan::from_wire(wire).unwrap();
+        let read = span_from_wire(wire).unwrap();
         let parent = SpanId::parse("00f067aa0ba902b7").unwrap();
         assert_eq!((read.parent, read.kind), (Some(parent), Some(SpanKind::Server)));
         assert_eq!((read.start, read.end), (5, 5), "no span ends before it starts");

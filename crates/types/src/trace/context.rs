@@ -56,6 +56,27 @@ impl fmt::Display for SpanId {
     }
 }
 
+/// Serializes an id as its hexadecimal text.
+macro_rules! serde_as_hex {
+    ($id:ty) => {
+        impl serde::Serialize for $id {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.collect_str(self)
+            }
+        }
+
+        impl<'de> serde::Deserialize<'de> for $id {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                let text = <String as serde::Deserialize>::deserialize(deserializer)?;
+                Self::parse(&text).ok_or_else(|| serde::de::Error::custom("expected a hexadecimal id"))
+            }
+        }
+    };
+}
+
+serde_as_hex!(TraceId);
+serde_as_hex!(SpanId);
+
 /// The trace id and span id that a `traceparent` propagates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TraceContext {

@@ -5,7 +5,7 @@ use super::{LINKS_MAX, tracer::SpanIds};
 use std::borrow::Cow;
 
 /// Which side of a call a span is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub enum SpanKind {
     /// Within one process.
     Internal,

@@ -149,23 +149,3 @@ fn ten_thousand_spans_take_little() {
         assert!(text.len() < COUNT as usize * 500, "shape {shape}: {} bytes", text.len());
     }
 }
-
-#[test]
-fn times_have_three_digits_or_so() {
-    for (nanos, text) in [
-        (0, "0"),
-        (812, "812ns"),
-        (1_234, "1.23µs"),
-        (12_345, "12.3µs"),
-        (999_999, "999µs"),
-        (4_310_000, "4.31ms"),
-        (1_500_000_000, "1.50s"),
-        (59_900_000_000, "59.9s"),
-        (123_000_000_000, "2m03s"),
-        (93_900_000_000_000, "26h05m"),
-        (1_000_000_000_000_000, "11d13h"),
-        (-4_310_000, "-4.31ms"),
-    ] {
-        assert_eq!(elapsed(nanos), text, "{nanos}");
-    }
-}

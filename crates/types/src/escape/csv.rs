@@ -1,27 +1,28 @@
 //! CSV cells that a spreadsheet does not evaluate and that cannot control a terminal.
 
-use super::{is_unsafe, starts_with_layout};
+use super::starts_with_layout;
+use crate::text::is_unsafe;
 
 /// Marks a cell as text in a spreadsheet.
-pub(crate) const TEXT_PREFIX: char = '\'';
+pub const TEXT_PREFIX: char = '\'';
 
 /// Spreadsheets in East Asian locales also accept the full-width forms.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'];
 
 /// Replaces unsafe characters other than tabs and line breaks with U+FFFD, and marks a formula as text.
-pub(crate) fn neutralize(text: &str) -> String {
+pub fn neutralize(text: &str) -> String {
     let replace = |(at, c): (usize, char)| if is_allowed(c, &text[at..]) { c } else { '\u{fffd}' };
     is_formula(text).then_some(TEXT_PREFIX).into_iter().chain(text.char_indices().map(replace)).collect()
 }
 
 /// Whether text is harmless as it is.
-pub(crate) fn is_safe(text: &str) -> bool {
+pub fn is_safe(text: &str) -> bool {
     text.strip_prefix('+').is_some_and(is_number)
         || (!is_formula(text) && text.char_indices().all(|(at, c)| is_allowed(c, &text[at..])))
 }
 
 /// Quotes a cell if necessary. Some spreadsheets also split unquoted cells at semicolons and tabs.
-pub(crate) fn quote(text: &str) -> String {
+pub fn quote(text: &str) -> String {
     if text.contains([',', ';', '\t', '"', '\r', '\n']) {
         format!("\"{}\"", text.replace('"', "\"\""))
     } else {

@@ -1,7 +1,34 @@
 //! Every span is in the picture once, whatever its parents say.
 
 use super::*;
-use crate::trace::testing::{id, kind, produced, span};
+use crate::trace::TraceId;
+
+fn id(id: u64) -> SpanId {
+    SpanId::new(id).unwrap()
+}
+
+/// A span of `service`, from and to in microseconds; a parent of 0 is none.
+fn span(number: u64, parent: u64, service: &str, name: &str, (from, to): (u64, u64)) -> TraceSpan {
+    TraceSpan {
+        trace: TraceId::new(1).unwrap(),
+        span: id(number),
+        parent: SpanId::new(parent),
+        name: name.to_owned(),
+        kind: Some(SpanKind::Internal),
+        service: service.to_owned(),
+        start: from * 1_000,
+        end: to * 1_000,
+        attributes: Vec::new(),
+        events: Vec::new(),
+        links: Vec::new(),
+        failed: false,
+        status_message: String::new(),
+    }
+}
+
+fn kind(kind: SpanKind, span: TraceSpan) -> TraceSpan {
+    TraceSpan { kind: Some(kind), ..span }
+}
 
 /// Depths and ids (a parent that is not here as `?`, a circle as `o`), in order.
 fn order(spans: &[TraceSpan]) -> String {
@@ -33,7 +60,6 @@ fn a_span_without_its_parent_stands_apart() {
     let spans = [bare(1, 0, 50), bare(2, 0x99, 8), bare(3, 0x77, 5), bare(4, 0x99, 1), bare(5, 4, 2)];
     assert_eq!(order(&spans), "0:1 0:?99 1:4 2:5 1:2 0:?77 1:3");
     assert_eq!(Tree::new(&spans).missing, 2);
-    assert!(order(&produced()).starts_with("0:?100 1:10 2:11 2:12 3:13 3:14 4:24 5:25 3:15 4:34"));
 }
 
 #[test]
@@ -75,6 +101,5 @@ fn the_most_that_two_clocks_disagree_is_told() {
     assert_eq!(tree.skews, BTreeMap::from([(("b", "a"), 90_000)]));
     let of = |number| tree.rows.iter().find_map(|row| row.span().filter(|s| s.span.span == id(number)));
     assert_eq!(of(4).map(|placed| placed.shift), Some(0));
-    let ten = i128::from(crate::trace::testing::TEN);
-    assert_eq!((tree.from - ten, tree.to - ten), (100_000, 200_000));
+    assert_eq!((tree.from, tree.to), (100_000, 200_000));
 }

@@ -5,9 +5,7 @@
 //! parent, and one that answers a call ends before the call does; where the clocks say otherwise it is moved,
 //! with all below it that the same clock timed, and the difference is told.
 
-use flotilla_client::admin::TraceSpan;
-use flotilla_types::SpanKind;
-use flotilla_types::trace::SpanId;
+use super::{SpanId, SpanKind, TraceSpan};
 use std::collections::{BTreeMap, HashMap};
 
 /// A line of the picture.
