@@ -53,6 +53,9 @@ services:
   jaeger:
     <<: *least
     image: ${JAEGER_IMAGE:-jaegertracing/jaeger:latest}
+    environment:
+      # Disables the traces of Jaeger's own queries.
+      OTEL_TRACES_SAMPLER: always_off
     ports: ["127.0.0.1:16686:16686", "127.0.0.1:4317:4317"]
 
   prometheus:

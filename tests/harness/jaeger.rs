@@ -36,17 +36,20 @@ impl Jaeger {
         let log = tempfile::Builder::new().prefix("flotilla-jaeger-").tempdir().expect("temporary directory");
         let out = std::fs::File::create(log.path().join("log")).expect("within a new directory");
         let ui_files = provided::jaeger_ui_files().filter(|_| !provided::is_released_jaeger(&program));
+        let (endpoint, page) = (format!("http://{host}:4317"), format!("{host}:16686"));
         let mut command = Command::new(program);
         command
             .arg("--config")
             .arg(crate::root().join("deploy/jaeger/memory.yaml"))
             .env("JAEGER_HOST", &host)
             .env("JAEGER_PAGE_FILES", ui_files.unwrap_or_default())
+            // Jaeger traces its own queries, and would export them to localhost:4317.
+            .env("OTEL_TRACES_SAMPLER", "always_off")
+            .env("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint)
             .stdin(Stdio::null())
             .stdout(out.try_clone().expect("a file handle can be doubled"))
             .stderr(out);
         let child = child::start(&mut command);
-        let (endpoint, page) = (format!("http://{host}:4317"), format!("{host}:16686"));
         let mut jaeger = Self { endpoint, page, child, log };
         jaeger.wait_ready(&format!("{host}:4317")).await;
         Some(jaeger)
