@@ -25,6 +25,7 @@ pub mod bytesize;
 pub mod change;
 pub mod comparison;
 pub mod compression;
+pub mod dead_letter;
 pub mod duration;
 pub mod endpoint;
 pub mod error;

@@ -2,14 +2,13 @@
 
 use super::error::Error;
 use flotilla_machine::queue::Policy;
-use flotilla_types::{GroupId, PartitionId, TopicName, limits};
-use xxhash_rust::xxh3::xxh3_64;
+use flotilla_types::{GroupId, PartitionId, TopicName, dead_letter};
+
+pub(super) use flotilla_types::dead_letter::LABEL;
 
 /// The internal group that tracks a dead-letter topic. It has no workers: its unsettled records are the dead letters
 /// that have not been replayed or purged.
 pub(crate) const LETTERS_GROUP: &str = "__dead_letters";
-/// Marks a dead-letter topic that the cluster created.
-pub(super) const LABEL: &str = "dead-letters-of";
 /// The only partition of a dead-letter topic that is used.
 pub(super) const PARTITION: PartitionId = PartitionId(0);
 
@@ -29,19 +28,11 @@ pub(super) fn letters_group() -> Result<GroupId, Error> {
     GroupId::new(LETTERS_GROUP).map_err(|error| Error::invalid("group_id", LETTERS_GROUP, error.to_string()))
 }
 
-/// The dead-letter topic for a group and a source topic. It is never the source topic itself, where the group would
-/// receive its own dead letters in an endless loop.
+/// The dead-letter topic for a group and a source topic.
 pub(super) fn topic_of(policy: &Policy, topic: &TopicName, group: &GroupId) -> TopicName {
-    if let Some(named) = policy.dead_letter_topic.as_ref().filter(|named| *named != topic) {
-        return named.clone();
-    }
-    let name = format!("{topic}.{group}.dlq");
-    TopicName::new(&name).unwrap_or_else(|_| {
-        // The name is too long. Truncate it, and add a hash to keep it unique.
-        let hash = format!(".{:016x}.dlq", xxh3_64(name.as_bytes()));
-        let cut = format!("{}{hash}", &name[..limits::NAME_MAX_LEN - hash.len()]);
-        TopicName::new(&cut).unwrap_or_else(|_| topic.clone())
-    })
+    let configured = policy.dead_letter_topic.as_ref().map(TopicName::as_str);
+    let name = dead_letter::topic_name(configured, topic.as_str(), group.as_str());
+    TopicName::new(&name).expect("topics and groups have the same character set, and the length is limited")
 }
 
 #[cfg(test)]

@@ -5,13 +5,11 @@ use crate::exit::{Failed, is_not_found};
 use flotilla_client::admin::{SchemaFormat, TopicDescription};
 use flotilla_client::groups::admin::GroupType;
 use flotilla_client::{Admin, Result};
-use flotilla_types::{Reason, limits};
+use flotilla_types::{Reason, dead_letter};
 use futures::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const REQUESTS_IN_FLIGHT: usize = 16;
-/// The cluster sets this label on the dead-letter topics that it creates.
-const SOURCE_LABEL: &str = "dead-letters-of";
 
 type Entries = BTreeMap<String, Entry>;
 
@@ -27,7 +25,7 @@ pub(super) async fn entries(admin: &Admin, selected: &[String]) -> std::result::
     }
     entries.retain(|name, _| selected.is_empty() || selected.contains(name));
     for TopicDescription { topic, .. } in &topics {
-        if let Some(source) = topic.labels.get(SOURCE_LABEL) {
+        if let Some(source) = topic.labels.get(dead_letter::LABEL) {
             link_dead_letters(&mut entries, source, &topic.topic);
         }
     }
@@ -101,18 +99,10 @@ async fn readers(admin: &Admin, id: String) -> Result<BTreeMap<String, Reader>> 
         filter: described.filter.clone(),
         dead_letter_topic: policy
             .as_ref()
-            .and_then(|policy| dead_letter_topic(policy.dead_letter_topic.as_deref(), topic, &id)),
+            .map(|policy| dead_letter::topic_name(policy.dead_letter_topic.as_deref(), topic, &id)),
     };
     let topics = group.topics.iter().chain(group.positions.iter().map(|position| &position.topic));
     Ok(topics.map(|topic| (topic.clone(), reader(topic))).collect())
-}
-
-/// `None` if the cluster has to shorten the default name. Such a topic is found by its label once it exists.
-pub(super) fn dead_letter_topic(configured: Option<&str>, topic: &str, group: &str) -> Option<String> {
-    let name = configured
-        .filter(|name| *name != topic)
-        .map_or_else(|| format!("{topic}.{group}.dlq"), str::to_owned);
-    (name.len() <= limits::NAME_MAX_LEN).then_some(name)
 }
 
 async fn add_subjects(admin: &Admin, entries: &mut Entries) -> Result<()> {

@@ -1,7 +1,6 @@
 //! The rows and the AsyncAPI document of a catalog. `commands/table.toml` has the cases that need a node.
 
 use super::asyncapi::{document, key, schema_location};
-use super::collect::dead_letter_topic;
 use super::entry::{Entry, Hidden, Reader};
 use super::{ENTRY, hidden_warning};
 use crate::output::Output;
@@ -78,14 +77,6 @@ fn different_names_have_different_keys() {
         ["a_b.c-d", "a/b", "a_x2Fb", "__proto__"].map(key),
         ["a_b.c-d", "a_x2Fb", "a_x5Fx2Fb", "_x5F_proto__"]
     );
-}
-
-#[test]
-fn a_topic_is_never_its_own_dead_letter_topic() {
-    for (configured, expected) in [(None, "a.g.dlq"), (Some("dead"), "dead"), (Some("a"), "a.g.dlq")] {
-        assert_eq!(dead_letter_topic(configured, "a", "g").unwrap(), expected);
-    }
-    assert_eq!(dead_letter_topic(None, &"a".repeat(249), "g"), None);
 }
 
 #[test]
