@@ -164,6 +164,12 @@ impl Failed {
         if error.is_outcome_unknown() {
             return Some("the outcome is unknown; check whether the operation took effect before you retry");
         }
+        let has = |key: &str| error.metadata().contains_key(key);
+        if error.is_schema_refusal() && (has("schema_id") || has("schema_error")) {
+            return Some(
+                "use --schema SUBJECT[@VERSION] to select the schema; without it, copied and raw values are sent unchanged",
+            );
+        }
         of_cause(error.reason()?, error.metadata())
     }
 
@@ -246,14 +252,6 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
         ),
         _ if metadata.get("schema_error").is_some_and(|name| name == "INCOMPATIBLE_SCHEMA") => {
             Some("`flotilla schema check SUBJECT FILE` lists the breaking changes")
-        }
-        Reason::InvalidArgument | Reason::InvalidRecord
-            if metadata.contains_key("subject")
-                && (metadata.contains_key("schema_id") || metadata.contains_key("schema_error")) =>
-        {
-            Some(
-                "use --schema SUBJECT[@VERSION] to select the schema; without it, copied and raw values are sent unchanged",
-            )
         }
         Reason::NotFound if is_about("subject") || is_about("schema") => Some(
             "`flotilla schema list` lists the subjects, and `flotilla schema list SUBJECT` their versions",

@@ -207,9 +207,14 @@ pub struct ConsumedRecord {
 }
 
 impl ConsumedRecord {
+    /// Returns the value of the last header with this name.
+    pub fn last_header(&self, name: &str) -> Option<&Bytes> {
+        self.headers.iter().rfind(|header| header.key == name).map(|header| &header.value)
+    }
+
     /// Returns the header `correlation-id` as spans show it: in hexadecimal unless it is UTF-8, and shortened to 256 bytes.
     pub fn correlation_id(&self) -> Option<String> {
-        correlation_text(&self.headers.iter().rfind(|header| header.key == CORRELATION_ID)?.value)
+        correlation_text(self.last_header(CORRELATION_ID)?)
     }
 
     /// Returns the record's delivery time and expiry time.

@@ -293,20 +293,11 @@ impl QueueManager {
         settlements: Vec<Settlement>,
     ) -> Result<Vec<Option<Failure>>, Error> {
         check_group(group)?;
-        if settlements.len() > SETTLEMENTS_MAX {
-            return Err(Error::invalid("settlements", settlements.len(), "at most 10000"));
-        }
+        check_settlement_count(settlements.len())?;
         let mut answers: Vec<Option<Failure>> = vec![None; settlements.len()];
-        let mut by_shard: BTreeMap<ShardId, (Vec<usize>, Vec<Settlement>)> = BTreeMap::new();
-        for (number, settlement) in settlements.into_iter().enumerate() {
-            match checked_id(group, &settlement) {
-                Err(invalid) => answers[number] = Some(invalid.describe()),
-                Ok(id) => {
-                    let of_shard = by_shard.entry(id.shard).or_default();
-                    of_shard.0.push(number);
-                    of_shard.1.push(settlement);
-                }
-            }
+        let (by_shard, invalid) = group_by_shard(group, settlements);
+        for (position, error) in invalid {
+            answers[position] = Some(error.describe());
         }
         let calls = by_shard.into_iter().map(|(shard, (numbers, settlements))| async move {
             (numbers, self.call(Settle { group: group.clone(), shard, settlements }).await)
@@ -327,6 +318,36 @@ impl QueueManager {
         }
         Ok(answers)
     }
+}
+
+/// Rejects a request with more than [`SETTLEMENTS_MAX`] settlements.
+pub fn check_settlement_count(count: usize) -> Result<(), Error> {
+    if count > SETTLEMENTS_MAX {
+        return Err(Error::invalid("settlements", count, format!("at most {SETTLEMENTS_MAX}")));
+    }
+    Ok(())
+}
+
+/// The settlements of each partition, and their positions in the request.
+pub(super) type ByShard = BTreeMap<ShardId, (Vec<usize>, Vec<Settlement>)>;
+
+/// Groups settlements by partition. Also returns the position and the error of each invalid delivery id.
+pub(super) fn group_by_shard(
+    group: &GroupId,
+    settlements: Vec<Settlement>,
+) -> (ByShard, Vec<(usize, Error)>) {
+    let (mut by_shard, mut invalid) = (ByShard::new(), Vec::new());
+    for (position, settlement) in settlements.into_iter().enumerate() {
+        match checked_id(group, &settlement) {
+            Ok(id) => {
+                let (positions, of_shard) = by_shard.entry(id.shard).or_default();
+                positions.push(position);
+                of_shard.push(settlement);
+            }
+            Err(error) => invalid.push((position, error)),
+        }
+    }
+    (by_shard, invalid)
 }
 
 /// A worker in the gauge.

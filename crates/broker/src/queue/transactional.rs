@@ -9,9 +9,9 @@
 use super::QueueManager;
 use super::error::Error;
 use super::names::check_group;
-use super::pull::SETTLEMENTS_MAX;
+use super::pull::{ByShard, check_settlement_count, group_by_shard};
 use super::request::{Outcome, Settlement};
-use super::settle::{RemoteFailure, checked_id, delay_ms};
+use super::settle::{RemoteFailure, delay_ms};
 use super::stage::StageSettlements;
 use crate::context::Context;
 use crate::forward::{Component, RequestError};
@@ -23,14 +23,11 @@ use flotilla_types::{
     Action, Failure, FeatureLevel, GroupId, Operation, PartitionId, Reason, Resource, ShardId, TopicId,
 };
 use futures::future::join_all;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use xxhash_rust::xxh3::Xxh3;
 
 /// Stands for the id of a deleted topic. Its partition still joins, so that the refusal blocks the commit.
 const DELETED_TOPIC: TopicId = TopicId(u64::MAX);
-
-/// The settlements of each partition, and their positions in the request.
-type ByShard = BTreeMap<ShardId, (Vec<usize>, Vec<Settlement>)>;
 
 impl QueueManager {
     pub async fn add_settlements(
@@ -58,13 +55,7 @@ impl QueueManager {
         settlements: Vec<Settlement>,
     ) -> Result<Vec<Option<Failure>>, Error> {
         check_group(group)?;
-        if settlements.len() > SETTLEMENTS_MAX {
-            return Err(Error::invalid(
-                "settlements",
-                settlements.len(),
-                format!("at most {SETTLEMENTS_MAX}"),
-            ));
-        }
+        check_settlement_count(settlements.len())?;
         let (count, digest) = (settlements.len() as u32, digest(&settlements));
         let by_shard = split(group, settlements)?;
         let partitions = self.authorized_partitions(context, &by_shard)?;
@@ -152,9 +143,8 @@ impl QueueManager {
 }
 
 /// Validates the settlements and groups them by partition.
-fn split(group: &GroupId, settlements: Vec<Settlement>) -> Result<ByShard, Error> {
-    let mut by_shard = ByShard::new();
-    for (position, settlement) in settlements.into_iter().enumerate() {
+fn split(group: &GroupId, mut settlements: Vec<Settlement>) -> Result<ByShard, Error> {
+    for settlement in &mut settlements {
         match settlement.outcome {
             Outcome::Extend => {
                 let expected =
@@ -164,11 +154,10 @@ fn split(group: &GroupId, settlements: Vec<Settlement>) -> Result<ByShard, Error
             Outcome::Release | Outcome::Retry => _ = delay_ms(settlement.delay)?,
             Outcome::Acknowledge | Outcome::Reject => {}
         }
-        let (positions, of_shard) = by_shard.entry(checked_id(group, &settlement)?.shard).or_default();
-        positions.push(position);
-        of_shard.push(Settlement { reason: settlement.short_reason(), ..settlement });
+        settlement.reason = settlement.short_reason();
     }
-    Ok(by_shard)
+    let (by_shard, invalid) = group_by_shard(group, settlements);
+    invalid.into_iter().next().map_or(Ok(by_shard), |(_, error)| Err(error))
 }
 
 /// Identifies a request by its deliveries and outcomes, in any order. All releases must compute the same value.
