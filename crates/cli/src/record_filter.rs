@@ -17,13 +17,22 @@ pub struct FilterArgs {
 }
 
 impl FilterArgs {
-    /// Returns the filter that requires both options to match, or `None` if neither is set.
+    /// Returns the filter that requires both options to match, or `None` if neither is set. Warns about probable mistakes.
     pub fn filter(&self) -> Result<Option<Filter>, Failed> {
         for pattern in self.routes.iter().filter(|pattern| pattern.contains([',', ' ', '\'', '"'])) {
             warn(&format!(
                 "--route {pattern:?} is one pattern, including its commas, spaces and quotes; repeat --route for several"
             ));
         }
+        let filter = self.without_warnings()?;
+        for warning in filter.iter().flat_map(Filter::warnings) {
+            warn(&format!("--where: {warning}"));
+        }
+        Ok(filter)
+    }
+
+    /// Like [`Self::filter`], for a command that has already printed the warnings.
+    pub(crate) fn without_warnings(&self) -> Result<Option<Filter>, Failed> {
         let usage =
             |option: &'static str| move |error: FilterError| Failed::Usage(format!("{option}: {error}"));
         let routes = (!self.routes.is_empty()).then(|| Filter::routes(&self.routes));

@@ -22,6 +22,7 @@ mod print;
 mod route;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 pub use error::Error;
 pub use route::{ROUTE_MAX_BYTES, ROUTING_KEY};
@@ -95,6 +96,11 @@ impl Filter {
     /// The canonical form, which does not depend on spacing, quoting, or the order of patterns and list elements.
     pub fn as_str(&self) -> &str {
         &self.0.canonical
+    }
+
+    /// Describes probable mistakes in a valid filter, such as a timestamp in seconds. Show them to the filter's author.
+    pub fn warnings(&self) -> Vec<String> {
+        warnings::of(&self.0.expression)
     }
 
     /// The cost of [`matches`](Self::matches): the maximum number of passes over a record's key and headers. `None` if it

@@ -199,3 +199,22 @@ fn only_filters_with_one_pass_per_term_have_a_known_cost() {
         assert_eq!(Filter::parse(text).unwrap().passes(), passes, "{text}");
     }
 }
+
+#[test]
+fn a_timestamp_in_another_unit_causes_a_warning() {
+    let seconds = "the timestamp is compared with 1970-01-21T11:37:40.8Z, because 1769860800 is in seconds, \
+                   expected Unix milliseconds: 1769860800000";
+    let microseconds = "the timestamp is compared with a time after the year 9999, because 1769860800000000 is in \
+                        micro- or nanoseconds, expected Unix milliseconds: 1769860800000";
+    for (text, expected) in [
+        ("timestamp > 1769860800", vec![seconds]),
+        ("1769860800 <= timestamp", vec![seconds]),
+        ("has(key) && (false || !(timestamp == 1769860800))", vec![seconds]),
+        ("timestamp in [1769860800, 1769860800000, 1769860800000000]", vec![seconds, microseconds]),
+        ("timestamp > 0 && timestamp < 1769860800000", vec![]),
+        ("timestamp > timestamp('1970-01-21T11:37:40.8Z')", vec![]),
+        ("int(headers.time) > 1769860800", vec![]),
+    ] {
+        assert_eq!(Filter::parse(text).unwrap().warnings(), expected, "{text}");
+    }
+}

@@ -57,7 +57,7 @@ pub(super) async fn start(
     options: QueueOptions,
     tracks_idle: bool,
 ) -> Result<(QueueConsumer, Admin), Failed> {
-    let filter = membership.filter.filter()?;
+    let filter = membership.filter.without_warnings()?;
     let client = session.client().await?;
     require_topics(&client.admin(), topics).await?;
     let mut builder =
