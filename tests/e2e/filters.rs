@@ -24,7 +24,7 @@ async fn readers_receive_only_matching_records_and_reach_the_end() {
         ("--until-end --route #.order.# --where !key.startsWith('test-') --read-uncommitted", "023"),
         ("-o 1:4 --where headers.tier=='gold'", "12"),
         ("-n 2 --where !has(key)", "34"),
-        ("--idle-timeout 1ms --route us.*", "3"),
+        ("--idle-timeout 1ms -X idle_retry_period=1h --route us.*", "3"),
     ] {
         assert_eq!(run(&format!("consume orders -f %o {options}"), ""), offsets, "{options}");
     }
@@ -65,7 +65,11 @@ async fn every_reader_times_out_at_the_end_of_the_log() {
         "queue receive orders -g jobs --exec cat",
         "queue receive orders -g ordered --exec cat",
     ] {
-        assert_eq!(run(&format!("{reader} -f %v --route eu --idle-timeout 1ms"), ""), "ab", "{reader}");
+        assert_eq!(
+            run(&format!("{reader} -f %v --route eu --idle-timeout 1ms -X idle_retry_period=1h"), ""),
+            "ab",
+            "{reader}"
+        );
     }
     assert!(noise.try_join_next().is_none());
 }

@@ -25,7 +25,7 @@ pub struct Global {
     #[arg(long, global = true, value_name = "NAME", help_heading = "Connection options")]
     pub profile: Option<String>,
     /// Override a setting for this command: endpoints, token_file, cafile, cert, cert_key, connect_timeout,
-    /// call_timeout, otlp or trace_ratio. Can be repeated
+    /// call_timeout, idle_retry_period, otlp or trace_ratio. Can be repeated
     #[arg(short = 'X', global = true, value_name = "KEY=VALUE", help_heading = "Connection options")]
     pub set: Vec<String>,
     /// File containing the bearer token

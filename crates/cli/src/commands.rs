@@ -93,7 +93,10 @@ impl Command {
     fn ignores(&self, option: &str) -> bool {
         match self {
             Self::Profile(profile::Command::Create { .. }) => {
-                matches!(option, "--verbose" | "-X call_timeout" | "-X connect_timeout")
+                matches!(
+                    option,
+                    "--verbose" | "-X call_timeout" | "-X connect_timeout" | "-X idle_retry_period"
+                )
             }
             Self::Profile(profile::Command::Current { .. }) => option != "--profile",
             Self::Schema(command) => command.is_local(),

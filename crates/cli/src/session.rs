@@ -49,8 +49,7 @@ pub struct TraceSettings {
 /// `service.name` of this command's spans.
 const SERVICE: &str = "flotilla-cli";
 /// What `-X` takes.
-const SETTINGS: &str =
-    "endpoints, token_file, cafile, cert, cert_key, connect_timeout, call_timeout, otlp, trace_ratio";
+const SETTINGS: &str = "endpoints, token_file, cafile, cert, cert_key, connect_timeout, call_timeout, idle_retry_period, otlp, trace_ratio";
 
 impl Session {
     /// Reads nothing yet.
@@ -134,6 +133,11 @@ impl Session {
         self.set(key)?.map(time).transpose()
     }
 
+    /// How long errors are retried before an idle timeout reports them. The default covers a redirect or an election.
+    pub(crate) fn idle_retry_period(&self) -> Result<Duration, Failed> {
+        Ok(self.set_time("idle_retry_period")?.unwrap_or(Duration::from_secs(3)))
+    }
+
     /// Nodes to begin with and client settings.
     pub fn settings(&self) -> Result<(Vec<String>, Options), Failed> {
         let mut options = Options { clock: Arc::clone(&self.clock), ..Options::default() };
@@ -141,6 +145,7 @@ impl Session {
         if let Some(timeout) = self.set_time("connect_timeout")? {
             options.connect_timeout = timeout;
         }
+        self.idle_retry_period()?; // an invalid value must fail before a reader joins its group
         let default = || vec![DEFAULT_ENDPOINT.to_owned()];
         let typed = self.set("endpoints")?.or_else(|| self.global.endpoints.clone());
         let variable = self.environment.get("FLOTILLA_ENDPOINTS").map(list);

@@ -1,31 +1,35 @@
 //! The conditions that stop a consumer, worker or benchmark early, and their exit codes.
 
 use crate::exit::Failed;
+use crate::session::Session;
 use crate::signals::Signals;
 use flotilla_client::Error;
 use flotilla_types::plural::counted;
 use flotilla_types::{Monotonic, PartitionId, TopicName, duration};
 use std::time::Duration;
 
-/// How long errors are retried before an idle timeout reports them. It covers a redirect or an election.
-const RETRY_PERIOD: Duration = Duration::from_secs(3);
-
 /// Decides when `--idle-timeout` ends a consumer or worker.
 #[derive(Debug, Default)]
 pub(crate) struct IdleTimer {
     timeout: Option<Duration>,
+    /// How long errors are retried before the timeout reports them.
+    retry_period: Duration,
     started: Monotonic,
     /// The first error since the timer was started or the reader was last idle without one.
     failing_since: Option<Monotonic>,
 }
 
 impl IdleTimer {
-    pub(crate) fn new(timeout: Option<Duration>, now: Monotonic) -> Self {
-        Self { timeout, started: now, failing_since: None }
+    pub(crate) fn start(session: &Session, timeout: Option<Duration>) -> Result<Self, Failed> {
+        Ok(Self::new(timeout, session.idle_retry_period()?, session.clock.monotonic()))
+    }
+
+    fn new(timeout: Option<Duration>, retry_period: Duration, now: Monotonic) -> Self {
+        Self { timeout, retry_period, started: now, failing_since: None }
     }
 
     pub(crate) fn restart(&mut self, now: Monotonic) {
-        *self = Self::new(self.timeout, now);
+        *self = Self::new(self.timeout, self.retry_period, now);
     }
 
     /// `is_idle` means that every partition has been read to its end or has an error.
@@ -33,7 +37,7 @@ impl IdleTimer {
         if is_idle && !has_errors {
             self.failing_since = None;
         }
-        let is_retrying = has_errors && now.since(*self.failing_since.get_or_insert(now)) < RETRY_PERIOD;
+        let is_retrying = has_errors && now.since(*self.failing_since.get_or_insert(now)) < self.retry_period;
         is_idle && !is_retrying && self.timeout.is_some_and(|timeout| now.since(self.started) >= timeout)
     }
 
@@ -80,7 +84,7 @@ pub(crate) fn check_count(received: u64, num: Option<u64>, idle: Option<Duration
 pub(crate) fn check_readable(errors: &[PartitionError]) -> Result<(), Failed> {
     let Some((topic, partition, error)) = errors.first() else { return Ok(()) };
     Err(Failed::Unavailable(format!(
-        "the idle timeout expired while {topic}/{partition} was unavailable: {error}"
+        "the timeout expired while {topic}/{partition} was unavailable: {error}"
     )))
 }
 
@@ -102,7 +106,7 @@ mod tests {
             (None, "ieeee", None),
         ] {
             let at = |second| Monotonic::default().plus(Duration::from_secs(second));
-            let mut timer = IdleTimer::new(timeout.map(Duration::from_secs), at(0));
+            let mut timer = IdleTimer::new(timeout.map(Duration::from_secs), Duration::from_secs(3), at(0));
             let expired = (0..)
                 .zip(states.chars())
                 .position(|(second, state)| timer.has_expired(at(second), state != 's', state == 'e'));

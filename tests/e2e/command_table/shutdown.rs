@@ -30,6 +30,37 @@ async fn a_stopped_command_commits_only_what_it_has_completed() {
     eviction(fixture).await;
 }
 
+/// The node dies while each reader is blocked on its first record, so no timeout can expire earlier.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_reader_mistakes_an_outage_for_the_end_of_the_log() {
+    const UNAVAILABLE: (i32, &str) = (7, "large/0 was unavailable");
+    let mut fixture = Fixture::start().await;
+    let setup = "flotilla topic create large -p 1; seq -s, 100000 | flotilla produce large
+        for group in default explicit; do flotilla queue create large -g $group; done";
+    fixture.flotilla("").script(setup).await;
+    let mut readers = Vec::new();
+    // --ack and --reject share the loop of an existing group's preview, but would wait a minute for their settlement.
+    for (args, expected) in [
+        ("consume large --idle-timeout 2s", UNAVAILABLE),
+        ("consume large -g $ID --idle-timeout 2s", UNAVAILABLE),
+        ("queue receive large -g missing", UNAVAILABLE),
+        ("queue receive large -g missing --idle-timeout 2s", UNAVAILABLE),
+        ("queue receive large -g default", UNAVAILABLE),
+        ("queue receive large -g explicit --idle-timeout 2s", UNAVAILABLE),
+        ("queue receive large -g $ID --exec cat --idle-timeout 2s", (6, "outcome unknown")),
+    ] {
+        let (process, pipe) = fixture.flotilla(args).start_piped();
+        wait_for_output(&pipe).await;
+        readers.push((process, pipe, expected));
+    }
+    fixture.cluster.nodes[0].kill();
+    join_all(readers.into_iter().map(|(process, mut pipe, (code, text))| async move {
+        std::thread::spawn(move || std::io::copy(&mut pipe, &mut std::io::sink()));
+        expect(&process.finish().await, code, text);
+    }))
+    .await;
+}
+
 async fn incomplete_write(fixture: &Fixture, args: &str, condition: &str) {
     for (signal, code) in [(Some(Signal::TERM), 130), (None, 0)] {
         let mut run = fixture.flotilla(args);

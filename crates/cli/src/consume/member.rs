@@ -148,8 +148,8 @@ async fn follow(
     printed: &mut Printed,
 ) -> Result<(), Failed> {
     let mut left = arguments.num;
-    let mut timer = IdleTimer::new(arguments.idle_timeout, session.clock.monotonic());
-    let mut heartbeat_timer = IdleTimer::new(Some(Duration::ZERO), session.clock.monotonic());
+    let mut timer = IdleTimer::start(session, arguments.idle_timeout)?;
+    let mut heartbeat_timer = IdleTimer::start(session, Some(Duration::ZERO))?;
     let mut hints = Hints::new(session);
     let mut out = Vec::with_capacity(1 << 16);
     while left != Some(0) {

@@ -263,7 +263,7 @@ async fn follow(
 ) -> Result<(), Failed> {
     let mut out = Vec::with_capacity(1 << 20);
     let num = stop.records;
-    let mut timer = IdleTimer::new(stop.idle, session.clock.monotonic());
+    let mut timer = IdleTimer::start(session, stop.idle)?;
     let mut hints = Hints::new(session);
     let mut processing = Vec::new();
     loop {

@@ -6,6 +6,7 @@ use super::measure::Measure;
 use super::plan::ConsumeArguments;
 use crate::exit::Failed;
 use crate::offset::resolve;
+use crate::warnings::warn;
 use flotilla_client::{Client, Consumer, ConsumerOptions, Isolation, Position};
 use flotilla_types::position::{Point, Span};
 use flotilla_types::{Offset, PartitionId, TimestampMs};
@@ -104,6 +105,10 @@ pub async fn run_bounded(
                 consumer.unassign(topic, partition)?;
             }
         }
+    }
+    // Not an error, because a benchmark may measure an outage.
+    if let Some((topic, partition, error)) = consumer.trouble().first() {
+        warn(&format!("the benchmark ended while {topic}/{partition} was unavailable: {error}"));
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ use crate::hints::Hints;
 use crate::record_writer::Writer;
 use crate::session::Session;
 use crate::signals::{RunnerSignals, Signals};
-use crate::stop::{check_count, check_readable};
+use crate::stop::{IdleTimer, check_count, check_readable};
 use flotilla_client::queue::{LeasedRecord, QueueHandle, SettlementCounts};
 use flotilla_client::{Admin, QueueOptions};
 use flotilla_types::plural::counted;
@@ -60,9 +60,10 @@ pub(super) async fn run(
     };
     let report = |stage: Stage| report_shutdown(session, stage, runner.state().running);
     let handle = consumer.handle();
+    let idle = IdleTimer::start(session, arguments.idle_timeout)?;
     // Only the first branch completes.
     let ended = tokio::select! {
-        ended = consumer.run_until(runner.stopped(&handle, arguments.idle_timeout), handler) => ended.map_err(Failed::from),
+        ended = consumer.run_until(runner.stopped(&handle, idle), handler) => ended.map_err(Failed::from),
         () = runner.shutdown.handle_signals(signals, &runner.supervisor, report) => Ok(()),
         () = runner.shutdown.enforce_timeout(arguments.jobs.shutdown_timeout) => Ok(()),
         () = runner.reap_orphans() => Ok(()),

@@ -23,7 +23,7 @@ pub(super) async fn run(
     writer: &Writer,
     (most, idle): (u64, Option<Duration>),
 ) -> Result<(u64, Vec<String>), Failed> {
-    let (group, mut filter) = (&membership.group, membership.filter.filter()?);
+    let (group, mut filter) = (&membership.group, membership.filter.without_warnings()?);
     let client = session.client().await?;
     let existing = match client.admin().queue_group_with_settings(group).await {
         Ok((found, settings)) => {
@@ -62,7 +62,7 @@ pub(super) async fn run(
     }
     let mut shown = 0;
     let timeout = idle.unwrap_or(IDLE_TIMEOUT);
-    let mut timer = IdleTimer::new(Some(timeout), session.clock.monotonic());
+    let mut timer = IdleTimer::start(session, Some(timeout))?;
     while shown < most {
         let records = consumer.poll_up_to((most - shown) as usize, timeout.min(POLL_INTERVAL)).await?;
         let now = session.clock.monotonic();
@@ -70,9 +70,7 @@ pub(super) async fn run(
             let Some(errors) = timer.poll(now, || consumer.is_idle(), || consumer.trouble()) else {
                 continue;
             };
-            if idle.is_some() {
-                check_readable(&errors)?;
-            }
+            check_readable(&errors)?;
             break;
         }
         timer.restart(now);

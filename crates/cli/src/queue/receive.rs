@@ -134,6 +134,8 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
             "--format %{letter}: queue deliveries do not include the producer or leader epoch; use `flotilla consume`"
         )));
     }
+    // Prints the warnings once, although a preview may start both a consumer and a worker.
+    arguments.membership.filter.filter()?;
     if let Some(command) = &arguments.exec {
         return exec::run(session, arguments, command, writer).await;
     }
@@ -234,7 +236,7 @@ async fn follow(
         Ending::GiveBack => Some(arguments.idle_timeout.unwrap_or(preview::IDLE_TIMEOUT)),
         _ => arguments.idle_timeout,
     };
-    let mut timer = IdleTimer::new(idle, session.clock.monotonic());
+    let mut timer = IdleTimer::start(session, idle)?;
     let mut hints = Hints::new(session);
     while received.left != Some(0) {
         let most = received.left.map_or(MOST_AT_ONCE, |left| left.min(MOST_AT_ONCE as u64) as usize);
@@ -243,7 +245,7 @@ async fn follow(
         let now = session.clock.monotonic();
         if records.is_empty() {
             if let Some(errors) = timer.poll(now, || consumer.is_idle(), || consumer.trouble()) {
-                return if arguments.idle_timeout.is_some() { check_readable(&errors) } else { Ok(()) };
+                return check_readable(&errors);
             }
             print_hints(&mut hints, session, consumer, admin, &arguments.topics).await;
             continue;

@@ -4,6 +4,7 @@ use super::target::{RecordPosition, Target};
 use crate::exit::Failed;
 use crate::jaeger::Jaeger;
 use crate::session::Session;
+use crate::stop::check_readable;
 use flotilla_client::admin::{KeptTrace, NodeTrace, TraceSpan};
 use flotilla_client::{Client, ConsumerOptions, Isolation, OffsetQuery, OutOfRange, Position};
 use flotilla_types::format::rfc3339;
@@ -112,6 +113,9 @@ async fn read_header(client: &Client, place: &RecordPosition) -> Result<Result<T
     let mut consumer = client.consumer(options);
     consumer.assign(topic, place.partition, Position::Offset(place.offset))?;
     let records = consumer.poll_up_to(1, READ_WITHIN).await?;
+    if records.is_empty() {
+        check_readable(&consumer.trouble())?;
+    }
     let Some(record) = records.first().filter(|record| record.offset == place.offset) else {
         return Ok(Err("there is no record at that offset (it may be a transaction marker)".to_owned()));
     };

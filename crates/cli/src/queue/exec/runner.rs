@@ -108,9 +108,9 @@ impl Runner {
         !is_broken && !self.shutdown.has_started() && self.jobs_max.is_none_or(|max| state.started < max)
     }
 
-    /// Waits until no more jobs may start, or the worker is idle and none has run for `idle_timeout`.
-    pub(super) async fn stopped(&self, worker: &QueueHandle, idle_timeout: Option<Duration>) {
-        self.state().idle = IdleTimer::new(idle_timeout, self.clock.monotonic());
+    /// Waits until no more jobs may start, or the worker is idle and `idle` expires.
+    pub(super) async fn stopped(&self, worker: &QueueHandle, idle: IdleTimer) {
+        self.state().idle = idle;
         loop {
             {
                 let mut state = self.state();
@@ -261,7 +261,6 @@ fn report(record: &LeasedRecord, end: End, signal: Option<&str>) {
 /// Empty if the header is missing, or if its value could prevent the job from starting.
 fn header_variable(record: &LeasedRecord, name: &str) -> String {
     const MAX_BYTES: usize = 4096;
-    let header = record.headers.iter().rfind(|header| header.key == name);
-    let text = header.and_then(|header| str::from_utf8(&header.value).ok());
+    let text = record.last_header(name).and_then(|value| str::from_utf8(value).ok());
     text.filter(|text| text.len() <= MAX_BYTES && !text.contains('\0')).unwrap_or_default().to_owned()
 }
