@@ -19,6 +19,7 @@ use crate::fetch::Reader;
 use crate::followers::LagClock;
 use crate::forward::{Forward, Peers};
 use crate::groups::GroupCoordinator;
+use crate::monitor::Monitor;
 use crate::moves::{CopyScheduler, Mover};
 use crate::observer::BrokerObserver;
 use crate::planner::keep_planning;
@@ -29,6 +30,7 @@ use crate::quotas::Quotas;
 use crate::reconcile::Reconciler;
 use crate::repair::Repairer;
 use crate::retention::keep_retention;
+use crate::traffic::TrafficRecorder;
 use crate::transactions::TransactionCoordinator;
 use arc_swap::ArcSwap;
 use flotilla_raft::{Observer, Transport};
@@ -75,6 +77,7 @@ pub struct Broker {
     pub(crate) transactions: Arc<TransactionCoordinator>,
     pub(crate) queues: Arc<QueueManager>,
     pub(crate) repairer: Arc<Repairer>,
+    monitor: Monitor,
     writer: Arc<Writer>,
     tasks: Mutex<JoinSet<()>>,
 }
@@ -175,6 +178,7 @@ impl Broker {
         let core = Arc::new(Core {
             admission: Admission::new(&config, metrics.clone()),
             disk: Disk::new(config.disk.clone(), metrics.clone()),
+            traffic: TrafficRecorder::new(metrics.clone(), cluster_clock.monotonic()),
             tracer: observer.tracer(),
             notices: Arc::clone(&observer.notices),
             config,
@@ -239,7 +243,19 @@ impl Broker {
             admin: admin.clone(),
         });
         let repairer = Arc::new(Repairer::new(admin.clone()));
-        Self { core, admin, reader, groups, transactions, queues, repairer, writer, tasks: Mutex::default() }
+        let monitor = Monitor::new(admin.clone(), groups.clone(), queues.clone());
+        Self {
+            core,
+            admin,
+            reader,
+            groups,
+            transactions,
+            queues,
+            repairer,
+            monitor,
+            writer,
+            tasks: Mutex::default(),
+        }
     }
 
     /// Waits until no produce is in flight, within the limit.

@@ -41,6 +41,7 @@ use crate::notices::Notices;
 use crate::pool::Pool;
 use crate::quotas::Quotas;
 use crate::routes::{Node, Routes};
+use crate::traffic::TrafficRecorder;
 use arc_swap::ArcSwap;
 use flotilla_machine::controller::NodeSpec;
 use flotilla_raft::{Host, Leadership, PeerState, Shard, Transport};
@@ -89,6 +90,7 @@ pub(crate) struct Core {
     pub(crate) cluster_clock: Arc<ClusterClock>,
     pub(crate) random: Arc<dyn Random>,
     pub(crate) metrics: Metrics,
+    pub(crate) traffic: TrafficRecorder,
     pub(crate) tracer: Tracer,
     pub(crate) admission: Admission,
     pub(crate) pool: Pool,

@@ -8,6 +8,7 @@ mod heal_request;
 mod healing;
 mod moves;
 mod queues;
+mod remedy;
 
 pub use heal_request::HealError;
 pub(crate) use heal_request::check_heal_request;
@@ -18,7 +19,7 @@ use crate::admin::reports::NodeReport;
 use crate::config::DiskConfig;
 use crate::core::Core;
 use crate::disk::DiskState;
-use crate::routes::PartitionRoute;
+use crate::routes::{PartitionRoute, Routes};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{NodeId, PartitionId, ShardId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,12 +77,8 @@ impl Health {
 
 /// Asks every node how it is and says what that comes to.
 pub(crate) async fn health(admin: &Admin) -> Health {
-    if let Some(why) = admin.quarantined() {
-        return Health::of(vec![check(
-            "quarantine",
-            Status::Unhealthy,
-            format!("this node serves no data: {why}"),
-        )]);
+    if let Some(health) = of_quarantined(admin) {
+        return health;
     }
     let routes = admin.routes();
     let online: Vec<NodeId> = routes.nodes.iter().filter(|(_, n)| n.online).map(|(id, _)| *id).collect();
@@ -89,29 +86,46 @@ pub(crate) async fn health(admin: &Admin) -> Health {
     let (reports, out_of_service) =
         tokio::join!(admin.gather(online, None), admin.peers.out_of_service(offline));
     let states = admin.states(&routes, routes.partitions().collect()).await;
+    evaluate(admin, &routes, &reports, &out_of_service, &states)
+}
+
+/// `None` unless this node is quarantined.
+pub(crate) fn of_quarantined(core: &Core) -> Option<Health> {
+    let detail = format!("this node serves no data: {}", core.quarantined()?);
+    Some(Health::of(vec![check("quarantine", Status::Unhealthy, detail)]))
+}
+
+/// Runs the checks on the nodes' reports and the states of all partitions.
+pub(crate) fn evaluate(
+    admin: &Admin,
+    routes: &Routes,
+    reports: &BTreeMap<NodeId, NodeReport>,
+    out_of_service: &BTreeMap<NodeId, String>,
+    states: &[PartitionState],
+) -> Health {
     let voters = admin.shard(ShardId::CONTROLLER).map(|shard| shard.leadership().voters).unwrap_or_default();
     let unchecked: Vec<NodeId> =
         routes.nodes.keys().copied().filter(|id| !reports.contains_key(id)).collect();
     let partial = |check| note_unchecked(check, &unchecked);
     let advertised = routes.nodes.iter().map(|(id, node)| (*id, node.client.as_str()));
     Health::of(vec![
-        check_nodes(&routes.nodes.keys().copied().collect::<Vec<_>>(), &voters, &reports, &out_of_service),
+        check_nodes(&routes.nodes.keys().copied().collect::<Vec<_>>(), &voters, reports, out_of_service),
         check_controller(admin),
-        check_coordinators(admin, &reports),
-        check_leaders(&states),
-        check_replicas(&states),
-        partial(check_disks(&reports, &admin.config.disk)),
-        partial(check_backlog(&reports, admin.config.produce_in_flight_bytes.0)),
-        partial(check_broken(&reports)),
-        partial(check_orphans(&reports)),
-        partial(check_quarantine(&reports, &out_of_service)),
-        healing::check_healing(&routes),
-        moves::check_moves(admin, &reports),
-        partial(access::check_access(&reports)),
+        check_coordinators(admin, reports),
+        check_leaders(states),
+        check_replicas(states),
+        partial(check_disks(reports, &admin.config.disk)),
+        partial(check_backlog(reports, admin.config.produce_in_flight_bytes.0)),
+        partial(check_broken(reports)),
+        partial(check_orphans(reports)),
+        partial(check_quarantine(reports, out_of_service)),
+        healing::check_healing(routes),
+        moves::check_moves(admin, reports),
+        partial(access::check_access(reports)),
         check_upgrade(admin),
-        partial(clock::check_clocks(&routes, &reports)),
-        partial(queues::check_queues(&routes, &reports)),
-        addresses::check_addresses(advertised, &reports),
+        partial(clock::check_clocks(routes, reports)),
+        partial(queues::check_queues(routes, reports)),
+        addresses::check_addresses(advertised, reports),
     ])
 }
 

@@ -44,6 +44,7 @@ pub mod groups;
 pub mod health;
 mod layout;
 pub mod metrics;
+pub mod monitor;
 mod moves;
 pub mod newest;
 mod notices;
@@ -62,6 +63,7 @@ mod schema_cache;
 pub mod tail;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod traffic;
 pub mod transactions;
 
 pub use crate::core::{NodeInfo, Registration, Serving};

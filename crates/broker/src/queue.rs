@@ -66,7 +66,7 @@ pub use flotilla_machine::queue::{Backoff, Cause, Policy, Setting, Settings};
 pub use groups::{QueueGroup, UpdateQueue};
 pub use list::{ListedQueue, QueuePage};
 pub use outcomes::SideStats;
-pub use pull::SETTLEMENTS_MAX;
+pub use pull::{SETTLEMENTS_MAX, check_settlement_count};
 pub use receive::{Event, Receiver, Room};
 pub use request::{Delivery, Open, Outcome, Probe, Pull, REASON_MAX, Settlement, Side, StreamOptions};
 pub use stats::{OpenTransaction, PartitionStats, QueueSummary};

@@ -2,6 +2,7 @@
 
 use super::balancer::BalancerStatus;
 use super::copies::CopyProgress;
+use super::load::NodeLoad;
 use super::{Admin, Error};
 use crate::context::Context;
 use crate::layout::Layout;
@@ -125,8 +126,11 @@ impl Admin {
 
     async fn try_list_moves(&self) -> Result<MoveList, Error> {
         self.freshen().await?;
-        let loads = self.gather_loads().await;
-        let layout = self.layout_with(&loads)?;
+        self.describe_moves(&self.gather_loads().await)
+    }
+
+    pub(crate) fn describe_moves(&self, loads: &BTreeMap<NodeId, NodeLoad>) -> Result<MoveList, Error> {
+        let layout = self.layout_with(loads)?;
         let sizes: BTreeMap<ShardId, u64> =
             loads.values().flat_map(|load| load.sizes.iter().copied()).collect();
         let copies: BTreeMap<ShardId, CopyProgress> =

@@ -1,5 +1,6 @@
 //! Lists the nodes with their state and load.
 
+use super::reports::NodeReport;
 use super::{Admin, Error};
 use crate::context::Context;
 use crate::layout::Layout;
@@ -70,10 +71,18 @@ impl Admin {
     /// Uses this node's state without confirming it, so that it also works while the controller has no leader.
     pub async fn list_nodes(&self, _context: &Context) -> Result<Vec<NodeDescription>, Error> {
         let layout = self.counted(self.layout())?;
-        let (states, known) = self.read_controller(|state| (state.node_states(), state.nodes().clone()))?;
         let online: Vec<NodeId> =
             layout.nodes.keys().copied().filter(|node| layout.is_online(*node)).collect();
         let reports = self.gather(online, None).await;
+        self.describe_nodes(&layout, &reports)
+    }
+
+    pub(crate) fn describe_nodes(
+        &self,
+        layout: &Layout,
+        reports: &BTreeMap<NodeId, NodeReport>,
+    ) -> Result<Vec<NodeDescription>, Error> {
+        let (states, known) = self.read_controller(|state| (state.node_states(), state.nodes().clone()))?;
         let led = reports.values().flat_map(|report| &report.led);
         let sizes: BTreeMap<ShardId, u64> = led.map(|state| (state.shard, state.size_bytes)).collect();
         let describe = |(node, state): (NodeId, NodeState)| {
@@ -84,13 +93,13 @@ impl Admin {
                 client: known.map(|known| known.client.clone()).unwrap_or_default(),
                 peer: known.map(|known| known.peer.clone()).unwrap_or_default(),
                 rack: known.and_then(|known| known.rack.clone()).unwrap_or_default(),
-                status: self.status(&layout, node, state),
+                status: self.status(layout, node, state),
                 is_online: layout.is_online(node),
                 replicas: hosted().count() as u64,
                 leaders: report.map_or(0, |report| report.led.len() as u64),
                 bytes: hosted().filter_map(|(id, _)| sizes.get(id)).sum(),
                 disk: report.map(|report| (report.disk_free, report.disk_total)),
-                controller: layout.nodes.contains_key(&node).then(|| self.controller_role(&layout, node)),
+                controller: layout.nodes.contains_key(&node).then(|| self.controller_role(layout, node)),
                 version: report.map(|report| report.version.clone()).unwrap_or_default(),
             }
         };

@@ -1,6 +1,7 @@
 //! How a partition stands: leader, replicas, offsets. Asked of leaders, gathered over the cluster.
 
 use super::controller::{PreferLeader, TransferLeadership};
+use super::reports::NodeReport;
 use super::{Admin, Error};
 use crate::context::Context;
 use crate::forward::{Component, RequestError};
@@ -250,40 +251,49 @@ impl Admin {
             .filter(|node| self.is_online(*node))
             .collect();
         let reports = self.gather(leaders, Some(&shards)).await;
-        let known: BTreeMap<ShardId, _> =
-            reports.values().flat_map(|report| &report.led).map(|state| (state.shard, state)).collect();
-        let online = |node| routes.nodes.get(&node).is_some_and(|node| node.online);
-        let state = |(topic, partition, placed): Placed<'_>| {
-            let mut state = match known.get(&placed.shard) {
-                Some(state) => state.state(&topic.name, partition, placed.replicas.len(), online),
-                None => unknown_state(&topic.name, partition, placed),
-            };
-            let missing = placed.replicas.iter().filter(|n| !state.replicas.iter().any(|r| r.node == **n));
-            let missing: Vec<_> = missing.map(|node| replica(*node, Role::Missing, online(*node))).collect();
-            if state.known {
-                state.replicas.extend(missing);
-            } else {
-                let role = |node| {
-                    if placed.leader.is_some_and(|(leader, _)| leader == node) {
-                        Role::Leader
-                    } else {
-                        Role::Follower
-                    }
-                };
-                state.replicas = placed.replicas.iter().map(|n| replica(*n, role(*n), online(*n))).collect();
-            }
-            if let Some(healing) = routes.healing.get(&placed.shard) {
-                mark_lost(&mut state, healing);
-            }
-            state
-        };
-        wanted.into_iter().map(state).collect()
+        states_from_reports(routes, wanted, &reports)
     }
 
     /// Whether it has no leader that can be reached.
     pub(crate) fn is_leaderless(&self, placed: &PartitionRoute) -> bool {
         !placed.leader.is_some_and(|(node, _)| self.is_online(node))
     }
+}
+
+/// The states of partitions. One that is in no report is described from the routing table.
+pub(crate) fn states_from_reports(
+    routes: &Routes,
+    wanted: Vec<Placed<'_>>,
+    reports: &BTreeMap<NodeId, NodeReport>,
+) -> Vec<PartitionState> {
+    let known: BTreeMap<ShardId, _> =
+        reports.values().flat_map(|report| &report.led).map(|state| (state.shard, state)).collect();
+    let online = |node| routes.nodes.get(&node).is_some_and(|node| node.online);
+    let state = |(topic, partition, placed): Placed<'_>| {
+        let mut state = match known.get(&placed.shard) {
+            Some(state) => state.state(&topic.name, partition, placed.replicas.len(), online),
+            None => unknown_state(&topic.name, partition, placed),
+        };
+        let missing = placed.replicas.iter().filter(|n| !state.replicas.iter().any(|r| r.node == **n));
+        let missing: Vec<_> = missing.map(|node| replica(*node, Role::Missing, online(*node))).collect();
+        if state.known {
+            state.replicas.extend(missing);
+        } else {
+            let role = |node| {
+                if placed.leader.is_some_and(|(leader, _)| leader == node) {
+                    Role::Leader
+                } else {
+                    Role::Follower
+                }
+            };
+            state.replicas = placed.replicas.iter().map(|n| replica(*n, role(*n), online(*n))).collect();
+        }
+        if let Some(healing) = routes.healing.get(&placed.shard) {
+            mark_lost(&mut state, healing);
+        }
+        state
+    };
+    wanted.into_iter().map(state).collect()
 }
 
 /// The error names the topic or the partition, whichever is missing.

@@ -86,6 +86,7 @@ macro_rules! listed_by {
 mod access;
 mod cluster;
 mod groups;
+mod monitor;
 mod node;
 mod queues;
 mod records;

@@ -2,9 +2,9 @@
 
 use super::{Broker, events};
 use crate::context::{Traced, traced};
-use crate::forward::wire::{Name, encode_failure};
+use crate::forward::wire::{Name, UNREADABLE_REQUEST, encode_failure};
 use crate::forward::{self, Component, Decoded, Message, Peers};
-use crate::{admin, groups, queue, recovery, repair, transactions};
+use crate::{admin, groups, monitor, queue, recovery, repair, transactions};
 use bytes::Bytes;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, SpanKind};
@@ -39,10 +39,7 @@ impl Broker {
             Ok(decoded) => decoded,
             Err(why) => {
                 tracing::warn!(%from, why, "a forwarded call could not be read");
-                return Err(Failure::new(
-                    Reason::InvalidArgument,
-                    format!("forwarded call cannot be read: {why}"),
-                ));
+                return Err(Failure::new(Reason::InvalidArgument, format!("{UNREADABLE_REQUEST}: {why}")));
             }
         };
         let begun = carried.context().and_then(|context| self.core.tracer.begin(Some(context), 0.0));
@@ -65,6 +62,7 @@ impl Broker {
             .or_else(|| message.route(queue::HANDLERS, &*self.queues))
             .or_else(|| message.route(recovery::HANDLERS, &*self.admin))
             .or_else(|| message.route(repair::HANDLERS, &*self.repairer))
+            .or_else(|| message.route(monitor::HANDLERS, &self.monitor))
             .or_else(|| message.route(events::HANDLERS, self))
             .ok_or_else(|| format!("unknown request {:.80}", message.name.to_string()))?;
         Ok((message.name, decoded?))

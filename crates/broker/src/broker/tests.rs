@@ -6,7 +6,7 @@ mod wire;
 
 use super::events;
 use crate::forward::Wire;
-use crate::{admin, groups, queue, recovery, repair, transactions};
+use crate::{admin, groups, monitor, queue, recovery, repair, transactions};
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/peer_calls.txt");
 
@@ -18,6 +18,7 @@ fn assert_covers_all_requests(covered: &[Wire]) {
     registered.extend(queue::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(recovery::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(repair::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(monitor::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(events::HANDLERS.iter().map(|handler| handler.wire));
     for wire in &registered {
         assert!(covered.contains(wire), "{} is missing from this test", wire.name);

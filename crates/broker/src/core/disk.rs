@@ -8,6 +8,8 @@ impl Core {
     pub(crate) async fn keep_watching_disk(self: Arc<Self>) {
         loop {
             tokio::time::sleep(self.config.disk.interval).await;
+            // The traffic history shares this timer, so that it causes no wakeup of its own.
+            self.traffic.sample(self.clock.monotonic());
             self.look_at_disk().await;
         }
     }

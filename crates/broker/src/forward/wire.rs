@@ -20,6 +20,10 @@ use serde::{Serialize, Serializer};
 use std::fmt;
 use std::time::Duration;
 
+/// Starts the error message for a request that the receiver cannot decode. Senders detect an older node by it, so it never
+/// changes.
+pub(crate) const UNREADABLE_REQUEST: &str = "forwarded call cannot be read";
+
 const VERSION: u8 = 1;
 const GROUP: &str = "Group";
 const TRANSACTION: &str = "Transaction";

@@ -167,7 +167,7 @@ fn position(stand: &Stand, end: Option<&End>, now: TimestampMs) -> Position {
 }
 
 /// How long ago that was; nothing, where another node's clock is ahead of this one's.
-pub(super) fn waited(since: TimestampMs, now: TimestampMs) -> Duration {
+pub(crate) fn waited(since: TimestampMs, now: TimestampMs) -> Duration {
     Duration::from_millis(now.saturating_sub(since).max(0) as u64)
 }
 

@@ -4,23 +4,33 @@
 //! behind, and only once as long as the group stands still: a record that is committed never changes, so neither
 //! does its time. Groups that are caught up, or stopped, cost no call and no look at a disk.
 
-use super::describe::{Stand, waited};
+use super::describe::{Stand, by_id, stands, waited};
+use super::lead::look;
 use super::peers::PARTITIONS_PER_REQUEST;
 use super::{GroupCoordinator, Position};
 use crate::forward::{Wire, declare_request};
-use flotilla_types::{NodeId, Offset, ShardId, TimestampMs};
+use flotilla_types::{GroupId, NodeId, Offset, ShardId, TimestampMs};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Looks at the disk in one go; other readers come in between.
 const LOOKED_AT_ONCE: usize = 256;
 
 /// A record that some group is to read next.
-type NextRecord = (ShardId, u64);
+pub(crate) type NextRecord = (ShardId, u64);
+
+/// A group's committed offset in each partition that it reads, or 0 where it has none.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct GroupOffsets {
+    pub group: GroupId,
+    /// `None` if they would exceed the size limit of the response.
+    pub offsets: Option<Vec<NextRecord>>,
+}
 
 /// Cached append times of the records that groups read next. Only the entries that the last round needed are kept.
 #[derive(Debug, Default)]
-pub(super) struct Times(Mutex<BTreeMap<NextRecord, TimestampMs>>);
+pub(crate) struct Times(Mutex<BTreeMap<NextRecord, TimestampMs>>);
 
 impl Times {
     /// Forgets all but these; gives what is known of them.
@@ -56,23 +66,64 @@ impl GroupCoordinator {
             .zip(&*positions)
             .map(|(stand, position)| next(position).map(|offset| (stand.shard, offset)))
             .collect();
-        let wanted: BTreeSet<NextRecord> = records.iter().flatten().copied().collect();
-        let mut known = self.local.times.keep(&wanted);
-        let leaders: BTreeMap<ShardId, Option<NodeId>> =
-            stands.iter().map(|stand| (stand.shard, stand.leader)).collect();
-        let missing = wanted.into_iter().filter(|record| !known.contains_key(record));
-        let queries = missing.map(|record| (leaders.get(&record.0).copied().flatten(), record)).collect();
-        let times = self.query_leaders(queries, |records| GetAppendTimes { records }).await;
-        let mut times: BTreeMap<_, _> =
-            times.into_iter().map(|(shard, offset, time)| ((shard, offset), time)).collect();
-        self.local.times.learn(&times);
-        known.append(&mut times);
+        let wanted = records
+            .iter()
+            .zip(stands)
+            .filter_map(|(record, stand)| Some(((*record)?, stand.leader)))
+            .collect();
+        let known = self.append_times(&self.local.times, wanted).await;
         let now = self.clock.wall();
         for (position, record) in positions.iter_mut().zip(records) {
             if let Some(since) = record.and_then(|record| known.get(&record)) {
                 position.time_lag = Some(waited(*since, now));
             }
         }
+    }
+
+    /// The append times of records, from `cache` or from the given leaders. Omits those whose leader does not respond.
+    pub(crate) async fn append_times(
+        &self,
+        cache: &Times,
+        wanted: BTreeMap<NextRecord, Option<NodeId>>,
+    ) -> BTreeMap<NextRecord, TimestampMs> {
+        let mut known = cache.keep(&wanted.keys().copied().collect());
+        let missing = wanted.into_iter().filter(|(record, _)| !known.contains_key(record));
+        let queries = missing.map(|(record, leader)| (leader, record)).collect();
+        let times = self.query_leaders(queries, |records| GetAppendTimes { records }).await;
+        let mut times: BTreeMap<_, _> =
+            times.into_iter().map(|(shard, offset, time)| ((shard, offset), time)).collect();
+        cache.learn(&times);
+        known.append(&mut times);
+        known
+    }
+
+    /// The groups of the coordinators among `shards` that this node leads, with at most `limit` offsets in total.
+    pub(crate) fn committed_offsets(
+        &self,
+        shards: &[ShardId],
+        mut limit: usize,
+    ) -> BTreeMap<ShardId, Vec<GroupOffsets>> {
+        let routes = self.routes();
+        let ids = by_id(&routes);
+        let mut coordinators = BTreeMap::new();
+        for route in routes.coordinators.iter().filter(|route| shards.contains(&route.shard)) {
+            let Some(shard) = self.led(route.shard) else { continue };
+            let groups = look(&shard, |rules| {
+                let groups = rules.iter().map(|(name, group)| {
+                    let partitions = stands(rules, group, (&routes, &ids));
+                    let offsets = (partitions.len() <= limit).then(|| {
+                        limit -= partitions.len();
+                        partitions.iter().map(|stand| (stand.shard, stand.committed.unwrap_or(0))).collect()
+                    });
+                    GroupOffsets { group: name.clone(), offsets }
+                });
+                groups.collect::<Vec<_>>()
+            });
+            if let Ok(groups) = groups {
+                coordinators.insert(route.shard, groups);
+            }
+        }
+        coordinators
     }
 
     /// What this node, which leads these partitions, knows of when records were appended. Others are left out.

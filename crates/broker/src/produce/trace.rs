@@ -109,6 +109,7 @@ impl Writer {
         if outcome.is_ok() {
             let exemplar = begun.map(|begun| self.exemplar(begun.place.context.trace));
             self.metrics.produce_stage("total", now.since(trace.received), exemplar);
+            self.traffic.record_produce(now.since(trace.received));
             if let Some(applied) = trace.journey().and_then(|journey| journey.passed(Stage::Applied)) {
                 self.metrics.produce_stage("answer", now.since(applied), exemplar);
             }

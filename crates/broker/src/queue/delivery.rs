@@ -108,6 +108,7 @@ impl QueueManager {
         queue.permits(side).spend(deliveries.len());
         queue.note_empty(version);
         self.metrics.queue_deliveries.inc_by(deliveries.len() as u64);
+        self.traffic.record_delivery(deliveries.iter().map(|delivery| delivery.record.len()).sum());
         self.trace_deliveries(queue, &sampled);
         Ok(deliveries)
     }

@@ -1,5 +1,6 @@
 //! Queue groups by name, page by page. Only partitions know them, so all nodes that lead some are asked.
 
+use super::depth::Depth;
 use super::error::Error;
 use super::names::LETTERS_GROUP;
 use super::{QueueManager, stats};
@@ -115,6 +116,17 @@ impl QueueManager {
             lag = lag.zip(stats::total(&partitions)).map(|(sum, more)| sum + more);
         }
         Ok(lag)
+    }
+
+    /// The depth of each group in a partition that this node leads.
+    pub(crate) async fn depths_here(&self, shard: &Shard) -> Vec<(GroupId, Depth)> {
+        let mut depths = Vec::new();
+        for group in visible_groups(shard) {
+            if let Some(depth) = self.depth_here(shard, &group).await {
+                depths.push((group, depth));
+            }
+        }
+        depths
     }
 
     /// The groups of one partition that this node leads.

@@ -269,6 +269,8 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<queue::list::ListQueues>(queues).await;
 
     table.one_node::<PollEvents>(&*broker).await;
+    table.one_node::<crate::monitor::rates::GetTraffic>(&broker.monitor).await;
+    table.one_node::<crate::monitor::lag::GetLagReport>(&broker.monitor).await;
 
     table.one_node::<crate::repair::entry::FetchEntry>(&*broker.repairer).await;
     table.one_node::<crate::repair::rebuild::GetIntegrity>(&*broker.repairer).await;

@@ -29,6 +29,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.repair();
     samples.recovery();
     samples.schemas();
+    samples.monitor();
     samples.failure();
     assert_covers_all_requests(&samples.covered);
     let lines: Vec<String> =
@@ -471,6 +472,18 @@ impl Samples {
             PollEvents { after: Some(8), wait_ms: 10_000 },
             json!({"events": [event], "last": 9}),
         );
+    }
+
+    fn monitor(&mut self) {
+        use crate::monitor::{lag::GetLagReport, rates::GetTraffic};
+        let step = json!({"counts": [1.5, 20.0, 3.0, 40.0], "latencies": {"44": 2}});
+        self.add("Traffic", GetTraffic { age_ms: 700 }, [step]);
+        let queues = json!({"q": [4, {"secs": 2, "nanos": 0}]});
+        let report = json!({
+            "coordinators": {"1": [{"group": "g", "offsets": [[1024, 5]]}]},
+            "partitions": {"1024": {"leader": 2, "log_start": 3, "last_stable": 9, "queues": queues}},
+        });
+        self.add("LagReport", GetLagReport { shards: of([1, 1024]) }, report);
     }
 
     fn schemas(&mut self) {

@@ -1,0 +1,77 @@
+//! Cluster-wide views for dashboards that poll: status, traffic and the lag of all groups.
+//!
+//! A view needs no quorum and does not confirm leadership, so it wakes no idle shard and may be slightly stale. It omits
+//! the nodes that do not respond, and is cached briefly, so that its cost does not depend on the number of viewers.
+
+mod cache;
+pub(crate) mod lag;
+mod query;
+pub(crate) mod rates;
+mod status;
+
+pub use crate::traffic::STEP;
+pub use cache::MAX_AGE;
+pub use lag::{GroupLag, GroupLags};
+pub use query::{MissingNodes, NODE_TIMEOUT, NodeFailure};
+pub use rates::{Throughput, Traffic, TrafficPoint};
+pub use status::ClusterStatus;
+
+use crate::admin::{self, Admin};
+use crate::core::Core;
+use crate::forward::{Component, Handler, Peers};
+use crate::groups::GroupCoordinator;
+use crate::groups::lag::Times;
+use crate::queue::QueueManager;
+use cache::Cache;
+use parking_lot::Mutex;
+use std::ops::Deref;
+use std::sync::Arc;
+
+/// The requests between nodes that this component handles.
+pub(crate) const HANDLERS: &[Handler<Monitor>] =
+    &[Handler::of::<rates::GetTraffic>(), Handler::of::<lag::GetLagReport>()];
+
+pub(crate) struct Monitor {
+    admin: Arc<Admin>,
+    groups: Arc<GroupCoordinator>,
+    queues: Arc<QueueManager>,
+    status_cache: Cache<ClusterStatus>,
+    traffic_cache: Cache<Traffic>,
+    lag_cache: Cache<GroupLags>,
+    received_steps: Mutex<rates::ReceivedSteps>,
+    append_times: Times,
+}
+
+impl Monitor {
+    pub fn new(admin: Arc<Admin>, groups: Arc<GroupCoordinator>, queues: Arc<QueueManager>) -> Self {
+        Self {
+            admin,
+            groups,
+            queues,
+            status_cache: Cache::new(),
+            traffic_cache: Cache::new(),
+            lag_cache: Cache::new(),
+            received_steps: Mutex::default(),
+            append_times: Times::default(),
+        }
+    }
+}
+
+impl Deref for Monitor {
+    type Target = Core;
+
+    fn deref(&self) -> &Core {
+        &self.admin
+    }
+}
+
+impl Component for Monitor {
+    type Error = admin::Error;
+
+    fn peers(&self) -> &Peers {
+        &self.peers
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,50 @@
+//! Health, nodes and replica moves, from one round of requests.
+
+use super::Monitor;
+use super::query::query_nodes;
+use crate::admin::load::GetLoad;
+use crate::admin::partitions::states_from_reports;
+use crate::admin::reports::GetReport;
+use crate::admin::{Error, MoveList, NodeDescription};
+use crate::health::{self, Health};
+use flotilla_types::NodeId;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The maximum wait for an offline node to report that it is quarantined. A paused node causes this delay on every load.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The state of the cluster, as this node sees it.
+#[derive(Debug)]
+pub struct ClusterStatus {
+    /// The health checks.
+    pub health: Health,
+    /// An error if this node has no usable replica of the controller.
+    pub nodes: Result<Vec<NodeDescription>, Error>,
+    /// An error in the same case.
+    pub moves: Result<MoveList, Error>,
+}
+
+impl Monitor {
+    /// A metadata change, such as a cancelled move, invalidates the cached status.
+    pub async fn cluster_status(&self) -> Arc<ClusterStatus> {
+        self.status_cache.get(&*self.clock, self.routes().version.get(), self.load_status()).await
+    }
+
+    async fn load_status(&self) -> ClusterStatus {
+        let (admin, routes) = (&*self.admin, self.routes());
+        let offline: Vec<NodeId> =
+            routes.nodes.keys().copied().filter(|node| !self.is_online(*node)).collect();
+        let ((reports, _), (loads, _), out_of_service) = tokio::join!(
+            query_nodes::<GetReport>(self, admin, |_| GetReport { shards: None }),
+            query_nodes::<GetLoad>(self, admin, |_| GetLoad),
+            tokio::time::timeout(PROBE_TIMEOUT, self.peers.out_of_service(offline)),
+        );
+        let health = health::of_quarantined(admin).unwrap_or_else(|| {
+            let states = states_from_reports(&routes, routes.partitions().collect(), &reports);
+            health::evaluate(admin, &routes, &reports, &out_of_service.unwrap_or_default(), &states)
+        });
+        let nodes = admin.layout().and_then(|layout| admin.describe_nodes(&layout, &reports));
+        ClusterStatus { health, nodes, moves: admin.describe_moves(&loads) }
+    }
+}
