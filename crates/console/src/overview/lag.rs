@@ -1,0 +1,96 @@
+//! The groups that lag most.
+
+use super::guidance;
+use crate::ui::{self, Column, Tone};
+use crate::url::Url;
+use flotilla_broker::monitor::{GroupLag, GroupLags};
+use flotilla_types::format::elapsed;
+use flotilla_types::plural::counted;
+use maud::{Markup, Render, html};
+use std::cmp::Reverse;
+
+pub(super) const TITLE: &str = "Lagging groups";
+const GROUPS_SHOWN: usize = 10;
+const TOPICS_SHOWN: usize = 2;
+const COLUMNS: [Column; 5] = [
+    Column::text("Group"),
+    Column::number("Records"),
+    Column::number("Time"),
+    Column::text("Type"),
+    Column::text("Topics"),
+];
+
+pub(super) const ORDER: &str = "lag";
+pub(super) const ORDERS: [(&str, Order); 2] = [("records", Order::Records), ("time", Order::Time)];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Order {
+    Records,
+    Time,
+}
+
+pub(super) fn panel(lags: &GroupLags, order: Order, url: &Url) -> Markup {
+    let mut lagging: Vec<&GroupLag> =
+        lags.groups.iter().filter(|lag| lag.records > 0 || lag.is_partial).collect();
+    match order {
+        Order::Records => lagging.sort_by_key(|lag| Reverse((lag.records, lag.age))),
+        Order::Time => lagging.sort_by_key(|lag| Reverse((lag.age, lag.records))),
+    }
+    let shown = &lagging[..lagging.len().min(GROUPS_SHOWN)];
+    let most = shown.iter().map(|lag| lag.records).max().unwrap_or(0);
+    let body = html! {
+        @if lags.is_partial {
+            (guidance::incomplete(&lags.missing, "Some partitions or coordinators were not reported, so groups may be missing."))
+        }
+        @if !shown.is_empty() {
+            (ui::table(TITLE, &COLUMNS, html! { @for lag in shown { (row(lag, most)) } }))
+        } @else if !lags.groups.is_empty() {
+            p.muted { "No lag in " (counted(lags.groups.len(), "group")) "." }
+        } @else if !lags.is_partial {
+            (ui::empty("No groups", "Consumer groups and queue groups appear here if you may describe them."))
+        }
+    };
+    let mut panel = ui::panel(TITLE, body).footer(ui::command("flotilla group lag"));
+    if lagging.len() > shown.len() {
+        panel = panel.note(format!("Top {} of {}", shown.len(), lagging.len()));
+    }
+    if shown.len() > 1 {
+        let links = ORDERS.map(|(name, value)| {
+            let label = if value == Order::Records { "By records" } else { "By time" };
+            (label, url.clone().with(ORDER, name).to_string(), value == order)
+        });
+        panel = panel.actions(ui::segments("Order of groups", &links));
+    }
+    panel.render()
+}
+
+/// A count that may be a lower bound. A lower bound of zero is shown as unknown.
+pub(super) fn count(value: u64, is_lower_bound: bool) -> Markup {
+    match (value, is_lower_bound) {
+        (0, true) => ui::missing(),
+        _ => html! { @if is_lower_bound { "≥ " } (ui::number(value)) },
+    }
+}
+
+fn row(lag: &GroupLag, most: u64) -> Markup {
+    let kind = if lag.is_queue { "queue" } else { "consumer" };
+    let topics: Vec<&str> = lag.topics.iter().take(TOPICS_SHOWN).map(|topic| topic.as_str()).collect();
+    let share = lag.records as f64 / most as f64;
+    html! {
+        tr data-key={ (kind) " " (ui::plain(lag.group.as_str())) } {
+            th scope="row" { (ui::text(lag.group.as_str())) }
+            td.number.lag { (ui::meter("Share of the largest lag", share, Tone::Neutral, count(lag.records, lag.is_partial))) }
+            td.number {
+                @if let Some(age) = lag.age {
+                    @if lag.is_partial { "≥ " }
+                    (elapsed(age.as_nanos() as i128))
+                } @else { (ui::missing()) }
+            }
+            td { (ui::tag(kind)) }
+            td.wrap.muted {
+                @if topics.is_empty() { (ui::missing()) } @else { (topics.join(", ")) }
+                @if lag.topics.len() > TOPICS_SHOWN { " and " (lag.topics.len() - TOPICS_SHOWN) " more" }
+            }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The members of the cluster with their state and load.
+
+use crate::error::Error;
+use crate::ui::{self, Column, Tone};
+use flotilla_broker::admin::{self, ControllerRole, NodeDescription, NodeStatus};
+use flotilla_types::NodeId;
+use flotilla_types::format::size;
+use maud::{Markup, Render, html};
+
+/// The used share of a disk from which its meter is highlighted.
+const DISK_WARNING: f64 = 0.85;
+const COLUMNS: [Column; 9] = [
+    Column::text("Node"),
+    Column::text("State"),
+    Column::text("Address"),
+    Column::text("Version"),
+    Column::text("Rack"),
+    Column::number("Leaders"),
+    Column::number("Replicas"),
+    Column::number("Data"),
+    Column::text("Disk"),
+];
+
+pub(super) fn panel(nodes: Result<&[NodeDescription], &admin::Error>, own: NodeId) -> Markup {
+    let body = match nodes {
+        Ok(nodes) => {
+            let members = nodes.iter().filter(|node| node.controller.is_some());
+            ui::table("Nodes", &COLUMNS, html! { @for node in members { (row(node, own)) } })
+        }
+        Err(error) => Error::from(error.clone()).render(),
+    };
+    ui::panel("Nodes", body).footer(ui::command("flotilla cluster nodes")).render()
+}
+
+fn row(node: &NodeDescription, own: NodeId) -> Markup {
+    let optional = |text: &str| if text.is_empty() { ui::missing() } else { ui::text(text) };
+    let has_responded = node.disk.is_some();
+    html! {
+        tr data-key=(node.node.get()) {
+            th scope="row" {
+                span.inline {
+                    (node.node.get())
+                    @if node.controller == Some(ControllerRole::Leader) { (ui::tag("controller")) }
+                    @if node.node == own { (ui::tag("this node")) }
+                }
+            }
+            td { span.inline { (state(node)) } }
+            td.muted { (optional(&node.client)) }
+            td { (optional(&node.version)) }
+            td { (optional(&node.rack)) }
+            td.number { @if has_responded { (ui::number(node.leaders)) } @else { (ui::missing()) } }
+            td.number { (ui::number(node.replicas)) }
+            td.number { @if has_responded { (size(node.bytes)) } @else { (ui::missing()) } }
+            td { (disk(node)) }
+        }
+    }
+}
+
+fn state(node: &NodeDescription) -> Markup {
+    let (tone, connection) = match (node.is_online, node.disk) {
+        (true, Some(_)) => (Tone::Good, "Online"),
+        (true, None) => (Tone::Warning, "Not responding"),
+        (false, _) => (Tone::Danger, "Offline"),
+    };
+    let phase = match node.status {
+        NodeStatus::Active | NodeStatus::Approved | NodeStatus::Removed => None,
+        NodeStatus::Healing => Some("Healing"),
+        NodeStatus::Draining => Some("Draining"),
+        NodeStatus::Drained => Some("Drained"),
+        NodeStatus::Removing => Some("Removing"),
+    };
+    html! { (ui::badge(tone, connection)) @if let Some(phase) = phase { (ui::badge(Tone::Info, phase)) } }
+}
+
+fn disk(node: &NodeDescription) -> Markup {
+    let Some((free, total @ 1..)) = node.disk else { return ui::missing() };
+    let used = 1.0 - free as f64 / total as f64;
+    let tone = if used >= DISK_WARNING { Tone::Warning } else { Tone::Neutral };
+    ui::meter(&format!("Disk usage of node {}", node.node), used, tone, format!("{} free", size(free)))
+}
