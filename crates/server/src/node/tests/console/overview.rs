@@ -56,7 +56,7 @@ async fn until_shown(browser: &mut Browser, parts: &[&str]) -> String {
     panic!("{parts:?} are not all in {text}");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_cluster_shows_first_steps() {
     let site = Site::start().await;
     let parts = [
@@ -69,7 +69,7 @@ async fn an_empty_cluster_shows_first_steps() {
     site.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_used_cluster_shows_its_lag_and_keeps_the_view_in_the_url() {
     let site = site_with_lag().await;
     let mut browser = site.admin().await;
@@ -86,7 +86,7 @@ async fn a_used_cluster_shows_its_lag_and_keeps_the_view_in_the_url() {
     site.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restricted_user_sees_only_permitted_groups_and_causes_no_log_lines() {
     let site = site_with_lag().await;
     site.grant("auditor", ("describe", "group:billing")).await;
