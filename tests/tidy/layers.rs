@@ -15,7 +15,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("machine", &["types"]),
     ("raft", &["machine", "store", "types"]),
     ("broker", &["raft", "machine", "store", "filter", "schema", "types"]),
-    ("server", &["broker", "raft", "filter", "otlp", "proto", "tls", "types", "http-client"]),
+    ("console", &["broker", "types"]),
+    ("server", &["console", "broker", "raft", "filter", "otlp", "proto", "tls", "types", "http-client"]),
     ("client", &["filter", "otlp", "proto", "tls", "types"]),
     ("cli", &["client", "schema", "tls", "types", "http-client"]),
 ];

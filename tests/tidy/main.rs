@@ -15,6 +15,7 @@ mod kubernetes;
 mod layers;
 mod links;
 mod manual;
+mod markup;
 mod metrics;
 mod mutants;
 mod names;
@@ -52,6 +53,11 @@ fn the_listener_and_authentication_depend_on_no_protocol() {
 #[test]
 fn no_test_asserts_an_upper_bound_on_real_time() {
     holds(elapsed::check);
+}
+
+#[test]
+fn the_console_escapes_all_text() {
+    holds(markup::check);
 }
 
 #[test]

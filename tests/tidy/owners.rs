@@ -18,8 +18,12 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("config", &["server"]),
     ("clap", &["server", "cli"]),
     ("axum", &["server"]),
-    ("tokio", &["otlp", "tls", "http-client", "store", "raft", "broker", "server", "client", "cli"]),
-    ("tracing", &["otlp", "tls", "store", "raft", "broker", "server", "client", "cli"]),
+    ("maud", &["console"]),
+    (
+        "tokio",
+        &["otlp", "tls", "http-client", "store", "raft", "broker", "console", "server", "client", "cli"],
+    ),
+    ("tracing", &["otlp", "tls", "store", "raft", "broker", "console", "server", "client", "cli"]),
 ];
 
 /// Names each dependency outside its owners.

@@ -1,9 +1,11 @@
 //! Errors with an HTTP status, a reason and a remedy.
 
+use crate::ui::{self, Tone};
 use flotilla_types::error::Describe;
 use flotilla_types::text::abbreviate;
 use flotilla_types::{Action, Failure, Reason};
 use http::StatusCode;
+use maud::{Markup, Render, html};
 
 const MESSAGE_MAX_BYTES: usize = 2048;
 
@@ -24,7 +26,9 @@ impl Error {
             Reason::Unauthenticated => StatusCode::UNAUTHORIZED,
             Reason::PermissionDenied => StatusCode::FORBIDDEN,
             Reason::NotFound | Reason::UnknownTopicOrPartition => StatusCode::NOT_FOUND,
-            Reason::InvalidArgument | Reason::InvalidRecord | Reason::BatchTooLarge => StatusCode::BAD_REQUEST,
+            Reason::InvalidArgument | Reason::InvalidRecord | Reason::BatchTooLarge => {
+                StatusCode::BAD_REQUEST
+            }
             _ if failure.action == Action::Fail => StatusCode::CONFLICT,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
@@ -72,9 +76,18 @@ impl Error {
             StatusCode::FORBIDDEN => "An administrator can grant this permission.",
             StatusCode::NOT_FOUND => "Check the address. The resource may have been deleted.",
             StatusCode::CONFLICT => "Resolve the cause, then try again.",
-            StatusCode::SERVICE_UNAVAILABLE => "Try again. If the error persists, check the cluster's health.",
+            StatusCode::SERVICE_UNAVAILABLE => {
+                "Try again. If the error persists, check the cluster's health."
+            }
             _ => "Correct the input and try again.",
         })
+    }
+}
+
+impl Render for Error {
+    fn render(&self) -> Markup {
+        let body = html! { p { (ui::text(&self.failure.message)) } p { (self.remedy()) } };
+        ui::notice(Tone::Danger, self.title(), body)
     }
 }
 

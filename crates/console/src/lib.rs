@@ -1,1 +1,34 @@
-//! The web console.
+//! The web console: HTML pages that a node renders by calling the broker with the user's permissions.
+//!
+//! The server passes each request to [`Console::respond`], together with a [`Transport`]. Start reading at `exchange`.
+//! `sections` lists the routes, `action` implements all changes to the cluster, and `ui` has the components.
+//!
+//! The console runs no task and no timer between requests.
+
+mod action;
+mod assets;
+mod audit;
+mod cancel_move;
+mod cookies;
+mod error;
+mod exchange;
+mod overview;
+mod pages;
+mod params;
+mod request;
+mod response;
+mod route;
+mod sections;
+mod state;
+mod store;
+mod transport;
+mod ui;
+mod url;
+mod wire;
+
+pub use error::Error;
+pub use route::Route;
+pub use sections::routes;
+pub use state::{Console, Settings};
+pub use transport::Transport;
+pub use url::HOME;

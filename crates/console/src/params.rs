@@ -10,16 +10,17 @@ const PARAMS_MAX: usize = 256;
 
 /// Decoded parameters with unique names. It has no `Debug`, because the sign-in form contains a token.
 #[derive(Clone, Default)]
-pub struct Params(Vec<(String, String)>);
+pub(crate) struct Params(Vec<(String, String)>);
 
 impl Params {
     /// Adds the parameters of a query or body in the format `application/x-www-form-urlencoded`.
-    pub(crate) fn decode(mut self, encoded: &[u8]) -> Result<Self, Error> {
+    pub fn decode(mut self, encoded: &[u8]) -> Result<Self, Error> {
         for pair in encoded.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty()) {
             let mut parts = pair.splitn(2, |byte| *byte == b'=');
             let mut next = || decode_text(parts.next().unwrap_or_default());
             let name = next().ok_or_else(|| Error::invalid("a parameter name is not valid UTF-8"))?;
-            let value = next().ok_or_else(|| Error::invalid(format!("parameter {name} is not valid UTF-8")))?;
+            let value =
+                next().ok_or_else(|| Error::invalid(format!("parameter {name} is not valid UTF-8")))?;
             if self.0.iter().any(|(other, _)| *other == name) {
                 return Err(Error::invalid(format!("parameter {name} is specified more than once")));
             }
@@ -37,15 +38,19 @@ impl Params {
         (!value.is_empty()).then_some(value.as_str())
     }
 
-    /// Parses a parameter that may be missing.
-    pub fn optional<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, Error> {
-        let Some(text) = self.text(name) else { return Ok(None) };
-        text.parse().map(Some).map_err(|error| invalid(name, text, error))
-    }
-
     /// Parses a parameter that must be present.
     pub fn required<T: FromStr<Err: Display>>(&self, name: &str) -> Result<T, Error> {
-        self.optional(name)?.ok_or_else(|| Error::invalid(format!("{name} is required")))
+        self.required_with(name, str::parse::<T>)
+    }
+
+    /// Like [`Params::required`], for a type without `FromStr`.
+    pub fn required_with<T, E: Display>(
+        &self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<T, Error> {
+        let text = self.text(name).ok_or_else(|| Error::invalid(format!("{name} is required")))?;
+        parse(text).map_err(|error| invalid(name, text, error))
     }
 
     /// Selects one of `choices` by its name. The first is the default.
@@ -58,7 +63,7 @@ impl Params {
     }
 
     /// A URL with these parameters as its query.
-    pub(crate) fn to_url(&self, path: &'static str) -> Url {
+    pub fn to_url(&self, path: &'static str) -> Url {
         self.0.iter().fold(Url::new(path), |url, (name, value)| url.with(name, value))
     }
 }

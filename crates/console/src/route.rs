@@ -5,6 +5,7 @@ use crate::assets::Asset;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
+use crate::ui::Icon;
 use futures::future::BoxFuture;
 
 type Handler<T> = for<'a> fn(&'a Request) -> BoxFuture<'a, Result<T, Error>>;
@@ -12,7 +13,9 @@ type Handler<T> = for<'a> fn(&'a Request) -> BoxFuture<'a, Result<T, Error>>;
 /// A group of pages with an entry in the navigation.
 pub(crate) struct Section {
     pub label: &'static str,
-    pub icon: &'static str,
+    pub icon: Icon,
+    /// Pressing `g` and then this key opens the section.
+    pub key: char,
     /// The navigation links to the first route.
     pub routes: &'static [Route],
 }
@@ -32,7 +35,6 @@ pub(crate) enum Endpoint {
     SignInForm,
     SignIn,
     SignOut,
-    Theme,
 }
 
 impl Route {
@@ -55,7 +57,7 @@ impl Route {
     pub fn method(&self) -> &'static str {
         match self.endpoint {
             Endpoint::View(_) | Endpoint::Asset(_) | Endpoint::SignInForm => "GET",
-            Endpoint::Action(_) | Endpoint::SignIn | Endpoint::SignOut | Endpoint::Theme => "POST",
+            Endpoint::Action(_) | Endpoint::SignIn | Endpoint::SignOut => "POST",
         }
     }
 

@@ -10,13 +10,12 @@ use std::fmt::{self, Display};
 pub const HOME: &str = "/console/";
 pub(crate) const SIGN_IN: &str = "/console/sign-in";
 pub(crate) const SIGN_OUT: &str = "/console/sign-out";
-pub(crate) const THEME: &str = "/console/theme";
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// A path of the console and a query. It cannot refer to another site.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Url {
+pub(crate) struct Url {
     path: &'static str,
     query: Vec<(String, String)>,
 }
@@ -58,6 +57,6 @@ impl maud::Render for Url {
     }
 }
 
-pub(crate) fn encode(text: &str) -> impl Display {
+fn encode(text: &str) -> impl Display {
     utf8_percent_encode(text, RESERVED)
 }

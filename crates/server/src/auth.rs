@@ -90,6 +90,13 @@ impl Authenticator {
         Ok(caller)
     }
 
+    /// Authenticates a request, and throttles it while the caller exceeds its request quota.
+    pub async fn admit(&self, credentials: Credentials<'_>, call: &str) -> Result<Caller, Denied> {
+        let caller = self.authenticate(credentials, call).await?;
+        self.broker.admit_request(&caller.principal, || self.revalidate(credentials)).await?;
+        Ok(caller)
+    }
+
     /// Checks credentials again after a delay, in which they may have expired or been revoked. Records nothing.
     pub fn revalidate(&self, credentials: Credentials<'_>) -> Result<(), Denied> {
         self.identify(credentials).map(drop).map_err(|refused| refused.denied)

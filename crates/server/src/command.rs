@@ -210,7 +210,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
             }
         };
         if arguments.dev {
-            announce(&node, scheme, &config.data_dir);
+            announce(&node, scheme, &config);
         }
         let ended = tokio::select! {
             name = signals.next() => Ok(name),
@@ -236,15 +236,19 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
     }
 }
 
-fn announce(node: &Node, scheme: &str, data: &std::path::Path) {
+fn announce(node: &Node, scheme: &str, config: &Config) {
     let addresses = &node.addresses;
     let web = addresses.web.map(|at| format!("  web      {scheme}://{at}\n")).unwrap_or_default();
+    let console = addresses.web.filter(|_| config.listen.console);
+    let console = console
+        .map(|at| format!("  console  {scheme}://{at}{}\n", flotilla_console::HOME))
+        .unwrap_or_default();
     let text = format!(
         "flotilla node 1, for development: one node, replication factor 1\n  \
-         clients  {}\n  http     {scheme}://{}\n{web}  data     {}\n",
+         clients  {}\n  http     {scheme}://{}\n{web}{console}  data     {}\n",
         addresses.client,
         addresses.http,
-        data.display()
+        config.data_dir.display()
     );
     // If the output is closed, the node serves all the same.
     std::io::stdout().write_all(text.as_bytes()).ok();

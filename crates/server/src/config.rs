@@ -102,10 +102,12 @@ pub struct Listen {
     pub peer: String,
     /// Liveness, readiness and metrics. Default `127.0.0.1:7601`.
     pub http: String,
-    /// The schema registry's REST API. Default empty: disabled.
+    /// The web console and the schema registry's REST API. Default empty: disabled.
     pub web: String,
     /// Host names that requests to `web` may use, in addition to the node's own. Default empty.
     pub web_hosts: Vec<String>,
+    /// Whether `web` serves the console. Default true.
+    pub console: bool,
     /// Whether other machines may reach a new node that does not ask who they are. Default false: it is not made.
     pub insecure: bool,
 }
@@ -337,6 +339,7 @@ impl Default for Listen {
             http: at(7601),
             web: String::new(),
             web_hosts: Vec::new(),
+            console: true,
             insecure: false,
         }
     }

@@ -95,7 +95,6 @@ pub fn routes(
     health: HealthReporter,
 ) -> Result<Routes, tonic_reflection::server::Error> {
     let decode = api.limits.decode_bytes();
-    let broker = Arc::clone(&api.broker);
     let ids = (Arc::<str>::from(api.broker.cluster().to_string()), api.broker.node());
     let reflection = || {
         tonic_reflection::server::Builder::configure()
@@ -120,8 +119,7 @@ pub fn routes(
     let router = match authenticator {
         None => routes.into_axum_router(),
         Some(authenticator) => {
-            let layer =
-                axum::middleware::from_fn_with_state((authenticator, broker), authentication::authenticate);
+            let layer = axum::middleware::from_fn_with_state(authenticator, authentication::authenticate);
             routes.into_axum_router().layer(layer)
         }
     };

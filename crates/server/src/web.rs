@@ -1,11 +1,12 @@
-//! The web port, which serves Confluent's Schema Registry REST API.
+//! The web port, which serves the web [`console`] and Confluent's Schema Registry REST API.
 //!
-//! A request passes through [`protocol`] (HTTP/1.1 and timeouts), [`browser`] (host and origin checks), [`authentication`]
+//! A REST request passes through [`protocol`] (HTTP/1.1 and timeouts), [`browser`] (host and origin checks), [`authentication`]
 //! and [`registry`]. The broker authorizes and audits it, as it does for gRPC.
 
 mod authentication;
 mod body;
 mod browser;
+mod console;
 mod error;
 mod observation;
 mod protocol;

@@ -89,6 +89,7 @@ mod groups;
 mod monitor;
 mod node;
 mod queues;
+mod readiness;
 mod records;
 mod repair;
 mod schemas;

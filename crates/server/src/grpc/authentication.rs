@@ -3,24 +3,23 @@
 //! It runs before any service, so it also covers reflection and methods that this version does not implement.
 
 use super::status;
-use crate::auth::{Authenticator, Bearer, Caller, Credentials};
+use crate::auth::{Authenticator, Bearer, Credentials};
 use crate::listener::Client;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use flotilla_broker::{Broker, Denied};
+use flotilla_broker::Denied;
 use flotilla_types::Failure;
 use flotilla_types::error::Describe;
-use http::request::Parts;
 use http::{HeaderMap, header};
 use std::sync::Arc;
 
 /// Load balancers call the health service without credentials. It reveals only whether the node is serving.
 const HEALTH: &str = "/grpc.health.v1.Health/";
 
-/// Adds the [`Caller`] to the request's extensions, or responds with the error.
+/// Adds the [`crate::auth::Caller`] to the request's extensions, or responds with the error.
 pub(super) async fn authenticate(
-    State((authenticator, broker)): State<(Authenticator, Arc<Broker>)>,
+    State(authenticator): State<Authenticator>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -28,7 +27,9 @@ pub(super) async fn authenticate(
         return next.run(request).await;
     }
     let (mut head, body) = request.into_parts();
-    let admitted = admit(&authenticator, &broker, &head).await;
+    let client = head.extensions.get::<Arc<Client>>().expect("the transport adds it to every request");
+    let credentials = Credentials { bearer: bearer(&head.headers), client };
+    let admitted = authenticator.admit(credentials, head.uri.path()).await;
     match admitted {
         Ok(caller) => {
             head.extensions.insert(caller);
@@ -39,15 +40,6 @@ pub(super) async fn authenticate(
             response.map(axum::body::Body::new).into_response()
         }
     }
-}
-
-/// Authenticates a request, and throttles it while the caller exceeds its request quota.
-async fn admit(authenticator: &Authenticator, broker: &Broker, head: &Parts) -> Result<Caller, Denied> {
-    let client = head.extensions.get::<Arc<Client>>().expect("the transport adds it to every request");
-    let credentials = Credentials { bearer: bearer(&head.headers), client };
-    let caller = authenticator.authenticate(credentials, head.uri.path()).await?;
-    broker.admit_request(&caller.principal, || authenticator.revalidate(credentials)).await?;
-    Ok(caller)
 }
 
 /// Describes a denial. For malformed credentials, the message names the expected header.

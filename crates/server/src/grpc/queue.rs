@@ -9,7 +9,7 @@ use crate::grpc::call::Changes;
 use crate::grpc::size;
 use crate::shutdown::Phase;
 use flotilla_broker::Context;
-use flotilla_broker::queue::{Error, LetterPage, LetterRun, SETTLEMENTS_MAX, Settlement};
+use flotilla_broker::queue::{Error, LetterPage, LetterRun, Settlement, check_settlement_count};
 use flotilla_proto::convert::{Invalid, errors};
 use flotilla_proto::v1;
 use flotilla_proto::v1::queue_server::Queue;
@@ -125,13 +125,7 @@ impl Api {
         settlements: Vec<WireSettlement>,
     ) -> Result<v1::SettleResponse, Error> {
         // Invalid settlements count too, because each gets a result.
-        if settlements.len() > SETTLEMENTS_MAX {
-            return Err(Error::invalid(
-                "settlements",
-                settlements.len(),
-                format!("at most {SETTLEMENTS_MAX}"),
-            ));
-        }
+        check_settlement_count(settlements.len())?;
         let ids: Vec<_> = settlements.iter().map(|settlement| settlement.delivery_id.clone()).collect();
         let read: Vec<_> = settlements.into_iter().map(wire::settlement).collect();
         let sound: Vec<Settlement> = read.iter().filter_map(|read| read.clone().ok()).collect();

@@ -29,4 +29,9 @@ impl Client {
     pub fn mark_authenticated(&self) {
         self.unauthenticated.release();
     }
+
+    /// Whether any request on the connection has authenticated.
+    pub fn is_authenticated(&self) -> bool {
+        self.unauthenticated.is_released()
+    }
 }

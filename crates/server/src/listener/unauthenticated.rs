@@ -41,6 +41,10 @@ impl AddressLimit {
 }
 
 impl Unauthenticated {
+    pub fn is_released(&self) -> bool {
+        self.is_released.load(Ordering::Relaxed)
+    }
+
     /// Stops counting the connection. Idempotent.
     pub fn release(&self) {
         if self.is_released.swap(true, Ordering::Relaxed) {

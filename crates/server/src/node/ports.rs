@@ -15,7 +15,7 @@ pub struct Addresses {
     pub peer: SocketAddr,
     /// Health and metrics.
     pub http: SocketAddr,
-    /// The schema registry's REST API, if it is enabled.
+    /// The console and the schema registry's REST API, if the port is enabled.
     pub web: Option<SocketAddr>,
 }
 
@@ -100,7 +100,7 @@ pub(super) fn security_summary(config: &Config, at: &Addresses) -> String {
     format!("{authentication}{scope}; TLS is {tls}")
 }
 
-fn is_loopback(address: SocketAddr) -> bool {
+pub(super) fn is_loopback(address: SocketAddr) -> bool {
     address.ip().to_canonical().is_loopback()
 }
 

@@ -16,9 +16,11 @@ use crate::shutdown::{Phase, Phases};
 use crate::telemetry::export;
 use crate::web;
 use flotilla_broker::{Broker, NodeSpec};
+use flotilla_console::Console;
 use flotilla_otlp::Outgoing;
 use flotilla_tls::Port;
 use prometheus_client::registry::Registry;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -131,7 +133,7 @@ pub(super) async fn serve_clients(
     Ok(())
 }
 
-/// Serves the schema registry's REST API.
+/// Serves the console and the schema registry's REST API.
 pub(super) fn serve_web(
     context: &Context,
     socket: std::net::TcpListener,
@@ -148,9 +150,11 @@ pub(super) fn serve_web(
         ends_with_certificate: ports::authenticates_clients(config),
         ..listener::Settings::client(&config.limits)
     };
+    let address = socket.local_addr().map_err(StartError::system)?;
     let service = web::Service {
         broker: Arc::clone(broker),
         authenticator,
+        console: config.listen.console.then(|| create_console(context, broker, address)),
         identity: context.identity(Port::Web),
         hosts: config.web_hosts(),
         limits: config.limits.clone(),
@@ -165,6 +169,24 @@ pub(super) fn serve_web(
         }
     });
     Ok(())
+}
+
+fn create_console(context: &Context, broker: &Arc<Broker>, address: SocketAddr) -> Console {
+    let (config, is_local) = (&context.config, ports::is_loopback(address));
+    if !is_local && !ports::authenticates_clients(config) {
+        tracing::warn!(
+            web = %address,
+            "other hosts can read the cluster's data in the web console without authentication; set auth.mode = \
+             \"required\" or listen.console = false"
+        );
+    }
+    let settings = flotilla_console::Settings {
+        accepts_tokens: config.auth.mode != AuthMode::Off,
+        allows_anonymous_actions: is_local,
+        port: address.port(),
+        deadline: config.limits.deadline,
+    };
+    Console::new(Arc::clone(broker), Arc::clone(&context.clock), settings)
 }
 
 /// Closes connections until the node has metadata, because a new store would report that topics and tokens do not exist.

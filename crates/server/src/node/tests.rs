@@ -19,6 +19,7 @@ use tonic_types::StatusExt;
 mod access;
 mod addresses;
 mod cluster_id;
+mod console;
 mod consume;
 mod exposed;
 mod groups;

@@ -4,14 +4,12 @@ use super::error::{Code, Error};
 use crate::auth::{Authenticator, Bearer, Caller, Credentials};
 use crate::listener::Client;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use flotilla_broker::{Broker, Denied};
+use flotilla_broker::Denied;
 use flotilla_types::error::Describe;
 use http::{HeaderMap, HeaderValue, header};
 
-/// Authenticates a request, and throttles it while the caller exceeds its request quota.
-pub(super) async fn admit(
+pub(super) async fn authenticate(
     authenticator: &Authenticator,
-    broker: &Broker,
     headers: &HeaderMap,
     client: &Client,
     call: &str,
@@ -22,13 +20,7 @@ pub(super) async fn admit(
         [Some(token)] => Bearer::Token(token),
         _ => Bearer::Malformed,
     };
-    let credentials = Credentials { bearer, client };
-    let caller = authenticator.authenticate(credentials, call).await.map_err(refusal)?;
-    broker
-        .admit_request(&caller.principal, || authenticator.revalidate(credentials))
-        .await
-        .map_err(refusal)?;
-    Ok(caller)
+    authenticator.admit(Credentials { bearer, client }, call).await.map_err(refusal)
 }
 
 /// The bearer token or the Basic password. The user name is ignored, because the token identifies the principal.

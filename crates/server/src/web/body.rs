@@ -8,12 +8,17 @@ use std::pin::Pin;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Four times the largest schema, which leaves room for JSON escapes and references.
-const BODY_MAX_BYTES: usize = 1 << 20;
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(super) async fn read(body: &mut Incoming, limit: Duration) -> Result<Vec<u8>, Error> {
-    timeout(limit, collect(body)).await.unwrap_or_else(|_| {
+#[derive(Clone, Copy)]
+pub(super) struct SizeLimit {
+    pub max_bytes: usize,
+    /// The end of the error message.
+    pub remedy: &'static str,
+}
+
+pub(super) async fn read(body: &mut Incoming, size: SizeLimit, limit: Duration) -> Result<Vec<u8>, Error> {
+    timeout(limit, collect(body, size)).await.unwrap_or_else(|_| {
         let limit = flotilla_types::duration::format(limit);
         Err(Error::new(
             Code::SlowRequest,
@@ -27,14 +32,12 @@ pub(super) async fn discard(body: &mut Incoming) {
     timeout(DISCARD_TIMEOUT, async { while let Some(Ok(_)) = next_chunk(body).await {} }).await.ok();
 }
 
-async fn collect(body: &mut Incoming) -> Result<Vec<u8>, Error> {
+async fn collect(body: &mut Incoming, SizeLimit { max_bytes, remedy }: SizeLimit) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     loop {
         let size = body.size_hint().lower().saturating_add(bytes.len() as u64);
-        if size > BODY_MAX_BYTES as u64 {
-            let message = format!(
-                "the request body has at least {size} bytes, limit {BODY_MAX_BYTES}; move parts of the schema into references"
-            );
+        if size > max_bytes as u64 {
+            let message = format!("the request body has at least {size} bytes, limit {max_bytes}; {remedy}");
             return Err(Error::new(Code::TooLarge, message));
         }
         match next_chunk(body).await {

@@ -4,28 +4,48 @@ use super::error::{Code, Error};
 use axum::response::Response;
 use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderValue, header};
+use http::{HeaderValue, Method, header};
 use std::net::IpAddr;
 
 /// Requires a known host, and the same origin for a change. A request without these headers is not from a browser.
 pub(super) fn check(head: &Parts, hosts: &[String]) -> Result<(), Error> {
-    let text = |name: &str| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    if let Some(host) = text("host")
+    check_host(head, hosts)?;
+    let is_direct =
+        matches!((text(head, "sec-fetch-site"), text(head, "origin")), (Some("none"), _) | (None, None));
+    if head.method.is_safe() || is_direct || is_same_origin(head) {
+        return Ok(());
+    }
+    Err(Error::new(Code::Forbidden, "cross-origin requests are not allowed"))
+}
+
+pub(super) fn check_host(head: &Parts, hosts: &[String]) -> Result<(), Error> {
+    if let Some(host) = text(head, "host")
         && !is_known(host, hosts)
     {
         let message =
             format!("host {host:.260} is not a known name of this node; add the name to listen.web_hosts");
         return Err(Error::new(Code::UnknownHost, message));
     }
-    let is_same_origin = match (text("sec-fetch-site"), text("origin")) {
-        (Some(site), _) => matches!(site, "same-origin" | "none"),
-        (None, Some(origin)) => origin.split_once("://").is_some_and(|(_, host)| Some(host) == text("host")),
-        (None, None) => true,
-    };
-    if !is_same_origin && !head.method.is_safe() {
-        return Err(Error::new(Code::Forbidden, "cross-origin requests are not allowed"));
-    }
     Ok(())
+}
+
+/// Whether a browser reports that a page of this origin made the request.
+pub(super) fn is_same_origin(head: &Parts) -> bool {
+    match (text(head, "sec-fetch-site"), text(head, "origin")) {
+        (Some(site), _) => site == "same-origin",
+        (None, Some(origin)) => {
+            origin.split_once("://").is_some_and(|(_, host)| Some(host) == text(head, "host"))
+        }
+        (None, None) => false,
+    }
+}
+
+/// Whether a browser loads the URL as a page. `Accept` does not show this, because Java's default includes `text/html`.
+/// Browsers send `Sec-Fetch-Mode` only over TLS or to loopback.
+pub(super) fn is_navigation(head: &Parts) -> bool {
+    head.method == Method::GET
+        && (text(head, "sec-fetch-mode") == Some("navigate")
+            || text(head, "upgrade-insecure-requests") == Some("1"))
 }
 
 /// Adds the headers that restrict what a browser does with a response.
@@ -38,6 +58,10 @@ pub(super) fn protect(mut response: Response) -> Response {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     response
+}
+
+fn text<'a>(head: &'a Parts, name: &str) -> Option<&'a str> {
+    head.headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
 /// An IP address cannot be rebound, and the port may be mapped, so neither is compared.

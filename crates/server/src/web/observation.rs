@@ -1,13 +1,12 @@
 //! The span, metrics and log line of a request. Sampling is the same as for a gRPC call.
 
-use super::error::Error;
 use crate::listener::Client;
 use crate::metrics::{CallLabel, ErrorLabels, Metrics};
 use flotilla_broker::exemplar::Exemplar;
 use flotilla_broker::{Traced, sample_completed, traced_now};
 use flotilla_types::trace::{Carried, Span, SpanKind, TRACEPARENT, TraceContext, Tracer};
-use flotilla_types::{Clock, Monotonic};
-use http::HeaderMap;
+use flotilla_types::{Clock, Failure, Monotonic};
+use http::{HeaderMap, StatusCode};
 use std::sync::Arc;
 
 pub(super) struct Observation<'a> {
@@ -42,34 +41,37 @@ impl<'a> Observation<'a> {
         self.route.unwrap_or("HTTP")
     }
 
-    pub fn finish(self, metrics: &Metrics, client: &Client, error: Option<&Error>) {
+    pub fn finish(self, metrics: &Metrics, client: &Client, status: StatusCode, failure: Option<&Failure>) {
         let (call, now) = (self.name(), self.clock.monotonic());
         let exemplar = self.trace.as_ref().map(|trace| Exemplar::now(trace.context().trace, self.clock));
         metrics.call_seconds.get_or_create(&CallLabel { call }).note(now.since(self.started), exemplar);
-        let trace = self.record_span(now, error);
-        if let Some(Error { failure, .. }) = error {
+        let trace = self.record_span(now, status, failure);
+        if let Some(failure) = failure {
             metrics.call_errors.get_or_create(&ErrorLabels { call, reason: failure.reason.name() }).inc();
             traced_now(trace, || tracing::debug!(call, client = %client.address, "{failure}"));
         }
     }
 
-    fn record_span(&self, now: Monotonic, error: Option<&Error>) -> Option<Arc<Traced>> {
+    fn record_span(
+        &self,
+        now: Monotonic,
+        status: StatusCode,
+        failure: Option<&Failure>,
+    ) -> Option<Arc<Traced>> {
         if !self.tracer.is_on() {
             return None;
         }
-        let failure = error.map(|error| &*error.failure);
         let sampled =
             || sample_completed(self.tracer, Some(now.since(self.started)), failure).map(Traced::new);
         let trace = self.trace.clone().or_else(sampled)?;
         let (method, template) = self.route.and_then(|route| route.split_once(' ')).unzip();
-        let status = error.map_or(200, |error| error.code.status().as_u16());
         let mut span =
             Span::new(self.name(), SpanKind::Server, trace.begun.place, self.tracer.times(self.started, now))
                 .with("messaging.system", "flotilla")
                 .with("messaging.flotilla.origin", trace.begun.origin.name())
                 .with_some("http.request.method", method)
                 .with_some("http.route", template)
-                .with("http.response.status_code", u32::from(status))
+                .with("http.response.status_code", u32::from(status.as_u16()))
                 .linked(self.carried.filter(|_| self.trace.is_none()));
         span.attributes.extend(trace.take_notes());
         self.tracer.record(match failure {

@@ -43,11 +43,12 @@ impl Protocol for Http1 {
         // The time that the client has to read the last response and send the headers of its next request.
         let (allowance, allowances) = watch::channel(self.0.limits.handshake_timeout);
         let (service, client) = (Arc::clone(&self.0), Arc::clone(&connection.client));
+        let is_tls = !io.is_plain();
         let handler = service_fn(move |request: Request<Incoming>| {
             let (service, client, allowance) = (Arc::clone(&service), Arc::clone(&client), allowance.clone());
             async move {
                 allowance.send_replace(Duration::MAX);
-                let response = service.respond(request, &client).await;
+                let response = service.respond(request, &client, is_tls).await;
                 allowance.send_replace(service.limits.idle_timeout.min(IDLE_TIMEOUT_MAX));
                 Ok::<_, Infallible>(response)
             }

@@ -3,30 +3,36 @@
 use super::error::{Code, Error};
 use super::observation::Observation;
 use super::registry::{self, Route};
-use super::{authentication, body, browser};
+use super::{authentication, body, browser, console};
 use crate::auth::{Authenticator, Caller};
 use crate::config::Limits;
 use crate::listener::Client;
 use crate::metrics::Metrics;
 use axum::response::Response;
 use flotilla_broker::{Broker, Context, traced};
+use flotilla_console::Console;
 use flotilla_tls::probe::NodePort;
 use flotilla_types::trace::Tracer;
 use flotilla_types::{Clock, Failure, Principal, Reason};
 use http::request::Parts;
-use http::{HeaderValue, Request};
+use http::{HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use std::sync::Arc;
 use tokio::time::timeout;
 
 /// The path of [`flotilla_tls::probe::REQUEST`].
 const PROBE_PATH: &str = "/flotilla-port";
+/// Four times the largest schema, which leaves room for JSON escapes and references.
+const REST_BODY: body::SizeLimit =
+    body::SizeLimit { max_bytes: 1 << 20, remedy: "move parts of the schema into references" };
 
 /// The state that all requests share.
 pub(crate) struct Service {
     pub broker: Arc<Broker>,
     /// `None` if authentication is off.
     pub authenticator: Option<Authenticator>,
+    /// `None` if `listen.console` is false.
+    pub console: Option<Console>,
     pub identity: NodePort,
     /// The accepted names in the `Host` header.
     pub hosts: Vec<String>,
@@ -37,16 +43,31 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(super) async fn respond(&self, request: Request<Incoming>, client: &Client) -> Response {
+    pub(super) async fn respond(
+        &self,
+        request: Request<Incoming>,
+        client: &Client,
+        is_tls: bool,
+    ) -> Response {
         let (head, mut body) = request.into_parts();
         if head.uri.path() == PROBE_PATH {
             return self.refuse(&Error::new(Code::NotFound, "this is the web port of a Flotilla node"));
+        }
+        if let Some(console) = &self.console
+            && console::matches(&head)
+        {
+            let call = console::Call { service: self, client, is_tls, head: &head };
+            let response = call.respond(console, &mut body).await;
+            body::discard(&mut body).await;
+            return response;
         }
         let route = Route::find(&head.method, head.uri.path());
         let name = route.as_ref().ok().map(|route| route.name);
         let observation = Observation::start(&self.tracer, &*self.clock, name, &head.headers);
         let result = self.handle(&head, &mut body, client, route, &observation).await;
-        observation.finish(&self.metrics, client, result.as_ref().err());
+        let error = result.as_ref().err();
+        let status = error.map_or(StatusCode::OK, |error| error.code.status());
+        observation.finish(&self.metrics, client, status, error.map(|error| &*error.failure));
         body::discard(&mut body).await;
         browser::protect(result.unwrap_or_else(|error| error.to_response()))
     }
@@ -59,6 +80,22 @@ impl Service {
         browser::protect(response)
     }
 
+    pub(super) fn context(
+        &self,
+        caller: Caller,
+        client: &Client,
+        observation: Option<&Observation<'_>>,
+    ) -> Context {
+        Context {
+            principal: caller.principal,
+            token: caller.token,
+            deadline: Some(self.clock.monotonic().plus(self.limits.deadline)),
+            client: client.address.to_string().into(),
+            carried: observation.and_then(|observation| observation.carried),
+            trace: observation.and_then(|observation| observation.trace.clone()),
+        }
+    }
+
     async fn handle(
         &self,
         head: &Parts,
@@ -68,23 +105,15 @@ impl Service {
         observation: &Observation<'_>,
     ) -> Result<Response, Error> {
         browser::check(head, &self.hosts)?;
-        let Caller { principal, token } = match &self.authenticator {
+        let caller = match &self.authenticator {
             Some(authenticator) => {
-                authentication::admit(authenticator, &self.broker, &head.headers, client, observation.name())
-                    .await?
+                authentication::authenticate(authenticator, &head.headers, client, observation.name()).await?
             }
             None => Principal::Anonymous.into(),
         };
         let (route, deadline) = (route?, self.limits.deadline);
-        let body = body::read(body, deadline).await?;
-        let context = Context {
-            principal,
-            token,
-            deadline: Some(self.clock.monotonic().plus(deadline)),
-            client: client.address.to_string().into(),
-            carried: observation.carried,
-            trace: observation.trace.clone(),
-        };
+        let body = body::read(body, REST_BODY, deadline).await?;
+        let context = self.context(caller, client, Some(observation));
         let work = registry::handle(&self.broker, &context, route, head, body);
         timeout(deadline, traced(context.trace.clone(), work)).await.unwrap_or_else(|_| {
             let mut failure =

@@ -109,14 +109,14 @@ async fn code(channel: &Channel, token: Option<&Token>, call: &str, request: &[u
     }
 }
 
-async fn token(broker: &Broker, principal: &str, lifetime: Option<Duration>) -> Token {
+pub(super) async fn token(broker: &Broker, principal: &str, lifetime: Option<Duration>) -> Token {
     let token = Token::random();
     let new = NewToken { id: token.id(), hash: auth::hash(&token), lifetime };
     broker.create_token(&administrator(), principal.to_owned(), new).await.unwrap();
     token
 }
 
-fn rule(principal: &str, (operations, resource): (&str, &str)) -> Rule {
+pub(super) fn rule(principal: &str, (operations, resource): (&str, &str)) -> Rule {
     Rule {
         principal: principal.to_owned(),
         resource: resource.parse().unwrap(),
@@ -124,13 +124,34 @@ fn rule(principal: &str, (operations, resource): (&str, &str)) -> Rule {
     }
 }
 
-async fn topic(broker: &Broker, name: &str) {
+pub(super) async fn topic(broker: &Broker, name: &str) {
     broker.create_topic(&administrator(), flotilla_broker::testing::create(name)).await.unwrap();
 }
 
 /// Has a node that has just started ask the controller what it knows: before that nobody is refused for good.
 async fn caught_up(broker: &Broker) {
     broker.list_rules(&administrator(), ListAccess::default()).await.unwrap();
+}
+
+/// Exhausts a principal's request quota, waits until `request` is throttled, and then removes the quota.
+pub(super) async fn throttled<T>(broker: &Broker, principal: &str, request: impl Future<Output = T>) -> T {
+    let set_quota = async |requests| {
+        let quota = Quota { requests, ..Quota::default() };
+        broker.set_quota(&administrator(), principal.to_owned(), quota).await.unwrap();
+    };
+    set_quota(1).await;
+    charge(broker, principal, Used::Requests, 10_000);
+    let label = flotilla_broker::metrics::BoundLabel { bound: "requests" };
+    let waits = broker.metrics().quota_waits.get_or_create(&label).clone();
+    let before = waits.get();
+    tokio::pin!(request);
+    tokio::select! {
+        biased;
+        _ = &mut request => panic!("the request was not throttled"),
+        () = super::join::until("throttling", async || waits.get() > before) => {}
+    }
+    set_quota(0).await;
+    request.await
 }
 
 /// A node that asks its callers for tokens, and knows the one in its own file.

@@ -12,7 +12,7 @@ use uuid::Uuid;
 const TWO: NodeId = NodeId(2);
 
 /// A configuration without ids that joins through `member`.
-fn joining(data: &Path, member: &Node) -> Config {
+pub(super) fn joining(data: &Path, member: &Node) -> Config {
     let mut config = config(data);
     (config.node_id, config.cluster_id) = (NodeId(0), ClusterId(Uuid::nil()));
     config.join = vec![member.addresses.peer.to_string()];
@@ -27,13 +27,13 @@ fn dead_address() -> (TcpSocket, String) {
     (socket, address)
 }
 
-async fn start_ready(config: &Config, startup: Startup) -> Node {
+pub(super) async fn start_ready(config: &Config, startup: Startup) -> Node {
     let node = tokio::time::timeout(PROGRESS, Node::start(config.clone(), startup)).await.unwrap().unwrap();
     assert!(node.wait_ready(PROGRESS).await, "ready");
     node
 }
 
-async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+pub(super) async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     let wait = async {
         while !condition().await {
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -117,7 +117,8 @@ async fn slow_and_idle_clients_are_disconnected() {
     let cases = [
         ("", None),
         ("GET / HTTP/1.1\r\nHo", None),
-        ("GET / HTTP/1.1\r\n\r\n", Some("200")),
+        // No handler runs, so the deadline cannot change the status.
+        ("GET /unknown HTTP/1.1\r\n\r\n", Some("404")),
         ("PUT /config HTTP/1.1\r\nContent-Length: 9\r\n\r\n{", Some("408")),
     ];
     let responses = futures::future::join_all(cases.map(|(text, _)| send(&dev.node, text))).await;

@@ -91,14 +91,7 @@ async fn a_request_waits_for_its_quota() {
     let (dev, _) = strict(AuthMode::Required).await;
     let broker = &dev.node.broker;
     let header = bearer(&token(broker, "shop", None).await);
-    for requests in [1, 0] {
-        let quota = Quota { requests, ..Quota::default() };
-        broker.set_quota(&administrator(), "shop".to_owned(), quota).await.unwrap();
-        charge(broker, "shop", Used::Requests, 10_000);
-        let wait = if requests == 0 { PROGRESS } else { Duration::from_millis(200) };
-        let response = tokio::time::timeout(wait, rest(&dev.node, "GET /", &[&header])).await;
-        assert_eq!(response.ok(), (requests == 0).then(|| (200, json!({}))));
-    }
+    assert_eq!(throttled(broker, "shop", rest(&dev.node, "GET /", &[&header])).await, (200, json!({})));
     dev.node.stop().await;
 }
 

@@ -1,0 +1,136 @@
+//! Changes to the cluster. Every action is a form that shows the equivalent command, runs with the user's permissions and is
+//! audited. A destructive one also shows a dry run and requires the resource's name.
+
+mod form;
+
+use crate::audit::ActionEntry;
+use crate::error::Error;
+use crate::params::Params;
+use crate::request::Request;
+use crate::response::Response;
+use crate::ui::{self, Page, Tone};
+use crate::url::Url;
+use flotilla_types::Reason;
+use maud::{Markup, Render, html};
+use xxhash_rust::xxh3::xxh3_64;
+
+/// The field in which the user types the resource's name.
+const CONFIRM: &str = "confirm";
+/// The hidden field that identifies the command whose dry run was displayed.
+const REVIEWED: &str = "reviewed";
+
+/// A validated request for a change.
+pub(crate) trait Action: Sized + Send + Sync + 'static {
+    /// The path of the form and of its submission.
+    const PATH: &'static str;
+    /// The heading and the label of the button.
+    const TITLE: &'static str;
+    /// The query parameters that identify the resource. Other parameters are initial values of fields.
+    const TARGET: &'static [&'static str];
+    const IS_DESTRUCTIVE: bool;
+
+    /// The editable fields, if any, with their values from `request.params`.
+    fn fields(_request: &Request) -> impl Future<Output = Result<Option<Markup>, Error>> + Send {
+        std::future::ready(Ok(None))
+    }
+
+    /// The page to return to without submitting.
+    fn back(params: &Params) -> Url;
+
+    fn parse(params: &Params) -> Result<Self, Error>;
+
+    /// The resource's name, for the confirmation and the audit log.
+    fn name(&self) -> String;
+
+    /// The equivalent command, from [`flotilla_types::shell::command`]. It must include every field.
+    fn command(&self) -> String;
+
+    /// Describes the effects without changing anything. Only destructive actions implement this.
+    fn dry_run(&self, _request: &Request) -> impl Future<Output = Result<Markup, Error>> + Send {
+        std::future::ready(Ok(Markup::default()))
+    }
+
+    fn run(&self, request: &Request) -> impl Future<Output = Result<Outcome, Error>> + Send;
+}
+
+pub(crate) struct Outcome {
+    pub message: String,
+    pub warnings: Vec<String>,
+    /// The page that displays the message.
+    pub next: Url,
+}
+
+/// The result of an action, displayed once.
+pub(crate) struct Notice {
+    pub outcome: Outcome,
+    command: String,
+}
+
+impl Render for Notice {
+    fn render(&self) -> Markup {
+        let Outcome { message, warnings, .. } = &self.outcome;
+        let tone = if warnings.is_empty() { Tone::Good } else { Tone::Warning };
+        let body = html! {
+            @for warning in warnings { p { (ui::text(warning)) } }
+            (ui::command(&self.command))
+        };
+        html! { div role="status" { (ui::notice(tone, message, body)) } }
+    }
+}
+
+pub(crate) enum Submission {
+    Completed(Notice),
+    /// The form, with a dry run that the user has not seen yet.
+    NeedsReview(Page),
+    /// The form, with the submitted values.
+    Failed(Page, Error),
+}
+
+pub(crate) fn require_writable(request: &Request) -> Result<(), Error> {
+    if request.is_read_only {
+        let message =
+            "the console is read-only for anonymous users, because listen.web is not a loopback address";
+        return Err(Error::new(Reason::PermissionDenied, message)
+            .with_remedy("Enable authentication and sign in, or use the flotilla command."));
+    }
+    Ok(())
+}
+
+pub(crate) async fn show<A: Action>(request: &Request) -> Result<Response, Error> {
+    require_writable(request)?;
+    Ok(form::page::<A>(request, None).await?.into())
+}
+
+pub(crate) async fn submit<A: Action>(request: &Request) -> Result<Submission, Error> {
+    let result = match A::parse(&request.params) {
+        Ok(action)
+            if A::IS_DESTRUCTIVE && request.params.text(REVIEWED) != Some(fingerprint(&action).as_str()) =>
+        {
+            return form::page::<A>(request, None).await.map(Submission::NeedsReview);
+        }
+        Ok(action) => run(&action, request).await,
+        Err(error) => Err(error),
+    };
+    match result {
+        Ok(notice) => Ok(Submission::Completed(notice)),
+        Err(error) => match form::page::<A>(request, Some(&error)).await {
+            Ok(page) => Ok(Submission::Failed(page, error)),
+            Err(_) => Err(error),
+        },
+    }
+}
+
+async fn run<A: Action>(action: &A, request: &Request) -> Result<Notice, Error> {
+    let (name, typed) = (action.name(), request.params.text(CONFIRM).unwrap_or_default());
+    if A::IS_DESTRUCTIVE && typed.trim() != name.trim() {
+        return Err(Error::invalid(format!("the confirmation is {typed:?}, expected {name:?}")));
+    }
+    let entry = ActionEntry::start(&request.context, A::PATH, name);
+    let result = action.run(request).await;
+    entry.finish(result.as_ref().err());
+    Ok(Notice { outcome: result?, command: action.command() })
+}
+
+fn fingerprint(action: &impl Action) -> String {
+    format!("{:016x}", xxh3_64(action.command().as_bytes()))
+}

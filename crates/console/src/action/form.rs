@@ -1,0 +1,70 @@
+//! The page with an action's form.
+
+use super::{Action, CONFIRM, REVIEWED, fingerprint};
+use crate::error::Error;
+use crate::params::Params;
+use crate::request::Request;
+use crate::ui::{self, Page, Tone};
+use crate::url::Url;
+use maud::{Markup, html};
+
+/// `error` is the reason why the last submission failed.
+pub(super) async fn page<A: Action>(request: &Request, error: Option<&Error>) -> Result<Page, Error> {
+    let fields = A::fields(request).await?;
+    // Without fields, the user cannot correct an error in this form.
+    let action = match A::parse(&request.params) {
+        Err(error) if fields.is_none() => return Err(error),
+        parsed => parsed.ok(),
+    };
+    let (mut effects, mut error_shown) = (None, error.cloned());
+    if let Some(action) = action.as_ref().filter(|_| A::IS_DESTRUCTIVE) {
+        match action.dry_run(request).await {
+            Ok(markup) => effects = Some(markup),
+            Err(error) if fields.is_none() => return Err(error),
+            Err(error) => error_shown = error_shown.or(Some(error)),
+        }
+    }
+    // A link must not fill in the confirmation.
+    let typed = error.and(request.params.text(CONFIRM)).unwrap_or_default();
+    let content = html! {
+        @if let Some(error) = error_shown { div role="alert" { (error) } }
+        (fields.unwrap_or_default())
+        @if let (Some(action), Some(effects)) = (&action, &effects) { (confirmation(action, effects, typed)) }
+        (buttons::<A>(&request.params, effects.is_some()))
+    };
+    let form = ui::form(&target::<A>(&request.params).to_string(), content);
+    let panel = match action {
+        Some(action) => ui::panel(&action.name(), form).footer(ui::command(&action.command())),
+        None => ui::panel("Details", form),
+    };
+    Ok(Page::new(A::TITLE, html! { div.action { (panel) } }))
+}
+
+fn confirmation(action: &impl Action, effects: &Markup, typed: &str) -> Markup {
+    let hint = html! { "Type " code { (ui::text(&action.name())) } " to confirm." };
+    html! {
+        (ui::notice(Tone::Warning, "Dry run: nothing has changed yet", effects))
+        (ui::hidden(REVIEWED, &fingerprint(action)))
+        (ui::field(CONFIRM, "Confirmation").value(typed).hint(hint).required())
+    }
+}
+
+fn buttons<A: Action>(params: &Params, has_dry_run: bool) -> Markup {
+    html! {
+        div.inline {
+            @if has_dry_run {
+                button.button.danger type="submit" { (A::TITLE) }
+            } @else if A::IS_DESTRUCTIVE {
+                (ui::submit("Show dry run"))
+            } @else {
+                (ui::submit(A::TITLE))
+            }
+            (ui::link_button("Back", &A::back(params).to_string()))
+        }
+    }
+}
+
+fn target<A: Action>(params: &Params) -> Url {
+    let present = A::TARGET.iter().filter_map(|name| Some((name, params.text(name)?)));
+    present.fold(Url::new(A::PATH), |url, (name, value)| url.with(name, value))
+}

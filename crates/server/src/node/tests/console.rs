@@ -1,0 +1,11 @@
+//! The web console. `routes` applies the security checks to the table in `rows`, and the other modules test behavior.
+
+mod actions;
+mod browser;
+mod log;
+mod overview;
+mod port;
+mod routes;
+mod rows;
+mod sessions;
+mod site;

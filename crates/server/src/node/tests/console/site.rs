@@ -1,0 +1,72 @@
+//! A node with a console, and its users.
+
+use super::browser::Browser;
+use super::log;
+use crate::config::{AuthMode, Config};
+use crate::node::tests::{Dev, access, dev_with};
+use flotilla_broker::testing::administrator;
+use flotilla_broker::{Broker, Context};
+use flotilla_types::Token;
+
+pub(super) struct Site {
+    pub dev: Dev,
+    pub admin_token: Token,
+    _token_file: tempfile::NamedTempFile,
+}
+
+impl Site {
+    /// A node that requires authentication.
+    pub async fn start() -> Self {
+        Self::start_with(|_| ()).await
+    }
+
+    pub async fn start_with(change: impl FnOnce(&mut Config)) -> Self {
+        log::capture();
+        let (file, admin_token) = (tempfile::NamedTempFile::new().unwrap(), Token::random());
+        std::fs::write(file.path(), admin_token.reveal()).unwrap();
+        let dev = dev_with(|config| {
+            config.auth.mode = AuthMode::Required;
+            config.auth.admin_token_file = file.path().to_owned();
+            change(config);
+        })
+        .await;
+        Self { dev, admin_token, _token_file: file }
+    }
+
+    pub fn broker(&self) -> &Broker {
+        &self.dev.node.broker
+    }
+
+    pub fn context(&self) -> Context {
+        administrator()
+    }
+
+    /// A browser that is not signed in.
+    pub fn browser(&self) -> Browser {
+        Browser::new(self.dev.node.addresses.web.unwrap().port())
+    }
+
+    pub async fn admin(&self) -> Browser {
+        self.sign_in(self.admin_token.reveal()).await
+    }
+
+    /// A user who has no ACLs until [`Site::grant`].
+    pub async fn user(&self, principal: &str) -> Browser {
+        self.sign_in(access::token(self.broker(), principal, None).await.reveal()).await
+    }
+
+    /// `acl` has the operations and the resource.
+    pub async fn grant(&self, principal: &str, acl: (&str, &str)) {
+        self.broker().grant(&self.context(), access::rule(principal, acl)).await.unwrap();
+    }
+
+    pub async fn sign_in(&self, token: &str) -> Browser {
+        let mut browser = self.browser();
+        browser.post("/console/sign-in", &[("token", token)]).await.expect(303, "");
+        browser
+    }
+
+    pub async fn stop(self) {
+        self.dev.node.stop().await;
+    }
+}
