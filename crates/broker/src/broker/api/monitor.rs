@@ -4,14 +4,14 @@ use crate::access::Denied;
 use crate::broker::Broker;
 use crate::broker::needs::{group, topic};
 use crate::context::Context;
-use crate::monitor::{ClusterStatus, GroupLags, NODE_TIMEOUT, Traffic};
+use crate::monitor::{ClusterStatus, GroupLags, Traffic};
 use flotilla_types::{Operation, Resource};
 use std::sync::Arc;
 
 impl Broker {
     /// Health, nodes and replica moves.
     pub async fn cluster_status(&self, context: &Context) -> Result<Arc<ClusterStatus>, Denied> {
-        self.permit_after_start(|| self.permit_cluster(context)).await?;
+        self.permit_cluster(context)?;
         Ok(self.monitor.cluster_status().await)
     }
 
@@ -22,13 +22,13 @@ impl Broker {
 
     /// The throughput and produce latency of the last 15 minutes.
     pub async fn cluster_traffic(&self, context: &Context) -> Result<Arc<Traffic>, Denied> {
-        self.permit_after_start(|| self.permit_cluster(context)).await?;
+        self.permit_cluster(context)?;
         Ok(self.monitor.cluster_traffic().await)
     }
 
     /// The lag of all groups. Omits the groups and topic names that the caller may not describe.
     pub async fn group_lags(&self, context: &Context) -> Result<GroupLags, Denied> {
-        self.permit_after_start(|| self.core.permit_list(context)).await?;
+        self.core.permit_list(context)?;
         let mut lags = Arc::unwrap_or_clone(self.monitor.group_lags().await);
         let may =
             |(operation, resource): (Operation, Resource<'_>)| self.core.may(context, operation, &resource);
@@ -37,13 +37,5 @@ impl Broker {
             lag.topics.retain(|name| may(topic(Operation::Describe, name)));
         }
         Ok(lags)
-    }
-
-    /// A node confirms its ACLs only when a request first needs that. Unlike a client, a browser does not retry.
-    async fn permit_after_start(&self, permit: impl Fn() -> Result<(), Denied>) -> Result<(), Denied> {
-        if matches!(permit(), Err(Denied::NotReady)) {
-            let _ = tokio::time::timeout(NODE_TIMEOUT, self.admin.freshen()).await;
-        }
-        permit()
     }
 }
