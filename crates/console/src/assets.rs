@@ -16,7 +16,9 @@ pub(crate) static STYLESHEET: Asset = Asset::new(
         include_str!("../assets/css/panel.css"),
         include_str!("../assets/css/table.css"),
         include_str!("../assets/css/status.css"),
+        include_str!("../assets/css/segments.css"),
         include_str!("../assets/css/chart.css"),
+        include_str!("../assets/css/overview.css"),
     ),
 );
 pub(crate) static SCRIPT: Asset = Asset::new(

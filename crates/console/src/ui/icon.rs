@@ -1,0 +1,59 @@
+//! Line icons on a 16 by 16 grid. They are decorative: adjacent text or a title carries the meaning.
+
+use maud::{Markup, Render, html};
+
+#[derive(Clone, Copy)]
+pub(crate) enum Icon {
+    Overview,
+    Neutral,
+    Info,
+    Good,
+    Warning,
+    Danger,
+    Empty,
+    Copy,
+    Check,
+    Close,
+    Pause,
+    Play,
+    User,
+    SignOut,
+    Keyboard,
+    Monitor,
+    Sun,
+    Moon,
+}
+
+impl Icon {
+    fn path(self) -> &'static str {
+        match self {
+            Self::Overview => "M2 2h4.5v6H2zM9.5 2H14v3H9.5zM2 11h4.5v3H2zM9.5 8H14v6H9.5z",
+            Self::Neutral => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M5.5 8h5",
+            Self::Info => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M8 7.8v3M8 5.2v.1",
+            Self::Good => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M5.5 8.2l1.8 1.8 3.2-3.7",
+            Self::Warning => "M8 2l6.5 11.5h-13zM8 6.5v2.4M8 11.2v.1",
+            Self::Danger => "M5.5 2h5L14 5.5v5L10.5 14h-5L2 10.5v-5zM6 6l4 4M10 6l-4 4",
+            Self::Empty => "M2 9l2-6h8l2 6v4H2zM2 9h3.5l1 1.5h3l1-1.5H14",
+            Self::Copy => "M5.5 5.5h8v8h-8zM2.5 10.5v-8h8",
+            Self::Check => "M3 8.5L6.5 12 13 4.5",
+            Self::Close => "M4 4l8 8M12 4l-8 8",
+            Self::Pause => "M6 4v8M10 4v8",
+            Self::Play => "M5 3.5v9L12 8z",
+            Self::User => "M5.5 5a2.5 2.5 0 1 0 5 0 2.5 2.5 0 1 0-5 0M3 13.5c1-4.5 9-4.5 10 0",
+            Self::SignOut => "M6 2.5H2.5v11H6M6.5 8H14M11 5l3 3-3 3",
+            Self::Keyboard => "M1.5 3.5h13v9h-13zM5 6.5h.1M8 6.5h.1M11 6.5h.1M5.5 9.7h5",
+            Self::Monitor => "M2 3h12v8H2zM8 11v2.5M5.5 13.5h5",
+            Self::Sun => {
+                "M5.5 8a2.5 2.5 0 1 0 5 0 2.5 2.5 0 1 0-5 0M8 1.5v1M8 13.5v1M1.5 8h1M13.5 8h1\
+                 M3.4 3.4l.7.7M11.9 11.9l.7.7M3.4 12.6l.7-.7M11.9 4.1l.7-.7"
+            }
+            Self::Moon => "M13.5 9.5a5.8 5.8 0 1 1-7-7 5.2 5.2 0 0 0 7 7z",
+        }
+    }
+}
+
+impl Render for Icon {
+    fn render(&self) -> Markup {
+        html! { svg.icon viewBox="0 0 16 16" aria-hidden="true" { path d=(self.path()) {} } }
+    }
+}
