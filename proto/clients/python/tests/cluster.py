@@ -1,7 +1,8 @@
-"""Three real nodes with TLS and tokens, from the programs in $FLOTILLA_BIN/plain."""
+"""Three real nodes with TLS and tokens, by default from the programs in $FLOTILLA_BIN/plain."""
 
 import os
 import random
+import shlex
 import socket
 import subprocess
 from contextlib import suppress
@@ -11,10 +12,10 @@ SCRIPT = Path(__file__).resolve().parents[4] / "scripts/cluster"
 
 
 class Cluster:
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, programs: Path | None = None) -> None:
         self.directory = directory
         self.port = int(os.environ.get("FLOTILLA_PORT") or _free_port())
-        self._programs = Path(os.environ["FLOTILLA_BIN"]).resolve() / "plain"
+        self._programs = (programs or Path(os.environ["FLOTILLA_BIN"]) / "plain").resolve()
         self._environment = {"PATH": os.environ["PATH"], "HOME": str(directory)}
         # Further TOML tables for the nodes.
         self.settings = ""
@@ -31,7 +32,7 @@ class Cluster:
         }
 
     def cli(self, arguments: str, stdin: str = "") -> str:
-        command = [str(self._programs / "flotilla"), *arguments.split()]
+        command = [str(self._programs / "flotilla"), *shlex.split(arguments)]
         return subprocess.check_output(
             command, input=stdin, text=True, cwd=self.directory, env=self._environment | self.variables
         )

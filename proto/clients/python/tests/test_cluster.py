@@ -125,7 +125,7 @@ def test_rust_and_python_read_each_others_records(cluster: Cluster, client: fc.C
     cluster.cli(f"produce {codec} --key order-7 --compression {codec}", value)
     assert client.producer(compression=codec).send(codec, value, key="order-7").result().offset == 1
     assert [record.value for record in islice(client.reader(codec), 2)] == [value.encode()] * 2
-    assert cluster.cli(f"consume {codec} --until-end -f %v\\n").split() == [value] * 2
+    assert cluster.cli(f"consume {codec} --until-end -f '%v\\n'").split() == [value] * 2
 
 
 def test_a_conditional_batch_above_grpcs_default_limit(client: fc.Client) -> None:
