@@ -22,6 +22,16 @@ def test_sign_in_returns_to_the_shared_link(page: Page, cluster: Deployment) -> 
     expect(page).to_have_url(link)
 
 
+def test_a_link_from_another_site_keeps_the_session(console: Page, cluster: Deployment) -> None:
+    """The scheme is part of a site, so the browser omits the cookie from the first request."""
+    other_site, link = cluster.url(2).replace("https:", "http:"), cluster.url() + "?range=1m"
+    console.route(other_site, lambda route: route.fulfill(body=f'<a href="{link}">Open</a>', content_type="text/html"))
+    console.goto(other_site)
+    console.get_by_role("link").click()
+    expect(console.get_by_role("button", name="Sign out")).to_be_visible()
+    expect(console).to_have_url(link)
+
+
 def test_the_browser_does_not_keep_the_token(console: Page, cluster: Deployment) -> None:
     [cookie] = console.context.cookies()
     assert (cookie["httpOnly"], cookie["secure"], cookie["sameSite"]) == (True, True, "Strict")
