@@ -64,7 +64,7 @@ async fn show(request: &Request) -> Result<Response, Error> {
         @if !is_healthy { (health::panel(&status.health)) }
         @if is_new { (guidance::first_steps(&routes, broker.node())) }
         (traffic::panel(&rates, range, url))
-        (nodes::panel(status.nodes.as_deref(), broker.node()))
+        (nodes::panel(&status, broker.node()))
         @if !is_new { (lagging) }
         (moves::panel(status.moves.as_ref(), may_cancel))
         @if is_healthy { (health::panel(&status.health)) }

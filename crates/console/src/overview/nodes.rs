@@ -2,12 +2,14 @@
 
 use crate::error::Error;
 use crate::ui::{self, Column, Tone};
-use flotilla_broker::admin::{self, ControllerRole, NodeDescription, NodeStatus};
+use flotilla_broker::admin::{ControllerRole, NodeDescription, NodeStatus};
+use flotilla_broker::health::{Health, Status};
+use flotilla_broker::monitor::ClusterStatus;
 use flotilla_types::NodeId;
 use flotilla_types::format::size;
 use maud::{Markup, Render, html};
 
-/// The used share of a disk from which its meter is highlighted.
+/// The used share of a disk from which its meter is highlighted while the disk check fails.
 const DISK_WARNING: f64 = 0.85;
 const COLUMNS: [Column; 9] = [
     Column::text("Node"),
@@ -21,20 +23,27 @@ const COLUMNS: [Column; 9] = [
     Column::text("Disk"),
 ];
 
-pub(super) fn panel(nodes: Result<&[NodeDescription], &admin::Error>, own: NodeId) -> Markup {
-    let body = match nodes {
+pub(super) fn panel(status: &ClusterStatus, own: NodeId) -> Markup {
+    let body = match &status.nodes {
         Ok(nodes) => {
             let members = nodes.iter().filter(|node| node.controller.is_some());
-            ui::table("Nodes", &COLUMNS, html! { @for node in members { (row(node, own)) } })
+            ui::table("Nodes", &COLUMNS, html! { @for node in members { (row(node, own, &status.health)) } })
         }
         Err(error) => Error::from(error.clone()).render(),
     };
-    ui::panel("Nodes", body).footer(ui::command("flotilla cluster nodes")).render()
+    ui::panel("Nodes", body)
+        .note("Counts include coordinators")
+        .footer(ui::command("flotilla cluster nodes"))
+        .render()
 }
 
-fn row(node: &NodeDescription, own: NodeId) -> Markup {
+fn row(node: &NodeDescription, own: NodeId, health: &Health) -> Markup {
     let optional = |text: &str| if text.is_empty() { ui::missing() } else { ui::text(text) };
     let has_responded = node.disk.is_some();
+    let fails =
+        |name: &str| health.checks.iter().any(|check| check.name == name && check.status != Status::Healthy);
+    // Only a partition's leader reports its size.
+    let has_size = has_responded && !fails("leaders");
     html! {
         tr data-key=(node.node.get()) {
             th scope="row" {
@@ -50,8 +59,8 @@ fn row(node: &NodeDescription, own: NodeId) -> Markup {
             td { (optional(&node.rack)) }
             td.number { @if has_responded { (ui::number(node.leaders)) } @else { (ui::missing()) } }
             td.number { (ui::number(node.replicas)) }
-            td.number { @if has_responded { (size(node.bytes)) } @else { (ui::missing()) } }
-            td { (disk(node)) }
+            td.number { @if has_size { (size(node.bytes)) } @else { (ui::missing()) } }
+            td { (disk(node, fails("disk"))) }
         }
     }
 }
@@ -72,9 +81,9 @@ fn state(node: &NodeDescription) -> Markup {
     html! { (ui::badge(tone, connection)) @if let Some(phase) = phase { (ui::badge(Tone::Info, phase)) } }
 }
 
-fn disk(node: &NodeDescription) -> Markup {
+fn disk(node: &NodeDescription, has_finding: bool) -> Markup {
     let Some((free, total @ 1..)) = node.disk else { return ui::missing() };
     let used = 1.0 - free as f64 / total as f64;
-    let tone = if used >= DISK_WARNING { Tone::Warning } else { Tone::Neutral };
+    let tone = if has_finding && used >= DISK_WARNING { Tone::Warning } else { Tone::Neutral };
     ui::meter(&format!("Disk usage of node {}", node.node), used, tone, format!("{} free", size(free)))
 }

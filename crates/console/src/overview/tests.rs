@@ -1,11 +1,13 @@
 //! The panels in states that a single node cannot produce.
 
-use super::{health, lag, moves, traffic};
+use super::{health, lag, moves, nodes, traffic};
 use crate::url::{HOME, Url};
-use flotilla_broker::admin::{BalancerStatus, MoveCause, MoveDescription, MoveList};
+use flotilla_broker::admin::{
+    self, BalancerStatus, ControllerRole, MoveCause, MoveDescription, MoveList, NodeDescription, NodeStatus,
+};
 use flotilla_broker::health::{Check, Health, Status};
 use flotilla_broker::monitor::{
-    GroupLag, GroupLags, MissingNodes, NodeFailure, Throughput, Traffic, TrafficPoint,
+    ClusterStatus, GroupLag, GroupLags, MissingNodes, NodeFailure, Throughput, Traffic, TrafficPoint,
 };
 use flotilla_types::{GroupId, NodeId, PartitionId, ShardId, TopicName};
 use maud::Markup;
@@ -106,4 +108,34 @@ fn a_move_shows_its_progress_and_only_an_action_that_can_succeed() {
         &["node 3 is offline"],
         "Cancel",
     );
+}
+
+#[test]
+fn the_size_of_a_node_is_unknown_while_partitions_have_no_leader() {
+    let panel = |status| {
+        let node = NodeDescription {
+            node: NodeId(1),
+            client: "a:1".to_owned(),
+            peer: "a:2".to_owned(),
+            rack: "<img>".to_owned(),
+            status: NodeStatus::Draining,
+            is_online: true,
+            replicas: 2,
+            leaders: 0,
+            bytes: 0,
+            disk: Some((1024, 4096)),
+            controller: Some(ControllerRole::Voter),
+            version: String::new(),
+        };
+        let health = Health::of(vec![Check {
+            name: "leaders",
+            status,
+            detail: String::new(),
+            partitions: Vec::new(),
+        }]);
+        let moves = Err(admin::Error::Refused(String::new()));
+        nodes::panel(&ClusterStatus { health, nodes: Ok(vec![node]), moves }, NodeId(1))
+    };
+    assert_shows(panel(Status::Healthy), &["Online", "Draining", "&lt;img&gt;", "0B"], "<img");
+    assert_shows(panel(Status::Unhealthy), &["1.0KiB free"], "0B");
 }
