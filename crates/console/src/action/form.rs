@@ -43,7 +43,7 @@ pub(super) async fn page<A: Action>(request: &Request, error: Option<&Error>) ->
 fn confirmation(action: &impl Action, effects: &Markup, typed: &str) -> Markup {
     let hint = html! { "Type " code { (ui::text(&action.name())) } " to confirm." };
     html! {
-        (ui::notice(Tone::Warning, "Dry run: nothing has changed yet", effects))
+        (ui::notice(Tone::Warning, "Dry run", effects))
         (ui::hidden(REVIEWED, &fingerprint(action)))
         (ui::field(CONFIRM, "Confirmation").value(typed).hint(hint).required())
     }
