@@ -19,9 +19,9 @@ def record_errors(page: Page) -> list[str]:
     errors: list[str] = []
 
     def on_message(message: ConsoleMessage) -> None:
-        # Tests provoke error responses for pages, but never for assets.
-        is_response = message.text.startswith("Failed to load resource") and "/assets/" not in message.location["url"]
-        if message.type == "error" and not is_response:
+        # Tests provoke failed connections and error pages, but never an error response for an asset.
+        is_missing_asset = "/assets/" in message.location["url"] and "responded with a status" in message.text
+        if message.type == "error" and (is_missing_asset or not message.text.startswith("Failed to load resource")):
             errors.append(f"{page.url}: {message.text}")
 
     def on_request(request: Request) -> None:
