@@ -1,6 +1,6 @@
 //! `flotilla trace`: where a request spent its time, drawn span by span.
 //!
-//! [`mod@find`] gathers spans from the nodes or from Jaeger, [`tree`] puts them in order, [`mod@draw`] draws them.
+//! [`mod@find`] gathers spans from the nodes or from Jaeger, [`flotilla_types::trace::tree`] puts them in order, [`mod@draw`] draws them.
 
 pub mod draw;
 pub mod find;
