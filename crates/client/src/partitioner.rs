@@ -13,6 +13,7 @@
 //!
 //! Adding partitions to a topic changes the mapping of keys to partitions.
 
+use flotilla_filter::key_hash;
 use flotilla_types::PartitionId;
 
 /// The hash function that maps a key to a partition.
@@ -34,11 +35,10 @@ impl Partitioner {
     /// assert_eq!(Partitioner::Crc32.partition_for(b"21", 7).get(), 6);
     /// ```
     pub fn partition_for(self, key: &[u8], partitions: u32) -> PartitionId {
-        let hash = match self {
-            Self::Murmur2 => murmur2(key) & 0x7fff_ffff,
-            Self::Crc32 => crc32fast::hash(key),
-        };
-        PartitionId(hash % partitions.max(1))
+        match self {
+            Self::Murmur2 => key_hash::partition_for(key, partitions),
+            Self::Crc32 => PartitionId(crc32fast::hash(key) % partitions.max(1)),
+        }
     }
 }
 
@@ -53,25 +53,7 @@ impl Partitioner {
 /// assert_eq!(murmur2(b"a-little-bit-longer-string") as i32, -1_486_304_829);
 /// ```
 pub fn murmur2(data: &[u8]) -> u32 {
-    const SEED: u32 = 0x9747_b28c;
-    const M: u32 = 0x5bd1_e995;
-    let mut hash = SEED ^ data.len() as u32;
-    let mut words = data.chunks_exact(4);
-    for word in &mut words {
-        let mut k = u32::from_le_bytes([word[0], word[1], word[2], word[3]]).wrapping_mul(M);
-        k ^= k >> 24;
-        hash = hash.wrapping_mul(M) ^ k.wrapping_mul(M);
-    }
-    let rest = words.remainder();
-    if !rest.is_empty() {
-        for (place, byte) in rest.iter().enumerate() {
-            hash ^= u32::from(*byte) << (8 * place);
-        }
-        hash = hash.wrapping_mul(M);
-    }
-    hash ^= hash >> 13;
-    hash = hash.wrapping_mul(M);
-    hash ^ (hash >> 15)
+    key_hash::murmur2(data)
 }
 
 /// Like [`Partitioner::partition_for`], with the default partitioner.

@@ -16,6 +16,7 @@
 
 mod error;
 mod expression;
+pub mod key_hash;
 mod lexer;
 mod parser;
 mod print;
