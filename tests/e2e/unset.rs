@@ -37,7 +37,8 @@ const COMMANDS: [(&str, &str, &[&str]); 2] = [
 ];
 
 /// Opposite flags that are a usage error.
-const CONFLICTS: [&str; 3] = [
+const CONFLICTS: [&str; 4] = [
+    "topic update t --label a=b --unset labels",
     "group update g --pause 1m --resume",
     "queue update -g g --route a --unset filter",
     "bench produce t --transactional-id x --no-idempotence",
@@ -74,6 +75,10 @@ async fn opposite_flags_cause_a_warning_or_a_usage_error() {
                 assert!(!alone.errors.contains("takes precedence"), "{alone:?}");
             }
         }
+    }
+    for (flags, is_labelled) in [("--label team=billing", true), ("--unset labels", false)] {
+        let updated = flotilla(&cluster, &format!("topic update t {flags} -o json"), "");
+        assert_eq!(updated.json().to_string().contains("billing"), is_labelled, "{updated:?}");
     }
     for line in CONFLICTS {
         let ended = flotilla(&cluster, line, "");

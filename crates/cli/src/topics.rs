@@ -276,13 +276,17 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
 
 async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Failed> {
     let printer = arguments.output.printer(&TOPIC)?;
-    let unset: Vec<String> =
-        arguments.unset.iter().map(|name| format!("config.{}", name.replace('-', "_"))).collect();
+    let (unset_labels, unset): (Vec<&String>, Vec<&String>) =
+        arguments.unset.iter().partition(|name| *name == "labels");
+    if !unset_labels.is_empty() && !arguments.labels.is_empty() {
+        return Err(Failed::Usage("--unset labels cannot be used with --label".to_owned()));
+    }
+    let unset: Vec<String> = unset.iter().map(|name| format!("config.{}", name.replace('-', "_"))).collect();
     let overridden = arguments.settings.flags_among(&unset);
     let mut mask = arguments.settings.mask();
     mask.extend(unset);
     mask.extend(arguments.partitions.map(|_| "partition_count".to_owned()));
-    if !arguments.labels.is_empty() {
+    if !arguments.labels.is_empty() || !unset_labels.is_empty() {
         mask.push("labels".to_owned());
     }
     if mask.is_empty() && arguments.replication_factor.is_none() {

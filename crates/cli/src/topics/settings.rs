@@ -72,14 +72,19 @@ impl FromArgMatches for Settings {
 
 /// Returns the help text of `--unset`.
 pub(super) fn unset_help() -> String {
-    let names: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).collect();
+    let names: Vec<&str> = SETTINGS.iter().map(|setting| setting.name).chain(["labels"]).collect();
     format!("Reset these settings to their defaults (comma-separated): {}", names.join(", "))
 }
 
 /// Returns the shell completions of `--unset`.
 pub(super) fn names() -> ArgValueCandidates {
     ArgValueCandidates::new(|| {
-        SETTINGS.iter().map(|setting| CompletionCandidate::new(setting.name)).collect::<Vec<_>>()
+        SETTINGS
+            .iter()
+            .map(|setting| setting.name)
+            .chain(["labels"])
+            .map(CompletionCandidate::new)
+            .collect::<Vec<_>>()
     })
 }
 
