@@ -5,12 +5,14 @@ mod audit;
 mod dispatch;
 mod events;
 mod needs;
+mod relay;
 
 pub use api::{AnyGroup, Fetched, GroupList, GroupType, ListedGroup};
 
 use crate::admin::Admin;
 use crate::admission::Admission;
 use crate::backlog_limit::BacklogLimiter;
+use crate::browse::Browser;
 use crate::clock::ClusterClock;
 use crate::config::Config;
 use crate::core::{Background, Core, NodeInfo, Serving, Silences, Trims, Watermarks};
@@ -78,6 +80,7 @@ pub struct Broker {
     pub(crate) queues: Arc<QueueManager>,
     pub(crate) repairer: Arc<Repairer>,
     monitor: Monitor,
+    browser: Browser,
     writer: Arc<Writer>,
     tasks: Mutex<JoinSet<()>>,
 }
@@ -243,6 +246,7 @@ impl Broker {
             admin: admin.clone(),
         });
         let repairer = Arc::new(Repairer::new(admin.clone()));
+        let browser = Browser::new(reader.clone(), admin.registry.cache.clone());
         let monitor = Monitor::new(admin.clone(), groups.clone(), queues.clone());
         Self {
             core,
@@ -253,6 +257,7 @@ impl Broker {
             queues,
             repairer,
             monitor,
+            browser,
             writer,
             tasks: Mutex::default(),
         }

@@ -1,4 +1,4 @@
-//! Cluster-wide views for dashboards that poll: status, traffic and the lag of all groups.
+//! Cluster-wide views for dashboards that poll: status, traffic, topics and the lag of all groups.
 //!
 //! A view needs no quorum and does not confirm leadership, so it wakes no idle shard and may be slightly stale. It omits
 //! the nodes that do not respond, and is cached briefly, so that its cost does not depend on the number of viewers.
@@ -8,6 +8,7 @@ pub(crate) mod lag;
 mod query;
 pub(crate) mod rates;
 mod status;
+mod topics;
 
 pub use crate::traffic::STEP;
 pub use cache::MAX_AGE;
@@ -15,6 +16,7 @@ pub use lag::{GroupLag, GroupLags};
 pub use query::{MissingNodes, NODE_TIMEOUT, NodeFailure};
 pub use rates::{Throughput, Traffic, TrafficPoint};
 pub use status::ClusterStatus;
+pub use topics::{OffsetRange, TopicState, TopicStates};
 
 use crate::admin::{self, Admin};
 use crate::core::Core;
@@ -37,6 +39,7 @@ pub(crate) struct Monitor {
     queues: Arc<QueueManager>,
     status_cache: Cache<ClusterStatus>,
     traffic_cache: Cache<Traffic>,
+    topics_cache: Cache<TopicStates>,
     lag_cache: Cache<GroupLags>,
     received_steps: Mutex<rates::ReceivedSteps>,
     append_times: Times,
@@ -50,6 +53,7 @@ impl Monitor {
             queues,
             status_cache: Cache::new(),
             traffic_cache: Cache::new(),
+            topics_cache: Cache::new(),
             lag_cache: Cache::new(),
             received_steps: Mutex::default(),
             append_times: Times::default(),

@@ -10,6 +10,7 @@ mod join;
 mod pending;
 mod request;
 mod schema;
+mod single;
 mod trace;
 
 pub use crate::admission::Permit;
@@ -17,6 +18,7 @@ pub use error::Error;
 pub use pending::Pending;
 pub use request::{Answer, RecordError, Request};
 pub use schema::InvalidRecords;
+pub use single::{NewRecord, Sent};
 pub use trace::ProduceTrace;
 
 use crate::admin::Admin;

@@ -1,10 +1,10 @@
 //! Handles the requests that other nodes forward.
 
-use super::{Broker, events};
+use super::{Broker, events, relay};
 use crate::context::{Traced, traced};
 use crate::forward::wire::{Name, UNREADABLE_REQUEST, encode_failure};
 use crate::forward::{self, Component, Decoded, Message, Peers};
-use crate::{admin, groups, monitor, queue, recovery, repair, transactions};
+use crate::{admin, browse, groups, monitor, queue, recovery, repair, transactions};
 use bytes::Bytes;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, SpanKind};
@@ -63,7 +63,9 @@ impl Broker {
             .or_else(|| message.route(recovery::HANDLERS, &*self.admin))
             .or_else(|| message.route(repair::HANDLERS, &*self.repairer))
             .or_else(|| message.route(monitor::HANDLERS, &self.monitor))
+            .or_else(|| message.route(browse::HANDLERS, &self.browser))
             .or_else(|| message.route(events::HANDLERS, self))
+            .or_else(|| message.route(relay::HANDLERS, self))
             .ok_or_else(|| format!("unknown request {:.80}", message.name.to_string()))?;
         Ok((message.name, decoded?))
     }

@@ -4,9 +4,9 @@ mod quotas;
 mod retry;
 mod wire;
 
-use super::events;
+use super::{events, relay};
 use crate::forward::Wire;
-use crate::{admin, groups, monitor, queue, recovery, repair, transactions};
+use crate::{admin, browse, groups, monitor, queue, recovery, repair, transactions};
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/peer_calls.txt");
 
@@ -19,7 +19,9 @@ fn assert_covers_all_requests(covered: &[Wire]) {
     registered.extend(recovery::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(repair::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(monitor::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(browse::HANDLERS.iter().map(|handler| handler.wire));
     registered.extend(events::HANDLERS.iter().map(|handler| handler.wire));
+    registered.extend(relay::HANDLERS.iter().map(|handler| handler.wire));
     for wire in &registered {
         assert!(covered.contains(wire), "{} is missing from this test", wire.name);
     }

@@ -41,7 +41,7 @@ declare_request! {
 
 impl GroupCoordinator {
     /// Queries the partitions' leaders. Omits a partition whose leader does not respond.
-    pub(super) async fn ends(&self, wanted: Vec<(ShardId, Option<NodeId>, Want)>) -> BTreeMap<ShardId, End> {
+    pub(crate) async fn ends(&self, wanted: Vec<(ShardId, Option<NodeId>, Want)>) -> BTreeMap<ShardId, End> {
         let queries = wanted.into_iter().map(|(shard, leader, want)| (leader, (shard, want))).collect();
         let mut ends = BTreeMap::new();
         for (shard, end) in self.query_leaders(queries, |partitions| GetEnds { partitions }).await {

@@ -76,6 +76,9 @@ impl Broker {
     /// Changes settings, labels or the number of partitions.
     pub async fn update_topic(&self, context: &Context, update: UpdateTopic) -> Result<Topic, admin::Error> {
         let needs = self.needs_of_topic(context, Operation::Alter, &update.name, &update.config);
+        if update.validate_only {
+            return audited!(self, queues, update_topic(context, update), needs needs.iter().copied(), about "dry run");
+        }
         audited!(self, queues, update_topic(context, update), needs needs.iter().copied())
     }
 

@@ -1,11 +1,13 @@
 //! Cluster-wide views for dashboards. They need no quorum and may be slightly stale: see [`crate::monitor`].
 
 use crate::access::Denied;
+use crate::admin;
 use crate::broker::Broker;
 use crate::broker::needs::{group, topic};
 use crate::context::Context;
-use crate::monitor::{ClusterStatus, GroupLags, Traffic};
-use flotilla_types::{Operation, Resource};
+use crate::monitor::{ClusterStatus, GroupLags, OffsetRange, TopicStates, Traffic};
+use crate::routes::TopicRoute;
+use flotilla_types::{Operation, Resource, TimestampMs, TopicName};
 use std::sync::Arc;
 
 impl Broker {
@@ -18,6 +20,38 @@ impl Broker {
     /// Whether the caller may alter the cluster, so that a dashboard can omit actions that would be denied.
     pub fn may_alter_cluster(&self, context: &Context) -> bool {
         self.core.may(context, Operation::Alter, &Resource::CLUSTER)
+    }
+
+    /// Like [`Broker::may_alter_cluster`], for any permission.
+    pub fn may(&self, context: &Context, operation: Operation, resource: &Resource<'_>) -> bool {
+        self.core.may(context, operation, resource)
+    }
+
+    /// A topic in this node's routing table.
+    pub fn topic_route(&self, context: &Context, name: &TopicName) -> Result<Arc<TopicRoute>, admin::Error> {
+        self.core.permit(context, [topic(Operation::Describe, name)])?;
+        admin::find(&self.core.routes(), name).cloned()
+    }
+
+    /// The topics that the caller may describe, with their partitions.
+    pub async fn topic_states(&self, context: &Context) -> Result<TopicStates, Denied> {
+        self.core.permit_list(context)?;
+        let mut states = Arc::unwrap_or_clone(self.monitor.topic_states().await);
+        states.topics.retain(|state| {
+            self.may(context, Operation::Describe, &Resource::topic(state.route.name.as_str()))
+        });
+        Ok(states)
+    }
+
+    /// The current offsets of each partition of a topic, or `None` if its leader is unavailable.
+    pub async fn offset_ranges(
+        &self,
+        context: &Context,
+        name: &TopicName,
+        time: Option<TimestampMs>,
+    ) -> Result<Vec<Option<OffsetRange>>, admin::Error> {
+        let route = self.topic_route(context, name)?;
+        Ok(self.monitor.offset_ranges(&route, time).await)
     }
 
     /// The throughput and produce latency of the last 15 minutes.

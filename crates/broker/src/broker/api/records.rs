@@ -1,5 +1,6 @@
 //! Producing and fetching records.
 
+use crate::admin;
 use crate::broker::Broker;
 use crate::broker::needs::topic;
 use crate::context::Context;
@@ -7,7 +8,7 @@ use crate::fetch::{self, FetchedPartition, offsets};
 use crate::produce::{self, Pending, Permit, ProduceTrace};
 use crate::quotas::Used;
 use flotilla_types::trace::{Carried, TraceId, TraceState};
-use flotilla_types::{Failure, Operation};
+use flotilla_types::{Failure, Operation, TopicName};
 use std::time::Duration;
 
 /// The response to a fetch.
@@ -48,6 +49,17 @@ impl Broker {
         let for_bytes = self.core.charge(&context.principal, Used::Produced, request.body.len() as u64);
         let for_request = self.core.charge(&context.principal, Used::Requests, 1);
         self.writer.produce(context, request, permit).await.with_throttle_time(for_bytes.max(for_request))
+    }
+
+    /// Produces and traces one record, on any node. Charges its bytes to the caller's quota on this node.
+    pub async fn send_record(
+        &self,
+        context: &Context,
+        name: &TopicName,
+        record: &produce::NewRecord,
+    ) -> Result<produce::Sent, admin::Error> {
+        self.core.permit(context, [topic(Operation::Write, name)])?;
+        self.relay(context, name, record).await
     }
 
     /// Records a batch's latency and spans. Call it when the response is sent. Returns the trace id if spans were recorded.

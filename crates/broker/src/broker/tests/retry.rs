@@ -99,6 +99,7 @@ const DELETE_BY_NAME: Rule = Rule(
     NotLeader,
     [UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, RETRIED, REFUSED, NO_LEADER, UNKNOWN, UNKNOWN, RETRIED],
 );
+const RELAY: Rule = Rule(20, NotLeader, DELETE_BY_NAME.2);
 const TRIM: Rule = Rule(
     50,
     NotLeader,
@@ -268,7 +269,9 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<queue::stats::GetStats>(queues).await;
     table.one_node::<queue::list::ListQueues>(queues).await;
 
+    table.row(&*broker, sample::<crate::broker::relay::ProduceRecord>(), &RELAY).await;
     table.one_node::<PollEvents>(&*broker).await;
+    table.one_node::<crate::browse::Browse>(&broker.browser).await;
     table.one_node::<crate::monitor::rates::GetTraffic>(&broker.monitor).await;
     table.one_node::<crate::monitor::lag::GetLagReport>(&broker.monitor).await;
 

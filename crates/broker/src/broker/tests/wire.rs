@@ -29,6 +29,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.repair();
     samples.recovery();
     samples.schemas();
+    samples.relay();
     samples.monitor();
     samples.failure();
     assert_covers_all_requests(&samples.covered);
@@ -472,6 +473,14 @@ impl Samples {
             PollEvents { after: Some(8), wait_ms: 10_000 },
             json!({"events": [event], "last": 9}),
         );
+    }
+
+    fn relay(&mut self) {
+        let request: crate::broker::relay::ProduceRecord = of(json!({
+            "shard": 1024, "topic": "t", "topic_id": 7, "partition": 2,
+            "timestamp": 5, "schema_id": 3, "body": "CgA=", "traceparent": "",
+        }));
+        self.add("ProduceRecord", request, json!({"offset": 9, "is_duplicate": false}));
     }
 
     fn monitor(&mut self) {

@@ -1,0 +1,92 @@
+//! A record that the node encodes itself, for [`Broker::send_record`](crate::Broker::send_record).
+
+use bytes::Bytes;
+use flotilla_filter::key_hash;
+use flotilla_types::record::{self, WalkError, field};
+use flotilla_types::trace::{TRACEPARENT, TraceContext, TraceId};
+use flotilla_types::{Offset, PartitionId, TimestampMs};
+
+const MESSAGE_ID_FIELD: u64 = 6;
+
+/// A record to produce.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NewRecord {
+    /// `None` selects the partition as clients do by default.
+    pub partition: Option<PartitionId>,
+    /// The key.
+    pub key: Option<Vec<u8>>,
+    /// `None` for a tombstone.
+    pub value: Option<Vec<u8>>,
+    /// Names may repeat.
+    pub headers: Vec<(String, Vec<u8>)>,
+    /// The ID for deduplication.
+    pub message_id: Option<String>,
+    /// The earliest delivery to a queue worker.
+    pub deliver_at: Option<TimestampMs>,
+    /// The latest delivery to a queue worker.
+    pub expire_at: Option<TimestampMs>,
+    /// The schema ID of its batch.
+    pub schema_id: Option<i32>,
+}
+
+/// Where a record is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sent {
+    /// The partition.
+    pub partition: PartitionId,
+    /// For a duplicate, the offset of the earlier record.
+    pub offset: Offset,
+    /// Whether nothing was appended, because an earlier record has the same message ID.
+    pub is_duplicate: bool,
+    /// `None` if tracing is off or at its rate limit.
+    pub trace: Option<TraceId>,
+}
+
+impl NewRecord {
+    /// The partition that its key, or else its message ID, maps to.
+    pub fn hashed_partition(&self, partitions: u32) -> Option<PartitionId> {
+        let key = self.key.as_deref().or(self.message_id.as_deref().map(str::as_bytes))?;
+        Some(key_hash::partition_for(key, partitions))
+    }
+
+    pub(crate) fn parent(&self) -> Option<TraceContext> {
+        Some(TraceContext { sampled: true, ..TraceContext::parse(self.traceparent()?)? })
+    }
+
+    /// A validated batch body. `trace` becomes a header, unless the record has its own or would then exceed a limit.
+    pub(crate) fn to_body(&self, trace: Option<TraceContext>) -> Result<Bytes, WalkError> {
+        self.encode(trace.filter(|_| self.traceparent().is_none())).or_else(|_| self.encode(None))
+    }
+
+    fn traceparent(&self) -> Option<&[u8]> {
+        self.headers.iter().rfind(|(name, _)| name == TRACEPARENT).map(|(_, value)| value.as_slice())
+    }
+
+    fn encode(&self, trace: Option<TraceContext>) -> Result<Bytes, WalkError> {
+        let mut fields = Vec::new();
+        for (number, bytes) in [(field::KEY, &self.key), (field::VALUE, &self.value)] {
+            if let Some(bytes) = bytes {
+                record::add_bytes(&mut fields, number, bytes);
+            }
+        }
+        for (name, value) in &self.headers {
+            record::add_header(&mut fields, name, value);
+        }
+        if let Some(trace) = trace {
+            record::add_header(&mut fields, TRACEPARENT, trace.to_string().as_bytes());
+        }
+        if let Some(id) = &self.message_id {
+            record::add_bytes(&mut fields, MESSAGE_ID_FIELD, id.as_bytes());
+        }
+        for (number, time) in [(field::DELIVER_AT_MS, self.deliver_at), (field::EXPIRE_AT_MS, self.expire_at)]
+        {
+            if let Some(time) = time {
+                record::add_number(&mut fields, number, time);
+            }
+        }
+        let mut body = Vec::new();
+        record::add_bytes(&mut body, record::RECORDS_FIELD, &fields);
+        record::walk(&body, 1, &mut |_: u32, _: &[u8]| {})?;
+        Ok(body.into())
+    }
+}
