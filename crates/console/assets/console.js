@@ -290,6 +290,10 @@ applyTheme();
 addEventListener("storage", () => applyTheme());
 
 document.addEventListener("click", (event) => {
+  // A double click must not run an action twice.
+  if (event.detail > 1 && event.target instanceof Element && event.target.closest("[method=post] [type=submit]")) {
+    event.preventDefault();
+  }
   const button = event.target instanceof Element ? event.target.closest("button") : null;
   if (button?.hasAttribute("data-copy")) copy(button);
   if (button?.dataset.setTheme) {

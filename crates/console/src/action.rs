@@ -45,6 +45,11 @@ pub(crate) trait Action: Sized + Send + Sync + 'static {
     /// The equivalent command, from [`flotilla_types::shell::command`]. It must include every field.
     fn command(&self) -> String;
 
+    /// Overridden by an action that is destructive only with certain values.
+    fn is_destructive(&self) -> bool {
+        Self::IS_DESTRUCTIVE
+    }
+
     /// Describes the effects without changing anything. Only destructive actions implement this.
     fn dry_run(&self, _request: &Request) -> impl Future<Output = Result<Markup, Error>> + Send {
         std::future::ready(Ok(Markup::default()))
@@ -104,7 +109,8 @@ pub(crate) async fn show<A: Action>(request: &Request) -> Result<Response, Error
 pub(crate) async fn submit<A: Action>(request: &Request) -> Result<Submission, Error> {
     let result = match A::parse(&request.params) {
         Ok(action)
-            if A::IS_DESTRUCTIVE && request.params.text(REVIEWED) != Some(fingerprint(&action).as_str()) =>
+            if action.is_destructive()
+                && request.params.text(REVIEWED) != Some(fingerprint(&action).as_str()) =>
         {
             return form::page::<A>(request, None).await.map(Submission::NeedsReview);
         }
@@ -122,7 +128,7 @@ pub(crate) async fn submit<A: Action>(request: &Request) -> Result<Submission, E
 
 async fn run<A: Action>(action: &A, request: &Request) -> Result<Notice, Error> {
     let (name, typed) = (action.name(), request.params.text(CONFIRM).unwrap_or_default());
-    if A::IS_DESTRUCTIVE && typed.trim() != name.trim() {
+    if action.is_destructive() && typed.trim() != name.trim() {
         return Err(Error::invalid(format!("the confirmation is {typed:?}, expected {name:?}")));
     }
     let entry = ActionEntry::start(&request.context, A::PATH, name);

@@ -17,6 +17,8 @@ pub(crate) static STYLESHEET: Asset = Asset::new(
         include_str!("../assets/css/table.css"),
         include_str!("../assets/css/status.css"),
         include_str!("../assets/css/segments.css"),
+        include_str!("../assets/css/navigation.css"),
+        include_str!("../assets/css/values.css"),
         include_str!("../assets/css/chart.css"),
         include_str!("../assets/css/overview.css"),
     ),

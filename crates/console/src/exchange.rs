@@ -21,8 +21,8 @@ use http::{Method, StatusCode, header};
 use maud::Render as _;
 use std::sync::Arc;
 
-/// Fits a value of 1 MiB in which every byte is percent-encoded.
-const FORM_MAX_BYTES: usize = 4 << 20;
+/// Fits a record of 1 MiB in which every byte takes six, as a line feed does (`%0D%0A`).
+const FORM_MAX_BYTES: usize = 8 << 20;
 /// The limit before authentication.
 const PUBLIC_FORM_MAX_BYTES: usize = 64 << 10;
 const FORM_TYPE: &str = "application/x-www-form-urlencoded";

@@ -34,8 +34,18 @@ impl Params {
 
     /// The value of a parameter. Browsers submit blank fields, so an empty value counts as missing.
     pub fn text(&self, name: &str) -> Option<&str> {
-        let (_, value) = self.0.iter().find(|(other, _)| other == name)?;
-        (!value.is_empty()).then_some(value.as_str())
+        self.raw(name).filter(|value| !value.is_empty())
+    }
+
+    /// The value of a parameter, even if it is empty.
+    pub fn raw(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Sets a parameter, replacing its previous value.
+    pub fn set(&mut self, name: &str, value: impl Display) {
+        self.0.retain(|(other, _)| other != name);
+        self.0.push((name.to_owned(), value.to_string()));
     }
 
     /// Parses a parameter that must be present.
@@ -49,8 +59,21 @@ impl Params {
         name: &str,
         parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Result<T, Error> {
-        let text = self.text(name).ok_or_else(|| Error::invalid(format!("{name} is required")))?;
-        parse(text).map_err(|error| invalid(name, text, error))
+        self.optional_with(name, parse)?.ok_or_else(|| Error::invalid(format!("{name} is required")))
+    }
+
+    /// Parses a parameter that may be missing.
+    pub fn optional<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, Error> {
+        self.optional_with(name, str::parse::<T>)
+    }
+
+    /// Like [`Params::optional`], for a type without `FromStr`.
+    pub fn optional_with<T, E: Display>(
+        &self,
+        name: &str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<Option<T>, Error> {
+        self.text(name).map(|text| parse(text).map_err(|error| invalid(name, text, error))).transpose()
     }
 
     /// Selects one of `choices` by its name. The first is the default.

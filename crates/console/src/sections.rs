@@ -9,7 +9,7 @@ use flotilla_types::Reason;
 use http::{Method, StatusCode};
 
 /// In the order of the navigation.
-static SECTIONS: &[Section] = &[crate::overview::SECTION];
+static SECTIONS: &[Section] = &[crate::overview::SECTION, crate::topics::SECTION];
 
 /// The routes that require no authentication.
 static PUBLIC: &[Route] = &[

@@ -17,7 +17,7 @@ pub(super) async fn page<A: Action>(request: &Request, error: Option<&Error>) ->
         parsed => parsed.ok(),
     };
     let (mut effects, mut error_shown) = (None, error.cloned());
-    if let Some(action) = action.as_ref().filter(|_| A::IS_DESTRUCTIVE) {
+    if let Some(action) = action.as_ref().filter(|action| action.is_destructive()) {
         match action.dry_run(request).await {
             Ok(markup) => effects = Some(markup),
             Err(error) if fields.is_none() => return Err(error),
@@ -35,7 +35,9 @@ pub(super) async fn page<A: Action>(request: &Request, error: Option<&Error>) ->
     let form = ui::form(&target::<A>(&request.params).to_string(), content);
     let panel = match action {
         Some(action) => ui::panel(&action.name(), form).footer(ui::command(&action.command())),
-        None => ui::panel("Details", form),
+        None => {
+            ui::panel(A::TARGET.first().and_then(|name| request.params.text(name)).unwrap_or("Details"), form)
+        }
     };
     Ok(Page::new(A::TITLE, html! { div.action { (panel) } }))
 }
@@ -45,7 +47,7 @@ fn confirmation(action: &impl Action, effects: &Markup, typed: &str) -> Markup {
     html! {
         (ui::notice(Tone::Warning, "Dry run", effects))
         (ui::hidden(REVIEWED, &fingerprint(action)))
-        (ui::field(CONFIRM, "Confirmation").value(typed).hint(hint).required())
+        (ui::field(CONFIRM, "Confirmation").value(typed).hint(hint).required().autofocus())
     }
 }
 

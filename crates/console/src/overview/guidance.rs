@@ -1,7 +1,6 @@
 //! Explanations of why the overview is empty or incomplete, and what to do about it.
 
 use crate::ui::{self, Tone};
-use flotilla_broker::monitor::{MissingNodes, NodeFailure};
 use flotilla_broker::routes::Routes;
 use flotilla_types::{NodeId, shell};
 use maud::{Markup, Render, html};
@@ -28,18 +27,4 @@ pub(super) fn restricted(principal: &str) -> Markup {
         (ui::command(&shell::command("access grant", &[principal, "describe", "cluster"], &[])))
     };
     ui::notice(Tone::Info, "Health, traffic, nodes and replica moves are hidden", body)
-}
-
-pub(super) fn incomplete(missing: &MissingNodes, consequence: &str) -> Markup {
-    let body = html! {
-        @for (node, failure) in missing {
-            "Node " (node.get())
-            @match failure {
-                NodeFailure::NoResponse => { " did not respond. " }
-                NodeFailure::NeedsUpgrade => { " needs an upgrade to report this data. " }
-            }
-        }
-        (consequence)
-    };
-    ui::notice(Tone::Warning, "Partial data", body)
 }

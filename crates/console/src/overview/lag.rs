@@ -1,8 +1,8 @@
 //! The groups that lag most.
 
-use super::guidance;
 use crate::ui::{self, Column, Tone};
 use crate::url::Url;
+use crate::{partial, topic_page};
 use flotilla_broker::monitor::{GroupLag, GroupLags};
 use flotilla_types::format::elapsed;
 use flotilla_types::plural::counted;
@@ -40,7 +40,7 @@ pub(super) fn panel(lags: &GroupLags, order: Order, url: &Url) -> Markup {
     let most = shown.iter().map(|lag| lag.records).max().unwrap_or(0);
     let body = html! {
         @if lags.is_partial {
-            (guidance::incomplete(&lags.missing, "Some partitions or coordinators were not reported, so groups may be missing."))
+            (partial::incomplete(&lags.missing, "Some partitions or coordinators were not reported, so groups may be missing."))
         }
         @if !shown.is_empty() {
             (ui::table(TITLE, &COLUMNS, html! { @for lag in shown { (row(lag, most)) } }))
@@ -64,22 +64,13 @@ pub(super) fn panel(lags: &GroupLags, order: Order, url: &Url) -> Markup {
     panel.render()
 }
 
-/// A count that may be a lower bound. A lower bound of zero is shown as unknown.
-pub(super) fn count(value: u64, is_lower_bound: bool) -> Markup {
-    match (value, is_lower_bound) {
-        (0, true) => ui::missing(),
-        _ => html! { @if is_lower_bound { "≥ " } (ui::number(value)) },
-    }
-}
-
 fn row(lag: &GroupLag, most: u64) -> Markup {
     let kind = if lag.is_queue { "queue" } else { "consumer" };
-    let topics: Vec<&str> = lag.topics.iter().take(TOPICS_SHOWN).map(|topic| topic.as_str()).collect();
     let share = lag.records as f64 / most as f64;
     html! {
         tr data-key={ (kind) " " (ui::plain(lag.group.as_str())) } {
             th scope="row" { (ui::text(lag.group.as_str())) }
-            td.number.lag { (ui::meter("Share of the largest lag", share, Tone::Neutral, count(lag.records, lag.is_partial))) }
+            td.number.lag { (ui::meter("Share of the largest lag", share, Tone::Neutral, partial::count(lag.records, lag.is_partial))) }
             td.number {
                 @if let Some(age) = lag.age {
                     @if lag.is_partial { "≥ " }
@@ -88,7 +79,12 @@ fn row(lag: &GroupLag, most: u64) -> Markup {
             }
             td { (ui::tag(kind)) }
             td.wrap.muted {
-                @if topics.is_empty() { (ui::missing()) } @else { (topics.join(", ")) }
+                @if lag.topics.is_empty() { (ui::missing()) } @else {
+                    @for (index, topic) in lag.topics.iter().take(TOPICS_SHOWN).enumerate() {
+                        @if index > 0 { ", " }
+                        a href=(topic_page::url(topic_page::PARTITIONS, topic)) { (topic.as_str()) }
+                    }
+                }
                 @if lag.topics.len() > TOPICS_SHOWN { " and " (lag.topics.len() - TOPICS_SHOWN) " more" }
             }
         }

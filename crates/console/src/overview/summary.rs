@@ -1,5 +1,6 @@
 //! The key figures at the top of the overview.
 
+use crate::partial;
 use crate::ui::{self, Tone};
 use flotilla_broker::admin::NodeDescription;
 use flotilla_broker::monitor::GroupLags;
@@ -13,8 +14,8 @@ pub(super) fn figures(routes: &Routes, nodes: Option<&[NodeDescription]>, lags: 
         @if let Some(nodes) = nodes { (nodes_online(nodes)) }
         (ui::stat("Topics", ui::number(routes.topics.len() as u64)))
         (ui::stat("Partitions", ui::number(routes.partitions().count() as u64)))
-        (ui::stat("Groups", super::lag::count(lags.groups.len() as u64, lags.is_partial)))
-        (ui::stat("Total lag", super::lag::count(records, is_lower_bound)).unit(if records == 1 { "record" } else { "records" }))
+        (ui::stat("Groups", partial::count(lags.groups.len() as u64, lags.is_partial)))
+        (ui::stat("Total lag", partial::count(records, is_lower_bound)).unit(if records == 1 { "record" } else { "records" }))
     })
 }
 

@@ -1,6 +1,6 @@
 //! The charts of throughput and produce latency.
 
-use super::guidance;
+use crate::partial;
 use crate::ui;
 use crate::ui::chart::{Chart, Sample, Series, Unit};
 use crate::url::Url;
@@ -21,7 +21,7 @@ pub(super) fn panel(traffic: &Traffic, range: Duration, url: &Url) -> Markup {
         |title, unit, series, empty_text| Chart { title, unit, series, range, end: traffic.end, empty_text };
     let body = html! {
         @if !traffic.missing.is_empty() {
-            (guidance::incomplete(&traffic.missing, "Dashed lines include only the other nodes."))
+            (partial::incomplete(&traffic.missing, "Dashed lines include only the other nodes."))
         }
         div.charts data-key="charts" {
             (chart("Records per second", Unit::Count, throughput(points, |rates| rates.records), "No data"))

@@ -2,6 +2,9 @@
 
 use maud::{Markup, Render, html};
 
+use super::icon::Icon;
+use super::text::text;
+
 pub(crate) fn form(action: &str, fields: Markup) -> Markup {
     html! { form.form method="post" action=(action) { (fields) } }
 }
@@ -16,7 +19,10 @@ pub(crate) struct Field {
     name: String,
     label: String,
     value: Option<String>,
+    placeholder: Option<String>,
+    rows: Option<u8>,
     hint: Option<Markup>,
+    error: Option<Markup>,
     is_password: bool,
     is_required: bool,
     has_autofocus: bool,
@@ -27,8 +33,22 @@ impl Field {
         Self { value: Some(value.to_owned()), ..self }
     }
 
+    /// Describes what a blank field means.
+    pub(crate) fn placeholder(self, placeholder: &str) -> Self {
+        Self { placeholder: Some(placeholder.to_owned()), ..self }
+    }
+
+    /// Makes the field multiline. Browsers submit its line breaks as CRLF.
+    pub(crate) fn rows(self, rows: u8) -> Self {
+        Self { rows: Some(rows), ..self }
+    }
+
     pub(crate) fn hint(self, hint: impl Render) -> Self {
         Self { hint: Some(hint.render()), ..self }
+    }
+
+    pub(crate) fn error(self, error: Option<&str>) -> Self {
+        Self { error: error.map(text), ..self }
     }
 
     pub(crate) fn password(self) -> Self {
@@ -52,16 +72,31 @@ impl Render for Field {
         html! {
             div.field {
                 label for=(id) { (self.label) }
-                input id=(id) name=(self.name) type=(kind) value=[self.value.as_deref()]
-                    required[self.is_required] autofocus[self.has_autofocus]
-                    autocomplete="off" autocapitalize="off" spellcheck="false"
-                    aria-describedby=(help_id);
+                @if let Some(rows) = self.rows {
+                    textarea id=(id) name=(self.name) rows=(rows) placeholder=[self.placeholder.as_deref()]
+                        required[self.is_required] autofocus[self.has_autofocus]
+                        autocomplete="off" autocapitalize="off" spellcheck="false" aria-describedby=(help_id) {
+                        // HTML parsers drop the first line feed.
+                        "\n" (self.value.as_deref().unwrap_or_default())
+                    }
+                } @else {
+                    input id=(id) name=(self.name) type=(kind) value=[self.value.as_deref()] placeholder=[self.placeholder.as_deref()]
+                        required[self.is_required] autofocus[self.has_autofocus]
+                        autocomplete="off" autocapitalize="off" spellcheck="false"
+                        aria-describedby=(help_id) aria-invalid=[self.error.is_some().then_some("true")];
+                }
                 div.field-help id=(help_id) {
+                    @if let Some(error) = &self.error { p.field-error role="alert" { (Icon::Danger) (error) } }
                     @if let Some(hint) = &self.hint { div { (hint) } }
                 }
             }
         }
     }
+}
+
+/// Optional fields, which are submitted even while they are collapsed.
+pub(crate) fn disclosure(label: &str, is_open: bool, fields: Markup) -> Markup {
+    html! { details.disclosure open[is_open] { summary { (label) } (fields) } }
 }
 
 pub(crate) fn hidden(name: &str, value: &str) -> Markup {

@@ -93,6 +93,7 @@ impl Frame<'_> {
                     @for section in self.navigation {
                         dt { "Go to " (section.label) } dd { kbd { "g" } " then " kbd { (section.key) } }
                     }
+                    dt { "Search" } dd { kbd { "/" } }
                     dt { "Pause or resume live updates" } dd { kbd { "p" } }
                     dt { "Show this list" } dd { kbd { "?" } }
                 }

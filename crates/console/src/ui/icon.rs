@@ -5,6 +5,8 @@ use maud::{Markup, Render, html};
 #[derive(Clone, Copy)]
 pub(crate) enum Icon {
     Overview,
+    Topics,
+    Search,
     Neutral,
     Info,
     Good,
@@ -28,6 +30,8 @@ impl Icon {
     fn path(self) -> &'static str {
         match self {
             Self::Overview => "M2 2h4.5v6H2zM9.5 2H14v3H9.5zM2 11h4.5v3H2zM9.5 8H14v6H9.5z",
+            Self::Topics => "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3",
+            Self::Search => "M2.5 7a4.5 4.5 0 1 0 9 0 4.5 4.5 0 1 0-9 0M10.3 10.3L14 14",
             Self::Neutral => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M5.5 8h5",
             Self::Info => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M8 7.8v3M8 5.2v.1",
             Self::Good => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M5.5 8.2l1.8 1.8 3.2-3.7",

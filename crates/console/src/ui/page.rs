@@ -1,6 +1,6 @@
 //! A page's title and content, and the HTML document around them.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Markup, Render, html};
 
 use super::frame::{Frame, brand};
 use super::live::{banner, toggle};
@@ -12,7 +12,10 @@ pub(crate) struct Page {
     title: String,
     body: Markup,
     section: &'static str,
+    crumbs: Vec<Markup>,
     status: Markup,
+    summary: Markup,
+    actions: Markup,
 }
 
 impl Page {
@@ -25,9 +28,24 @@ impl Page {
         Self { section, ..self }
     }
 
+    /// Appends a link to an ancestor of this page.
+    pub(crate) fn crumb(mut self, label: &str, href: &str) -> Self {
+        self.crumbs.push(html! { a href=(href) { (text(label)) } });
+        self
+    }
+
     /// Shown next to the title, and updated with the live regions.
     pub(crate) fn status(self, status: Markup) -> Self {
         Self { status, ..self }
+    }
+
+    /// Shown below the title, and updated with the live regions.
+    pub(crate) fn summary(self, summary: impl Render) -> Self {
+        Self { summary: summary.render(), ..self }
+    }
+
+    pub(crate) fn actions(self, actions: Markup) -> Self {
+        Self { actions, ..self }
     }
 
     /// The document with navigation.
@@ -40,7 +58,7 @@ impl Page {
                 main.stack id="content" tabindex="-1" {
                     div.page-header {
                         (self.heading())
-                        (toggle())
+                        div.inline { (self.actions) (toggle()) }
                     }
                     (banner())
                     (frame.notice)
@@ -62,7 +80,11 @@ impl Page {
     fn heading(&self) -> Markup {
         html! {
             div.page-heading id="page-heading" {
+                @if !self.crumbs.is_empty() {
+                    nav.crumbs aria-label="Breadcrumbs" { @for crumb in &self.crumbs { (crumb) } }
+                }
                 div.inline { h1 { (text(&self.title)) } (self.status) }
+                div.muted { (self.summary) }
             }
         }
     }

@@ -47,3 +47,8 @@ impl Render for Panel {
         }
     }
 }
+
+/// Places panels side by side if the window is wide enough.
+pub(crate) fn columns(panels: Markup) -> Markup {
+    html! { div.columns { (panels) } }
+}

@@ -18,12 +18,17 @@ pub(crate) struct Stat {
     label: String,
     value: Markup,
     unit: Option<String>,
+    detail: Option<Markup>,
     tone: Tone,
 }
 
 impl Stat {
     pub(crate) fn unit(self, unit: &str) -> Self {
         Self { unit: Some(unit.to_owned()), ..self }
+    }
+
+    pub(crate) fn detail(self, detail: impl Render) -> Self {
+        Self { detail: Some(detail.render()), ..self }
     }
 
     pub(crate) fn tone(self, tone: Tone) -> Self {
@@ -40,6 +45,7 @@ impl Render for Stat {
                     (self.value)
                     @if let Some(unit) = &self.unit { " " span.detail { (unit) } }
                 }
+                @if let Some(detail) = &self.detail { dd.detail { (detail) } }
             }
         }
     }

@@ -31,6 +31,11 @@ pub(crate) fn plain(untrusted: &str) -> String {
     visible
 }
 
+/// A rounded or relative time, with the exact one as its tooltip.
+pub(crate) fn time(rfc3339: &str, label: &str) -> Markup {
+    html! { time datetime=(rfc3339) title=(rfc3339) { (label) } }
+}
+
 /// Stands for a value that is unknown or does not apply.
 pub(crate) fn missing() -> Markup {
     html! { span.muted role="img" aria-label="No value" { "–" } }

@@ -57,6 +57,24 @@ impl Browser {
         self.follow(page).await
     }
 
+    /// Like [`Browser::submit`], but also submits the visible fields, with line breaks as CRLF like a real browser.
+    pub async fn edit(&mut self, page: &Page, changes: &[(&str, &str)]) -> Page {
+        let mut values = page.fields();
+        for (name, value) in changes {
+            assert!(
+                values.insert((*name).to_owned(), (*value).to_owned()).is_some(),
+                "no field {name}: {}",
+                page.text()
+            );
+        }
+        for value in values.values_mut() {
+            *value = value.replace("\r\n", "\n").replace(['\r', '\n'], "\r\n");
+        }
+        let fields: Vec<_> = values.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        let page = self.post(&page.form().0, &fields).await;
+        self.follow(page).await
+    }
+
     pub async fn follow(&mut self, mut page: Page) -> Page {
         for _ in 0..REDIRECTS_MAX {
             let Some(location) = page.header("location").map(str::to_owned) else { return page };
@@ -135,6 +153,22 @@ impl Page {
     /// The values of all attributes with this name.
     pub fn attributes(&self, name: &str) -> Vec<String> {
         self.body.split('<').filter_map(|tag| attribute(tag, name)).collect()
+    }
+
+    /// The values of all named inputs, text areas and selections.
+    pub fn fields(&self) -> BTreeMap<String, String> {
+        let (mut fields, mut select) = (BTreeMap::new(), None);
+        for (tag, text) in self.body.split('<').filter_map(|part| part.split_once('>')) {
+            let (name, value) = (attribute(tag, "name"), attribute(tag, "value"));
+            match tag.split(' ').next() {
+                Some("input") => fields.extend(name.zip(value)),
+                Some("textarea") => fields.extend(name.zip(text.strip_prefix('\n').map(unescape))),
+                Some("select") => select = name,
+                Some("option") if tag.ends_with(" selected") => fields.extend(select.clone().zip(value)),
+                _ => {}
+            }
+        }
+        fields
     }
 
     /// The target and the hidden fields of the first `POST` form in the main content.

@@ -1,0 +1,81 @@
+//! The paths, the header and the tabs that the pages of a topic share.
+
+use crate::error::Error;
+use crate::request::Request;
+use crate::ui::{self, Page};
+use crate::url::Url;
+use flotilla_broker::routes::TopicRoute;
+use flotilla_types::plural::counted;
+use flotilla_types::{Offset, Operation, PartitionId, Resource, TopicName, dead_letter};
+use maud::{Markup, html};
+use std::sync::Arc;
+
+/// The parameter with the topic's name.
+pub(crate) const TOPIC: &str = "topic";
+
+pub(crate) const LIST: &str = "/console/topics";
+pub(crate) const RECORDS: &str = "/console/topics/records";
+pub(crate) const RECORD: &str = "/console/topics/record";
+pub(crate) const PARTITIONS: &str = "/console/topics/partitions";
+pub(crate) const SETTINGS: &str = "/console/topics/settings";
+pub(crate) const PRODUCE: &str = "/console/topics/produce";
+
+const TABS: [(&str, &str); 3] = [("Records", RECORDS), ("Partitions", PARTITIONS), ("Settings", SETTINGS)];
+
+pub(crate) fn url(path: &'static str, topic: &TopicName) -> Url {
+    Url::new(path).with(TOPIC, topic)
+}
+
+/// `path` is [`RECORD`] to view the record, or [`PRODUCE`] to resend it.
+pub(crate) fn record_url(
+    path: &'static str,
+    topic: &TopicName,
+    partition: PartitionId,
+    offset: Offset,
+) -> Url {
+    url(path, topic).with("partition", partition).with("offset", offset)
+}
+
+/// The first tab that the user may view.
+pub(crate) fn first_tab(request: &Request, topic: &TopicName) -> Url {
+    url(if may(request, Operation::Read, topic) { RECORDS } else { PARTITIONS }, topic)
+}
+
+/// Whether to offer a link. The broker authorizes the request itself.
+pub(crate) fn may(request: &Request, operation: Operation, topic: &TopicName) -> bool {
+    (operation == Operation::Read || !request.is_read_only)
+        && request.broker.may(&request.context, operation, &Resource::topic(topic.as_str()))
+}
+
+/// The requested topic, from this node's routing table.
+pub(crate) fn load(request: &Request) -> Result<Arc<TopicRoute>, Error> {
+    let name = request.params.required_with(TOPIC, TopicName::new)?;
+    Ok(request.broker.topic_route(&request.context, &name)?)
+}
+
+/// `tab` is the path of the current tab.
+pub(crate) fn page(request: &Request, topic: &TopicRoute, tab: &str, body: Markup) -> Page {
+    let tabs: Vec<_> = TABS
+        .into_iter()
+        .filter(|&(_, path)| path != RECORDS || may(request, Operation::Read, &topic.name))
+        .map(|(label, path)| (label, url(path, &topic.name), path == tab))
+        .collect();
+    let summary = html! {
+        (counted(topic.partitions.len(), "partition")) " · " (counted(replication_factor(topic), "replica"))
+        @if let Some(subject) = &topic.config.schema_subject { " · schema " (ui::text(subject.as_str())) }
+        @if let Some(source) = topic.labels.get(dead_letter::LABEL) { " · dead letters of " (ui::text(source)) }
+    };
+    let actions = html! {
+        @if may(request, Operation::Write, &topic.name) {
+            a.button.primary href=(url(PRODUCE, &topic.name)) { "Produce record" }
+        }
+    };
+    Page::new(topic.name.as_str(), html! { (ui::tabs("Topic", &tabs)) (body) })
+        .crumb("Topics", LIST)
+        .summary(summary)
+        .actions(actions)
+}
+
+pub(crate) fn replication_factor(topic: &TopicRoute) -> usize {
+    topic.partitions.first().map_or(0, |partition| partition.replicas.len())
+}

@@ -1,0 +1,37 @@
+//! Topics: the list, a topic's partitions and settings, and the actions that change them.
+
+mod create;
+mod delete;
+mod escapes;
+mod fields;
+mod list;
+mod partitions;
+mod produce;
+mod settings;
+mod totals;
+mod trim;
+mod update;
+
+use crate::route::{Route, Section};
+use crate::{topic_page, ui};
+
+pub(crate) const SECTION: Section = Section {
+    label: "Topics",
+    icon: ui::Icon::Topics,
+    key: 't',
+    routes: &[
+        Route::get(topic_page::LIST, |request| Box::pin(list::show(request))),
+        Route::get(topic_page::PARTITIONS, |request| Box::pin(partitions::show(request))),
+        Route::get(topic_page::SETTINGS, |request| Box::pin(std::future::ready(settings::show(request)))),
+        Route::form::<create::Create>(),
+        Route::action::<create::Create>(),
+        Route::form::<update::Update>(),
+        Route::action::<update::Update>(),
+        Route::form::<trim::Trim>(),
+        Route::action::<trim::Trim>(),
+        Route::form::<delete::Delete>(),
+        Route::action::<delete::Delete>(),
+        Route::form::<produce::Produce>(),
+        Route::action::<produce::Produce>(),
+    ],
+};

@@ -1,0 +1,69 @@
+//! Blocks of untrusted multiline text, such as record values and schemas.
+
+use maud::{Markup, html};
+
+use super::icon::Icon;
+use super::text::text;
+
+const LAYOUT: [char; 2] = ['\n', '\t'];
+
+/// Keeps line feeds and tabs, and shows other control characters as code points.
+pub(crate) fn code(label: &str, source: &str) -> Markup {
+    block(label, source, &multiline(source))
+}
+
+/// Highlights serialized JSON without parsing it, so numbers stay exact and truncated input is acceptable.
+pub(crate) fn json(label: &str, source: &str) -> Markup {
+    let mut rest = source;
+    let tokens = std::iter::from_fn(|| {
+        let (class, length) = next_token(rest)?;
+        let (token, after) = rest.split_at(length);
+        rest = after;
+        Some((class, token))
+    });
+    block(
+        label,
+        source,
+        &html! { @for (class, token) in tokens { span class=[class] { (multiline(token)) } } },
+    )
+}
+
+fn block(label: &str, source: &str, content: &Markup) -> Markup {
+    html! {
+        div.code {
+            pre role="group" aria-label=(label) tabindex="0" { code { (content) } }
+            button.icon-button.needs-script type="button" data-copy=(source) title="Copy" { (Icon::Copy) (Icon::Check) }
+        }
+    }
+}
+
+fn multiline(source: &str) -> Markup {
+    html! {
+        @for run in source.split_inclusive(LAYOUT) {
+            @let content = run.strip_suffix("\r\n").unwrap_or_else(|| run.trim_end_matches(LAYOUT));
+            (text(content)) (&run[content.len()..])
+        }
+    }
+}
+
+/// The CSS class and the length in bytes of the first token.
+fn next_token(source: &str) -> Option<(Option<&'static str>, usize)> {
+    let is_literal = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
+    Some(match source.chars().next()? {
+        '"' => {
+            let mut is_escaped = true;
+            let end = source.bytes().position(|byte| {
+                let is_end = byte == b'"' && !is_escaped;
+                is_escaped = byte == b'\\' && !is_escaped;
+                is_end
+            });
+            let length = end.map_or(source.len(), |end| end + 1);
+            (
+                Some(if source[length..].trim_start().starts_with(':') { "json-key" } else { "json-string" }),
+                length,
+            )
+        }
+        c if is_literal(c) => (Some("json-literal"), source.find(|c| !is_literal(c)).unwrap_or(source.len())),
+        _ => (None, source.find(|c| c == '"' || is_literal(c)).unwrap_or(source.len())),
+    })
+}
