@@ -1,38 +1,12 @@
-//! Records as CSV (RFC 4180), in both directions. The columns are the fields of [`crate::json`], named in a header row.
-//!
-//! As in PostgreSQL, an empty cell is null and `""` is an empty string. The `headers` cell contains JSON.
-//!
-//! The format is lossless, so a field that is unsafe in a spreadsheet or terminal is written in base64, not altered.
+//! Records as CSV (RFC 4180), in both directions. [`flotilla_export::csv`] defines the format.
 
-use crate::encoding::base64;
 use crate::warnings::warn;
 use crate::{escape, json};
-use bytes::Bytes;
 use flotilla_client::{ConsumedRecord, TimedRecord};
+use flotilla_export::csv::{COLUMNS, ENCODED_COLUMNS, Layout, decode_id};
 use serde_json::{Map, Value};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The last column is printed only for records with schemas, because earlier versions reject unknown columns.
-const COLUMNS: [&str; 16] = [
-    "topic",
-    "partition",
-    "offset",
-    "timestamp_ms",
-    "key",
-    "key_encoding",
-    "value",
-    "value_encoding",
-    "headers",
-    "message_id",
-    "deliver_at_ms",
-    "expire_at_ms",
-    "leader_epoch",
-    "producer_id",
-    "producer_epoch",
-    "schema_id",
-];
-/// The columns that may be in base64, each with the column that indicates it.
-const ENCODED_COLUMNS: [(&str, &str); 2] = [("key", "key_encoding"), ("value", "value_encoding")];
 /// The separators that input may use. No column name contains one, so the header row determines it.
 const SEPARATORS: &[u8] = b",;\t";
 /// Maximum number of cells in a row. Spreadsheets may append empty columns.
@@ -82,49 +56,12 @@ impl CsvWriter {
                 "schema ids are omitted, because the header row has no column for them; use --decode or JSON output",
             );
         }
-        let width = COLUMNS.len() - usize::from(!has_schema_column);
+        let layout = Layout { has_schema_column, encodes_unsafe_text: !self.is_job_input };
         if self.needs_header.swap(self.is_job_input, Ordering::Relaxed) {
-            out.extend_from_slice(COLUMNS[..width].join(",").as_bytes());
-            out.push(b'\n');
+            layout.write_header(out);
         }
-        let mut fields = json::to_json(record);
-        // Queue deliveries and dead letters have no leader epoch.
-        if record.leader_epoch.get() == 0 {
-            fields["leader_epoch"] = Value::Null;
-        }
-        let is_unsafe = |text: &str| !self.is_job_input && !escape::csv::is_safe(text);
-        for (name, encoding) in ENCODED_COLUMNS {
-            if fields[encoding].is_null()
-                && let Some(encoded) =
-                    fields[name].as_str().filter(|text| is_unsafe(text)).map(|text| base64(text.as_bytes()))
-            {
-                fields[name] = encoded.into();
-                fields[encoding] = "base64".into();
-            }
-        }
-        // It has no encoding column, and earlier versions reject unknown columns.
-        if let Some(id) = record.message_id.as_deref().filter(|id| is_unsafe(id) || decode_id(id).is_some()) {
-            fields["message_id"] = serde_json::json!({ "base64": base64(id.as_bytes()) });
-        }
-        let cells = COLUMNS.map(|column| match &fields[column] {
-            Value::Null => String::new(),
-            // Only a topic that starts with `-`, or base64 that starts with `+`.
-            Value::String(text) if is_unsafe(text) => quote(&escape::csv::neutralize(text)),
-            Value::String(text) => quote(text),
-            other => quote(&escape::json(&other.to_string())),
-        });
-        out.extend_from_slice(cells[..width].join(",").as_bytes());
-        out.push(b'\n');
+        layout.write(&json::fields_of(record), out);
     }
-}
-
-fn quote(text: &str) -> String {
-    if text.is_empty() { "\"\"".to_owned() } else { escape::csv::quote(text) }
-}
-
-/// Decodes a message id of the form `{"base64":"…"}`.
-fn decode_id(cell: &str) -> Option<Bytes> {
-    json::base64_object(&json::parse(cell.as_bytes()).ok()?)
 }
 
 /// A row of the input.
@@ -195,7 +132,7 @@ impl CsvReader {
                     Value::from(ms)
                 }
                 Some(text) if column == "message_id" => {
-                    let decoded = decode_id(&text).and_then(|bytes| String::from_utf8(bytes.to_vec()).ok());
+                    let decoded = decode_id(&text).and_then(|bytes| String::from_utf8(bytes).ok());
                     Value::String(decoded.unwrap_or(text))
                 }
                 Some(text) => Value::String(text),

@@ -1,7 +1,6 @@
 //! Bytes as text: hex, base64, and strings with escapes.
 
-use ::base64::Engine;
-use ::base64::engine::general_purpose::STANDARD;
+pub use flotilla_export::{base64, escape, from_base64};
 
 /// Lowercase hex.
 pub fn hex(bytes: &[u8], out: &mut Vec<u8>) {
@@ -17,35 +16,6 @@ pub fn from_hex(text: &str) -> Option<Vec<u8>> {
     let (pairs, []) = text.as_bytes().as_chunks::<2>() else { return None };
     let digit = |byte: u8| char::from(byte).to_digit(16);
     pairs.iter().map(|[high, low]| Some((digit(*high)? << 4 | digit(*low)?) as u8)).collect()
-}
-
-/// Base64 of RFC 4648, with padding.
-pub fn base64(bytes: &[u8]) -> String {
-    STANDARD.encode(bytes)
-}
-
-/// Reads base64.
-pub fn from_base64(text: &str) -> Option<Vec<u8>> {
-    STANDARD.decode(text).ok()
-}
-
-/// Reads `\n`, `\t`, `\r`, `\0`, `\\`, `\xNN` at the start of `text`; gives the byte and the rest.
-pub fn escape(text: &str) -> Option<(u8, &str)> {
-    let rest = text.strip_prefix('\\')?;
-    let letter = rest.chars().next()?;
-    let byte = match letter {
-        'n' => b'\n',
-        't' => b'\t',
-        'r' => b'\r',
-        '0' => 0,
-        '\\' => b'\\',
-        'x' => {
-            let digits = rest.get(1..3)?;
-            return Some((u8::from_str_radix(digits, 16).ok()?, &rest[3..]));
-        }
-        _ => return None,
-    };
-    Some((byte, &rest[1..]))
 }
 
 #[cfg(test)]

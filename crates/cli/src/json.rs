@@ -5,14 +5,18 @@
 //! on) is printed, and passed over when read. The delivery and expiry times are printed only if they are set, because
 //! earlier versions reject fields that they do not know.
 
-pub(crate) mod embedded;
+mod embedded;
 
-use crate::encoding::{base64, from_base64};
+pub use flotilla_export::json::inline;
+pub(crate) use flotilla_export::json::{ENCODED_MAX_BYTES, parse};
+
+use crate::encoding::from_base64;
 use bytes::Bytes;
 use flotilla_client::{ConsumedRecord, Header, Record, RecordTimes, TimedRecord};
+use flotilla_export::Fields;
+use flotilla_export::json::{DECODED, base64_object};
 use flotilla_types::TimestampMs;
-use flotilla_types::limits::RECORD_MAX_HEADERS;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 /// What is read of a line.
 const READ: &str = "key, value, headers, timestamp_ms, message_id, deliver_at_ms, expire_at_ms, key_encoding, value_encoding, schema_id";
@@ -28,12 +32,6 @@ const STORED: [&str; 8] = [
     "acquire_count",
 ];
 
-/// The field with the value as JSON, if it has a schema. `value` always has the stored bytes.
-pub(crate) const DECODED: &str = "decoded";
-
-/// Maximum size of a record before decoding. The largest record fits even if all of its bytes are escaped in JSON.
-pub(crate) const ENCODED_MAX_BYTES: usize = 8 << 20;
-
 /// What a JSON line or a CSV row specifies about the schema of its value.
 #[derive(Debug, Default)]
 pub struct ValueInfo {
@@ -44,59 +42,13 @@ pub struct ValueInfo {
     pub is_copy: bool,
 }
 
-/// Maximum number of JSON values in a record. A parsed value can take a hundred times the memory of its text.
-const VALUES_MAX: usize = 20 * RECORD_MAX_HEADERS;
-
-/// Parses a record or one of its fields in bounded memory.
-pub(crate) fn parse(text: &[u8]) -> serde_json::Result<Value> {
-    if text.len() > VALUES_MAX && count_values(text) > VALUES_MAX {
-        return Err(serde::de::Error::custom(format!(
-            "exceeds the limit of {VALUES_MAX} JSON values; expected one record per line, with a string as its value and \
-             at most {RECORD_MAX_HEADERS} headers"
-        )));
-    }
-    serde_json::from_slice(text)
-}
-
-/// An upper bound on the number of nested values: each one follows a comma or an opening bracket.
-fn count_values(text: &[u8]) -> usize {
-    let (mut count, mut is_in_string, mut is_escaped) = (0, false, false);
-    for byte in text {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = true,
-            b'"' => is_in_string = !is_in_string,
-            b',' | b'[' | b'{' if !is_in_string => count += 1,
-            _ => {}
-        }
-    }
-    count
-}
-
-fn text(bytes: &[u8]) -> (Value, &'static str) {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => (json!(text), "utf-8"),
-        Err(_) => (json!(base64(bytes)), "base64"),
-    }
-}
-
-fn header(header: &Header) -> Value {
-    let (value, encoding) = text(&header.value);
-    json!({ "key": header.key, "value": value, "encoding": encoding })
-}
-
 /// A record's headers.
 pub fn headers(headers: &[Header]) -> Value {
-    headers.iter().map(header).collect()
+    flotilla_export::json::headers(&pairs(headers))
 }
 
-/// A key or a value as `{json}` prints it: text, `null` for none, and an object with base64 for bytes that are no UTF-8.
-pub fn inline(bytes: Option<&[u8]>) -> Value {
-    match bytes.map(|bytes| (std::str::from_utf8(bytes), bytes)) {
-        None => Value::Null,
-        Some((Ok(text), _)) => json!(text),
-        Some((Err(_), bytes)) => json!({ "base64": base64(bytes) }),
-    }
+fn pairs(headers: &[Header]) -> Vec<(&str, &[u8])> {
+    headers.iter().map(|header| (header.key.as_str(), &header.value[..])).collect()
 }
 
 /// Reads what [`inline`] gave.
@@ -105,48 +57,32 @@ pub fn from_inline(text: &[u8]) -> Result<Option<Bytes>, String> {
     match parse(text).map_err(|_| wrong())? {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text.into())),
-        other => base64_object(&other).map(Some).ok_or_else(wrong),
+        other => base64_object(&other).map(|bytes| Some(bytes.into())).ok_or_else(wrong),
     }
 }
 
-/// Decodes `{"base64": "…"}`. Returns `None` for any other value.
-pub(crate) fn base64_object(value: &Value) -> Option<Bytes> {
-    let fields = value.as_object().filter(|fields| fields.len() == 1)?;
-    from_base64(fields.get("base64")?.as_str()?).map(Bytes::from)
-}
-
-/// A record as one JSON value. An id of 64 bits is text: many readers of JSON have numbers of 53.
+/// A record as one JSON value.
 pub fn to_json(record: &ConsumedRecord) -> Value {
-    let key = record.key.as_deref().map(text);
-    let value = record.value.as_deref().map(text);
-    let mut json = json!({
-        "topic": record.topic.as_str(),
-        "partition": record.partition,
-        "offset": record.offset,
-        "timestamp_ms": record.timestamp,
-        "leader_epoch": record.leader_epoch,
-        "key": key.as_ref().map(|(key, _)| key),
-        "value": value.as_ref().map(|(value, _)| value),
-        "headers": headers(&record.headers),
-        "message_id": record.message_id,
-        "producer_id": record.producer.map(|(id, _)| id.to_string()),
-        "producer_epoch": record.producer.map(|(_, epoch)| epoch),
-    });
-    for (name, content) in [("key_encoding", key), ("value_encoding", value)] {
-        if let Some((_, "base64")) = content {
-            json[name] = json!("base64");
-        }
-    }
+    flotilla_export::json::to_json(&fields_of(record))
+}
+
+pub(crate) fn fields_of(record: &ConsumedRecord) -> Fields<'_> {
     let RecordTimes { deliver_at, expire_at } = record.times();
-    for (name, time) in [("deliver_at_ms", deliver_at), ("expire_at_ms", expire_at)] {
-        if let Some(ms) = time {
-            json[name] = json!(ms);
-        }
+    Fields {
+        topic: record.topic.as_str(),
+        partition: record.partition,
+        offset: record.offset,
+        leader_epoch: record.leader_epoch,
+        timestamp: record.timestamp,
+        key: record.key.as_deref(),
+        value: record.value.as_deref(),
+        headers: pairs(&record.headers),
+        message_id: record.message_id.as_deref(),
+        producer: record.producer,
+        deliver_at,
+        expire_at,
+        schema_id: record.schema_id(),
     }
-    if let Some(id) = record.schema_id() {
-        json["schema_id"] = json!(id);
-    }
-    json
 }
 
 /// Returns the line with its value as a string, if the value is an object, an array, a number or a boolean.
@@ -271,7 +207,7 @@ fn content(fields: &mut Map<String, Value>, name: &str, encoding: &str) -> Resul
     let given = fields.remove(name);
     let encoding = optional_text(fields.remove(encoding), encoding)?;
     if let Some(bytes) = given.as_ref().and_then(base64_object) {
-        return Ok(Some(bytes));
+        return Ok(Some(bytes.into()));
     }
     let text = optional_text(given, name)?;
     match (text, encoding.as_deref()) {

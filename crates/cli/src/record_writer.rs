@@ -4,13 +4,14 @@ use crate::csv::CsvWriter;
 use crate::escape;
 use crate::exit::Failed;
 use crate::format::Format;
-use crate::json::{DECODED, ENCODED_MAX_BYTES, embedded, to_json};
+use crate::json::to_json;
 use crate::output::Output;
 use crate::schema::decoder::{DecodeOptions, Decoder};
 use crate::warnings::warn;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use flotilla_client::{Admin, ConsumedRecord};
+use flotilla_export::json::append_decoded;
 use serde_json::Value;
 use std::io::{IsTerminal, Write};
 
@@ -194,15 +195,11 @@ impl Writer {
                     line[*name] = value.clone();
                 }
                 let mut line = line.to_string();
-                match self.decoder.decode(record) {
-                    Some(json) if line.len() + DECODED.len() + json.len() + 4 >= ENCODED_MAX_BYTES => {
-                        self.decoder.report(
-                            record,
-                            "the line would be too long for `flotilla produce`; use --format",
-                        );
-                    }
-                    Some(json) => embedded::append(&mut line, DECODED, &json),
-                    None => {}
+                if let Some(json) = self.decoder.decode(record)
+                    && !append_decoded(&mut line, &json)
+                {
+                    self.decoder
+                        .report(record, "the line would be too long for `flotilla produce`; use --format");
                 }
                 let _ = if is_terminal {
                     writeln!(out, "{}", escape::json(&line))

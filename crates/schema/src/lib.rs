@@ -33,6 +33,7 @@ mod compatibility;
 mod error;
 pub mod limits;
 mod source;
+pub mod value;
 pub mod wire;
 
 mod avro;

@@ -23,12 +23,6 @@ pub(super) fn replace(line: &[u8], range: Range<usize>, value: &str) -> Vec<u8> 
     [&line[..range.start], value.as_bytes(), &line[range.end..]].concat()
 }
 
-/// Adds a field to a serialized object that is not empty. Valid JSON has line breaks only between tokens.
-pub(crate) fn append(object: &mut String, name: &str, document: &str) {
-    object.pop();
-    object.push_str(&format!(",\"{name}\":{}}}", document.replace(['\n', '\r', '\t'], " ")));
-}
-
 fn skip(text: &[u8], separator: u8) -> Option<&[u8]> {
     Some(text.trim_ascii_start().strip_prefix(&[separator])?.trim_ascii_start())
 }

@@ -5,7 +5,8 @@ use crate::exit::{Failed, is_not_found};
 use crate::warnings::warn;
 use clap::Args;
 use flotilla_client::{Admin, ConsumedRecord};
-use flotilla_schema::{Schema, wire};
+use flotilla_schema::Schema;
+use flotilla_schema::value::{self, Encoded};
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -40,13 +41,6 @@ struct Cache {
     schemas: HashMap<i32, Option<Schema>>,
     unknown_ids: usize,
     failures: u64,
-}
-
-struct Encoded<'a> {
-    id: i32,
-    /// The value, after the id if that is in a prefix.
-    bytes: &'a [u8],
-    is_prefixed: bool,
 }
 
 impl Decoder {
@@ -106,28 +100,14 @@ impl Decoder {
     /// The value as JSON. `None` if it has no schema, or, with a warning, if it cannot be converted.
     pub(crate) fn decode(&self, record: &ConsumedRecord) -> Option<String> {
         let encoded = self.split(record).filter(|_| self.cached_topic(record.topic.as_str()) == Some(true));
-        let decoded = match encoded.map(|encoded| self.decode_by_id(&encoded)) {
-            // An Avro value without a prefix can also start with a zero byte.
-            Some(Err(cause)) => self.decode_as_latest(record).and_then(Result::ok).ok_or(cause),
-            Some(decoded) => decoded,
-            None => self.decode_as_latest(record)?,
-        };
+        let by_id = encoded.map(|encoded| self.decode_by_id(&encoded));
+        let decoded = value::or_latest(by_id, || self.decode_as_latest(record))?;
         decoded.inspect_err(|cause| self.report(record, cause)).ok()
     }
 
-    fn decode_by_id(&self, &Encoded { id, bytes, is_prefixed }: &Encoded<'_>) -> Result<String, String> {
-        let schema = self.cache().schemas.get(&id).cloned().flatten();
-        let schema = schema.ok_or_else(|| {
-            format!("schema id {id} is unknown, or this principal may not read its subject")
-        })?;
-        let codec = if is_prefixed {
-            schema.split_codec(bytes)
-        } else {
-            schema.codec(&[]).map(|codec| (codec, bytes))
-        };
-        codec
-            .and_then(|(codec, value)| codec.decode(value))
-            .map_err(|error| format!("schema id {id}: {error}"))
+    fn decode_by_id(&self, encoded: &Encoded<'_>) -> Result<String, String> {
+        let schema = self.cache().schemas.get(&encoded.id).cloned().flatten();
+        encoded.decode(&schema.ok_or_else(|| value::unknown_id(encoded.id))?)
     }
 
     fn decode_as_latest(&self, record: &ConsumedRecord) -> Option<Result<String, String>> {
@@ -154,11 +134,9 @@ impl Decoder {
         cache.schemas.insert(id, schema);
     }
 
-    /// As in a node's validation, the id of the batch takes precedence over a prefix.
     fn split<'a>(&self, record: &'a ConsumedRecord) -> Option<Encoded<'a>> {
         let value = record.value.as_deref().filter(|_| !self.options.raw)?;
-        let (id, bytes) = record.schema_id().map(|id| (id, value)).or_else(|| wire::split_id(value))?;
-        (id > 0).then_some(Encoded { id, bytes, is_prefixed: record.schema_id().is_none() })
+        Encoded::split(value, record.schema_id())
     }
 
     fn cached_topic(&self, topic: &str) -> Option<bool> {
