@@ -12,6 +12,7 @@ mod error;
 mod filter;
 pub mod offsets;
 mod raft_log;
+pub(crate) mod range;
 mod read;
 mod request;
 mod source;

@@ -4,6 +4,7 @@
 //! A request is a type, declared next to its handler (`request`). `retry` has the retry loop for requests to a shard's
 //! leader, `wire` the encoding, and `handler` the lookup on the receiving node.
 
+pub(crate) mod as_text;
 mod error;
 pub(crate) mod failure;
 mod handler;

@@ -29,6 +29,7 @@ pub mod admin;
 pub mod admission;
 mod backlog_limit;
 pub mod broker;
+pub mod browse;
 mod clock;
 pub mod config;
 pub mod context;

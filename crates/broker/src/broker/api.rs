@@ -84,6 +84,7 @@ macro_rules! listed_by {
 }
 
 mod access;
+mod browse;
 mod cluster;
 mod groups;
 mod monitor;

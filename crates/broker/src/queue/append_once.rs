@@ -6,9 +6,9 @@
 use super::QueueManager;
 use super::error::Error;
 use super::partition::await_applied;
-use super::request::as_text;
 use super::routing::PartitionLeader;
 use crate::disk::DiskState;
+use crate::forward::as_text;
 use crate::forward::{RequestError, Retry, Wire, declare_request};
 use bytes::Bytes;
 use flotilla_machine::partitions::Refusal;

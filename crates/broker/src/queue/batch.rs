@@ -1,7 +1,7 @@
 //! Decoded batches, and a cache of them. Most records are delivered soon after the leader has scanned their batch.
 
-use super::request::as_text;
 use crate::fetch::FetchedBatch;
+use crate::forward::as_text;
 use bytes::Bytes;
 use flotilla_filter::Filter;
 use flotilla_types::{Compression, Offset, TimestampMs, compression, record};

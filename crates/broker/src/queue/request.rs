@@ -1,5 +1,6 @@
 //! What workers ask of queue groups, and what they get.
 
+use crate::forward::as_text;
 use bytes::Bytes;
 use flotilla_filter::Filter;
 use flotilla_types::{GroupId, MemberId, Offset, PartitionId, TimestampMs, TopicName};
@@ -159,23 +160,6 @@ impl Settlement {
     pub(super) fn short_reason(&self) -> String {
         let end = (0..=REASON_MAX.min(self.reason.len())).rev().find(|at| self.reason.is_char_boundary(*at));
         self.reason[..end.unwrap_or(0)].to_owned()
-    }
-}
-
-/// Bytes as text, for calls between nodes.
-pub(super) mod as_text {
-    use base64::Engine;
-    use base64::engine::general_purpose::STANDARD;
-    use bytes::Bytes;
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub fn serialize<S: Serializer>(bytes: &Bytes, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&STANDARD.encode(bytes))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Bytes, D::Error> {
-        let text = String::deserialize(from)?;
-        STANDARD.decode(text).map(Bytes::from).map_err(D::Error::custom)
     }
 }
 

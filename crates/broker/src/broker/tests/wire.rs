@@ -31,6 +31,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.schemas();
     samples.relay();
     samples.monitor();
+    samples.browse();
     samples.failure();
     assert_covers_all_requests(&samples.covered);
     let lines: Vec<String> =
@@ -493,6 +494,25 @@ impl Samples {
             "partitions": {"1024": {"leader": 2, "log_start": 3, "last_stable": 9, "queues": queues}},
         });
         self.add("LagReport", GetLagReport { shards: of([1, 1024]) }, report);
+    }
+
+    fn browse(&mut self) {
+        let request = json!({
+            "query": {"topic": "orders", "topic_id": 7, "partitions": [{"partition": 1, "from": {"At": 3},
+            "to": "End"}], "after": {"time": 1001, "partition": 1, "offset": 4}, "before": null, "direction": "Newer",
+            "read_uncommitted": true, "filter": "true", "search": "a", "limit": 100, "scan_bytes": 4096},
+            "schemas": [8],
+        });
+        let page = json!({
+            "records": [{"partition": 1, "offset": 4, "append_time": 1001, "timestamp": 1000, "leader_epoch": 3,
+            "key": null, "value": "AQID", "headers": [{"key": "h", "value": "BAUG"}], "message_id": "m",
+            "deliver_at": 1002, "expire_at": 1003, "schema_id": 8, "producer": [5, 6], "is_transactional": true,
+            "is_malformed": false}], "next": {"time": 1001, "partition": 1, "offset": 4},
+            "extents": {"1": {"visible": {"start": 3, "end": 9}, "selected": {"start": 3, "end": 9},
+            "high_watermark": 10, "is_trimmed": false}}, "unavailable": [], "remaining": 4, "scanned_bytes": 60,
+            "stored_bytes": 30,
+        });
+        self.add("Browse", of::<crate::browse::Browse>(request), page);
     }
 
     fn schemas(&mut self) {

@@ -1,7 +1,7 @@
 //! The format of a dead letter: the failed record, with headers that describe its origin and its failure.
 
+use crate::forward::as_text;
 use crate::queue::batch::LogRecord;
-use crate::queue::request::as_text;
 use bytes::Bytes;
 use flotilla_machine::queue::{Cause, Record};
 use flotilla_types::trace::{CORRELATION_ID, Carried, TRACEPARENT, correlation_of};
