@@ -5,6 +5,7 @@
 const REFRESH_INTERVAL_MS = 2_000;
 const REFRESH_TIMEOUT_MS = 10_000;
 const BACKOFF_MAX_MS = 30_000;
+const FEED_ROWS_MAX = 300;
 const COPIED_DISPLAY_MS = 1_500;
 const KEY_SEQUENCE_TIMEOUT_MS = 2_000;
 
@@ -126,7 +127,8 @@ function isLiveTextSelected() {
 /** @returns {Promise<Document | Problem>} The current version of this page. */
 async function fetchPage() {
   try {
-    const response = await fetch(location.href, {
+    const url = document.querySelector("[data-feed]")?.getAttribute("data-feed") ?? location.href;
+    const response = await fetch(url, {
       headers: { Accept: "text/html", "Flotilla-Refresh": "1" },
       cache: "no-store",
       redirect: "manual",
@@ -145,6 +147,17 @@ async function fetchPage() {
   } catch {
     return { message: "This node is not responding.", remedy: "Retry" };
   }
+}
+
+/**
+ * A feed is a table whose updates have only new rows, and whose `data-feed` is the URL of the next update.
+ * @param {Document} page The update, to which the current rows are appended.
+ */
+function keepFeedRows(page) {
+  const body = page.querySelector("[data-feed] tbody");
+  if (!body) return;
+  const rows = [...document.querySelectorAll("[data-feed] tbody tr")].slice(0, FEED_ROWS_MAX - body.childElementCount);
+  body.append(...rows.map((row) => row.cloneNode(true)));
 }
 
 /** Refreshes the live regions while the tab is visible, with at most one request in flight. */
@@ -201,6 +214,7 @@ class LiveUpdates {
 
   /** @param {Document} page */
   #apply(page) {
+    keepFeedRows(page);
     for (const region of liveRegions()) patch(region, page.getElementById(region.id) ?? region);
     this.#updatedAt = new Date();
   }

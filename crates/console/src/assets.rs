@@ -21,6 +21,7 @@ pub(crate) static STYLESHEET: Asset = Asset::new(
         include_str!("../assets/css/values.css"),
         include_str!("../assets/css/chart.css"),
         include_str!("../assets/css/overview.css"),
+        include_str!("../assets/css/records.css"),
     ),
 );
 pub(crate) static SCRIPT: Asset = Asset::new(

@@ -101,6 +101,7 @@ impl<T: Transport> Exchange<'_, T> {
         Ok(Request {
             broker: Arc::clone(&self.console.broker),
             context,
+            clock: Arc::clone(&self.console.clock),
             params,
             url: self.url.clone(),
             is_read_only: self.is_read_only(),
@@ -121,6 +122,7 @@ impl<T: Transport> Exchange<'_, T> {
         match response {
             Response::Page(page) => self.document(StatusCode::OK, *page),
             Response::Redirect(url) => wire::redirect(&url),
+            Response::Download { name, bytes } => wire::download(&name, bytes),
         }
     }
 

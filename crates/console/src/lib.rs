@@ -17,6 +17,8 @@ mod overview;
 mod pages;
 mod params;
 mod partial;
+mod record_view;
+mod records;
 mod request;
 mod response;
 mod route;

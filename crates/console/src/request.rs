@@ -3,6 +3,7 @@
 use crate::params::Params;
 use crate::url::Url;
 use flotilla_broker::{Broker, Context};
+use flotilla_types::Clock;
 use std::sync::Arc;
 
 /// An authenticated request.
@@ -10,6 +11,7 @@ pub(crate) struct Request {
     pub broker: Arc<Broker>,
     /// The user and the deadline. Every call to the broker takes it.
     pub context: Context,
+    pub clock: Arc<dyn Clock>,
     /// The query, and the fields of a submitted form.
     pub params: Params,
     /// The path and the query.

@@ -8,6 +8,8 @@ pub(crate) enum Response {
     Page(Box<Page>),
     /// A redirect with status 303.
     Redirect(Url),
+    /// A file that the browser saves and never displays.
+    Download { name: String, bytes: Vec<u8> },
 }
 
 impl From<Page> for Response {

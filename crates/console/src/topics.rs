@@ -13,7 +13,7 @@ mod trim;
 mod update;
 
 use crate::route::{Route, Section};
-use crate::{topic_page, ui};
+use crate::{records, topic_page, ui};
 
 pub(crate) const SECTION: Section = Section {
     label: "Topics",
@@ -21,6 +21,10 @@ pub(crate) const SECTION: Section = Section {
     key: 't',
     routes: &[
         Route::get(topic_page::LIST, |request| Box::pin(list::show(request))),
+        Route::get(topic_page::RECORDS, |request| Box::pin(records::list::show(request))),
+        Route::get(topic_page::RECORD, |request| Box::pin(records::detail::show(request))),
+        Route::get(records::detail::VALUE_PATH, |request| Box::pin(records::detail::download(request))),
+        Route::get(records::export::PATH, |request| Box::pin(records::export::download(request))),
         Route::get(topic_page::PARTITIONS, |request| Box::pin(partitions::show(request))),
         Route::get(topic_page::SETTINGS, |request| Box::pin(std::future::ready(settings::show(request)))),
         Route::form::<create::Create>(),

@@ -57,6 +57,6 @@ impl maud::Render for Url {
     }
 }
 
-fn encode(text: &str) -> impl Display {
+pub(crate) fn encode(text: &str) -> impl Display {
     utf8_percent_encode(text, RESERVED)
 }

@@ -1,7 +1,7 @@
 //! HTTP responses and their headers.
 
 use crate::assets::Asset;
-use crate::url::Url;
+use crate::url::{self, Url};
 use bytes::Bytes;
 use http::{HeaderName, StatusCode, header};
 use maud::Markup;
@@ -17,6 +17,15 @@ pub(crate) fn html(status: StatusCode, markup: Markup) -> HttpResponse {
 
 pub(crate) fn redirect(url: &Url) -> HttpResponse {
     with(new(StatusCode::SEE_OTHER, "text/plain", Bytes::new()), header::LOCATION, &url.to_string())
+}
+
+pub(crate) fn download(name: &str, bytes: Vec<u8>) -> HttpResponse {
+    let disposition = format!("attachment; filename*=UTF-8''{}", url::encode(name));
+    with(
+        new(StatusCode::OK, "application/octet-stream", bytes.into()),
+        header::CONTENT_DISPOSITION,
+        &disposition,
+    )
 }
 
 /// During an upgrade, a browser may request the hash of another build. That response must not be cached.
@@ -42,4 +51,16 @@ fn new(status: StatusCode, media_type: &'static str, body: Bytes) -> HttpRespons
         .header("cross-origin-resource-policy", "same-origin")
         .body(body)
         .expect("the headers are constants")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_download_is_encoded() {
+        let response = download("é\"\r\n.csv", Vec::new());
+        let expected = "attachment; filename*=UTF-8''%C3%A9%22%0D%0A.csv";
+        assert_eq!(response.headers()[header::CONTENT_DISPOSITION], expected);
+    }
 }

@@ -1,5 +1,6 @@
 //! Blocks of untrusted multiline text, such as record values and schemas.
 
+use flotilla_types::text::is_unsafe;
 use maud::{Markup, html};
 
 use super::icon::Icon;
@@ -38,6 +39,10 @@ fn block(label: &str, source: &str, content: &Markup) -> Markup {
 }
 
 fn multiline(source: &str) -> Markup {
+    // Without unsafe characters, a large value is a single text node.
+    if !source.contains(|c: char| is_unsafe(c) && !LAYOUT.contains(&c)) {
+        return html! { bdi { (source) } };
+    }
     html! {
         @for run in source.split_inclusive(LAYOUT) {
             @let content = run.strip_suffix("\r\n").unwrap_or_else(|| run.trim_end_matches(LAYOUT));

@@ -6,6 +6,7 @@ mod log;
 mod overview;
 mod port;
 mod produce;
+mod records;
 mod routes;
 mod rows;
 mod sessions;

@@ -2,13 +2,15 @@
 
 mod overview;
 mod public;
+mod records;
 mod topics;
 
 use super::browser::encode;
 use super::site::Site;
 use futures::future::LocalBoxFuture;
 
-pub(super) const SECTIONS: &[Section] = &[public::SECTION, overview::SECTION, topics::SECTION];
+pub(super) const SECTIONS: &[Section] =
+    &[public::SECTION, overview::SECTION, records::SECTION, topics::SECTION];
 
 /// Text that would end an attribute and start an element if it were not escaped.
 pub(super) const MARKUP: &str = "\"'><injected>";

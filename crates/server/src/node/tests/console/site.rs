@@ -4,9 +4,9 @@ use super::browser::Browser;
 use super::log;
 use crate::config::{AuthMode, Config};
 use crate::node::tests::{Dev, access, dev_with};
-use flotilla_broker::testing::administrator;
+use flotilla_broker::testing::{administrator, batch_of, body};
 use flotilla_broker::{Broker, Context};
-use flotilla_types::Token;
+use flotilla_types::{Compression, Token, TopicName};
 
 pub(super) struct Site {
     pub dev: Dev,
@@ -58,6 +58,15 @@ impl Site {
     /// `acl` has the operations and the resource.
     pub async fn grant(&self, principal: &str, acl: (&str, &str)) {
         self.broker().grant(&self.context(), access::rule(principal, acl)).await.unwrap();
+    }
+
+    /// Appends serialized records to partition 0, in one batch.
+    pub async fn append(&self, topic: &str, records: &[Vec<u8>], schema_id: Option<i32>) {
+        let topic = TopicName::new(topic).unwrap();
+        let mut request = batch_of(&topic, &body(records), records.len() as u32, Compression::None, None);
+        (request.header.schema_id, request.has_checksum) = (schema_id, false);
+        let permit = self.broker().admit(request.body.len()).await.unwrap();
+        self.broker().produce(&self.context(), request, permit).await.await.unwrap();
     }
 
     pub async fn sign_in(&self, token: &str) -> Browser {
