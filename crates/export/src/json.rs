@@ -56,7 +56,7 @@ pub fn headers(headers: &[(&str, &[u8])]) -> Value {
     headers.iter().map(header).collect()
 }
 
-/// A key or a value as `{json}` prints it: text, `null` for none, and an object with base64 for bytes that are no UTF-8.
+/// A key or a value as `{json}` prints it: text, `null`, or an object with base64 for bytes that are not UTF-8.
 pub fn inline(bytes: Option<&[u8]>) -> Value {
     match bytes.map(|bytes| (std::str::from_utf8(bytes), bytes)) {
         None => Value::Null,
