@@ -113,7 +113,7 @@ impl Selection {
         ];
         let prints_fields = search.is_some() && format.is_none();
         let flags = [
-            ("--until-end", self.span.is_some_and(|span| span.to.is_none())),
+            ("--until-end", self.span.is_some()),
             ("--skip-removed", self.span.is_some_and(|span| matches!(span.from, Point::At(_)))),
             ("--read-uncommitted", *read_uncommitted),
             ("--decode", true),
