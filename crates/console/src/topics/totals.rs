@@ -86,8 +86,8 @@ impl Totals {
         let healthy = ui::stat("Healthy partitions", ui::number(self.partitions - self.unhealthy));
         html! {
             (healthy.unit(&format!("of {}", ui::number(self.partitions))).tone(tone))
-            (ui::stat("Records", self.record_count()))
-            (ui::stat("Size", self.size()).unit("per replica"))
+            (ui::stat("Records", self.record_count()).detail("retained"))
+            (ui::stat("Size", self.size()).detail("of one replica"))
         }
     }
 

@@ -2,9 +2,6 @@
 
 use maud::{Markup, Render, html};
 
-use super::icon::Icon;
-use super::text::text;
-
 pub(crate) fn form(action: &str, fields: Markup) -> Markup {
     html! { form.form method="post" action=(action) { (fields) } }
 }
@@ -22,7 +19,6 @@ pub(crate) struct Field {
     placeholder: Option<String>,
     rows: Option<u8>,
     hint: Option<Markup>,
-    error: Option<Markup>,
     is_password: bool,
     is_required: bool,
     has_autofocus: bool,
@@ -45,10 +41,6 @@ impl Field {
 
     pub(crate) fn hint(self, hint: impl Render) -> Self {
         Self { hint: Some(hint.render()), ..self }
-    }
-
-    pub(crate) fn error(self, error: Option<&str>) -> Self {
-        Self { error: error.map(text), ..self }
     }
 
     pub(crate) fn password(self) -> Self {
@@ -83,10 +75,9 @@ impl Render for Field {
                     input id=(id) name=(self.name) type=(kind) value=[self.value.as_deref()] placeholder=[self.placeholder.as_deref()]
                         required[self.is_required] autofocus[self.has_autofocus]
                         autocomplete="off" autocapitalize="off" spellcheck="false"
-                        aria-describedby=(help_id) aria-invalid=[self.error.is_some().then_some("true")];
+                        aria-describedby=(help_id);
                 }
                 div.field-help id=(help_id) {
-                    @if let Some(error) = &self.error { p.field-error role="alert" { (Icon::Danger) (error) } }
                     @if let Some(hint) = &self.hint { div { (hint) } }
                 }
             }

@@ -28,7 +28,6 @@ fn every_component_shows_markup_and_control_characters_as_text() {
         error(UNTRUSTED, ""),
         panel(UNTRUSTED, "").render(),
         table(UNTRUSTED, &[], html! {}),
-        field("name", "Name").error(Some(UNTRUSTED)).render(),
         Page::new(UNTRUSTED, html! {}).standalone(),
         Page::new("Title", html! {}).framed(&frame),
     ] {
