@@ -30,7 +30,10 @@ impl GroupCoordinator {
     /// What holds these partitions back, as their leaders say. Those whose leaders do not answer are left out.
     pub(super) async fn blockers(&self, wanted: &[(ShardId, Option<NodeId>)]) -> BTreeMap<ShardId, Blocker> {
         let queries = wanted.iter().map(|(shard, leader)| (*leader, *shard)).collect();
-        self.query_leaders(queries, |shards| GetBlockers { shards }).await.into_iter().collect()
+        self.query_leaders(queries, Some(self.report_timeout()), |shards| GetBlockers { shards })
+            .await
+            .into_iter()
+            .collect()
     }
 
     /// What holds partitions back that this node leads.

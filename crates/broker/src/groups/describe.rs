@@ -142,7 +142,7 @@ impl GroupCoordinator {
         let asked: BTreeMap<ShardId, _> =
             stands.iter().map(|stand| (stand.shard, (stand.leader, want(stand)))).collect();
         let asked = asked.into_iter().map(|(shard, (leader, want))| (shard, leader, want));
-        let ends = self.ends(asked.collect()).await;
+        let ends = self.ends_within(asked.collect(), Some(self.report_timeout())).await;
         let now = self.clock.wall();
         stands.iter().map(|stand| position(stand, ends.get(&stand.shard), now)).collect()
     }

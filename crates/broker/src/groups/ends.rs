@@ -8,6 +8,7 @@ use crate::forward::{Wire, declare_request};
 use flotilla_types::{NodeId, Offset, ShardId, TimestampMs};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The data to return for a partition in addition to its start and end offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,9 +43,18 @@ declare_request! {
 impl GroupCoordinator {
     /// Queries the partitions' leaders. Omits a partition whose leader does not respond.
     pub(crate) async fn ends(&self, wanted: Vec<(ShardId, Option<NodeId>, Want)>) -> BTreeMap<ShardId, End> {
+        self.ends_within(wanted, None).await
+    }
+
+    /// Like [`Self::ends`], with an optional timeout for each other node.
+    pub(super) async fn ends_within(
+        &self,
+        wanted: Vec<(ShardId, Option<NodeId>, Want)>,
+        timeout: Option<Duration>,
+    ) -> BTreeMap<ShardId, End> {
         let queries = wanted.into_iter().map(|(shard, leader, want)| (leader, (shard, want))).collect();
         let mut ends = BTreeMap::new();
-        for (shard, end) in self.query_leaders(queries, |partitions| GetEnds { partitions }).await {
+        for (shard, end) in self.query_leaders(queries, timeout, |partitions| GetEnds { partitions }).await {
             self.watermarks.heard(shard, end.high_watermark);
             ends.insert(shard, end);
         }

@@ -172,7 +172,8 @@ impl GroupCoordinator {
         })?;
         let (Looked { mut findings, owned }, stands) = looked.ok_or_else(|| Error::NotFound(id.clone()))?;
         let placed: Vec<_> = stands.iter().map(|stand| (stand.shard, stand.leader)).collect();
-        let blockers = self.blockers(&placed).await;
+        let (blockers, positions) =
+            futures::future::join(self.blockers(&placed), self.positions(&stands, Timed::Yes)).await;
         for stand in &stands {
             let Some(Blocker { id, producer, epoch, since, records }) = blockers.get(&stand.shard) else {
                 continue;
@@ -188,7 +189,7 @@ impl GroupCoordinator {
                 since: Some(*since),
             });
         }
-        for position in self.positions(&stands, Timed::Yes).await {
+        for position in positions {
             let backlog = position.lag.unwrap_or(0);
             findings.extend(backlog_finding(&routes, &position.topic, position.partition, backlog));
             let key = (position.topic.clone(), position.partition);

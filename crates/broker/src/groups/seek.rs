@@ -110,7 +110,8 @@ impl GroupCoordinator {
             };
             (stand.shard, stand.leader, want)
         });
-        let ends = self.ends(asked.collect()).await;
+        let timeout = seek.validate_only.then(|| self.report_timeout());
+        let ends = self.ends_within(asked.collect(), timeout).await;
         let mut offsets = Vec::new();
         for stand in wanted {
             let goal = goals.get(&(stand.topic.clone(), stand.partition));

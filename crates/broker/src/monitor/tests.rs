@@ -3,7 +3,7 @@
 use super::*;
 use crate::admin::{CreateTopic, Rule};
 use crate::forward::wire::encode_failure;
-use crate::groups::{CommitOffsets, OffsetCommit};
+use crate::groups::{CommitOffsets, OffsetCommit, Seek, SeekTo};
 use crate::health::Status;
 use crate::queue::{Policy, Pull, Side, UpdateQueue};
 use crate::testing::{Cluster, Script, administrator, batch, context, create, fetch_request};
@@ -164,6 +164,27 @@ async fn a_partition_without_a_leader_turns_a_lag_into_a_lower_bound() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_silent_leader_leaves_the_other_partitions_of_a_group_visible() {
+    let cluster = start().await;
+    commit(cluster.broker(VIEWER), "billing", 0).await;
+    let (group, context) = (GroupId::new("billing").unwrap(), context());
+    let coordinator = cluster.coordinator(&group).await;
+    let others: Vec<NodeId> = cluster.ids().into_iter().filter(|node| *node != coordinator).collect();
+    cluster.silence(others[0]);
+    let viewer = cluster.broker(others[1]);
+    let seek = Seek { group: group.clone(), partitions: Vec::new(), to: SeekTo::Latest, validate_only: true };
+    let (described, findings, seeked) = tokio::join!(
+        viewer.get_group(&context, group.clone()),
+        viewer.explain_group(&context, group.clone()),
+        viewer.seek_group(&context, seek),
+    );
+    let lags: Vec<u64> = described.unwrap().positions.iter().filter_map(|position| position.lag).collect();
+    assert_eq!(lags, [4, 4]);
+    assert_eq!(findings.unwrap()[0].cause, "NO_MEMBERS");
+    assert_eq!(seeked.map(|seeked| (seeked.moves.len(), seeked.errors.len())).unwrap(), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cached_view_shows_only_what_the_caller_may_describe() {
     let cluster = start().await;
     let broker = cluster.broker(VIEWER);
@@ -233,4 +254,33 @@ async fn the_status_equals_the_admin_calls_and_needs_no_quorum() {
     let responded: Vec<bool> = status.nodes.iter().flatten().map(|node| node.disk.is_some()).collect();
     assert_eq!(responded, [true, false, false]);
     assert!(broker.group_lags(&context()).await.unwrap().is_partial);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_group_stays_visible_with_outdated_and_silent_nodes() {
+    let mut cluster = start().await;
+    let (broker, context) = (Arc::clone(cluster.broker(VIEWER)), context());
+    lease_one(&broker).await;
+    let depths = async || {
+        let found = broker.view_group(&context, GroupId::new("workers").unwrap()).await.unwrap();
+        let crate::AnyGroup::Queue(queue) = found else { panic!("{found:?}") };
+        let mut depths: Vec<_> =
+            queue.partitions.into_iter().map(|stats| Some(stats.summary.ok()?.depth.total())).collect();
+        depths.sort_unstable();
+        depths
+    };
+    let unknown = Failure::new(Reason::InvalidArgument, "forwarded call cannot be read: unknown request");
+    let replies = vec![Some(Ok(encode_failure(&unknown)))];
+    cluster.replace_script(Some(Script {
+        from: VIEWER,
+        name: "QueueReport".to_owned(),
+        replies,
+        attempts: 0,
+    }));
+    let counts = broker.letter_counts(&context).await.unwrap();
+    assert_eq!((counts.is_partial, counts.missing[&OTHER]), (true, NodeFailure::NeedsUpgrade));
+    assert_eq!(depths().await, [Some(4); 3]);
+    cluster.replace_script(None);
+    cluster.silence(OTHER);
+    assert_eq!(tokio::time::timeout(NODE_TIMEOUT * 4, depths()).await.unwrap(), [None, Some(4), Some(4)]);
 }
