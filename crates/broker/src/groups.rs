@@ -31,6 +31,7 @@ mod seek;
 pub(crate) mod slowest;
 mod spans;
 mod start;
+pub(crate) mod status;
 mod timers;
 mod topic_metadata;
 mod update;

@@ -6,14 +6,17 @@
 mod cache;
 pub(crate) mod lag;
 mod query;
+pub(crate) mod queues;
 pub(crate) mod rates;
 mod status;
 mod topics;
 
+pub use crate::groups::status::{Activity, GroupStatus};
 pub use crate::traffic::STEP;
 pub use cache::MAX_AGE;
 pub use lag::{GroupLag, GroupLags};
 pub use query::{MissingNodes, NODE_TIMEOUT, NodeFailure};
+pub use queues::{LetterCount, LetterCounts};
 pub use rates::{Throughput, Traffic, TrafficPoint};
 pub use status::ClusterStatus;
 pub use topics::{OffsetRange, TopicState, TopicStates};
@@ -28,10 +31,14 @@ use cache::Cache;
 use parking_lot::Mutex;
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 /// The requests between nodes that this component handles.
-pub(crate) const HANDLERS: &[Handler<Monitor>] =
-    &[Handler::of::<rates::GetTraffic>(), Handler::of::<lag::GetLagReport>()];
+pub(crate) const HANDLERS: &[Handler<Monitor>] = &[
+    Handler::of::<rates::GetTraffic>(),
+    Handler::of::<lag::GetLagReport>(),
+    Handler::of::<queues::GetQueueReport>(),
+];
 
 pub(crate) struct Monitor {
     admin: Arc<Admin>,
@@ -41,6 +48,8 @@ pub(crate) struct Monitor {
     traffic_cache: Cache<Traffic>,
     topics_cache: Cache<TopicStates>,
     lag_cache: Cache<GroupLags>,
+    /// Part of the version of `lag_cache`.
+    lag_invalidations: AtomicU64,
     received_steps: Mutex<rates::ReceivedSteps>,
     append_times: Times,
 }
@@ -55,6 +64,7 @@ impl Monitor {
             traffic_cache: Cache::new(),
             topics_cache: Cache::new(),
             lag_cache: Cache::new(),
+            lag_invalidations: AtomicU64::new(0),
             received_steps: Mutex::default(),
             append_times: Times::default(),
         }

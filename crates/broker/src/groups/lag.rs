@@ -4,9 +4,10 @@
 //! behind, and only once as long as the group stands still: a record that is committed never changes, so neither
 //! does its time. Groups that are caught up, or stopped, cost no call and no look at a disk.
 
-use super::describe::{Stand, by_id, stands, waited};
+use super::describe::{Stand, by_id, stands, state, waited};
 use super::lead::look;
 use super::peers::PARTITIONS_PER_REQUEST;
+use super::status::{Activity, GroupStatus};
 use super::{GroupCoordinator, Position};
 use crate::forward::{Wire, declare_request};
 use flotilla_types::{GroupId, NodeId, Offset, ShardId, TimestampMs};
@@ -26,6 +27,9 @@ pub(crate) struct GroupOffsets {
     pub group: GroupId,
     /// `None` if they would exceed the size limit of the response.
     pub offsets: Option<Vec<NextRecord>>,
+    /// Older nodes omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<GroupStatus>,
 }
 
 /// Cached append times of the records that groups read next. Only the entries that the last round needed are kept.
@@ -89,7 +93,7 @@ impl GroupCoordinator {
         let mut known = cache.keep(&wanted.keys().copied().collect());
         let missing = wanted.into_iter().filter(|(record, _)| !known.contains_key(record));
         let queries = missing.map(|(record, leader)| (leader, record)).collect();
-        let times = self.query_leaders(queries, |records| GetAppendTimes { records }).await;
+        let times = self.query_leaders(queries, None, |records| GetAppendTimes { records }).await;
         let mut times: BTreeMap<_, _> =
             times.into_iter().map(|(shard, offset, time)| ((shard, offset), time)).collect();
         cache.learn(&times);
@@ -104,7 +108,7 @@ impl GroupCoordinator {
         mut limit: usize,
     ) -> BTreeMap<ShardId, Vec<GroupOffsets>> {
         let routes = self.routes();
-        let ids = by_id(&routes);
+        let (ids, now) = (by_id(&routes), self.clock.wall());
         let mut coordinators = BTreeMap::new();
         for route in routes.coordinators.iter().filter(|route| shards.contains(&route.shard)) {
             let Some(shard) = self.led(route.shard) else { continue };
@@ -115,7 +119,12 @@ impl GroupCoordinator {
                         limit -= partitions.len();
                         partitions.iter().map(|stand| (stand.shard, stand.committed.unwrap_or(0))).collect()
                     });
-                    GroupOffsets { group: name.clone(), offsets }
+                    let activity = Activity::of(
+                        state(group.state()),
+                        group.paused_until().is_some_and(|until| until > now),
+                    );
+                    let status = Some(GroupStatus { activity, members: group.members().len() as u64 });
+                    GroupOffsets { group: name.clone(), offsets, status }
                 });
                 groups.collect::<Vec<_>>()
             });

@@ -8,11 +8,13 @@ use super::query::{MissingNodes, NODE_TIMEOUT, query_nodes};
 use crate::forward::{Wire, declare_request};
 use crate::groups::describe::waited;
 use crate::groups::lag::{GroupOffsets, NextRecord};
+use crate::groups::status::GroupStatus;
 use crate::routes::{Routes, TopicRoute};
 use flotilla_types::{GroupId, NodeId, ShardId, TimestampMs, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The maximum number of pairs of consumer group and partition in a node's report.
@@ -38,6 +40,8 @@ pub struct GroupLag {
     pub group: GroupId,
     /// Whether it is a queue group.
     pub is_queue: bool,
+    /// `None` if only nodes that need an upgrade reported the group.
+    pub status: Option<GroupStatus>,
     /// The topics that it reads.
     pub topics: BTreeSet<TopicName>,
     /// Unconsumed or unsettled records.
@@ -53,6 +57,7 @@ impl GroupLag {
         Self {
             group: group.clone(),
             is_queue,
+            status: None,
             topics: BTreeSet::new(),
             records: 0,
             age: None,
@@ -86,11 +91,19 @@ struct PartitionReport {
     last_stable: u64,
     /// Each queue group's unsettled records, and the age of the oldest one.
     queues: BTreeMap<GroupId, (u64, Option<Duration>)>,
+    /// Each queue group's status. Older nodes omit it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    statuses: BTreeMap<GroupId, GroupStatus>,
 }
 
 impl Monitor {
     pub async fn group_lags(&self) -> Arc<GroupLags> {
-        self.lag_cache.get(&*self.clock, self.routes().version.get(), self.load_lags()).await
+        let version = self.routes().version.get() + self.lag_invalidations.load(Ordering::Relaxed);
+        self.lag_cache.get(&*self.clock, version, self.load_lags()).await
+    }
+
+    pub fn invalidate_lags(&self) {
+        self.lag_invalidations.fetch_add(1, Ordering::Relaxed);
     }
 
     async fn load_lags(&self) -> GroupLags {
@@ -123,11 +136,18 @@ impl Monitor {
             }
             let depths = self.queues.depths_here(&shard).await;
             queue_count += depths.len();
+            let statuses = depths
+                .iter()
+                .map(|(group, depth)| (group.clone(), self.queues.status_here(&shard, group, depth)))
+                .collect();
             let queues =
                 depths.into_iter().map(|(group, depth)| (group, (depth.total(), depth.oldest_age))).collect();
             let progress = shard.progress();
             let (log_start, last_stable) = (progress.log_start.get(), progress.last_stable.get());
-            partitions.insert(id, PartitionReport { leader: self.info.id, log_start, last_stable, queues });
+            partitions.insert(
+                id,
+                PartitionReport { leader: self.info.id, log_start, last_stable, queues, statuses },
+            );
         }
         LagReport { coordinators, partitions }
     }
@@ -163,8 +183,9 @@ impl LagReport {
     ) -> Vec<GroupLag> {
         let topics: BTreeMap<ShardId, &TopicName> =
             routes.partitions().map(|(topic, _, route)| (route.shard, &topic.name)).collect();
-        let lags = self.coordinators.values().flatten().map(|GroupOffsets { group, offsets }| {
-            let mut lag = GroupLag { is_partial: offsets.is_none(), ..GroupLag::new(group, false) };
+        let lags = self.coordinators.values().flatten().map(|GroupOffsets { group, offsets, status }| {
+            let mut lag =
+                GroupLag { is_partial: offsets.is_none(), status: *status, ..GroupLag::new(group, false) };
             for &(shard, committed) in offsets.iter().flatten() {
                 lag.topics.extend(topics.get(&shard).copied().cloned());
                 self.add_from(&mut lag, (shard, committed), times, now);
@@ -186,8 +207,11 @@ impl LagReport {
                 let lag = lags.entry(group).or_insert_with(|| GroupLag::new(group, true));
                 lag.topics.insert(topic.name.clone());
                 for route in &topic.partitions {
-                    match self.partitions.get(&route.shard).and_then(|partition| partition.queues.get(group))
-                    {
+                    let report = self.partitions.get(&route.shard);
+                    if let Some(status) = report.and_then(|partition| partition.statuses.get(group)) {
+                        lag.status = Some(lag.status.unwrap_or_default().merge(*status));
+                    }
+                    match report.and_then(|partition| partition.queues.get(group)) {
                         Some(&(records, age)) => lag.add(records, age),
                         // A group that has not used a partition yet will start at its first record.
                         None => self.add_from(lag, (route.shard, 0), times, now),

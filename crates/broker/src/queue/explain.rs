@@ -4,6 +4,7 @@ use super::groups::QueueGroup;
 use super::stats::{PartitionStats, QueueSummary};
 use crate::clock::approximately;
 use crate::groups::explain::records_are;
+use crate::groups::status::GroupStatus;
 use crate::groups::{Finding, cause};
 use flotilla_types::{Share, TimestampMs};
 
@@ -43,6 +44,15 @@ impl QueueGroup {
             findings.extend(reasons.into_iter().map(|reason| finding(Some(stats), reason)));
         }
         findings
+    }
+
+    /// The status according to the partitions whose leaders responded.
+    pub fn status(&self) -> GroupStatus {
+        self.summaries()
+            .map(|summary| {
+                GroupStatus::of_queue(summary.workers, has_worker(summary), summary.paused_until.is_some())
+            })
+            .fold(GroupStatus::default(), GroupStatus::merge)
     }
 
     fn summaries(&self) -> impl Iterator<Item = &QueueSummary> {

@@ -3,10 +3,12 @@
 use super::depth::Depth;
 use super::error::Error;
 use super::names::LETTERS_GROUP;
+use super::partition::read_queue;
 use super::{QueueManager, stats};
 use crate::context::Context;
 use crate::core::of_queues;
 use crate::forward::{Component, Wire, declare_request};
+use crate::groups::status::GroupStatus;
 use crate::groups::{Filter, GroupState, ListGroups};
 use flotilla_machine::partitions::Partition;
 use flotilla_raft::Shard;
@@ -127,6 +129,15 @@ impl QueueManager {
             }
         }
         depths
+    }
+
+    /// The status of a group in a partition that this node leads.
+    pub(crate) fn status_here(&self, shard: &Shard, group: &GroupId, depth: &Depth) -> GroupStatus {
+        let (served, now) = (self.local.find(&(shard.id(), group.clone())), self.clock.wall());
+        let workers = served.as_ref().map_or(0, |queue| queue.table.lock().workers() as u64);
+        let is_used = depth.acquired > 0 || served.is_some_and(|queue| queue.is_polled());
+        let paused_until = read_queue(shard, group, |queue| queue.paused_until(now)).flatten();
+        GroupStatus::of_queue(workers, is_used, paused_until.is_some())
     }
 
     /// The groups of one partition that this node leads.

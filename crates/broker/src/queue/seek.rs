@@ -13,7 +13,7 @@ use super::routing::PartitionLeader;
 use super::stats::PartitionStats;
 use crate::context::Context;
 use crate::forward::{RequestError, Retry, Wire, declare_request};
-use crate::groups::{OffsetCommit, PartitionFailure, Positions, Seek, SeekTo, Seeked};
+use crate::groups::{OffsetCommit, PartitionFailure, Positions, Seek, Seeked};
 use flotilla_machine::queue::{Command, Outcome};
 use flotilla_types::error::Describe;
 use flotilla_types::{FeatureLevel, GroupId, Offset, ShardId};
@@ -28,15 +28,19 @@ declare_request! {
 }
 
 impl QueueManager {
-    /// Returns `None` if there is no such queue group.
-    pub async fn seek_queue_group(&self, context: &Context, seek: &Seek) -> Result<Option<Seeked>, Error> {
+    /// Returns `None` if there is no such queue group. With `redeliver`, settled records from the targets on are reopened.
+    pub async fn seek_queue_group(
+        &self,
+        context: &Context,
+        seek: &Seek,
+        redeliver: bool,
+    ) -> Result<Option<Seeked>, Error> {
         let Some(found) = self.get_queue_group(context, &seek.group).await? else { return Ok(None) };
         self.require_level(FeatureLevel::QUEUE_CONTROL).map_err(Error::remote)?;
         let (mut seeked, shards) = self.groups.plan_queue_seek(seek, &positions(found.partitions)).await?;
         if seek.validate_only {
             return Ok(Some(seeked));
         }
-        let redeliver = !matches!(seek.to, SeekTo::Latest | SeekTo::ShiftBy(0..));
         let planned = std::mem::take(&mut seeked.moves);
         let mut requests = Vec::with_capacity(planned.len());
         for (step, shard) in planned.iter().zip(shards) {

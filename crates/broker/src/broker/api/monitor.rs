@@ -60,6 +60,11 @@ impl Broker {
         Ok(self.monitor.cluster_traffic().await)
     }
 
+    /// Discards the cached result of [`Broker::group_lags`], so that a dashboard shows its own changes immediately.
+    pub fn invalidate_group_lags(&self) {
+        self.monitor.invalidate_lags();
+    }
+
     /// The lag of all groups. Omits the groups and topic names that the caller may not describe.
     pub async fn group_lags(&self, context: &Context) -> Result<GroupLags, Denied> {
         self.core.permit_list(context)?;

@@ -34,6 +34,13 @@ pub enum SeekTo {
     Offsets(Vec<OffsetCommit>),
 }
 
+impl SeekTo {
+    /// Whether a queue group's settled records stay settled.
+    pub const fn is_skip(&self) -> bool {
+        matches!(self, Self::Latest | Self::ShiftBy(0..))
+    }
+}
+
 /// What a seek does.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Seeked {

@@ -62,8 +62,18 @@ impl Broker {
 
     /// Moves a consumer group's committed offsets, or a queue group's first unsettled offsets.
     pub async fn seek_group(&self, context: &Context, seek: Seek) -> Result<Seeked, Error> {
+        let redeliver = !seek.to.is_skip();
+        self.audited_seek(context, seek, redeliver).await
+    }
+
+    /// Like [`Broker::seek_group`], but a queue group's settled records stay settled with any target.
+    pub async fn skip_queue_records(&self, context: &Context, seek: Seek) -> Result<Seeked, Error> {
+        self.audited_seek(context, seek, false).await
+    }
+
+    async fn audited_seek(&self, context: &Context, seek: Seek, redeliver: bool) -> Result<Seeked, Error> {
         let entry = Entry::new(context, "seek_group", of_seek(&seek));
-        let result = self.try_seek_group(context, seek).await;
+        let result = self.try_seek_group(context, seek, redeliver).await;
         if let Some(entry) = entry {
             entry.log(context, result.as_ref().err());
         }
@@ -100,7 +110,12 @@ impl Broker {
         found.map(AnyGroup::Queue).ok_or(not_found)
     }
 
-    async fn try_seek_group(&self, context: &Context, mut seek: Seek) -> Result<Seeked, Error> {
+    async fn try_seek_group(
+        &self,
+        context: &Context,
+        mut seek: Seek,
+        redeliver: bool,
+    ) -> Result<Seeked, Error> {
         self.core.permit(context, of_seek(&seek))?;
         if let SeekTo::LikeGroup(other) = seek.to.clone()
             && other != seek.group
@@ -114,7 +129,7 @@ impl Broker {
             }
             result => return result,
         };
-        self.queues.seek_queue_group(context, &seek).await.map_err(from_queue)?.ok_or(refusal)
+        self.queues.seek_queue_group(context, &seek, redeliver).await.map_err(from_queue)?.ok_or(refusal)
     }
 }
 
