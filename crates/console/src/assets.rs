@@ -22,6 +22,8 @@ pub(crate) static STYLESHEET: Asset = Asset::new(
         include_str!("../assets/css/chart.css"),
         include_str!("../assets/css/overview.css"),
         include_str!("../assets/css/records.css"),
+        include_str!("../assets/css/groups.css"),
+        include_str!("../assets/css/queues.css"),
     ),
 );
 pub(crate) static SCRIPT: Asset = Asset::new(

@@ -3,6 +3,7 @@
 use crate::error::Error;
 use crate::url::Url;
 use percent_encoding::percent_decode;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::str::FromStr;
 
@@ -74,6 +75,16 @@ impl Params {
         parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Result<Option<T>, Error> {
         self.text(name).map(|text| parse(text).map_err(|error| invalid(name, text, error))).transpose()
+    }
+
+    /// Comma-separated partition numbers. Empty if the parameter is missing.
+    pub fn partitions(&self, name: &str) -> Result<BTreeSet<u32>, Error> {
+        let partitions = self.optional_with(name, |text| {
+            let numbers: Option<BTreeSet<u32>> =
+                text.split(',').map(|number| number.trim().parse().ok()).collect();
+            numbers.ok_or("expected partition numbers such as 0,2")
+        })?;
+        Ok(partitions.unwrap_or_default())
     }
 
     /// Selects one of `choices` by its name. The first is the default.

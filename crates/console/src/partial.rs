@@ -2,7 +2,9 @@
 
 use crate::ui::{self, Tone};
 use flotilla_broker::monitor::{MissingNodes, NodeFailure};
+use flotilla_types::format::elapsed;
 use maud::{Markup, html};
+use std::time::Duration;
 
 pub(crate) fn incomplete(missing: &MissingNodes, consequence: &str) -> Markup {
     let body = html! {
@@ -20,6 +22,12 @@ pub(crate) fn incomplete(missing: &MissingNodes, consequence: &str) -> Markup {
 
 pub(crate) fn count(value: u64, is_lower_bound: bool) -> Markup {
     amount(value, is_lower_bound, ui::number)
+}
+
+pub(crate) fn age(age: Option<Duration>, is_lower_bound: bool) -> Markup {
+    age.map_or_else(ui::missing, |age| {
+        amount(age.as_nanos() as u64, is_lower_bound, |nanos| elapsed(nanos.into()))
+    })
 }
 
 /// A value that may be a lower bound. A lower bound of zero is shown as unknown.

@@ -17,10 +17,12 @@ pub(crate) const LIST: &str = "/console/topics";
 pub(crate) const RECORDS: &str = "/console/topics/records";
 pub(crate) const RECORD: &str = "/console/topics/record";
 pub(crate) const PARTITIONS: &str = "/console/topics/partitions";
+pub(crate) const GROUPS: &str = "/console/topics/groups";
 pub(crate) const SETTINGS: &str = "/console/topics/settings";
 pub(crate) const PRODUCE: &str = "/console/topics/produce";
 
-const TABS: [(&str, &str); 3] = [("Records", RECORDS), ("Partitions", PARTITIONS), ("Settings", SETTINGS)];
+const TABS: [(&str, &str); 4] =
+    [("Records", RECORDS), ("Partitions", PARTITIONS), ("Groups", GROUPS), ("Settings", SETTINGS)];
 
 pub(crate) fn url(path: &'static str, topic: &TopicName) -> Url {
     Url::new(path).with(TOPIC, topic)

@@ -13,7 +13,7 @@ mod trim;
 mod update;
 
 use crate::route::{Route, Section};
-use crate::{records, topic_page, ui};
+use crate::{groups, records, topic_page, ui};
 
 pub(crate) const SECTION: Section = Section {
     label: "Topics",
@@ -26,6 +26,7 @@ pub(crate) const SECTION: Section = Section {
         Route::get(records::detail::VALUE_PATH, |request| Box::pin(records::detail::download(request))),
         Route::get(records::export::PATH, |request| Box::pin(records::export::download(request))),
         Route::get(topic_page::PARTITIONS, |request| Box::pin(partitions::show(request))),
+        Route::get(topic_page::GROUPS, |request| Box::pin(groups::of_topic(request))),
         Route::get(topic_page::SETTINGS, |request| Box::pin(std::future::ready(settings::show(request)))),
         Route::form::<create::Create>(),
         Route::action::<create::Create>(),

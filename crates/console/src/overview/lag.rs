@@ -2,9 +2,8 @@
 
 use crate::ui::{self, Column, Tone};
 use crate::url::Url;
-use crate::{partial, topic_page};
+use crate::{group_page, partial, topic_page};
 use flotilla_broker::monitor::{GroupLag, GroupLags};
-use flotilla_types::format::elapsed;
 use flotilla_types::plural::counted;
 use maud::{Markup, Render, html};
 use std::cmp::Reverse;
@@ -50,7 +49,9 @@ pub(super) fn panel(lags: &GroupLags, order: Order, url: &Url) -> Markup {
             (ui::empty("No groups", "Consumer groups and queue groups appear here if you may describe them."))
         }
     };
-    let mut panel = ui::panel(TITLE, body).footer(ui::command("flotilla group lag"));
+    let all = Url::new(group_page::LIST).with("sort", if order == Order::Records { "-lag" } else { "-time" });
+    let mut panel = ui::panel(TITLE, body)
+        .footer(html! { (ui::command("flotilla group lag")) a href=(all) { "All groups" } });
     if lagging.len() > shown.len() {
         panel = panel.note(format!("Top {} of {}", shown.len(), lagging.len()));
     }
@@ -69,14 +70,9 @@ fn row(lag: &GroupLag, most: u64) -> Markup {
     let share = lag.records as f64 / most as f64;
     html! {
         tr data-key={ (kind) " " (ui::plain(lag.group.as_str())) } {
-            th scope="row" { (ui::text(lag.group.as_str())) }
+            th scope="row" { a href=(group_page::url(group_page::DETAIL, &lag.group)) { (ui::text(lag.group.as_str())) } }
             td.number.lag { (ui::meter("Share of the largest lag", share, Tone::Neutral, partial::count(lag.records, lag.is_partial))) }
-            td.number {
-                @if let Some(age) = lag.age {
-                    @if lag.is_partial { "≥ " }
-                    (elapsed(age.as_nanos() as i128))
-                } @else { (ui::missing()) }
-            }
+            td.number { (partial::age(lag.age, lag.is_partial)) }
             td { (ui::tag(kind)) }
             td.wrap.muted {
                 @if lag.topics.is_empty() { (ui::missing()) } @else {

@@ -33,6 +33,7 @@ fn the_top_groups_are_chosen_from_all_groups_in_either_order() {
     let group = |number: u64| GroupLag {
         group: GroupId::new(&format!("g{number:03}")).unwrap(),
         is_queue: false,
+        status: None,
         topics: BTreeSet::new(),
         records: number * 10,
         age: Some(Duration::from_secs(600 - number)),

@@ -58,11 +58,6 @@ impl Action for Trim {
     }
 
     fn parse(params: &Params) -> Result<Self, Error> {
-        let partitions = params.optional_with(PARTITIONS, |text| {
-            let numbers: Option<BTreeSet<u32>> =
-                text.split(',').map(|number| number.trim().parse().ok()).collect();
-            numbers.ok_or("expected partition numbers such as 0,2")
-        })?;
         let plan =
             params.optional_with(PLAN, |text| parse_plan(text).ok_or("expected the result of a dry run"))?;
         Ok(Self {
@@ -70,7 +65,7 @@ impl Action for Trim {
             id: fields::parse_id(params)?,
             before: params
                 .required_with(BEFORE, |text| Point::parse(text.trim(), 0).map(|_| text.trim().to_owned()))?,
-            partitions: partitions.unwrap_or_default(),
+            partitions: params.partitions(PARTITIONS)?,
             plan: plan.unwrap_or_default(),
         })
     }

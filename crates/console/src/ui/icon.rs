@@ -6,6 +6,8 @@ use maud::{Markup, Render, html};
 pub(crate) enum Icon {
     Overview,
     Topics,
+    Groups,
+    DeadLetters,
     Search,
     Neutral,
     Info,
@@ -31,6 +33,10 @@ impl Icon {
         match self {
             Self::Overview => "M2 2h4.5v6H2zM9.5 2H14v3H9.5zM2 11h4.5v3H2zM9.5 8H14v6H9.5z",
             Self::Topics => "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3",
+            Self::Groups => {
+                "M3.7 5.3a2.3 2.3 0 1 0 4.6 0 2.3 2.3 0 1 0-4.6 0M1.5 13c1-4 8-4 9 0M11 3.2a2.3 2.3 0 0 1 0 4.2M12.3 10.3q1.8.8 2.2 2.7"
+            }
+            Self::DeadLetters => "M14 7.5V3H2v9h6M2 3.5l6 4.5 6-4.5M10.5 10l3.5 3.5M14 10l-3.5 3.5",
             Self::Search => "M2.5 7a4.5 4.5 0 1 0 9 0 4.5 4.5 0 1 0-9 0M10.3 10.3L14 14",
             Self::Neutral => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M5.5 8h5",
             Self::Info => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M8 7.8v3M8 5.2v.1",

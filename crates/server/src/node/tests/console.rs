@@ -2,10 +2,12 @@
 
 mod actions;
 mod browser;
+mod groups;
 mod log;
 mod overview;
 mod port;
 mod produce;
+mod queues;
 mod records;
 mod routes;
 mod rows;

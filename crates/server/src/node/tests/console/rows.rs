@@ -1,7 +1,9 @@
 //! The table of all routes, with one file for each section.
 
+mod groups;
 mod overview;
 mod public;
+mod queues;
 mod records;
 mod topics;
 
@@ -10,7 +12,7 @@ use super::site::Site;
 use futures::future::LocalBoxFuture;
 
 pub(super) const SECTIONS: &[Section] =
-    &[public::SECTION, overview::SECTION, records::SECTION, topics::SECTION];
+    &[public::SECTION, overview::SECTION, records::SECTION, topics::SECTION, groups::SECTION, queues::SECTION];
 
 /// Text that would end an attribute and start an element if it were not escaped.
 pub(super) const MARKUP: &str = "\"'><injected>";

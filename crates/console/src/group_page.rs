@@ -1,0 +1,186 @@
+//! The paths, the header and the tabs that the pages of a group share.
+
+use crate::error::Error;
+use crate::params::Params;
+use crate::request::Request;
+use crate::topic_page;
+use crate::ui::{self, Page, Tone};
+use crate::url::Url;
+use flotilla_broker::AnyGroup;
+use flotilla_broker::groups::{self, Group};
+use flotilla_broker::monitor::Activity;
+use flotilla_broker::queue::QueueGroup;
+use flotilla_types::format::{elapsed, rfc3339};
+use flotilla_types::{GroupId, Operation, Reason, Resource, TimestampMs, TopicName, duration};
+use maud::{Markup, html};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The parameter with the group's name.
+pub(crate) const GROUP: &str = "group";
+
+pub(crate) const LIST: &str = "/console/groups";
+/// The first tab of either group type.
+pub(crate) const DETAIL: &str = "/console/groups/group";
+pub(crate) const LAG: &str = "/console/groups/lag";
+pub(crate) const DEAD_LETTERS: &str = "/console/groups/dead-letters";
+pub(crate) const EXPLAIN: &str = "/console/groups/explain";
+pub(crate) const SEEK: &str = "/console/groups/seek";
+pub(crate) const PAUSE: &str = "/console/groups/pause";
+pub(crate) const RESUME: &str = "/console/groups/resume";
+pub(crate) const DELETE: &str = "/console/groups/delete";
+
+/// Long enough for a leader election, and shorter than the script's timeout for an update.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(6);
+const TOPICS_SHOWN: usize = 3;
+const ACTIONS: [(&str, &str, Operation); 3] = [
+    ("Seek", SEEK, Operation::Alter),
+    ("Pause delivery", PAUSE, Operation::Alter),
+    ("Delete", DELETE, Operation::Delete),
+];
+
+pub(crate) fn url(path: &'static str, group: &GroupId) -> Url {
+    Url::new(path).with(GROUP, group)
+}
+
+pub(crate) fn id(params: &Params) -> Result<GroupId, Error> {
+    params.required_with(GROUP, GroupId::new)
+}
+
+/// A tab of a form's group.
+pub(crate) fn back(params: &Params, tab: &'static str) -> Url {
+    id(params).map_or(Url::new(LIST), |group| url(tab, &group))
+}
+
+/// Whether to offer a link. The broker authorizes the request itself.
+pub(crate) fn may(request: &Request, operation: Operation, group: &GroupId) -> bool {
+    (operation == Operation::Read || !request.is_read_only)
+        && request.broker.may(&request.context, operation, &Resource::group(group.as_str()))
+}
+
+/// The requested group.
+pub(crate) async fn load(request: &Request) -> Result<AnyGroup, Error> {
+    let group = id(&request.params)?;
+    with_timeout(request.broker.view_group(&request.context, group)).await
+}
+
+pub(crate) async fn with_timeout<T>(
+    query: impl Future<Output = Result<T, groups::Error>>,
+) -> Result<T, Error> {
+    let Ok(result) = tokio::time::timeout(LOAD_TIMEOUT, query).await else {
+        let limit = duration::format(LOAD_TIMEOUT);
+        let message = format!("the group's coordinator or a partition leader did not respond within {limit}");
+        return Err(Error::new(Reason::LeaderNotAvailable, message));
+    };
+    Ok(result?)
+}
+
+pub(crate) fn state(activity: Activity, is_queue: bool) -> (Tone, &'static str) {
+    match (activity, is_queue) {
+        (Activity::Idle, false) => (Tone::Neutral, "Empty"),
+        (Activity::Idle, true) => (Tone::Neutral, "Idle"),
+        (Activity::Active, false) => (Tone::Good, "Stable"),
+        (Activity::Active, true) => (Tone::Good, "Active"),
+        (Activity::Rebalancing, _) => (Tone::Info, "Rebalancing"),
+        (Activity::Paused, _) => (Tone::Warning, "Paused"),
+    }
+}
+
+/// The first few topics, with links to those that exist and that the user may describe.
+pub(crate) fn topic_links<'a>(
+    request: &Request,
+    topics: impl ExactSizeIterator<Item = &'a TopicName>,
+) -> Markup {
+    let omitted = topics.len().saturating_sub(TOPICS_SHOWN);
+    html! {
+        @for (index, topic) in topics.take(TOPICS_SHOWN).enumerate() {
+            @if index > 0 { ", " }
+            @if request.broker.may(&request.context, Operation::Describe, &Resource::topic(topic.as_str()))
+                && request.broker.topic_route(&request.context, topic).is_ok() {
+                a href=(topic_page::first_tab(request, topic)) { (topic.as_str()) }
+            } @else { (topic.as_str()) }
+        }
+        @if omitted > 0 { " and " (omitted) " more" }
+    }
+}
+
+/// The interval between a time and now, with the time as its tooltip.
+pub(crate) fn interval(time: TimestampMs, now: TimestampMs) -> Markup {
+    ui::time(&rfc3339(time), &elapsed(i128::from(time.abs_diff(now)) * 1_000_000))
+}
+
+/// `tab` is the path of the current tab.
+pub(crate) fn consumer_page(request: &Request, group: &Group, tab: &str, body: Markup) -> Page {
+    let now = request.clock.wall();
+    let paused_until = group.paused_until.filter(|until| *until > now);
+    let header = Header {
+        group: &group.id,
+        is_queue: false,
+        activity: Activity::of(group.state, paused_until.is_some()),
+        paused_until,
+        topics: group.positions.iter().map(|position| &position.topic).chain(&group.topics).collect(),
+        filter: group.filter.as_deref(),
+    };
+    header.page(request, &[("Members", DETAIL), ("Partitions", LAG), ("Explain", EXPLAIN)], tab, body)
+}
+
+pub(crate) fn queue_page(request: &Request, group: &QueueGroup, tab: &str, body: Markup) -> Page {
+    let header = Header {
+        group: &group.group,
+        is_queue: true,
+        activity: group.status().activity,
+        paused_until: group.paused_until(),
+        topics: group.partitions.iter().map(|stats| &stats.topic).collect(),
+        filter: None,
+    };
+    header.page(
+        request,
+        &[("Queue", DETAIL), ("Dead letters", DEAD_LETTERS), ("Explain", EXPLAIN)],
+        tab,
+        body,
+    )
+}
+
+struct Header<'a> {
+    group: &'a GroupId,
+    is_queue: bool,
+    activity: Activity,
+    paused_until: Option<TimestampMs>,
+    topics: BTreeSet<&'a TopicName>,
+    filter: Option<&'a str>,
+}
+
+impl Header<'_> {
+    fn page(&self, request: &Request, tabs: &[(&str, &'static str)], current: &str, body: Markup) -> Page {
+        let group = self.group;
+        let tabs: Vec<_> = tabs
+            .iter()
+            .filter(|&&(_, path)| path != DEAD_LETTERS || may(request, Operation::Read, group))
+            .map(|&(label, path)| (label, url(path, group), path == current))
+            .collect();
+        let (tone, label) = state(self.activity, self.is_queue);
+        // Live updates patch the status but not the actions, so the link that depends on the state is here.
+        let status = html! {
+            (ui::badge(tone, label))
+            @if let Some(until) = self.paused_until {
+                span.detail { "for another " (interval(until, request.clock.wall())) }
+                @if may(request, Operation::Alter, group) { a.button href=(url(RESUME, group)) { "Resume" } }
+            }
+        };
+        let summary = html! {
+            @if self.is_queue { "Queue group" } @else { "Consumer group" }
+            @if !self.topics.is_empty() { " · reads " (topic_links(request, self.topics.iter().copied())) }
+            @if let Some(filter) = self.filter { " · filter " code { (ui::text(filter)) } }
+        };
+        let actions = html! {
+            @for (label, path, operation) in ACTIONS {
+                @if may(request, operation, group) { a.button href=(url(path, group)) { (label) } }
+            }
+        };
+        Page::new(group.as_str(), html! { (ui::tabs("Group", &tabs)) (body) })
+            .crumb("Groups", LIST)
+            .status(status)
+            .summary(summary)
+            .actions(actions)
+    }
+}

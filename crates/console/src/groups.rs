@@ -1,0 +1,36 @@
+//! Groups: the list, a consumer group's assignment and lag, and the pages and actions that both group types have.
+
+mod assignment;
+mod consumer;
+mod delete;
+mod detail;
+mod explain;
+mod lag;
+mod list;
+mod pause;
+mod seek;
+
+use crate::route::{Route, Section};
+use crate::{group_page, ui};
+
+pub(crate) use list::of_topic;
+
+pub(crate) const SECTION: Section = Section {
+    label: "Groups",
+    icon: ui::Icon::Groups,
+    key: 'g',
+    routes: &[
+        Route::get(group_page::LIST, |request| Box::pin(list::show(request))),
+        Route::get(group_page::DETAIL, |request| Box::pin(detail::show(request))),
+        Route::get(group_page::LAG, |request| Box::pin(lag::show(request))),
+        Route::get(group_page::EXPLAIN, |request| Box::pin(explain::show(request))),
+        Route::form::<seek::Seek>(),
+        Route::action::<seek::Seek>(),
+        Route::form::<pause::Pause>(),
+        Route::action::<pause::Pause>(),
+        Route::form::<pause::Resume>(),
+        Route::action::<pause::Resume>(),
+        Route::form::<delete::Delete>(),
+        Route::action::<delete::Delete>(),
+    ],
+};
