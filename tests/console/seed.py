@@ -109,6 +109,9 @@ def _queue_groups(cluster: Deployment) -> None:
     cluster.cli("queue receive emails -g mailer --ack -n 120")
     cluster.cli("queue receive emails -g mailer --reject '550 mailbox unavailable' -n 7")
     cluster.cli(f"produce emails {KEYED} --deliver-after 6h", _records("emails", 260, 15))
+    cluster.cli("queue create payments -g fraud-check --order key --canary 10% --max-rate 500/s --max-deliveries 3")
+    cluster.cli("queue receive payments -g fraud-check --ack -n 200")
+    cluster.cli("queue receive payments -g fraud-check --reject 'risk service: unknown merchant' -n 4")
     cluster.spawn("queue receive shipments -g label-printer --ack")
     wait_until(lambda: cluster.cli("dead-letter list emails -g mailer").count("REJECTED") == 7)
 

@@ -86,7 +86,7 @@ pub(crate) struct Peers {
     forward: Arc<dyn Forward>,
     clock: Arc<dyn Clock>,
     /// Timeout of a request that is not a long poll.
-    timeout: Duration,
+    pub timeout: Duration,
     metrics: Metrics,
 }
 

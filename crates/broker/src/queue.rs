@@ -73,7 +73,7 @@ pub use stats::{OpenTransaction, PartitionStats, QueueSummary};
 pub use warnings::Warning;
 
 pub(crate) use manager::{Local, QueueManager};
-pub(crate) use names::LETTERS_GROUP;
+pub(crate) use names::{LETTERS_GROUP, topic_of as dead_letter_topic};
 
 use crate::forward::Handler;
 

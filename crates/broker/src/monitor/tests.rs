@@ -258,7 +258,7 @@ async fn the_status_equals_the_admin_calls_and_needs_no_quorum() {
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_group_stays_visible_with_outdated_and_silent_nodes() {
-    let mut cluster = start().await;
+    let cluster = start().await;
     let (broker, context) = (Arc::clone(cluster.broker(VIEWER)), context());
     lease_one(&broker).await;
     let depths = async || {

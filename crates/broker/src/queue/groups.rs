@@ -86,6 +86,16 @@ impl QueueManager {
     ) -> Result<Option<QueueGroup>, Error> {
         check_group(group)?;
         let partitions = self.queue_stats(context, group, None).await?;
+        self.describe_partitions(context, group, partitions).await
+    }
+
+    /// Adds the policy and the warnings to a group's statistics. Returns `None` if no partition has the group.
+    pub(crate) async fn describe_partitions(
+        &self,
+        context: &Context,
+        group: &GroupId,
+        partitions: Vec<PartitionStats>,
+    ) -> Result<Option<QueueGroup>, Error> {
         let known =
             partitions.iter().find_map(|p| p.summary.as_ref().ok().filter(|summary| summary.is_there));
         let Some(shard) = known.map(|summary| summary.shard) else { return Ok(None) };

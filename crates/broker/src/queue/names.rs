@@ -29,7 +29,7 @@ pub(super) fn letters_group() -> Result<GroupId, Error> {
 }
 
 /// The dead-letter topic for a group and a source topic.
-pub(super) fn topic_of(policy: &Policy, topic: &TopicName, group: &GroupId) -> TopicName {
+pub(crate) fn topic_of(policy: &Policy, topic: &TopicName, group: &GroupId) -> TopicName {
     let configured = policy.dead_letter_topic.as_ref().map(TopicName::as_str);
     let name = dead_letter::topic_name(configured, topic.as_str(), group.as_str());
     TopicName::new(&name).expect("topics and groups have the same character set, and the length is limited")

@@ -17,6 +17,7 @@ use flotilla_types::{
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Partitions in one call to a node.
 const ASKED_AT_ONCE: usize = 1_024;
@@ -124,8 +125,20 @@ impl QueueManager {
         if let Some(topic) = topic {
             self.topic_route(topic)?;
         }
+        let topics = topic.map(|topic| BTreeSet::from([topic.clone()]));
+        self.stats_within(group, topics.as_ref(), self.peers().timeout).await
+    }
+
+    /// Like `collect_stats`, for several topics and with a timeout for each remote leader.
+    pub(crate) async fn stats_within(
+        &self,
+        group: &GroupId,
+        topics: Option<&BTreeSet<TopicName>>,
+        timeout: Duration,
+    ) -> Result<(Vec<PartitionStats>, bool), Error> {
         let routes = self.serving_routes()?;
-        let wanted = routes.partitions().filter(|(of, _, _)| topic.is_none_or(|topic| *topic == of.name));
+        let wanted =
+            routes.partitions().filter(|(of, _, _)| topics.is_none_or(|topics| topics.contains(&of.name)));
         let wanted: Vec<_> = wanted.collect();
         let mut by_node: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
         for (_, _, placed) in &wanted {
@@ -136,7 +149,8 @@ impl QueueManager {
         let mut summaries: BTreeMap<ShardId, Result<QueueSummary, Failure>> = BTreeMap::new();
         let calls = by_node.iter().flat_map(|(node, shards)| {
             shards.chunks(ASKED_AT_ONCE).map(move |shards| async move {
-                (shards, self.send(*node, GetStats { group: group.clone(), shards: shards.to_vec() }).await)
+                let request = GetStats { group: group.clone(), shards: shards.to_vec() };
+                (shards, self.send_within(*node, request, timeout).await)
             })
         });
         for (shards, answer) in join_all(calls).await {
@@ -154,7 +168,7 @@ impl QueueManager {
             |shard: &ShardId| matches!(summaries.get(shard), Some(Ok(summary)) if summary.is_there);
         let used: BTreeSet<&TopicName> =
             wanted.iter().filter(|(.., placed)| is_there(&placed.shard)).map(|(of, ..)| &of.name).collect();
-        let shown = wanted.iter().filter(|(of, ..)| topic.is_some() || used.contains(&of.name));
+        let shown = wanted.iter().filter(|(of, ..)| topics.is_some() || used.contains(&of.name));
         let unknown = || {
             let error = Error::Unavailable("the partition has no leader now".to_owned());
             Err(error.describe())

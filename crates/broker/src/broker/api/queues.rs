@@ -1,15 +1,18 @@
 //! Queue groups and dead letters. The requests that cover both group types are in `groups`.
 
+use super::AnyGroup;
+use crate::access::Denied;
 use crate::broker::Broker;
 use crate::broker::needs::{group, of_policy, topic, transactional_id};
 use crate::context::Context;
-use crate::groups::{Holder, ListGroups};
+use crate::groups::{self, Holder, ListGroups};
+use crate::monitor::{LetterCounts, NODE_TIMEOUT};
 use crate::queue::{
     Delivery, Error, Event, LetterPage, LetterRun, LetterSelection, ListLetters, Open, PartitionStats, Pull,
     QueueGroup, QueuePage, Receiver, ReplayTo, Room, Setting, Settlement, UpdateQueue,
 };
 use crate::quotas::Used;
-use flotilla_types::{Failure, GroupId, Operation, Rate, TopicName};
+use flotilla_types::{Failure, GroupId, Operation, Rate, Resource, TopicName};
 
 impl Broker {
     /// Delivers records to a worker as soon as any are available. Returns none while the caller exceeds its fetch quota,
@@ -41,6 +44,38 @@ impl Broker {
     fn charge_deliveries(&self, context: &Context, deliveries: &[Delivery]) {
         let bytes = deliveries.iter().map(|delivery| delivery.record.len() as u64).sum();
         self.core.charge(&context.principal, Used::Fetched, bytes);
+    }
+
+    /// Like [`Broker::describe_group`], for dashboards that poll. For a queue group, it waits only briefly for the
+    /// coordinator and the leaders, and does not query the partitions of other topics.
+    pub async fn view_group(&self, context: &Context, id: GroupId) -> Result<AnyGroup, groups::Error> {
+        self.core.permit(context, [group(Operation::Describe, &id)])?;
+        let mut consumer = Box::pin(self.get_group(context, id.clone()));
+        let early = tokio::time::timeout(NODE_TIMEOUT, &mut consumer).await;
+        if !matches!(early, Ok(Ok(_)))
+            && let Some(queue) = self.monitor.queue_group(context, &id).await
+        {
+            return Ok(AnyGroup::Queue(queue));
+        }
+        let result = match early {
+            Ok(result) => result,
+            Err(_) => consumer.await,
+        };
+        match result {
+            Ok(found) => Ok(AnyGroup::Consumer(found)),
+            Err(_) => self.describe_group(context, id).await,
+        }
+    }
+
+    /// The queues that have dead letters. Omits the groups and topics that the caller may not describe.
+    pub async fn letter_counts(&self, context: &Context) -> Result<LetterCounts, Denied> {
+        self.core.permit_list(context)?;
+        let mut counts = self.monitor.letter_counts().await;
+        counts.queues.retain(|queue| {
+            let resources = [Resource::group(queue.group.as_str()), Resource::topic(queue.topic.as_str())];
+            resources.iter().all(|resource| self.core.may(context, Operation::Describe, resource))
+        });
+        Ok(counts)
     }
 
     handled_by! { queues:

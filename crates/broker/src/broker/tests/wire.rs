@@ -485,7 +485,7 @@ impl Samples {
     }
 
     fn monitor(&mut self) {
-        use crate::monitor::{lag::GetLagReport, rates::GetTraffic};
+        use crate::monitor::{lag::GetLagReport, queues::GetQueueReport, rates::GetTraffic};
         let step = json!({"counts": [1.5, 20.0, 3.0, 40.0], "latencies": {"44": 2}});
         self.add("Traffic", GetTraffic { age_ms: 700 }, [step]);
         let queues = json!({"q": [4, {"secs": 2, "nanos": 0}]});
@@ -494,6 +494,8 @@ impl Samples {
             "partitions": {"1024": {"leader": 2, "log_start": 3, "last_stable": 9, "queues": queues}},
         });
         self.add("LagReport", GetLagReport { shards: of([1, 1024]) }, report);
+        let report = json!({"partitions": 2, "sources": [["q", "t", "t.q.dlq"]], "letters": {"t.q.dlq": 3}});
+        self.add("QueueReport", GetQueueReport { group: of("q") }, report);
     }
 
     fn browse(&mut self) {

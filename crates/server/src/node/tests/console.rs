@@ -7,6 +7,7 @@ mod log;
 mod overview;
 mod port;
 mod produce;
+mod queue_data;
 mod queues;
 mod records;
 mod routes;

@@ -23,13 +23,18 @@ impl Broker {
             result => return result,
         };
         let found = self.queues.get_queue_group(context, &id).await.map_err(from_queue)?;
-        let (found, routes) = (found.ok_or(not_found)?, self.core.routes());
+        Ok(self.explain_queue(&found.ok_or(not_found)?))
+    }
+
+    /// Like [`Broker::explain_group`], for a queue group that the caller has already described.
+    pub fn explain_queue(&self, found: &queue::QueueGroup) -> Vec<Finding> {
+        let routes = self.core.routes();
         let mut findings = found.findings(self.core.clock.wall());
         findings.extend(found.partitions.iter().filter_map(|stats| {
             let depth = &stats.summary.as_ref().ok().filter(|summary| summary.is_there)?.depth;
             backlog_finding(&routes, &stats.topic, stats.partition, depth.total() - depth.in_transaction)
         }));
-        Ok(findings)
+        findings
     }
 
     /// Pauses or resumes a group, and returns the updated group.

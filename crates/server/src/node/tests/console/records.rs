@@ -32,7 +32,7 @@ async fn append_numbers(site: &Site, numbers: Range<u64>) {
     site.append("orders", &records.collect::<Vec<_>>(), None).await;
 }
 
-async fn register(site: &Site, format: &str, definition: &str) -> i32 {
+pub(super) async fn register(site: &Site, format: &str, definition: &str) -> i32 {
     let (subject, format, definition) =
         (SubjectName::new(format).unwrap(), format.to_owned(), definition.to_owned());
     let schema = NewSchema { subject, format, definition, references: Vec::new(), labels: BTreeMap::new() };

@@ -11,8 +11,14 @@ use super::browser::encode;
 use super::site::Site;
 use futures::future::LocalBoxFuture;
 
-pub(super) const SECTIONS: &[Section] =
-    &[public::SECTION, overview::SECTION, records::SECTION, topics::SECTION, groups::SECTION, queues::SECTION];
+pub(super) const SECTIONS: &[Section] = &[
+    public::SECTION,
+    overview::SECTION,
+    records::SECTION,
+    topics::SECTION,
+    groups::SECTION,
+    queues::SECTION,
+];
 
 /// Text that would end an attribute and start an element if it were not escaped.
 pub(super) const MARKUP: &str = "\"'><injected>";

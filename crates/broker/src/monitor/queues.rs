@@ -1,0 +1,143 @@
+//! The topics of each queue group, and the number of its dead letters.
+//!
+//! The report reads no log, so it is not cached, and a replay or purge is visible immediately.
+
+use super::Monitor;
+use super::query::{MissingNodes, NODE_TIMEOUT, NodeFailure, query_nodes};
+use crate::context::Context;
+use crate::core::of_queues;
+use crate::forward::{Wire, declare_request};
+use crate::queue::{LETTERS_GROUP, QueueGroup, dead_letter_topic};
+use crate::routes::TopicRoute;
+use flotilla_types::{GroupId, TopicName, dead_letter};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A node reports no further partitions after this many pairs of group and topic.
+const SOURCES_MAX: usize = 5_000;
+
+/// The queues that have dead letters, or may have some.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LetterCounts {
+    /// Ordered by group and topic.
+    pub queues: Vec<LetterCount>,
+    /// Whether a partition was not reported, so that queues may be missing.
+    pub is_partial: bool,
+    /// The nodes that did not report.
+    pub missing: MissingNodes,
+}
+
+/// The dead letters of one group and source topic.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LetterCount {
+    /// The group, which may have been deleted.
+    pub group: GroupId,
+    /// The source topic, which may have been deleted.
+    pub topic: TopicName,
+    /// The dead-letter topic.
+    pub stored_in: TopicName,
+    /// The number of dead letters in that topic, or `None` if its leader did not report.
+    pub count: Option<u64>,
+    /// Whether other queues use the same dead-letter topic, so that `count` is an upper bound.
+    pub is_shared: bool,
+}
+
+declare_request! {
+    /// Reports on the partitions that the node leads, for one group or for all.
+    struct GetQueueReport { group: Option<GroupId> }
+    wire: Wire::new("QueueReport", "QueueReport"),
+    handle: |request, monitor: &Monitor| -> QueueReport { Ok(monitor.queue_report(request.group.as_ref())) }
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct QueueReport {
+    /// The number of partitions that the report covers.
+    partitions: usize,
+    /// Each group with a topic that it reads, and the dead-letter topic of that pair.
+    sources: BTreeSet<(GroupId, TopicName, TopicName)>,
+    /// The number of dead letters by dead-letter topic.
+    letters: BTreeMap<TopicName, u64>,
+}
+
+impl Monitor {
+    /// Queries only the partitions of the group's topics. Returns `None` if no responding node has the group, or if a node
+    /// needs an upgrade to report its topics.
+    pub async fn queue_group(&self, context: &Context, group: &GroupId) -> Option<QueueGroup> {
+        let (report, missing) = self.load_queues(Some(group)).await;
+        if report.sources.is_empty() || missing.values().any(|failure| *failure == NodeFailure::NeedsUpgrade)
+        {
+            return None;
+        }
+        let topics: BTreeSet<TopicName> = report.sources.into_iter().map(|(_, topic, _)| topic).collect();
+        let (partitions, _) = self.queues.stats_within(group, Some(&topics), NODE_TIMEOUT).await.ok()?;
+        self.queues.describe_partitions(context, group, partitions).await.ok()?
+    }
+
+    pub async fn letter_counts(&self) -> LetterCounts {
+        let (QueueReport { partitions, sources, letters }, missing) = self.load_queues(None).await;
+        let routes = self.routes();
+        let is_partial = partitions < routes.partitions().count();
+        // Dead letters outlive their group and their source topic.
+        let mut stores: BTreeMap<(GroupId, TopicName), TopicName> = routes
+            .topics
+            .values()
+            .filter_map(|topic| Some((source_by_name(topic)?, topic.name.clone())))
+            .collect();
+        stores.extend(sources.into_iter().map(|(group, topic, stored_in)| ((group, topic), stored_in)));
+        let mut users: BTreeMap<TopicName, usize> = BTreeMap::new();
+        for stored_in in stores.values() {
+            *users.entry(stored_in.clone()).or_default() += 1;
+        }
+        let queues = stores.into_iter().filter_map(|((group, topic), stored_in)| {
+            let count = letters.get(&stored_in).copied();
+            let is_listed =
+                count.map_or(is_partial && routes.topics.contains_key(&stored_in), |count| count > 0);
+            let is_shared = users[&stored_in] > 1;
+            is_listed.then_some(LetterCount { group, topic, stored_in, count, is_shared })
+        });
+        LetterCounts { queues: queues.collect(), is_partial, missing }
+    }
+
+    async fn load_queues(&self, group: Option<&GroupId>) -> (QueueReport, MissingNodes) {
+        let request = |_| GetQueueReport { group: group.cloned() };
+        let (reports, missing) = query_nodes::<GetQueueReport>(self, self, request).await;
+        let mut all = QueueReport::default();
+        for report in reports.into_values() {
+            all.partitions += report.partitions;
+            all.sources.extend(report.sources);
+            all.letters.extend(report.letters);
+        }
+        (all, missing)
+    }
+
+    fn queue_report(&self, only: Option<&GroupId>) -> QueueReport {
+        let (routes, mut report) = (self.routes(), QueueReport::default());
+        for (topic, _, route) in routes.partitions() {
+            let Some(shard) = self.led(route.shard) else { continue };
+            if report.sources.len() >= SOURCES_MAX {
+                break;
+            }
+            report.partitions += 1;
+            let end = shard.progress().last_stable;
+            for (group, (policy, open)) in
+                of_queues(&shard, |queue| Some((queue.policy().clone(), queue.open(end))))
+            {
+                if group.as_str() == LETTERS_GROUP {
+                    report.letters.insert(topic.name.clone(), open);
+                } else if only.is_none_or(|only| *only == group) {
+                    let stored_in = dead_letter_topic(&policy, &topic.name, &group);
+                    report.sources.insert((group, topic.name.clone(), stored_in));
+                }
+            }
+        }
+        report
+    }
+}
+
+/// The group and the source topic of a dead-letter topic with the default name, unless that may have been truncated.
+fn source_by_name(topic: &TopicRoute) -> Option<(GroupId, TopicName)> {
+    let source = topic.labels.get(dead_letter::LABEL)?;
+    let name = Some(topic.name.as_str()).filter(|name| name.len() < flotilla_types::limits::NAME_MAX_LEN)?;
+    let group = name.strip_prefix(source.as_str())?.strip_prefix('.')?.strip_suffix(".dlq")?;
+    GroupId::new(group).ok().zip(TopicName::new(source).ok())
+}

@@ -1,0 +1,81 @@
+//! The routes of queue groups and dead letters.
+
+use super::{Kind, MARKUP, Pairs, Row, Section, Site};
+use crate::node::tests::console::queue_data::{create, policy, reject};
+use flotilla_broker::testing::record;
+use flotilla_types::record::{add_bytes, add_header, field};
+
+const GROUP: (&str, &str) = ("group", "workers");
+const TOPIC: (&str, &str) = ("topic", "jobs");
+const READ: Pairs = &[("read", "group:workers"), ("read", "topic:jobs")];
+
+pub(super) const SECTION: Section = Section {
+    prepare: |site| Box::pin(prepare(site)),
+    rows: &[
+        Row {
+            path: "/console/groups/group",
+            query: &[GROUP, ("sort", ""), ("page", "")],
+            kind: Kind::View { acls: &[("describe", "group:workers")], secrets: &["jobs/0"] },
+        },
+        Row {
+            path: "/console/dead-letters",
+            query: &[("q", ""), ("sort", ""), ("page", "")],
+            kind: Kind::View {
+                acls: &[("describe", "group:workers"), ("describe", "topic:jobs")],
+                secrets: &["workers", "jobs"],
+            },
+        },
+        Row {
+            path: "/console/groups/dead-letters",
+            query: &[
+                GROUP,
+                ("topic", ""),
+                ("cause", ""),
+                ("reason", ""),
+                ("correlation_id", ""),
+                ("age", ""),
+                ("from", ""),
+            ],
+            kind: Kind::View { acls: READ, secrets: &[MARKUP, "jobs"] },
+        },
+        Row {
+            path: "/console/dead-letters/letter",
+            query: &[GROUP, TOPIC, ("letter", "0"), ("view", ""), ("length", "")],
+            kind: Kind::View { acls: READ, secrets: &[MARKUP] },
+        },
+        Row {
+            path: "/console/dead-letters/replay",
+            query: &[GROUP, TOPIC, ("letter", "0")],
+            kind: Kind::Action {
+                acls: &[("read,alter", "group:workers"), ("read", "topic:jobs")],
+                fields: &[("to", "group"), ("rate", ""), ("confirm", "workers")],
+                command: "flotilla dead-letter replay jobs 0 --group workers",
+            },
+        },
+        Row {
+            path: "/console/dead-letters/purge",
+            query: &[
+                GROUP,
+                TOPIC,
+                ("cause", "rejected"),
+                ("reason", "injected"),
+                ("correlation_id", ""),
+                ("age", "<1h"),
+            ],
+            kind: Kind::Action {
+                acls: &[("read,delete", "group:workers"), ("read", "topic:jobs")],
+                fields: &[("confirm", "workers")],
+                command: "flotilla dead-letter purge jobs --group workers --cause rejected --reason injected --age '<1h'",
+            },
+        },
+    ],
+};
+
+async fn prepare(site: &Site) {
+    create(site, policy()).await;
+    let mut job = record(MARKUP.as_bytes(), None);
+    add_bytes(&mut job, field::KEY, MARKUP.as_bytes());
+    add_header(&mut job, MARKUP, MARKUP.as_bytes());
+    site.append("jobs", &[job.clone(), job], None).await;
+    reject(site, 2, MARKUP).await;
+}

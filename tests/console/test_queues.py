@@ -1,0 +1,54 @@
+"""Queue groups and dead letters in a real browser."""
+
+from playwright.sync_api import Page, expect
+
+from audit import audit
+from deployment import DEADLINE_SECONDS, Deployment, wait_until
+
+
+def test_a_worker_receives_a_replayed_dead_letter(console: Page, cluster: Deployment) -> None:
+    cluster.cli("topic create invoices -p 1")
+    cluster.cli("produce invoices", "first\nsecond\n")
+    for reason in ["jammed", "offline"]:
+        cluster.cli(f"queue receive invoices -g invoicer --reject 'printer {reason}' -n 1")
+    wait_until(lambda: cluster.cli("dead-letter list invoices -g invoicer").count("REJECTED") == 2)
+    received = cluster.directory / "invoice"
+    worker = cluster.spawn(f"queue receive invoices -g invoicer -n 1 --exec 'cat > {received}'")
+
+    console.get_by_role("link", name="Dead letters").click()
+    console.get_by_role("link", name="invoicer", exact=True).click()
+    console.get_by_role("searchbox").fill("offline")
+    console.keyboard.press("Enter")
+    expect(console.locator("tbody tr")).to_have_count(1)
+    console.get_by_role("link", name="1", exact=True).click()
+    console.get_by_role("link", name="Replay", exact=True).click()
+    console.get_by_label("Confirmation").fill("invoicer")
+    console.get_by_role("button", name="Replay dead letters").dblclick()
+    expect(console.get_by_text("Replayed 1 dead letter")).to_be_visible()
+    assert worker.wait(DEADLINE_SECONDS) == 0
+    assert received.read_text() == "second"
+
+    console.get_by_role("link", name="Purge all").click()
+    expect(console.get_by_text("This deletes 1 dead letter")).to_be_visible()
+    cluster.cli(console.locator(".command code").inner_text().removeprefix("flotilla ") + " --yes")
+    console.get_by_role("link", name="Back").click()
+    expect(console.get_by_text("No dead letters")).to_be_visible()
+    for topic in ["invoices", "invoices.invoicer.dlq"]:
+        cluster.cli(f"topic delete {topic} --yes")
+
+
+def test_the_depth_is_live_and_survives_a_dead_leader(console: Page, cluster: Deployment) -> None:
+    cluster.cli("topic create thumbnails -p 6 --replication-factor 1")
+    cluster.cli("queue create thumbnails -g resizer")
+    console.goto(f"{cluster.url(1)}groups/group?group=resizer")
+    for partition in range(6):
+        cluster.cli(f"produce thumbnails -p {partition}", "image\n")
+    available = console.locator(".depth-available .depth-count")
+    expect(available).to_have_text("6")
+    with cluster.killed(3):
+        expect(available).to_contain_text("≥")
+        lost = console.get_by_text("Unavailable", exact=True).count()
+        expect(available).to_have_text(f"≥ {6 - lost}")
+        audit(console)
+    expect(available).to_have_text("6")
+    cluster.cli("topic delete thumbnails --yes")
