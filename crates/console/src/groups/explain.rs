@@ -16,9 +16,13 @@ const FINDINGS_SHOWN: usize = 10;
 pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     let id = group_page::id(&request.params)?;
     let command = shell::command("group explain", &[id.as_str()], &[]);
-    let findings = group_page::with_timeout(request.broker.explain_group(&request.context, id));
-    let (group, findings) = futures::future::join(group_page::load(request), findings).await;
-    let group = group?;
+    let group = group_page::load(request).await?;
+    let findings = match &group {
+        AnyGroup::Consumer(_) => {
+            group_page::with_timeout(request.broker.explain_group(&request.context, id)).await
+        }
+        AnyGroup::Queue(queue) => Ok(request.broker.explain_queue(queue)),
+    };
     let content = match findings {
         Ok(findings) => causes(findings, request.clock.wall()),
         Err(error) => html! { (error) },
