@@ -9,7 +9,7 @@ use crate::core::of_queues;
 use crate::forward::{Wire, declare_request};
 use crate::queue::{LETTERS_GROUP, QueueGroup, dead_letter_topic};
 use crate::routes::TopicRoute;
-use flotilla_types::{GroupId, TopicName, dead_letter};
+use flotilla_types::{GroupId, TopicName, dead_letter, limits};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -137,7 +137,10 @@ impl Monitor {
 /// The group and the source topic of a dead-letter topic with the default name, unless that may have been truncated.
 fn source_by_name(topic: &TopicRoute) -> Option<(GroupId, TopicName)> {
     let source = topic.labels.get(dead_letter::LABEL)?;
-    let name = Some(topic.name.as_str()).filter(|name| name.len() < flotilla_types::limits::NAME_MAX_LEN)?;
+    let name = topic.name.as_str();
+    if name.len() >= limits::NAME_MAX_LEN {
+        return None;
+    }
     let group = name.strip_prefix(source.as_str())?.strip_prefix('.')?.strip_suffix(".dlq")?;
     GroupId::new(group).ok().zip(TopicName::new(source).ok())
 }
