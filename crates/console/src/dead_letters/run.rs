@@ -42,7 +42,7 @@ pub(super) async fn finish(
     match interruption {
         Some(Interruption::Failed(error)) if done == 0 => return Err(error),
         Some(Interruption::Failed(error)) => {
-            warnings.push(format!("Stopped by an error: {}", error.failure.message))
+            warnings.push(format!("Stopped by an error: {}", error.failure.message));
         }
         Some(_) => warnings.push(
             "Stopped at the time limit (limits.deadline). Repeat the action, or use the command.".to_owned(),
