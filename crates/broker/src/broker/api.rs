@@ -22,10 +22,11 @@ macro_rules! handled_by {
 macro_rules! audited {
     (
         $broker:ident, $component:ident, $call:ident($context:ident $(, $argument:ident)*), needs $needs:expr
-            $(, about $about:expr)?
+            $(, about $about:expr)? $(, dry_run $dry_run:expr)?
     ) => {{
         let entry = $crate::broker::audit::Entry::new($context, stringify!($call), $needs);
         $(let entry = entry.map(|entry| entry.about($about));)?
+        $(let entry = entry.map(|entry| entry.dry_run($dry_run));)?
         let permitted = $broker.core.permit($context, $needs);
         let result = match permitted {
             Ok(()) => $broker.$component.$call($context $(, $argument)*).await,
@@ -42,11 +43,12 @@ macro_rules! audited {
 macro_rules! administered_by {
     ($component:ident: $(
         $(#[$doc:meta])* $call:ident($($argument:ident: $type:ty),*) -> $response:ty, needs $needs:expr
-            $(, about $about:expr)?;
+            $(, about $about:expr)? $(, dry_run $dry_run:expr)?;
     )*) => {$(
         $(#[$doc])*
         pub async fn $call(&self, context: &$crate::context::Context, $($argument: $type),*) -> $response {
-            audited!(self, $component, $call(context $(, $argument)*), needs $needs $(, about $about)?)
+            audited!(self, $component, $call(context $(, $argument)*),
+                needs $needs $(, about $about)? $(, dry_run $dry_run)?)
         }
     )*};
 }

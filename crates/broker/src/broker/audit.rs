@@ -18,6 +18,7 @@ pub(super) struct Entry {
     resource: String,
     /// Whose access it changes, and how: `billing read topic:orders`.
     about: Option<String>,
+    dry_run: bool,
 }
 
 impl Entry {
@@ -33,7 +34,7 @@ impl Entry {
         let mut named: Vec<String> =
             needs.into_iter().take(NAMED_MAX).map(|(_, resource)| resource.to_string()).collect();
         named.dedup();
-        Some(Self { call, resource: named.join(","), about: None })
+        Some(Self { call, resource: named.join(","), about: None, dry_run: false })
     }
 
     /// Says whose access it changes, and how.
@@ -41,11 +42,25 @@ impl Entry {
         Self { about: Some(about.to_string()), ..self }
     }
 
+    /// Marks a request that is only validated.
+    pub fn dry_run(self, dry_run: bool) -> Self {
+        Self { dry_run, ..self }
+    }
+
     /// Writes the line. It has the call's trace id, if the call is traced.
     pub fn log(&self, context: &Context, error: Option<&impl Describe>) {
         let result = error.map_or("ok", |error| error.describe().reason.name());
-        let Self { call, resource, about } = self;
+        let Self { call, resource, about, dry_run } = self;
+        // Existing log queries look for the marker in `about`.
+        let about = match about.as_deref() {
+            _ if !dry_run => about.clone(),
+            None | Some("") => Some("dry run".to_owned()),
+            Some(about) => Some(format!("{about} (dry run)")),
+        };
+        let dry_run = dry_run.then_some(true);
         let (principal, client, about) = (&context.principal, &context.client, about.as_deref());
-        tracing::info!(target: TARGET, %principal, call, %resource, about, result, %client, "administrative call");
+        tracing::info!(
+            target: TARGET, %principal, call, %resource, about, result, dry_run, %client, "administrative call"
+        );
     }
 }

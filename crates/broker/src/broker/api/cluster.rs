@@ -49,37 +49,36 @@ impl Broker {
             needs [cluster(Operation::Alter)], about shard;
         /// Starts to move a partition to the nodes that an operator has chosen.
         move_partition(request: MovePartition) -> Result<(), admin::Error>, needs [cluster(Operation::Alter)],
-            about format!("{}/{}{}", request.topic, request.partition, dry_run(request.validate_only));
+            about format!("{}/{}", request.topic, request.partition), dry_run request.validate_only;
         /// Starts or cancels the drain or removal of nodes, or approves nodes.
         change_nodes(request: ChangeNodes) -> Result<NodePlan, admin::Error>, needs [cluster(Operation::Alter)],
-            about format!("{request}{}", dry_run(request.validate_only));
+            about &request, dry_run request.validate_only;
         /// Moves one partition, or all shards whose move can be cancelled, back to their previous nodes.
         cancel_moves(request: CancelMoves) -> Result<CancelledMoves, admin::Error>, needs [cluster(Operation::Alter)],
             about &request;
         /// Switches the balancer on or off, sets the rate of moves, or lists the moves that the balancer would start.
         update_balancer(request: UpdateBalancer) -> Result<BalancerPlan, admin::Error>, needs [cluster(Operation::Alter)],
-            about format!("{request}{}", dry_run(request.validate_only));
+            about &request, dry_run request.validate_only;
         /// Holds or finalizes an upgrade, and returns the state afterwards.
         update_features(update: FeatureUpdate) -> Result<Features, admin::Error>,
             needs [cluster(Operation::Alter)], about &update;
         /// Moves log time that is ahead back to the cluster time. With `validate_only` it only lists those logs.
         reset_log_time(validate_only: bool) -> Result<LogTimeReset, admin::Error>,
-            needs [cluster(Operation::Alter)], about if validate_only { "dry run" } else { "reset" };
+            needs [cluster(Operation::Alter)], about if validate_only { "" } else { "reset" }, dry_run validate_only;
     }
 
     /// Creates a topic, and waits for a limited time until its partitions have leaders and accept records.
     pub async fn create_topic(&self, context: &Context, create: CreateTopic) -> Result<Topic, admin::Error> {
         let needs = self.needs_of_topic(context, Operation::Create, &create.name, &create.config);
-        audited!(self, admin, create_topic(context, create), needs needs.iter().copied())
+        audited!(self, admin, create_topic(context, create),
+            needs needs.iter().copied(), dry_run create.validate_only)
     }
 
     /// Changes settings, labels or the number of partitions.
     pub async fn update_topic(&self, context: &Context, update: UpdateTopic) -> Result<Topic, admin::Error> {
         let needs = self.needs_of_topic(context, Operation::Alter, &update.name, &update.config);
-        if update.validate_only {
-            return audited!(self, queues, update_topic(context, update), needs needs.iter().copied(), about "dry run");
-        }
-        audited!(self, queues, update_topic(context, update), needs needs.iter().copied())
+        audited!(self, queues, update_topic(context, update),
+            needs needs.iter().copied(), dry_run update.validate_only)
     }
 
     handled_by! { admin:
@@ -191,8 +190,4 @@ impl Broker {
     pub fn permit_cluster(&self, context: &Context) -> Result<(), Denied> {
         self.core.permit(context, [cluster(Operation::Describe)])
     }
-}
-
-fn dry_run(validate_only: bool) -> &'static str {
-    if validate_only { " (dry run)" } else { "" }
 }

@@ -120,9 +120,9 @@ impl Broker {
             needs [group(Operation::Delete, group_id)];
         /// Replays dead letters at up to `rate`. With `validate_only` it only counts them.
         replay_dead_letters(selection: LetterSelection, to: ReplayTo, rate: Option<Rate>, validate_only: bool)
-            -> Result<LetterRun, Error>, needs selection.permissions(Some(to));
+            -> Result<LetterRun, Error>, needs selection.permissions(Some(to)), dry_run validate_only;
         /// Purges dead letters. With `validate_only` it only counts them.
         purge_dead_letters(selection: LetterSelection, validate_only: bool) -> Result<LetterRun, Error>,
-            needs selection.permissions(None);
+            needs selection.permissions(None), dry_run validate_only;
     }
 }

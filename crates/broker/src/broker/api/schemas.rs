@@ -18,7 +18,7 @@ impl Broker {
         /// Registers a version, or returns the one with the same definition. Also requires read access to its references.
         register_schema(request: RegisterSchema) -> Result<SchemaInfo, Error>,
             needs [subject(Operation::Write, &request.schema.subject)],
-            about if request.validate_only { "dry run" } else { "register" };
+            about if request.validate_only { "" } else { "register" }, dry_run request.validate_only;
         /// Deletes versions and returns their numbers.
         delete_schema(delete: DeleteSchema) -> Result<BTreeSet<SchemaVersion>, Error>,
             needs [subject(Operation::Delete, &delete.subject)], about &delete;

@@ -1,5 +1,6 @@
 //! Who may make which call: every call of the contract, by every kind of caller.
 
+mod audit;
 mod calls;
 mod echo;
 mod reserved;

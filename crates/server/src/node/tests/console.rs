@@ -3,7 +3,7 @@
 mod actions;
 mod browser;
 mod groups;
-mod log;
+pub(super) mod log;
 mod overview;
 mod port;
 mod produce;

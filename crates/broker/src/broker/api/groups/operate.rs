@@ -78,6 +78,7 @@ impl Broker {
 
     async fn audited_seek(&self, context: &Context, seek: Seek, redeliver: bool) -> Result<Seeked, Error> {
         let entry = Entry::new(context, "seek_group", of_seek(&seek));
+        let entry = entry.map(|entry| entry.dry_run(seek.validate_only));
         let result = self.try_seek_group(context, seek, redeliver).await;
         if let Some(entry) = entry {
             entry.log(context, result.as_ref().err());

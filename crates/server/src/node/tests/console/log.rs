@@ -18,15 +18,15 @@ impl Write for Writer {
     }
 }
 
-pub(super) fn capture() {
+pub(crate) fn capture() {
     let filter = "flotilla_broker::audit=info,flotilla_console=debug,flotilla_server=debug";
     tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false).with_writer(|| Writer).try_init().ok();
 }
 
-pub(super) fn position() -> usize {
+pub(crate) fn position() -> usize {
     TEXT.lock().len()
 }
 
-pub(super) fn since(position: usize) -> String {
+pub(crate) fn since(position: usize) -> String {
     TEXT.lock()[position..].to_owned()
 }
