@@ -13,7 +13,7 @@ pub(super) const PARTITIONS_PER_REQUEST: usize = 4096;
 impl GroupCoordinator {
     /// How long a read-only request waits for another node. The request may itself be forwarded, and its partial result
     /// must arrive before the forwarding node times out.
-    pub(super) fn report_timeout(&self) -> Duration {
+    pub(crate) fn report_timeout(&self) -> Duration {
         self.config.forward_timeout / 2
     }
 

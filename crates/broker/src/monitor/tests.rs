@@ -185,6 +185,19 @@ async fn a_silent_leader_leaves_the_other_partitions_of_a_group_visible() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_dry_run_of_a_queue_seek_waits_only_briefly_for_a_silent_leader() {
+    let cluster = start().await;
+    lease_one(cluster.broker(VIEWER)).await;
+    let (group, context) = (GroupId::new("workers").unwrap(), context());
+    let coordinator = cluster.coordinator(&group).await;
+    cluster.silence(cluster.ids().into_iter().find(|node| *node != coordinator).unwrap());
+    let seek = Seek { group, partitions: Vec::new(), to: SeekTo::Latest, validate_only: true };
+    let dry_run = cluster.broker(coordinator).seek_group(&context, seek);
+    let seeked = tokio::time::timeout(NODE_TIMEOUT * 3, dry_run).await.unwrap().unwrap();
+    assert_eq!((seeked.moves.len(), seeked.errors.len()), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cached_view_shows_only_what_the_caller_may_describe() {
     let cluster = start().await;
     let broker = cluster.broker(VIEWER);

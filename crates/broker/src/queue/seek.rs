@@ -8,6 +8,7 @@
 
 use super::QueueManager;
 use super::error::Error;
+use super::names::check_group;
 use super::partition::QueuePartition;
 use super::routing::PartitionLeader;
 use super::stats::PartitionStats;
@@ -35,9 +36,9 @@ impl QueueManager {
         seek: &Seek,
         redeliver: bool,
     ) -> Result<Option<Seeked>, Error> {
-        let Some(found) = self.get_queue_group(context, &seek.group).await? else { return Ok(None) };
+        let Some(partitions) = self.seek_partitions(context, seek).await? else { return Ok(None) };
         self.require_level(FeatureLevel::QUEUE_CONTROL).map_err(Error::remote)?;
-        let (mut seeked, shards) = self.groups.plan_queue_seek(seek, &positions(found.partitions)).await?;
+        let (mut seeked, shards) = self.groups.plan_queue_seek(seek, &positions(partitions)).await?;
         if seek.validate_only {
             return Ok(Some(seeked));
         }
@@ -62,6 +63,22 @@ impl QueueManager {
         tracing::info!(group = %seek.group, partitions = seeked.moves.len(), failed = seeked.errors.len(),
             client = %context.client, "group offsets reset");
         Ok(Some(seeked))
+    }
+
+    /// As for a consumer group, a dry run waits only briefly for each leader, unless no other one has the group.
+    async fn seek_partitions(
+        &self,
+        context: &Context,
+        seek: &Seek,
+    ) -> Result<Option<Vec<PartitionStats>>, Error> {
+        check_group(&seek.group)?;
+        if seek.validate_only {
+            let (partitions, _) = self.stats_within(&seek.group, None, self.groups.report_timeout()).await?;
+            if !partitions.is_empty() {
+                return Ok(Some(partitions));
+            }
+        }
+        Ok(self.get_queue_group(context, &seek.group).await?.map(|found| found.partitions))
     }
 
     /// A queue group's positions, as the targets of another group's seek. Fails if one of them is unknown.

@@ -96,7 +96,7 @@ pub(super) fn read(
 }
 
 /// Rejects an offset that the API cannot represent.
-pub(super) fn check_offset(offset: u64) -> Result<u64, String> {
+fn check_offset(offset: u64) -> Result<u64, String> {
     if offset > INT64_MAX {
         Err(format!("offset {offset} exceeds the maximum of {INT64_MAX}"))
     } else {

@@ -1,13 +1,4 @@
 //! `flotilla group seek`: moves committed offsets. Members that read meanwhile go on from the new place.
-//!
-//! | Written | Means |
-//! | --- | --- |
-//! | `start`, `end` | the first record kept; after the last one there is |
-//! | `N` | offset N, in every partition chosen |
-//! | `+N`, `-N` | N records on; N records back |
-//! | `@TIME`, or a time alone | the first record at or after it: RFC 3339, a date, Unix milliseconds with `@`, `@-1h` |
-//! | `group:X` | where group X is |
-//! | `file:F` | lines of topic, partition and offset, or what `group lag -o csv` printed; `file:-` is stdin |
 
 use super::offsets_file;
 use crate::args::OutputArgument;
@@ -20,6 +11,7 @@ use clap::Args;
 use flotilla_client::Admin;
 use flotilla_client::groups::admin::{Move, SeekTo};
 use flotilla_client::groups::{CommitOffset, TopicPartition};
+use flotilla_export::seek::SeekTarget;
 use flotilla_types::file::FileKind;
 use flotilla_types::plural::counted;
 use flotilla_types::{Offset, PartitionId, TimestampMs, TopicName};
@@ -76,30 +68,15 @@ enum Destination {
 
 impl Destination {
     fn parse(text: &str, now: TimestampMs) -> Result<Self, String> {
-        let shift = |digits: &str, sign: i64| {
-            let count = digits.parse::<u64>().ok().and_then(|count| i64::try_from(count).ok());
-            count.map(|count| Self::To(SeekTo::ShiftBy(sign * count)))
-        };
-        let destination = match text {
-            "start" => Some(Self::To(SeekTo::Earliest)),
-            "end" => Some(Self::To(SeekTo::Latest)),
-            _ => match (text.split_once(':'), text.split_at_checked(1)) {
-                (Some(("group", other)), _) if !other.is_empty() => {
-                    Some(Self::To(SeekTo::LikeGroup(other.to_owned())))
-                }
-                (Some(("file", path)), _) if !path.is_empty() => Some(Self::File(path.to_owned())),
-                (_, Some(("@", moment))) => {
-                    return flotilla_types::position::time(moment, now)
-                        .map(|time| Self::To(SeekTo::Time(time)));
-                }
-                (_, Some(("+", count))) => shift(count, 1),
-                (_, Some(("-", count))) => shift(count, -1),
-                _ => text.parse().ok().map(offsets_file::check_offset).transpose()?.map(Self::At),
-            },
-        };
-        destination
-            .or_else(|| Some(Self::To(SeekTo::Time(flotilla_types::position::time(text, now).ok()?))))
-            .ok_or_else(|| format!("{text:?} is not a valid position, expected start, end, N, +N, -N, @TIME, group:GROUP or file:FILE"))
+        Ok(match SeekTarget::parse(text, now)? {
+            SeekTarget::Start => Self::To(SeekTo::Earliest),
+            SeekTarget::End => Self::To(SeekTo::Latest),
+            SeekTarget::Offset(offset) => Self::At(offset),
+            SeekTarget::Shift(count) => Self::To(SeekTo::ShiftBy(count)),
+            SeekTarget::Time(time) => Self::To(SeekTo::Time(time)),
+            SeekTarget::Group(name) => Self::To(SeekTo::LikeGroup(name.to_owned())),
+            SeekTarget::File(path) => Self::File(path.to_owned()),
+        })
     }
 }
 
@@ -227,36 +204,4 @@ async fn all(admin: &Admin, group: &str) -> Result<Vec<TopicPartition>, Failed> 
         Some(TopicPartition { topic, partition: position.partition })
     };
     Ok(positions.into_iter().filter_map(of).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NOW: TimestampMs = 1_800_000_000_000;
-
-    #[test]
-    fn places_read_as_the_page_says() {
-        use SeekTo::{Earliest, Latest, LikeGroup, ShiftBy, Time};
-        let ten = 1_793_527_200_000;
-        for (text, destination) in [
-            ("start", Destination::To(Earliest)),
-            ("end", Destination::To(Latest)),
-            ("123", Destination::At(123)),
-            ("+10", Destination::To(ShiftBy(10))),
-            ("-10", Destination::To(ShiftBy(-10))),
-            ("@-1h", Destination::To(Time(NOW - 3_600_000))),
-            ("@2026-11-01T10:00Z", Destination::To(Time(ten))),
-            ("2026-11-01T10:00Z", Destination::To(Time(ten))),
-            ("2026-11-01", Destination::To(Time(ten - 36_000_000))),
-            ("@1793527200000", Destination::To(Time(ten))),
-            ("group:billing", Destination::To(LikeGroup("billing".to_owned()))),
-            ("file:a:b", Destination::File("a:b".to_owned())),
-        ] {
-            assert_eq!(Destination::parse(text, NOW), Ok(destination), "{text}");
-        }
-        for text in ["", "x", "+", "group:", "file:", "@", "1:2", "+-1", "--1", "18446744073709551615"] {
-            assert!(Destination::parse(text, NOW).is_err(), "{text:?}");
-        }
-    }
 }

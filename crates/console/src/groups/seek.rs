@@ -93,11 +93,20 @@ impl Action for Seek {
     }
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
-        let group = group_page::load(request).await?;
-        let (target, partitions) = (self.target(request)?, self.selected(request)?);
-        let to = target.resolve(&group, &partitions);
-        let seek = groups::Seek { group: self.group.clone(), partitions, to, validate_only: true };
-        let seeked = request.broker.seek_group(&request.context, seek).await?;
+        let target = self.target(request)?;
+        // Only a plain offset needs the group first. Otherwise both calls wait for an unresponsive leader concurrently.
+        let (group, seeked) = match &target {
+            Target::To(to) => {
+                let (group, seeked) =
+                    tokio::join!(group_page::load(request), self.validate(request, to.clone()));
+                (group?, seeked?)
+            }
+            Target::Offset(offset) => {
+                let group = group_page::load(request).await?;
+                let to = target::same_offset(*offset, &group, &self.selected(request)?);
+                (group, self.validate(request, to).await?)
+            }
+        };
         if seeked.moves.is_empty() {
             require_success(&seeked)?;
             return Err(Error::invalid(format!("group {} has no matching partitions to move", self.group)));
@@ -142,6 +151,12 @@ impl Action for Seek {
 }
 
 impl Seek {
+    async fn validate(&self, request: &Request, to: SeekTo) -> Result<Seeked, Error> {
+        let partitions = self.selected(request)?;
+        let seek = groups::Seek { group: self.group.clone(), partitions, to, validate_only: true };
+        Ok(Box::pin(request.broker.seek_group(&request.context, seek)).await?)
+    }
+
     fn target(&self, request: &Request) -> Result<Target, Error> {
         Target::parse(&self.to, request.clock.wall()).map_err(Error::invalid)
     }

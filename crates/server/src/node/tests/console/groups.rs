@@ -242,7 +242,7 @@ async fn an_invalid_or_outdated_seek_changes_nothing() {
         (admin.get("/console/groups/seek?group=billing&to=end").await, committed(&site).await);
     for (to, topics, partitions, text) in [
         ("soon", "", "", "expected start, end"),
-        ("+9223372036854775808", "", "", "expected at most"),
+        ("+9223372036854775808", "", "", "exceeds the maximum"),
         ("file:offsets.csv", "", "", "cannot read files"),
         ("group:billing", "", "", "expected a different group"),
         ("end", "", "0", "partitions require a topic"),
