@@ -96,7 +96,9 @@ fn panel(
             (partial::incomplete(&lags.missing, "Some partitions or coordinators were not reported, so groups may be missing."))
         }
         @if !shown.is_empty() {
-            (ui::table("Groups", &columns, html! { @for lag in shown { (row(request, lag, most)) } }))
+            (ui::table("Groups", &columns, html! { @for lag in shown {
+                (row(lag, most, group_page::topic_links(request, lag.topics.iter())))
+            } }))
         } @else if !lags.groups.is_empty() {
             (ui::empty("No matching groups", "Change the search or the type."))
         } @else if !lags.is_partial {
@@ -120,7 +122,7 @@ fn search_text(lag: &GroupLag) -> String {
     words.join(" ")
 }
 
-fn row(request: &Request, lag: &GroupLag, most: u64) -> Markup {
+fn row(lag: &GroupLag, most: u64, topics: impl Render) -> Markup {
     let (tone, label) = state(lag);
     let (share, records) = (lag.records as f64 / most as f64, partial::count(lag.records, lag.is_partial));
     html! {
@@ -131,7 +133,30 @@ fn row(request: &Request, lag: &GroupLag, most: u64) -> Markup {
             td.number { (partial::age(lag.age, lag.is_partial)) }
             td.number { @if let Some(status) = lag.status { (ui::number(status.members)) } @else { (ui::missing()) } }
             td { (ui::tag(if lag.is_queue { "queue" } else { "consumer" })) }
-            td.wrap.muted { (group_page::topic_links(request, lag.topics.iter())) }
+            td.wrap.muted { (topics) }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flotilla_types::GroupId;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn a_group_from_an_older_node_has_a_lag_but_no_state() {
+        let lag = GroupLag {
+            group: GroupId::new("billing").unwrap(),
+            is_queue: false,
+            status: None,
+            topics: BTreeSet::new(),
+            records: 1_200,
+            age: None,
+            is_partial: false,
+        };
+        let html = row(&lag, lag.records, "").into_string();
+        assert!(html.contains("Node needs an upgrade") && html.contains("1,200"), "{html}");
+        assert!(!html.contains(">0<"), "the number of members is unknown: {html}");
     }
 }

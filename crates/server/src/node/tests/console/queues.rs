@@ -174,6 +174,27 @@ async fn an_action_affects_only_the_letters_of_its_dry_run_and_only_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_action_covers_the_oldest_ten_thousand_letters() {
+    let site = start(policy(), 1).await;
+    for _ in 0..20 {
+        add_letters(&site, 500, "timeout").await;
+    }
+    let mut admin = site.admin().await;
+    let form = admin.get(PURGE).await;
+    form.expect(200, "only the oldest matches");
+    // On a slow machine, the time limit ends the dry run earlier.
+    let counts = form.attributes("value").into_iter().map(|value| value.split(',').count() as u64);
+    let planned = counts.max().unwrap();
+    assert!(planned <= 10_000, "{planned}");
+    let offsets = |count: u64| (0..count).map(|offset| offset.to_string()).collect::<Vec<_>>().join(",");
+    admin.edit(&form, &[CONFIRM[0], ("offsets", &offsets(10_001))]).await.expect(400, "offsets");
+    let result = admin.edit(&form, &[CONFIRM[0], ("offsets", &offsets(10_000))]).await;
+    result.expect(200, "Purged 10,000 dead letters");
+    assert_eq!(rows(&result), [10_000]);
+    site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dry_run_does_not_apply_to_another_dead_letter_topic() {
     let site = start(policy(), 1).await;
     let mut admin = site.admin().await;
