@@ -247,7 +247,7 @@ async fn an_invalid_or_outdated_seek_changes_nothing() {
         ("group:billing", "", "", "expected a different group"),
         ("end", "", "0", "partitions require a topic"),
         ("end", "orders", "2", "orders/2 does not exist, expected 0 to 1"),
-        ("start", "", "", "Dry run: nothing has changed yet"),
+        ("start", "", "", "Dry run This skips 0 records and repeats 7"),
     ] {
         let result = admin
             .edit(&page, &[("to", to), ("topics", topics), ("partitions", partitions), CONFIRM[0]])
