@@ -24,11 +24,15 @@ use crate::context::current;
 use crate::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_types::trace::TraceContext;
-use flotilla_types::{Clock, LogIndex, NodeId};
+use flotilla_types::{Clock, LogIndex, Monotonic, NodeId};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// How long a node is assumed to reject a request that it did not support.
+pub(crate) const REJECTION_TTL: Duration = Duration::from_secs(30);
 
 /// How a control call reaches another node. The server implements it; the other side gives what arrives
 /// to [`Broker::answer_forward`](crate::Broker::answer_forward).
@@ -88,6 +92,8 @@ pub(crate) struct Peers {
     /// Timeout of a request that is not a long poll.
     pub timeout: Duration,
     metrics: Metrics,
+    /// When each node last responded to each request with [`Error::Unsupported`].
+    rejections: Mutex<BTreeMap<(NodeId, wire::Name<'static>), Monotonic>>,
 }
 
 impl Peers {
@@ -98,7 +104,7 @@ impl Peers {
         timeout: Duration,
         metrics: Metrics,
     ) -> Self {
-        Self { node, forward, clock, timeout, metrics }
+        Self { node, forward, clock, timeout, metrics, rejections: Mutex::default() }
     }
 
     /// The reasons of those nodes that run but stay out of consensus.
@@ -111,6 +117,12 @@ impl Peers {
     /// See [`Forward::has_recorded`].
     pub fn has_recorded(&self, node: NodeId, epoch: LogIndex) -> bool {
         self.forward.has_recorded(node, epoch)
+    }
+
+    /// Whether `node` was too old for this request within the last [`REJECTION_TTL`].
+    pub fn has_rejected<R: Request>(&self, node: NodeId) -> bool {
+        let now = self.clock.monotonic();
+        self.rejections.lock().get(&(node, R::WIRE.name)).is_some_and(|at| now.since(*at) < REJECTION_TTL)
     }
 
     /// Sends a request to another node, once.
@@ -135,7 +147,13 @@ impl Peers {
         let trace = current().map(|call| call.context());
         let sent = self.forward.call(node, wire::encode_request(request, time_left), trace);
         let why = match tokio::time::timeout(timeout, sent).await {
-            Ok(Ok(response)) => return wire::decode_response::<R>(&response),
+            Ok(Ok(response)) => {
+                let result = wire::decode_response::<R>(&response);
+                if matches!(result, Err(PeerError::Failed(Error::Unsupported(_)))) {
+                    self.rejections.lock().insert((node, R::WIRE.name), self.clock.monotonic());
+                }
+                return result;
+            }
             Ok(Err(error @ ForwardError::Unreachable { .. })) => {
                 return Err(PeerError::Unreachable(error.to_string()));
             }

@@ -2,13 +2,13 @@
 
 use super::{Broker, events, relay};
 use crate::context::{Traced, traced};
-use crate::forward::wire::{Name, UNREADABLE_REQUEST, encode_failure};
+use crate::forward::wire::{Name, encode_failure, unreadable_request};
 use crate::forward::{self, Component, Decoded, Message, Peers};
 use crate::{admin, browse, groups, monitor, queue, recovery, repair, transactions};
 use bytes::Bytes;
 use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, SpanKind};
-use flotilla_types::{Failure, Monotonic, NodeId, Reason};
+use flotilla_types::{Failure, Monotonic, NodeId};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
@@ -39,7 +39,7 @@ impl Broker {
             Ok(decoded) => decoded,
             Err(why) => {
                 tracing::warn!(%from, why, "a forwarded call could not be read");
-                return Err(Failure::new(Reason::InvalidArgument, format!("{UNREADABLE_REQUEST}: {why}")));
+                return Err(unreadable_request(&why));
             }
         };
         let begun = carried.context().and_then(|context| self.core.tracer.begin(Some(context), 0.0));

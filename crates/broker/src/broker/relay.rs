@@ -7,7 +7,6 @@ use super::Broker;
 use crate::admin::routing::ShardLeader;
 use crate::admin::{self, Error};
 use crate::context::Context;
-use crate::forward::wire::UNREADABLE_REQUEST;
 use crate::forward::{Component, Handler, Leader, RequestError, Retry, Wire, declare_request};
 use crate::produce::{self, NewRecord, Sent};
 use crate::quotas::Used;
@@ -81,7 +80,8 @@ impl Broker {
         let trace = begun.map(|begun| begun.place.context);
         let body =
             record.to_body(trace).map_err(|error| Error::remote(produce::Error::Body(error).describe()))?;
-        self.charge_record(&context.principal, body.len()).await?;
+        core.require_quota(&context.principal, Used::Produced, THROTTLE_MAX).await.map_err(Error::remote)?;
+        core.charge(&context.principal, Used::Produced, body.len() as u64);
         let request = ProduceRecord {
             shard: topic.partitions[partition.get() as usize].shard,
             topic: name.clone(),
@@ -93,7 +93,7 @@ impl Broker {
             traceparent: trace.map(|trace| trace.to_string()).unwrap_or_default(),
         };
         let result = self.call_for(context, request).await.map_err(|error| {
-            if !error.describe().message.starts_with(UNREADABLE_REQUEST) {
+            if !error.needs_upgrade() {
                 return error;
             }
             let message = format!(
@@ -135,17 +135,6 @@ impl Broker {
                 Ok(PartitionId((first..count).chain(0..first).find(has_leader).unwrap_or(first)))
             }
         }
-    }
-
-    async fn charge_record(&self, principal: &Principal, bytes: usize) -> Result<(), Error> {
-        let left = self.core.await_quota_for(principal, Used::Produced, THROTTLE_MAX).await;
-        if !left.is_zero() {
-            let message =
-                format!("the produce quota of {principal} is exhausted for another {}s", left.as_secs() + 1);
-            return Err(Error::remote(Failure::new(Reason::QuotaExceeded, message).retry_after(left)));
-        }
-        self.core.charge(principal, Used::Produced, bytes as u64);
-        Ok(())
     }
 
     async fn produce_here(&self, request: ProduceRecord) -> Result<Produced, Failure> {

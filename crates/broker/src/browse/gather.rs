@@ -5,7 +5,6 @@ use super::{Browser, Converter, Direction, Page, Query, SCAN_MAX_BYTES, Selectio
 use crate::admin::Error;
 use crate::context::Context;
 use crate::forward::Component;
-use crate::forward::wire::UNREADABLE_REQUEST;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, NodeId, Reason, duration};
 use futures::future::join_all;
@@ -105,7 +104,7 @@ fn leader_failure(node: NodeId, error: &Error) -> Failure {
         _ if matches!(error, Error::Unavailable(_)) => {
             Failure::new(Reason::LeaderNotAvailable, format!("node {node} is unreachable"))
         }
-        failure if failure.message.starts_with(UNREADABLE_REQUEST) => {
+        _ if error.needs_upgrade() => {
             Failure::new(Reason::UnsupportedVersion, format!("node {node} needs an upgrade"))
         }
         failure if failure.outcome_unknown => timed_out(node),

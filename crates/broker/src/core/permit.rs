@@ -7,7 +7,7 @@ use crate::context::{Context, ShownToken};
 use crate::metrics::BoundLabel;
 use crate::quotas::Used;
 use crate::routes::Routes;
-use flotilla_types::{Operation, Principal, Resource, TokenHash, TokenId};
+use flotilla_types::{Failure, Operation, Principal, Reason, Resource, TokenHash, TokenId};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -125,6 +125,22 @@ impl Core {
             pause = self.charge(caller, used, 0);
         }
         pause
+    }
+
+    /// Like [`Core::await_quota_for`], but fails if the caller is still throttled after `limit`.
+    pub async fn require_quota(
+        &self,
+        caller: &Principal,
+        used: Used,
+        limit: Duration,
+    ) -> Result<(), Failure> {
+        let left = self.await_quota_for(caller, used, limit).await;
+        if left.is_zero() {
+            return Ok(());
+        }
+        let message =
+            format!("the {} quota of {caller} is exceeded; retry in {}s", used.name(), left.as_secs() + 1);
+        Err(Failure::new(Reason::QuotaExceeded, message).retry_after(left))
     }
 
     /// A table as the caller may see it: without the topics that it may not describe.

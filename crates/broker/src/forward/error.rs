@@ -27,6 +27,9 @@ pub enum Error {
     /// This node is quarantined and serves no requests.
     #[error("node is quarantined: {0}")]
     Quarantined(String),
+    /// The receiving node cannot decode the request, because it runs an older version. Nothing was applied.
+    #[error("{}", .0.message)]
+    Unsupported(Box<Failure>),
     /// A failure that another node or component returned.
     #[error("{}", .0.message)]
     Remote(Box<Failure>),
@@ -43,7 +46,7 @@ impl Describe for Error {
             Self::Quarantined(_) => {
                 Failure::new(Reason::StorageFailure, message).retry_after(Duration::from_secs(1))
             }
-            Self::Remote(failure) => (**failure).clone(),
+            Self::Unsupported(failure) | Self::Remote(failure) => (**failure).clone(),
         }
     }
 }

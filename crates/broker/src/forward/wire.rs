@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// Starts the error message for a request that the receiver cannot decode. Senders detect an older node by it, so it never
 /// changes.
-pub(crate) const UNREADABLE_REQUEST: &str = "forwarded call cannot be read";
+const UNREADABLE_REQUEST: &str = "forwarded call cannot be read";
 
 const VERSION: u8 = 1;
 const GROUP: &str = "Group";
@@ -37,7 +37,7 @@ pub(crate) struct Wire {
 }
 
 /// The tags that identify a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Name<'a> {
     pub envelope: Option<&'a str>,
     pub tag: &'a str,
@@ -125,6 +125,11 @@ pub(crate) fn encode_failure(failure: &Failure) -> Bytes {
     encode(&Tagged("Err", &FailureDto::from(failure)))
 }
 
+/// The response to a request that cannot be decoded. The sender receives it as [`Error::Unsupported`].
+pub(crate) fn unreadable_request(why: &str) -> Failure {
+    Failure::new(Reason::InvalidArgument, format!("{UNREADABLE_REQUEST}: {why}"))
+}
+
 pub(crate) fn decode_response<R: Request>(bytes: &[u8]) -> Result<R::Response, PeerError> {
     let error = match decode_result::<R::Response>(R::WIRE, bytes) {
         Ok(Ok(response)) => return Ok(response),
@@ -132,6 +137,7 @@ pub(crate) fn decode_response<R: Request>(bytes: &[u8]) -> Result<R::Response, P
             let why = failure.message.strip_prefix(OUTCOME_UNKNOWN_PREFIX).unwrap_or(&failure.message);
             Error::OutcomeUnknown(why.to_owned())
         }
+        Ok(Err(failure)) if failure.message.starts_with(UNREADABLE_REQUEST) => Error::Unsupported(failure),
         Ok(Err(failure)) => Error::Remote(failure),
         Err(why) => Error::OutcomeUnknown(format!("the response cannot be decoded: {why}")),
     };

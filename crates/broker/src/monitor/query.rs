@@ -1,10 +1,9 @@
 //! Queries all nodes concurrently, with a short timeout.
 
+use crate::admin::Error;
 use crate::core::Core;
-use crate::forward::wire::UNREADABLE_REQUEST;
 use crate::forward::{Component, Request};
 use flotilla_types::NodeId;
-use flotilla_types::error::Describe;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,7 +24,7 @@ pub enum NodeFailure {
 pub type MissingNodes = BTreeMap<NodeId, NodeFailure>;
 
 /// Sends a request to every member that is online, including this node.
-pub(super) async fn query_nodes<R: Request>(
+pub(super) async fn query_nodes<R: Request<Component: Component<Error = Error>>>(
     core: &Core,
     component: &R::Component,
     request: impl Fn(NodeId) -> R,
@@ -44,7 +43,7 @@ pub(super) async fn query_nodes<R: Request>(
     (responses, missing)
 }
 
-async fn query_node<R: Request>(
+async fn query_node<R: Request<Component: Component<Error = Error>>>(
     core: &Core,
     component: &R::Component,
     node: NodeId,
@@ -53,11 +52,13 @@ async fn query_node<R: Request>(
     if !core.is_online(node) {
         return Err(NodeFailure::NoResponse);
     }
+    // An older node logs a warning for each request that it rejects.
+    if core.peers.has_rejected::<R>(node) {
+        return Err(NodeFailure::NeedsUpgrade);
+    }
     match tokio::time::timeout(NODE_TIMEOUT, component.send(node, request)).await {
         Ok(Ok(response)) => Ok(response),
-        Ok(Err(error)) if error.describe().message.starts_with(UNREADABLE_REQUEST) => {
-            Err(NodeFailure::NeedsUpgrade)
-        }
+        Ok(Err(error)) if error.needs_upgrade() => Err(NodeFailure::NeedsUpgrade),
         Ok(Err(_)) | Err(_) => Err(NodeFailure::NoResponse),
     }
 }

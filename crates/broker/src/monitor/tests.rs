@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::admin::{CreateTopic, Rule};
-use crate::forward::wire::encode_failure;
+use crate::forward::REJECTION_TTL;
+use crate::forward::wire::{encode_failure, unreadable_request};
 use crate::groups::{CommitOffsets, OffsetCommit, Seek, SeekTo};
 use crate::health::Status;
 use crate::queue::{Policy, Pull, Side, UpdateQueue};
@@ -249,6 +250,22 @@ async fn viewers_share_one_request_to_each_silent_or_outdated_node() {
             assert!(cluster.clock(VIEWER).monotonic().since(started) < NODE_TIMEOUT * 2);
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_node_is_queried_again_only_after_an_interval() {
+    let cluster = start().await;
+    let missing = async || cluster.broker(VIEWER).cluster_traffic(&context()).await.unwrap().missing.clone();
+    let replies = vec![Some(Ok(encode_failure(&unreadable_request("unknown request"))))];
+    cluster.replace_script(Some(Script { from: VIEWER, name: "Traffic".to_owned(), replies, attempts: 0 }));
+    for _ in 0..3 {
+        sleep(MAX_AGE).await;
+        assert_eq!(missing().await[&OTHER], NodeFailure::NeedsUpgrade);
+    }
+    assert_eq!(cluster.replace_script(None).unwrap().attempts, 2);
+    assert!(cluster.broker(VIEWER).group_lags(&context()).await.unwrap().missing.is_empty());
+    sleep(REJECTION_TTL).await;
+    assert!(missing().await.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -17,13 +17,10 @@ impl Broker {
     /// Reads a page of records, and charges the scanned bytes to the caller's fetch quota on this node.
     pub async fn browse(&self, context: &Context, query: &Query) -> Result<Page, Error> {
         self.core.permit(context, [needs::topic(Operation::Read, &query.topic)])?;
-        let throttle_time = self.core.await_quota_for(&context.principal, Used::Fetched, THROTTLE_MAX).await;
-        if !throttle_time.is_zero() {
-            let message = format!("the fetch quota is exceeded; retry in {}s", throttle_time.as_secs() + 1);
-            return Err(Error::remote(
-                Failure::new(Reason::QuotaExceeded, message).retry_after(throttle_time),
-            ));
-        }
+        self.core
+            .require_quota(&context.principal, Used::Fetched, THROTTLE_MAX)
+            .await
+            .map_err(Error::remote)?;
         let page = self.browser.browse(context, query).await?;
         self.core.charge(&context.principal, Used::Fetched, page.stored_bytes as u64);
         Ok(page)

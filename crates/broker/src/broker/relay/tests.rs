@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::admin::{CreateTopic, ListAccess, Rule};
-use crate::forward::wire::encode_failure;
+use crate::forward::wire::{encode_failure, unreadable_request};
 use crate::monitor::NodeFailure;
 use crate::testing::{Cluster, Script, administrator, context, create};
 use flotilla_types::Quota;
@@ -54,7 +54,7 @@ async fn a_lost_response_is_an_unknown_outcome_and_causes_no_duplicate() {
 #[tokio::test(start_paused = true)]
 async fn an_older_leader_needs_an_upgrade() {
     let (cluster, _, broker) = start().await;
-    let replies = vec![Some(Ok(encode_failure(&Failure::new(Reason::InvalidArgument, UNREADABLE_REQUEST))))];
+    let replies = vec![Some(Ok(encode_failure(&unreadable_request("unknown request"))))];
     cluster.replace_script(Some(Script {
         from: broker.node(),
         name: "ProduceRecord".to_owned(),
