@@ -14,6 +14,7 @@ pub use start::Setup;
 use crate::admin::{CreateTopic, Rule};
 use crate::broker::Broker;
 use crate::fetch::{FetchPartition, FetchedPartition, Isolation};
+use crate::groups::OffsetCommit;
 use crate::produce::{self, Answer, Pending};
 use crate::{BrokerObserver, Config, Context, Forward, ForwardError, Metrics, fetch};
 use bytes::Bytes;
@@ -237,6 +238,11 @@ pub fn create(name: &str) -> CreateTopic {
         labels: BTreeMap::new(),
         validate_only: false,
     }
+}
+
+pub fn offset_commit(topic: &str, partition: i32, offset: i64) -> OffsetCommit {
+    let (topic, metadata) = (topic.to_owned(), String::new());
+    OffsetCommit { topic, partition, offset, leader_epoch: None, metadata, topic_id: None }
 }
 
 pub fn fetch_request(of: &[(&TopicName, u32, u64)]) -> fetch::Request {

@@ -3,10 +3,10 @@
 use super::*;
 use crate::Broker;
 use crate::admin::CreateTopic;
-use crate::groups::{CommitOffsets, Heartbeat, OffsetCommit, Seek, SeekTo, UpdateGroup, cause};
+use crate::groups::{CommitOffsets, Heartbeat, Seek, SeekTo, UpdateGroup, cause};
 use crate::produce::{Answer, Request};
 use crate::queue::{Delivery, Outcome, Pull, Settlement};
-use crate::testing::{Cluster, Node, batch, config, context, create};
+use crate::testing::{Cluster, Node, batch, config, context, create, offset_commit};
 use crate::transactions::{Holder, InitProducer};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
@@ -59,9 +59,7 @@ async fn next_poll() {
 }
 
 async fn commit(broker: &Broker, group: GroupId, offset: i64) {
-    let (topic, metadata) = (topic().to_string(), String::new());
-    let offsets =
-        vec![OffsetCommit { topic, partition: 0, offset, leader_epoch: None, metadata, topic_id: None }];
+    let offsets = vec![offset_commit(topic().as_str(), 0, offset)];
     let request = CommitOffsets { group, member: None, number: 0, transaction: None, offsets };
     assert!(broker.commit_offsets(&context(), request).await.unwrap().is_empty());
 }

@@ -14,7 +14,7 @@ mod time;
 
 use super::*;
 use crate::admin::UpdateTopic;
-use crate::testing::{Node, batch, config, context};
+use crate::testing::{Node, batch, config, context, offset_commit as offset};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{GroupId, InstanceId, MemberId, Monotonic, PartitionId, Reason, TopicName};
@@ -63,17 +63,6 @@ fn join(id: &str, topics: &[&str]) -> Heartbeat {
 fn owned(answer: &HeartbeatAnswer) -> Vec<(TopicName, PartitionId)> {
     let entries = &answer.assignment.as_ref().expect("the answer brings an assignment").entries;
     entries.iter().map(|entry| (entry.topic.clone(), entry.partition)).collect()
-}
-
-fn offset(topic: &str, partition: i32, offset: i64) -> OffsetCommit {
-    OffsetCommit {
-        topic: topic.to_owned(),
-        partition,
-        offset,
-        leader_epoch: None,
-        metadata: String::new(),
-        topic_id: None,
-    }
 }
 
 async fn send(node: &Node, heartbeat: Heartbeat) -> Result<HeartbeatAnswer, Error> {

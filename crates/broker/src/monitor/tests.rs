@@ -4,10 +4,10 @@ use super::*;
 use crate::admin::{CreateTopic, Rule};
 use crate::forward::REJECTION_TTL;
 use crate::forward::wire::{encode_failure, unreadable_request};
-use crate::groups::{CommitOffsets, OffsetCommit, Seek, SeekTo};
+use crate::groups::{CommitOffsets, Seek, SeekTo};
 use crate::health::Status;
 use crate::queue::{Policy, Pull, Side, UpdateQueue};
-use crate::testing::{Cluster, Script, administrator, batch, context, create, fetch_request};
+use crate::testing::{Cluster, Script, administrator, batch, context, create, fetch_request, offset_commit};
 use crate::{Broker, Context, produce};
 use flotilla_types::trace::Carried;
 use flotilla_types::{
@@ -50,14 +50,7 @@ fn leader(cluster: &Cluster, partition: u32) -> &Broker {
 
 /// Commits an offset in partition 0.
 async fn commit(broker: &Broker, group: &str, offset: i64) {
-    let offset = OffsetCommit {
-        topic: "orders".to_owned(),
-        partition: 0,
-        offset,
-        leader_epoch: None,
-        metadata: String::new(),
-        topic_id: None,
-    };
+    let offset = offset_commit("orders", 0, offset);
     let group = GroupId::new(group).unwrap();
     let request = CommitOffsets { group, member: None, number: 0, transaction: None, offsets: vec![offset] };
     assert_eq!(broker.commit_offsets(&context(), request).await.unwrap(), []);
@@ -311,6 +304,7 @@ async fn a_queue_group_stays_visible_with_outdated_and_silent_nodes() {
     assert_eq!((counts.is_partial, counts.missing[&OTHER]), (true, NodeFailure::NeedsUpgrade));
     assert_eq!(depths().await, [Some(4); 3]);
     cluster.replace_script(None);
+    sleep(REJECTION_TTL).await;
     cluster.silence(OTHER);
     assert_eq!(tokio::time::timeout(NODE_TIMEOUT * 4, depths()).await.unwrap(), [None, Some(4), Some(4)]);
 }

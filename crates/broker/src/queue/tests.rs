@@ -26,8 +26,8 @@ mod waiting;
 
 use super::*;
 use crate::Broker;
-use crate::groups::{CommitOffsets, OffsetCommit};
-use crate::testing::{Node, batch, batch_of, body, config, context};
+use crate::groups::CommitOffsets;
+use crate::testing::{Node, batch, batch_of, body, config, context, offset_commit};
 use flotilla_machine::Command as Entry;
 use flotilla_machine::queue::Command;
 use flotilla_types::error::Describe;
@@ -130,14 +130,7 @@ async fn settle(broker: &Broker, settlement: Settlement) -> Option<Reason> {
 /// Makes a consumer group of the workers' name. Why not, if it is refused.
 async fn make_consumer_group(broker: &Broker) -> Option<Reason> {
     let answered = async || {
-        let offset = OffsetCommit {
-            topic: "orders".to_owned(),
-            partition: 0,
-            offset: 0,
-            leader_epoch: None,
-            metadata: String::new(),
-            topic_id: None,
-        };
+        let offset = offset_commit("orders", 0, 0);
         let (member, transaction, offsets) = (None, None, vec![offset]);
         let commit = CommitOffsets { group: group(), member, number: 0, transaction, offsets };
         match broker.commit_offsets(&context(), commit).await.map_err(|error| error.describe().reason) {

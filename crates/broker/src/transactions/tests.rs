@@ -10,9 +10,9 @@ use super::*;
 use crate::admin::CreateTopic;
 use crate::fetch::{self, FetchedPartition, Isolation};
 use crate::forward::RequestError;
-use crate::groups::{CommitOffsets, FetchOffsets, OffsetCommit};
+use crate::groups::{CommitOffsets, FetchOffsets};
 use crate::produce;
-use crate::testing::{Cluster, batch, context, create, fetch_request};
+use crate::testing::{Cluster, batch, context, create, fetch_request, offset_commit};
 use flotilla_types::error::Describe;
 use flotilla_types::{
     GroupId, NodeId, PartitionId, ProducerEpoch, ProducerId, ProducerStamp, Reason, Sequence, TopicName,
@@ -353,14 +353,7 @@ async fn offsets_count_with_the_commit_and_not_before() {
             member: None,
             number: 0,
             transaction: None,
-            offsets: vec![OffsetCommit {
-                topic: "orders".to_owned(),
-                partition: 0,
-                offset,
-                leader_epoch: None,
-                metadata: String::new(),
-                topic_id: None,
-            }],
+            offsets: vec![offset_commit("orders", 0, offset)],
         },
     };
     let stored = async |require_stable| {

@@ -3,9 +3,9 @@
 use super::*;
 use crate::admin::ListTopics;
 use crate::admin::partitions::ListPartitions;
-use crate::groups::{CommitOffsets, ListGroups, OffsetCommit};
+use crate::groups::{CommitOffsets, ListGroups};
 use crate::queue::{Event, Open, Policy, Room, UpdateQueue};
-use crate::testing::{Cluster, Node, administrator, batch, config, context};
+use crate::testing::{Cluster, Node, administrator, batch, config, context, offset_commit};
 use crate::{Broker, Denied, ShownToken};
 use flotilla_types::error::Describe;
 use flotilla_types::{Clock as _, Failure, GroupId, PartitionId, Principal, Reason, TopicName};
@@ -122,14 +122,7 @@ async fn callers_see_what_a_rule_allows_and_nothing_of_the_rest() {
     let name = |name: &str| TopicName::new(name).unwrap();
     for topic in ["bills", "orders", "secret"] {
         node.topic(topic, 1, Default::default()).await;
-        let offset = OffsetCommit {
-            topic: topic.to_owned(),
-            partition: 0,
-            offset: 0,
-            leader_epoch: None,
-            metadata: String::new(),
-            topic_id: None,
-        };
+        let offset = offset_commit(topic, 0, 0);
         let (member, transaction) = (None, None);
         let group = GroupId::new(topic).unwrap();
         let commit = CommitOffsets { group, member, number: 0, transaction, offsets: vec![offset] };

@@ -3,11 +3,11 @@
 use crate::admin::CreateTopic;
 use crate::clock::JUMP_HOLD;
 use crate::fetch::Isolation;
-use crate::groups::{CommitOffsets, OffsetCommit};
+use crate::groups::CommitOffsets;
 use crate::health::Status;
 use crate::offsets::{self, Position, Query};
 use crate::queue::Pull;
-use crate::testing::{Cluster, Node, batch, batch_of, body, config, context, create, record};
+use crate::testing::{Cluster, Node, batch, batch_of, body, config, context, create, offset_commit, record};
 use crate::{Broker, Config, produce};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::{Retention, TopicSettings};
@@ -72,14 +72,7 @@ async fn assert_delay_and_expiry_hold(broker: &Broker, now: TimestampMs) {
 }
 
 async fn commit(broker: &Broker, group: &str) {
-    let offset = OffsetCommit {
-        topic: "t".to_owned(),
-        partition: 0,
-        offset: 0,
-        leader_epoch: None,
-        metadata: String::new(),
-        topic_id: None,
-    };
+    let offset = offset_commit("t", 0, 0);
     let group = GroupId::new(group).unwrap();
     let commit = CommitOffsets { group, member: None, number: 0, transaction: None, offsets: vec![offset] };
     for _ in 0..100 {

@@ -2,10 +2,10 @@
 
 use crate::broker::Broker;
 use crate::fetch::{self, Isolation};
-use crate::groups::{CommitOffsets, FetchOffsets, Heartbeat, Holder, ListGroups, OffsetCommit, Subscription};
+use crate::groups::{CommitOffsets, FetchOffsets, Heartbeat, Holder, ListGroups, Subscription};
 use crate::offsets::{self, Position, Query};
 use crate::queue::{ListLetters, Open, Outcome, Pull, Room, Settlement, StreamOptions};
-use crate::testing::{Cluster, batch, context, create, fetch_request};
+use crate::testing::{Cluster, batch, context, create, fetch_request, offset_commit};
 use crate::transactions::{InitProducer, ListTransactions, TransactionOffsets};
 use flotilla_types::error::Describe;
 use flotilla_types::{
@@ -86,14 +86,7 @@ fn heartbeat(name: &str, member_epoch: u64) -> Heartbeat {
 }
 
 fn commit() -> CommitOffsets {
-    let offset = OffsetCommit {
-        topic: topic().to_string(),
-        partition: 0,
-        offset: 1,
-        leader_epoch: None,
-        metadata: String::new(),
-        topic_id: None,
-    };
+    let offset = offset_commit(topic().as_str(), 0, 1);
     CommitOffsets {
         group: group("readers"),
         member: None,

@@ -5,8 +5,8 @@ use super::operations::{COORDINATOR, ids};
 use crate::admin::moves::RebuildReplica;
 use crate::admin::{ControllerRole, CreateTopic, JoinNode, Joined, NodeAction, NodeStatus};
 use crate::forward::Component;
-use crate::groups::{CommitOffsets, FetchOffsets, OffsetCommit};
-use crate::testing::{Cluster, context, create};
+use crate::groups::{CommitOffsets, FetchOffsets};
+use crate::testing::{Cluster, context, create, offset_commit};
 use flotilla_machine::controller::Controller;
 use flotilla_types::error::Describe;
 use flotilla_types::{GroupId, LevelRange, NodeId, Reason, ReplicaId, ShardId};
@@ -18,14 +18,7 @@ async fn a_cluster_grows_to_five_nodes_and_shrinks_to_another_one() {
     let mut fixture = Fixture::start(1, 1).await;
     let (shard, group) = (fixture.shard, GroupId::new("g").unwrap());
     fixture.produce().await;
-    let offset = OffsetCommit {
-        topic: "orders".to_owned(),
-        partition: 0,
-        offset: 1,
-        leader_epoch: None,
-        metadata: String::new(),
-        topic_id: None,
-    };
+    let offset = offset_commit("orders", 0, 1);
     let commit = CommitOffsets {
         group: group.clone(),
         member: None,

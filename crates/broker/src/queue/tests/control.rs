@@ -8,7 +8,7 @@ use super::leaders::{leader_and_others, start};
 use super::*;
 use crate::core::ForcedTrim;
 use crate::groups::{ListGroups, Seek, SeekTo, Seeked, cause};
-use crate::testing::{Cluster, create};
+use crate::testing::{Cluster, create, offset_commit};
 use flotilla_types::{Clock, FeatureLevel, LevelRange, NodeId};
 
 const ROOM: Room = Room { records: 10, bytes: 1 << 20 };
@@ -19,15 +19,7 @@ fn named(name: &str) -> GroupId {
 }
 
 fn at(offset: i64) -> SeekTo {
-    let (topic, metadata) = ("orders".to_owned(), String::new());
-    SeekTo::Offsets(vec![OffsetCommit {
-        topic,
-        partition: 0,
-        offset,
-        leader_epoch: None,
-        metadata,
-        topic_id: None,
-    }])
+    SeekTo::Offsets(vec![offset_commit("orders", 0, offset)])
 }
 
 fn seek_request(group: GroupId, to: SeekTo, validate_only: bool) -> Seek {

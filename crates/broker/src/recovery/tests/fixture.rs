@@ -3,9 +3,9 @@
 //! Each topic has one partition, and each record is one character.
 
 use crate::admin::{CreateTopic, RegisterStore};
-use crate::groups::{CommitOffsets, FetchOffsets, Holder, OffsetCommit};
+use crate::groups::{CommitOffsets, FetchOffsets, Holder};
 use crate::recovery::{RecoveryPlan, ShardRecovery};
-use crate::testing::{Cluster, batch, context, create, fetch_request};
+use crate::testing::{Cluster, batch, context, create, fetch_request, offset_commit};
 use crate::transactions::InitProducer;
 use crate::{Broker, Config, produce};
 use flotilla_store::{Identity, MemoryStore};
@@ -243,8 +243,7 @@ pub(super) fn sources_of(plan: &RecoveryPlan) -> Vec<String> {
 
 /// A commit of one offset in `orders`.
 pub(super) fn offsets(of: &str, offset: i64) -> CommitOffsets {
-    let (topic, metadata) = ("orders".to_owned(), String::new());
-    let offset = OffsetCommit { topic, partition: 0, offset, leader_epoch: None, metadata, topic_id: None };
+    let offset = offset_commit("orders", 0, offset);
     CommitOffsets { group: group(of), member: None, number: 0, transaction: None, offsets: vec![offset] }
 }
 

@@ -30,14 +30,7 @@ async fn result_of(cluster: &Cluster, holder: &Holder, call: Call) -> Option<Rea
             send(cluster, request(holder, 1, 0, &["b"])).await.err().map(|e| e.describe().reason)
         }
         Call::AddOffsets => {
-            let offset = OffsetCommit {
-                topic: "orders".to_owned(),
-                partition: 0,
-                offset: 0,
-                leader_epoch: None,
-                metadata: String::new(),
-                topic_id: None,
-            };
+            let offset = offset_commit("orders", 0, 0);
             let offsets = vec![offset];
             let offsets =
                 CommitOffsets { group: group(), member: None, number: 0, transaction: None, offsets };

@@ -36,14 +36,7 @@ async fn add(node: &Node, holder: &Holder, member: Option<(&str, u64)>, offset: 
         member: member.map(|(id, epoch)| (MemberId::new(id).unwrap(), epoch)),
         number: 0,
         transaction: None,
-        offsets: vec![OffsetCommit {
-            topic: "orders".to_owned(),
-            partition: 0,
-            offset,
-            leader_epoch: None,
-            metadata: String::new(),
-            topic_id: None,
-        }],
+        offsets: vec![offset_commit("orders", 0, offset)],
     };
     match node.broker.add_offsets(&context(), TransactionOffsets { holder: holder.clone(), offsets }).await {
         Ok(failures) => failures.into_iter().map(|failed| failed.failure.reason).collect(),

@@ -261,14 +261,7 @@ async fn lag_ends_where_the_next_reader_would_wait() {
     let holder = end(&node, &holder, false).await;
     put(&node, &holder, 0, &["open"]).await;
     let commit = async |offset| {
-        let offsets = vec![OffsetCommit {
-            topic: "orders".to_owned(),
-            partition: 0,
-            offset,
-            leader_epoch: None,
-            metadata: String::new(),
-            topic_id: None,
-        }];
+        let offsets = vec![offset_commit("orders", 0, offset)];
         let commit = CommitOffsets { group: group(), member: None, number: 0, transaction: None, offsets };
         assert_eq!(node.broker.commit_offsets(&context(), commit).await.unwrap(), []);
         let group = node.broker.get_group(&context(), group()).await.unwrap();

@@ -3,9 +3,9 @@
 use super::browser::Browser;
 use super::log;
 use super::site::Site;
-use flotilla_broker::groups::{CommitOffsets, OffsetCommit};
+use flotilla_broker::groups::CommitOffsets;
 use flotilla_broker::monitor::MAX_AGE;
-use flotilla_broker::testing::{batch, create};
+use flotilla_broker::testing::{batch, create, offset_commit};
 use flotilla_types::{GroupId, TopicName};
 
 const HOME: &str = "/console/";
@@ -27,14 +27,7 @@ async fn site_with_lag() -> Site {
         .await
         .unwrap();
     for (group, offset) in [("billing", 2), ("payroll", 1)] {
-        let offset = OffsetCommit {
-            topic: "orders".to_owned(),
-            partition: 0,
-            offset,
-            leader_epoch: None,
-            metadata: String::new(),
-            topic_id: None,
-        };
+        let offset = offset_commit("orders", 0, offset);
         let group = GroupId::new(group).unwrap();
         let commit =
             CommitOffsets { group, member: None, number: 0, transaction: None, offsets: vec![offset] };
