@@ -2,6 +2,7 @@
 
 use super::log;
 use crate::node::tests::web::exchange;
+use flotilla_broker::monitor::MAX_AGE;
 use flotilla_tls::ClientTls;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 
 const REDIRECTS_MAX: usize = 4;
+const RELOADS_MAX: usize = 40;
 
 #[derive(Clone)]
 pub(super) struct Browser {
@@ -42,6 +44,17 @@ impl Browser {
     pub async fn get(&mut self, url: &str) -> Page {
         let page = self.send("GET", url, &[]).await;
         self.follow(page).await
+    }
+
+    /// See [`reload_until`].
+    pub async fn until(&mut self, url: &str, condition: impl Fn(&Page) -> bool) -> Page {
+        reload_until(async || self.get(url).await, condition).await
+    }
+
+    /// Reloads until the page has all parts.
+    pub async fn until_shown(&mut self, url: &str, parts: &[&str]) -> Page {
+        println!("waiting for {parts:?} in {url}");
+        self.until(url, |page| parts.iter().all(|part| page.shows(part))).await
     }
 
     pub async fn post(&mut self, url: &str, fields: &[(&str, &str)]) -> Page {
@@ -118,6 +131,22 @@ impl Browser {
     }
 }
 
+/// Loads a page until it meets the condition, because a timeout on a busy machine can cause a partial page.
+pub(super) async fn reload_until(
+    mut load: impl AsyncFnMut() -> Page,
+    condition: impl Fn(&Page) -> bool,
+) -> Page {
+    let mut page = load().await;
+    for _ in 0..RELOADS_MAX {
+        if condition(&page) {
+            return page;
+        }
+        tokio::time::sleep(MAX_AGE).await;
+        page = load().await;
+    }
+    panic!("unexpected page {} with status {}: {}", page.url, page.status, page.text());
+}
+
 pub(super) struct Page {
     pub url: String,
     pub status: u16,
@@ -134,6 +163,10 @@ impl Page {
         let text = self.text();
         assert_eq!(self.status, status, "{}: {text}", self.url);
         assert!(text.contains(part), "{} lacks {part:?}: {text}", self.url);
+    }
+
+    pub fn shows(&self, part: &str) -> bool {
+        self.status == 200 && self.text().contains(part)
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {

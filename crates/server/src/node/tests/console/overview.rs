@@ -1,15 +1,12 @@
 //! The overview of an empty and of a used cluster, for users with different permissions.
 
-use super::browser::Browser;
 use super::log;
 use super::site::Site;
 use flotilla_broker::groups::CommitOffsets;
-use flotilla_broker::monitor::MAX_AGE;
 use flotilla_broker::testing::{batch, create, offset_commit};
 use flotilla_types::{GroupId, TopicName};
 
 const HOME: &str = "/console/";
-const RELOADS_MAX: usize = 40;
 
 /// The group `billing` lags by 3 records, and `payroll` by 4.
 async fn site_with_lag() -> Site {
@@ -36,19 +33,6 @@ async fn site_with_lag() -> Site {
     site
 }
 
-/// Reloads until the page has all parts, because a busy machine can cause a partial page. Returns its text.
-async fn until_shown(browser: &mut Browser, parts: &[&str]) -> String {
-    let mut text = String::new();
-    for _ in 0..RELOADS_MAX {
-        text = browser.get(HOME).await.text();
-        if parts.iter().all(|part| text.contains(part)) {
-            return text;
-        }
-        tokio::time::sleep(MAX_AGE).await;
-    }
-    panic!("{parts:?} are not all in {text}");
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_cluster_shows_first_steps() {
     let site = Site::start().await;
@@ -58,7 +42,7 @@ async fn an_empty_cluster_shows_first_steps() {
         "No produce requests",
         "No replicas are moving",
     ];
-    until_shown(&mut site.admin().await, &parts).await;
+    site.admin().await.until_shown(HOME, &parts).await;
     site.stop().await;
 }
 
@@ -66,13 +50,13 @@ async fn an_empty_cluster_shows_first_steps() {
 async fn a_used_cluster_shows_its_lag_and_keeps_the_view_in_the_url() {
     let site = site_with_lag().await;
     let mut browser = site.admin().await;
-    let text = until_shown(&mut browser, &["Total lag 7 records", "payroll 4", "billing 3", "Online"]).await;
+    let text =
+        browser.until_shown(HOME, &["Total lag 7 records", "payroll 4", "billing 3", "Online"]).await.text();
     assert!(!text.contains("First steps"), "{text}");
     for command in ["cluster health", "cluster nodes", "cluster moves", "group lag"] {
         assert!(text.contains(&format!("flotilla {command}")), "{command}");
     }
-    let page = browser.get("/console/?lag=time&range=15m").await;
-    page.expect(200, "−15m");
+    let page = browser.until_shown("/console/?lag=time&range=15m", &["−15m"]).await;
     assert!(page.links().contains(&"/console/?lag=time&range=1m".to_owned()), "{:?}", page.links());
     browser.get("/console/?range=1h").await.expect(400, "15m");
     browser.get("/console/?lag=size").await.expect(400, "records");
@@ -86,13 +70,13 @@ async fn a_restricted_user_sees_only_permitted_groups_and_causes_no_log_lines() 
     let mut browser = site.user("auditor").await;
     let position = log::position();
     let parts = ["flotilla access grant auditor describe cluster", "Total lag 3 records", "billing 3"];
-    let text = until_shown(&mut browser, &parts).await;
+    let text = browser.until_shown(HOME, &parts).await.text();
     for hidden in ["payroll", "orders", "Nodes online", "Produce latency", "First steps"] {
         assert!(!text.contains(hidden), "{hidden} is in {text}");
     }
     assert!(!log::since(position).contains("auditor"));
     site.grant("auditor", ("describe", "cluster")).await;
-    let text = until_shown(&mut browser, &["Nodes online", "Produce latency"]).await;
+    let text = browser.until_shown(HOME, &["Nodes online", "Produce latency"]).await.text();
     assert!(!text.contains("First steps"), "hidden topics are not an empty cluster");
     site.stop().await;
 }

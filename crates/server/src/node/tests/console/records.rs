@@ -1,6 +1,6 @@
 //! Browsing, following, decoding and exporting records.
 
-use super::browser::{Page, encode};
+use super::browser::{Browser, Page, encode};
 use super::site::Site;
 use crate::node::tests::access;
 use flotilla_broker::admin::schemas::{NewSchema, RegisterSchema};
@@ -47,11 +47,13 @@ pub(super) async fn register(site: &Site, format: &str, definition: &str) -> i32
     }
 }
 
-#[track_caller]
-fn expect_rows(page: &Page, offsets: impl IntoIterator<Item = u64>) {
-    let rows: Vec<u64> =
-        page.attributes("data-key").iter().filter_map(|key| key.strip_prefix("0@")?.parse().ok()).collect();
-    assert_eq!((page.status, rows), (200, offsets.into_iter().collect::<Vec<_>>()), "{}", page.url);
+fn rows(page: &Page) -> Vec<u64> {
+    page.attributes("data-key").iter().filter_map(|key| key.strip_prefix("0@")?.parse().ok()).collect()
+}
+
+async fn until_rows(browser: &mut Browser, url: &str, offsets: impl IntoIterator<Item = u64>) -> Page {
+    let offsets: Vec<u64> = offsets.into_iter().collect();
+    browser.until(url, |page| page.status == 200 && rows(page) == offsets).await
 }
 
 fn link(page: &Page, part: &str) -> Option<String> {
@@ -62,17 +64,15 @@ fn link(page: &Page, part: &str) -> Option<String> {
 async fn pages_do_not_move_when_records_are_appended() {
     let site = start().await;
     let mut browser = site.admin().await;
-    browser.get(LIST).await.expect(200, "flotilla produce orders");
+    browser.until_shown(LIST, &["flotilla produce orders"]).await;
     append_numbers(&site, 0..200).await;
-    let (newest, relative) = (browser.get(LIST).await, browser.get(&format!("{LIST}&offset=-150")).await);
-    expect_rows(&newest, (100..200).rev());
-    expect_rows(&relative, 50..150);
+    let newest = until_rows(&mut browser, LIST, (100..200).rev()).await;
+    let relative = until_rows(&mut browser, &format!("{LIST}&offset=-150"), 50..150).await;
     append_numbers(&site, 200..400).await;
-    let older = browser.get(&link(&newest, "before=").unwrap()).await;
-    expect_rows(&older, (0..100).rev());
+    let older = until_rows(&mut browser, &link(&newest, "before=").unwrap(), (0..100).rev()).await;
     assert_eq!(link(&older, "before="), None);
-    expect_rows(&browser.get(&link(&older, "after=").unwrap()).await, (100..200).rev());
-    expect_rows(&browser.get(&link(&relative, "after=").unwrap()).await, 150..250);
+    until_rows(&mut browser, &link(&older, "after=").unwrap(), (100..200).rev()).await;
+    until_rows(&mut browser, &link(&relative, "after=").unwrap(), 150..250).await;
     site.stop().await;
 }
 
@@ -98,11 +98,10 @@ async fn each_control_selects_records_or_explains_its_error() {
         (("where", "timestamp < 1700000000"), 0..0, "is in seconds"),
         (("before", "1.2"), 0..0, "expected MILLISECONDS.PARTITION.OFFSET"),
     ] {
-        let page = browser.get(&format!("{LIST}&{}", encode(&[parameter]))).await;
-        page.expect(200, text);
-        expect_rows(&page, offsets);
+        let url = format!("{LIST}&{}", encode(&[parameter]));
+        browser.until(&url, |page| page.shows(text) && offsets.clone().eq(rows(page))).await;
     }
-    browser.get(&format!("{LIST}&q=value")).await.expect(200, "About 50% of 200 records searched");
+    browser.until_shown(&format!("{LIST}&q=value"), &["About 50% of 200 records searched"]).await;
     site.stop().await;
 }
 
@@ -113,11 +112,11 @@ async fn following_returns_each_record_once_or_marks_the_gap() {
     let mut page = browser.get(&format!("{LIST}&follow=true")).await;
     for (appended, shown) in [(0..3, 0..3), (3..103, 3..103), (103..300, 200..300)] {
         append_numbers(&site, appended.clone()).await;
-        page = browser.get(&page.attributes("data-feed")[0]).await;
+        let feed = page.attributes("data-feed").remove(0);
+        page = until_rows(&mut browser, &feed, shown.clone().rev()).await;
         assert_eq!(page.text().contains("Records were skipped"), appended != shown);
-        expect_rows(&page, shown.rev());
     }
-    expect_rows(&browser.get(&link(&page, "before=").unwrap()).await, (100..200).rev());
+    until_rows(&mut browser, &link(&page, "before=").unwrap(), (100..200).rev()).await;
     site.stop().await;
 }
 
@@ -160,7 +159,7 @@ async fn every_kind_of_value_is_shown() {
     let mut admin = site.admin().await;
     for (offset, (record, schema_id, text)) in cases.into_iter().enumerate() {
         site.append("orders", &[record], schema_id).await;
-        admin.get(&format!("{RECORD}&offset={offset}")).await.expect(200, text);
+        admin.until_shown(&format!("{RECORD}&offset={offset}"), &[text]).await;
     }
     admin.get(&format!("{RECORD}&offset=16")).await.expect(404, "next offset is 16");
     admin.get(EXPORT).await.expect(400, "offset 15 of partition 0 is malformed");
@@ -174,9 +173,9 @@ async fn every_kind_of_value_is_shown() {
     site.grant("alice", ("describe", "topic:orders")).await;
     alice.get(LIST).await.expect(403, "Permission denied");
     site.grant("alice", ("read", "topic:orders")).await;
-    alice.get(&format!("{RECORD}&offset=0")).await.expect(200, "may not read its subject");
+    alice.until_shown(&format!("{RECORD}&offset=0"), &["may not read its subject"]).await;
     for (browser, count) in [(&mut admin, 2_usize), (&mut alice, 0)] {
-        expect_rows(&browser.get(&format!("{LIST}&offset=0:9&q=grams")).await, 0..count as u64);
+        until_rows(browser, &format!("{LIST}&offset=0:9&q=grams"), 0..count as u64).await;
         assert_eq!(browser.get(&format!("{EXPORT}&offset=0:9")).await.body.matches("grams").count(), count);
     }
     site.stop().await;

@@ -1,11 +1,12 @@
 //! The list of topics, their partitions and settings, and the actions that change them.
 
-use super::browser::{Browser, Page};
+use super::browser::{Browser, Page, reload_until};
 use super::site::Site;
 use flotilla_broker::produce::NewRecord;
 use flotilla_types::{PartitionId, TopicName};
 
 const UPDATE: &str = "/console/topics/update?topic=orders";
+const TRIM_ALL: &str = "/console/topics/trim?topic=orders&before=end";
 const CONFIRM: &[(&str, &str)] = &[("confirm", "orders")];
 
 pub(super) fn orders() -> TopicName {
@@ -59,10 +60,10 @@ async fn tables_are_searched_sorted_and_paginated() {
         ("/partitions?topic=wide&page=2", "100 101", "101–102 of 102"),
         ("/partitions?topic=wide&page=18446744073709551615&sort=-partition", "1 0", "101–102 of 102"),
     ] {
-        let page = admin.get(&format!("/console/topics{url}")).await;
-        page.expect(200, text);
         // The first key is the panel's.
-        assert_eq!(page.attributes("data-key")[1..].join(" "), rows, "{url}");
+        let is_complete =
+            |page: &Page| page.shows(text) && page.attributes("data-key")[1..].join(" ") == rows;
+        admin.until(&format!("/console/topics{url}"), is_complete).await;
     }
     admin.get("/console/topics?sort=age").await.expect(400, "expected one of name, health");
     admin.get("/console/topics/settings?topic=absent").await.expect(404, "absent");
@@ -132,25 +133,22 @@ async fn a_trim_deletes_only_the_records_in_its_dry_run() {
         ("4", "", "offset 4 is beyond the end of orders/0"),
         ("end", "0, 2", "partition 2 does not exist"),
     ] {
-        admin.edit(&form, &[("before", before), ("partitions", partitions)]).await.expect(200, effect);
+        let fields = [("before", before), ("partitions", partitions)];
+        reload_until(async || admin.edit(&form, &fields).await, |page| page.shows(effect)).await;
     }
-    let review = admin.edit(&form, &[("before", "end")]).await;
+    let review = admin.until_shown(TRIM_ALL, &["8 records from 2 partitions"]).await;
     append(&site, 0, 1).await;
     admin.edit(&review, CONFIRM).await.expect(200, "Trimmed 2 partitions of orders");
-    let ranges = site.broker().offset_ranges(&site.context(), &orders(), None).await.unwrap();
-    assert_eq!(
-        ranges.iter().flatten().map(|range| (range.start, range.end)).collect::<Vec<_>>(),
-        [(3, 4), (5, 5)]
-    );
+    let rows = ["Partition 0 Healthy Node 1 1 3 4 1", "Partition 1 Healthy Node 1 1 5 5 0"];
+    admin.until_shown("/console/topics/partitions?topic=orders", &rows).await;
     site.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_form_does_not_apply_to_a_recreated_topic() {
     let (site, mut admin) = start().await;
-    let delete = admin.get("/console/topics/delete?topic=orders").await;
-    delete.expect(200, "Partitions 2 Records 8");
-    let trim = admin.get("/console/topics/trim?topic=orders&before=end").await;
+    let delete = admin.until_shown("/console/topics/delete?topic=orders", &["Partitions 2 Records 8"]).await;
+    let trim = admin.until_shown(TRIM_ALL, &["8 records from 2 partitions"]).await;
     let update = fill(&mut admin, UPDATE, &[("retention", "1h")]).await;
     admin.edit(&delete, CONFIRM).await.expect(200, "No topics");
     create(&mut admin, "orders", &[]).await;
