@@ -8,7 +8,6 @@ mod heal_request;
 mod healing;
 mod moves;
 mod queues;
-mod remedy;
 
 pub use heal_request::HealError;
 pub(crate) use heal_request::check_heal_request;
@@ -39,12 +38,21 @@ pub enum Status {
     Unhealthy,
 }
 
+/// The constant parts of a [`Check`], declared next to the function that runs it.
+#[derive(Clone, Copy, Debug)]
+pub struct Kind {
+    name: &'static str,
+    remedy: &'static str,
+}
+
 /// One check.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Check {
     /// `nodes`, `controller`, `coordinators`, `leaders`, `under_replicated`, `disk`, `raft_backlog`,
     /// `broken_shards`, `orphans`, `quarantine`, `healing`, `moves`, `access`, `upgrade`, `clock`, `queues`, `addresses`.
     pub name: &'static str,
+    /// General advice for a failure. The detail may add specific steps. Commands are in backticks.
+    pub remedy: &'static str,
     /// How well.
     pub status: Status,
     /// One line for people.
@@ -73,6 +81,11 @@ impl Health {
         let status = checks.iter().map(|check| check.status).max().unwrap_or(Status::Healthy);
         Self { status, checks }
     }
+
+    /// Whether this check has found a problem.
+    pub fn fails(&self, kind: Kind) -> bool {
+        self.checks.iter().any(|check| check.name == kind.name && check.status != Status::Healthy)
+    }
 }
 
 /// Asks every node how it is and says what that comes to.
@@ -92,7 +105,7 @@ pub(crate) async fn health(admin: &Admin) -> Health {
 /// `None` unless this node is quarantined.
 pub(crate) fn of_quarantined(core: &Core) -> Option<Health> {
     let detail = format!("this node serves no data: {}", core.quarantined()?);
-    Some(Health::of(vec![check("quarantine", Status::Unhealthy, detail)]))
+    Some(Health::of(vec![check(QUARANTINE, Status::Unhealthy, detail)]))
 }
 
 /// Runs the checks on the nodes' reports and the states of all partitions.
@@ -150,6 +163,11 @@ fn listed(all: &[String], separator: &str) -> String {
     if more.is_empty() { shown } else { format!("{shown}{separator}and {} more", more.len()) }
 }
 
+const NODES: Kind = Kind {
+    name: "nodes",
+    remedy: "Start the nodes that are down, or check their logs and the network between the nodes.",
+};
+
 fn check_nodes(
     members: &[NodeId],
     voters: &BTreeSet<NodeId>,
@@ -177,19 +195,24 @@ fn check_nodes(
             1 => "the only node responds; there is no redundancy".to_owned(),
             count => format!("all {count} respond"),
         };
-        return check("nodes", Status::Healthy, detail);
+        return check(NODES, Status::Healthy, detail);
     }
     let status = if is_majority_lost { Status::Unhealthy } else { Status::Degraded };
-    check("nodes", status, format!("of {} nodes, {}", members.len(), problems.join("; ")))
+    check(NODES, status, format!("of {} nodes, {}", members.len(), problems.join("; ")))
 }
+
+const CONTROLLER: Kind = Kind {
+    name: "controller",
+    remedy: "Start a majority of the controller's voters. `flotilla cluster nodes` lists them.",
+};
 
 fn check_controller(core: &Core) -> Check {
     match core.routes().controller.filter(|(node, _)| core.is_online(*node)) {
         Some((node, term)) => {
-            check("controller", Status::Healthy, format!("led by node {node} in term {term}"))
+            check(CONTROLLER, Status::Healthy, format!("led by node {node} in term {term}"))
         }
         None => check(
-            "controller",
+            CONTROLLER,
             Status::Unhealthy,
             "it has no leader: topics cannot be created or changed; producing and consuming continue; if a \
              majority of its voters has lost its data, the last resort is `flotilla cluster recover`"
@@ -198,13 +221,18 @@ fn check_controller(core: &Core) -> Check {
     }
 }
 
+const COORDINATORS: Kind = Kind {
+    name: "coordinators",
+    remedy: "Groups and transactions resume when a majority of each coordinator's nodes is running.",
+};
+
 fn check_coordinators(core: &Core, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let led = |shard: ShardId| reports.values().any(|r| r.led.iter().any(|led| led.shard == shard));
     match coordinators_without(core, |placed| led(placed.shard)) {
-        Some((status, why)) => check("coordinators", status, why),
+        Some((status, why)) => check(COORDINATORS, status, why),
         None => {
             let count = core.routes().coordinators.len();
-            check("coordinators", Status::Healthy, format!("all {count} have a leader"))
+            check(COORDINATORS, Status::Healthy, format!("all {count} have a leader"))
         }
     }
 }
@@ -245,28 +273,34 @@ fn coordinators_without(core: &Core, led: impl Fn(&PartitionRoute) -> bool) -> O
     Some((Status::Unhealthy, why))
 }
 
-fn check(name: &'static str, status: Status, detail: String) -> Check {
-    Check { name, status, detail, partitions: Vec::new() }
+fn check(Kind { name, remedy }: Kind, status: Status, detail: String) -> Check {
+    Check { name, remedy, status, detail, partitions: Vec::new() }
 }
 
 fn check_partitions<'a>(
-    name: &'static str,
+    kind: Kind,
     bad: impl Iterator<Item = &'a PartitionState>,
     status: Status,
     (well, ill): (&str, &str),
 ) -> Check {
     let bad: Vec<_> = bad.map(|state| (state.topic.clone(), state.partition)).collect();
     if bad.is_empty() {
-        return check(name, Status::Healthy, well.to_owned());
+        return check(kind, Status::Healthy, well.to_owned());
     }
     let detail = format!("{} partitions {ill}", bad.len());
-    Check { partitions: bad.into_iter().take(Check::PARTITIONS_MAX).collect(), ..check(name, status, detail) }
+    Check { partitions: bad.into_iter().take(Check::PARTITIONS_MAX).collect(), ..check(kind, status, detail) }
 }
+
+/// Fails if a partition has no leader.
+pub const LEADERS: Kind = Kind {
+    name: "leaders",
+    remedy: "Start a majority of each partition's nodes. `flotilla cluster partitions --leaderless` lists them.",
+};
 
 fn check_leaders(states: &[PartitionState]) -> Check {
     let bad = states.iter().filter(|state| state.is_leaderless());
     check_partitions(
-        "leaders",
+        LEADERS,
         bad,
         Status::Unhealthy,
         (
@@ -275,6 +309,12 @@ fn check_leaders(states: &[PartitionState]) -> Check {
         ),
     )
 }
+
+const UNDER_REPLICATED: Kind = Kind {
+    name: "under_replicated",
+    remedy: "Start the nodes that are down, and stop no others until they have caught up. \
+             `flotilla cluster partitions --under-replicated` lists the replicas.",
+};
 
 fn check_replicas(states: &[PartitionState]) -> Check {
     let bad = states.iter().filter(|state| state.is_under_replicated());
@@ -290,8 +330,12 @@ fn check_replicas(states: &[PartitionState]) -> Check {
         well += &format!("; replication factor 1 for {single} of {all} partitions");
     }
     let words = (well.as_str(), "have a replica that is missing, offline or out of sync");
-    check_partitions("under_replicated", bad, Status::Degraded, words)
+    check_partitions(UNDER_REPLICATED, bad, Status::Degraded, words)
 }
+
+/// Fails if a disk is nearly full or cannot be measured.
+pub const DISK: Kind =
+    Kind { name: "disk", remedy: "Free or add disk space. If a node reports an error, check its disk." };
 
 fn check_disks(reports: &BTreeMap<NodeId, NodeReport>, limits: &DiskConfig) -> Check {
     let worst = reports.values().map(|report| report.disk).max().unwrap_or(DiskState::Normal);
@@ -323,8 +367,13 @@ fn check_disks(reports: &BTreeMap<NodeId, NodeReport>, limits: &DiskConfig) -> C
         })
         .chain(errors)
         .collect();
-    check("disk", status, lines.join(", "))
+    check(DISK, status, lines.join(", "))
 }
+
+const RAFT_BACKLOG: Kind = Kind {
+    name: "raft_backlog",
+    remedy: "Check the latency of the disks and the network, or limit producers with `flotilla quota set`.",
+};
 
 fn check_backlog(reports: &BTreeMap<NodeId, NodeReport>, limit: u64) -> Check {
     let busy: Vec<String> = reports
@@ -333,14 +382,17 @@ fn check_backlog(reports: &BTreeMap<NodeId, NodeReport>, limit: u64) -> Check {
         .map(|report| format!("node {}: {} bytes in flight", report.node, report.in_flight_bytes))
         .collect();
     match busy.is_empty() {
-        true => check(
-            "raft_backlog",
-            Status::Healthy,
-            "no node is near broker.produce_in_flight_bytes".to_owned(),
-        ),
-        false => check("raft_backlog", Status::Degraded, busy.join(", ")),
+        true => {
+            check(RAFT_BACKLOG, Status::Healthy, "no node is near broker.produce_in_flight_bytes".to_owned())
+        }
+        false => check(RAFT_BACKLOG, Status::Degraded, busy.join(", ")),
     }
 }
+
+const BROKEN_SHARDS: Kind = Kind {
+    name: "broken_shards",
+    remedy: "Check the node's log and disk. `flotilla cluster scrub` repairs damaged entries from other replicas.",
+};
 
 fn check_broken(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let mut lines = damage::controller_remedies(reports);
@@ -355,11 +407,16 @@ fn check_broken(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     }
     match lines.is_empty() {
         true => {
-            check("broken_shards", Status::Healthy, "no shard is stopped or known to be damaged".to_owned())
+            check(BROKEN_SHARDS, Status::Healthy, "no shard is stopped or known to be damaged".to_owned())
         }
-        false => check("broken_shards", Status::Degraded, listed(&lines, "; ")),
+        false => check(BROKEN_SHARDS, Status::Degraded, listed(&lines, "; ")),
     }
 }
+
+const ORPHANS: Kind = Kind {
+    name: "orphans",
+    remedy: "Check whether the data directory was restored from a backup or belongs to another cluster.",
+};
 
 fn check_orphans(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let with = reports.values().filter(|report| !report.orphans.is_empty());
@@ -371,10 +428,15 @@ fn check_orphans(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
         })
         .collect();
     match lines.is_empty() {
-        true => check("orphans", Status::Healthy, "no shard without a topic is on disk".to_owned()),
-        false => check("orphans", Status::Degraded, lines.join("; ")),
+        true => check(ORPHANS, Status::Healthy, "no shard without a topic is on disk".to_owned()),
+        false => check(ORPHANS, Status::Degraded, lines.join("; ")),
     }
 }
+
+const QUARANTINE: Kind = Kind {
+    name: "quarantine",
+    remedy: "Restore the node's data directory, or rebuild it from its peers with `flotilla node heal`.",
+};
 
 fn check_quarantine(
     reports: &BTreeMap<NodeId, NodeReport>,
@@ -384,19 +446,22 @@ fn check_quarantine(
     let with = with.chain(out_of_service.iter().map(|(node, why)| (*node, why)));
     let lines: Vec<String> = with.map(|(node, why)| format!("node {node}: {why}")).collect();
     match lines.is_empty() {
-        true => check("quarantine", Status::Healthy, "no node is quarantined".to_owned()),
-        false => check("quarantine", Status::Degraded, lines.join("; ")),
+        true => check(QUARANTINE, Status::Healthy, "no node is quarantined".to_owned()),
+        false => check(QUARANTINE, Status::Degraded, lines.join("; ")),
     }
 }
+
+const UPGRADE: Kind =
+    Kind { name: "upgrade", remedy: "Upgrade the outdated nodes. `flotilla cluster upgrade` lists them." };
 
 /// Mixed builds are healthy, because a rolling upgrade waits for that after each node.
 fn check_upgrade(admin: &Admin) -> Check {
     match admin.features() {
         Ok(features) if features.outdated().next().is_none() => {
-            check("upgrade", Status::Healthy, features.detail())
+            check(UPGRADE, Status::Healthy, features.detail())
         }
-        Ok(features) => check("upgrade", Status::Degraded, features.detail()),
-        Err(error) => check("upgrade", Status::Degraded, error.to_string()),
+        Ok(features) => check(UPGRADE, Status::Degraded, features.detail()),
+        Err(error) => check(UPGRADE, Status::Degraded, error.to_string()),
     }
 }
 

@@ -1,9 +1,11 @@
 //! The health check `access`: nodes that do not require authentication, or cannot perform it.
 
-use super::{Check, Status, check, node_list};
+use super::{Check, Kind, Status, check, node_list};
 use crate::admin::reports::NodeReport;
 use flotilla_types::NodeId;
 use std::collections::BTreeMap;
+
+const ACCESS: Kind = Kind { name: "access", remedy: "Correct the authentication settings of these nodes." };
 
 /// Unauthenticated access does not affect the status, because only operators know whether the network is trusted.
 pub(super) fn check_access(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
@@ -34,5 +36,5 @@ pub(super) fn check_access(reports: &BTreeMap<NodeId, NodeReport>) -> Check {
         // The CLI searches for this clause after a revocation.
         details.push(format!("nodes that accept anonymous clients: {anonymous}"));
     }
-    check("access", status, details.join("; "))
+    check(ACCESS, status, details.join("; "))
 }

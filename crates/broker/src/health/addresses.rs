@@ -1,10 +1,15 @@
 //! The health check `addresses`: advertised client addresses that do not lead to their node.
 
-use super::{Check, Status, check, listed, node_list};
+use super::{Check, Kind, Status, check, listed, node_list};
 use crate::admin::reports::NodeReport;
 use flotilla_types::NodeId;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+
+const ADDRESSES: Kind = Kind {
+    name: "addresses",
+    remedy: "Advertise a separate client address for each node, which clients can reach.",
+};
 
 pub(super) fn check_addresses<'a>(
     advertised: impl Iterator<Item = (NodeId, &'a str)>,
@@ -36,5 +41,5 @@ pub(super) fn check_addresses<'a>(
                 .to_owned(),
         );
     }
-    check("addresses", status, listed(&details, "; "))
+    check(ADDRESSES, status, listed(&details, "; "))
 }

@@ -1,11 +1,14 @@
 //! The health check `clock`: nodes whose clock is wrong, and logs whose time is ahead.
 
-use super::{Check, Status, check, listed};
+use super::{Check, Kind, Status, check, listed};
 use crate::admin::reports::NodeReport;
 use crate::clock::approximately;
 use crate::routes::Routes;
 use flotilla_types::NodeId;
 use std::collections::BTreeMap;
+
+const CLOCK: Kind =
+    Kind { name: "clock", remedy: "Synchronize the clocks of all nodes, for example with NTP." };
 
 pub(super) fn check_clocks(routes: &Routes, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let problem = |report: &NodeReport| Some(format!("node {}: {}", report.node, report.clock?.problem()?));
@@ -20,11 +23,11 @@ pub(super) fn check_clocks(routes: &Routes, reports: &BTreeMap<NodeId, NodeRepor
         ));
     }
     if !problems.is_empty() {
-        return check("clock", Status::Degraded, problems.join("; "));
+        return check(CLOCK, Status::Degraded, problems.join("; "));
     }
     let detail = match reports.values().filter(|report| report.clock.is_some()).count() {
         0 | 1 => "not compared: only one node reports its clock".to_owned(),
         nodes => format!("the clocks of {nodes} nodes agree"),
     };
-    check("clock", Status::Healthy, detail)
+    check(CLOCK, Status::Healthy, detail)
 }

@@ -1,15 +1,18 @@
 //! The health check `healing`: replicas that are being rebuilt, and shards that have lost their majority.
 
-use super::{Check, Status, check, listed};
+use super::{Check, Kind, Status, check, listed};
 use crate::routes::{Healing, Routes};
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
-const NAME: &str = "healing";
+const HEALING: Kind = Kind {
+    name: "healing",
+    remedy: "Keep the other nodes running until the rebuild completes. `flotilla cluster moves` shows its progress.",
+};
 
 pub(super) fn check_healing(routes: &Routes) -> Check {
     if routes.healing.is_empty() {
-        return check(NAME, Status::Healthy, "no replica is lost or being rebuilt".to_owned());
+        return check(HEALING, Status::Healthy, "no replica is lost or being rebuilt".to_owned());
     }
     let has_lost = routes.healing.values().any(|shard| shard.is_lost);
     let recoverable = || routes.healing.values().filter(|shard| !shard.is_lost);
@@ -37,7 +40,7 @@ pub(super) fn check_healing(routes: &Routes) -> Check {
         .take(Check::PARTITIONS_MAX)
         .collect();
     let status = if has_lost { Status::Unhealthy } else { Status::Degraded };
-    Check { partitions, ..check(NAME, status, detail) }
+    Check { partitions, ..check(HEALING, status, detail) }
 }
 
 fn count_by_node<'a>(what: &str, nodes: impl Iterator<Item = &'a NodeId>) -> Option<String> {

@@ -1,17 +1,20 @@
 //! The health check `moves`: draining nodes, and moves that cannot continue.
 
-use super::{Check, Status, check};
+use super::{Check, Kind, Status, check};
 use crate::admin::Admin;
 use crate::admin::reports::NodeReport;
 use flotilla_types::{NodeId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
-const NAME: &str = "moves";
+const MOVES: Kind = Kind {
+    name: "moves",
+    remedy: "Start or add a node with free space. `flotilla cluster moves` shows what blocks each move.",
+};
 
 pub(super) fn check_moves(admin: &Admin, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let mut layout = match admin.layout() {
         Ok(layout) => layout,
-        Err(error) => return check(NAME, Status::Degraded, error.to_string()),
+        Err(error) => return check(MOVES, Status::Degraded, error.to_string()),
     };
     layout.set_room(|id| reports.get(&id).map(NodeReport::has_room));
     let moving = layout.shards.values().filter(|shard| shard.reason.is_some()).count();
@@ -21,7 +24,7 @@ pub(super) fn check_moves(admin: &Admin, reports: &BTreeMap<NodeId, NodeReport>)
     }));
     let blocked = layout.blocked();
     let Some((first, blocker)) = blocked.first() else {
-        return check(NAME, Status::Healthy, details.join("; "));
+        return check(MOVES, Status::Healthy, details.join("; "));
     };
 
     let routes = admin.routes();
@@ -35,6 +38,6 @@ pub(super) fn check_moves(admin: &Admin, reports: &BTreeMap<NodeId, NodeReport>)
     let partitions = partitions.map(|(topic, partition, _)| (topic.name.clone(), partition));
     Check {
         partitions: partitions.take(Check::PARTITIONS_MAX).collect(),
-        ..check(NAME, Status::Degraded, details.join("; "))
+        ..check(MOVES, Status::Degraded, details.join("; "))
     }
 }

@@ -1,11 +1,14 @@
 //! The health check `queues`: queue groups that keep records beyond their topic's retention time.
 
-use super::{Check, Status, check, listed};
+use super::{Check, Kind, Status, check, listed};
 use crate::admin::reports::NodeReport;
 use crate::queue::LETTERS_GROUP;
 use crate::routes::Routes;
 use flotilla_types::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
+
+const QUEUES: Kind =
+    Kind { name: "queues", remedy: "`flotilla group explain` shows why a group is not making progress." };
 
 pub(super) fn check_queues(routes: &Routes, reports: &BTreeMap<NodeId, NodeReport>) -> Check {
     let (mut held, mut partitions) = (BTreeMap::new(), BTreeSet::new());
@@ -15,7 +18,7 @@ pub(super) fn check_queues(routes: &Routes, reports: &BTreeMap<NodeId, NodeRepor
         partitions.insert((topic.name.clone(), partition));
     }
     if held.is_empty() {
-        return check("queues", Status::Healthy, "no queue group delays retention".to_owned());
+        return check(QUEUES, Status::Healthy, "no queue group delays retention".to_owned());
     }
     let lines = held.iter().map(|((topic, group), records)| {
         let unit = if *records == 1 { "record" } else { "records" };
@@ -30,5 +33,5 @@ pub(super) fn check_queues(routes: &Routes, reports: &BTreeMap<NodeId, NodeRepor
         listed(&lines.collect::<Vec<_>>(), ", ")
     );
     let partitions = partitions.into_iter().take(Check::PARTITIONS_MAX).collect();
-    Check { partitions, ..check("queues", Status::Degraded, detail) }
+    Check { partitions, ..check(QUEUES, Status::Degraded, detail) }
 }

@@ -52,7 +52,7 @@ fn finding(check: &Check) -> Markup {
                         @if check.partitions.len() > PARTITIONS_SHOWN { "…" }
                     }
                 }
-                @if let Some(remedy) = check.remedy() { p.muted { (prose(remedy)) } }
+                p.muted { (prose(check.remedy)) }
             }
         }
     }

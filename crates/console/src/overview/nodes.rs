@@ -3,7 +3,7 @@
 use crate::error::Error;
 use crate::ui::{self, Column, Tone};
 use flotilla_broker::admin::{ControllerRole, NodeDescription, NodeStatus};
-use flotilla_broker::health::{Health, Status};
+use flotilla_broker::health::{DISK, Health, LEADERS};
 use flotilla_broker::monitor::ClusterStatus;
 use flotilla_types::NodeId;
 use flotilla_types::format::size;
@@ -40,10 +40,8 @@ pub(super) fn panel(status: &ClusterStatus, own: NodeId) -> Markup {
 fn row(node: &NodeDescription, own: NodeId, health: &Health) -> Markup {
     let optional = |text: &str| if text.is_empty() { ui::missing() } else { ui::text(text) };
     let has_responded = node.disk.is_some();
-    let fails =
-        |name: &str| health.checks.iter().any(|check| check.name == name && check.status != Status::Healthy);
     // Only a partition's leader reports its size.
-    let has_size = has_responded && !fails("leaders");
+    let has_size = has_responded && !health.fails(LEADERS);
     html! {
         tr data-key=(node.node.get()) {
             th scope="row" {
@@ -60,7 +58,7 @@ fn row(node: &NodeDescription, own: NodeId, health: &Health) -> Markup {
             td.number { @if has_responded { (ui::number(node.leaders)) } @else { (ui::missing()) } }
             td.number { (ui::number(node.replicas)) }
             td.number { @if has_size { (size(node.bytes)) } @else { (ui::missing()) } }
-            td { (disk(node, fails("disk"))) }
+            td { (disk(node, health.fails(DISK))) }
         }
     }
 }

@@ -64,16 +64,17 @@ fn missing_nodes_are_named_and_their_data_is_not_shown_as_zero() {
 
 #[test]
 fn findings_come_worst_first_with_their_remedies() {
-    let check = |name, status, detail: &str| Check {
+    let check = |name, status, detail: &str, remedy| Check {
         name,
+        remedy,
         status,
         detail: detail.to_owned(),
         partitions: Vec::new(),
     };
     let checks = vec![
-        check("clock", Status::Healthy, "in sync"),
-        check("nodes", Status::Degraded, "<img> `<img>`"),
-        check("leaders", Status::Unhealthy, "no leader"),
+        check("clock", Status::Healthy, "in sync", "Use NTP."),
+        check("nodes", Status::Degraded, "<img> `<img>`", "Start the nodes."),
+        check("leaders", Status::Unhealthy, "no leader", "Use `--leaderless`."),
     ];
     let parts = ["no leader", "--leaderless", "&lt;img&gt;", "Start the nodes", "1 check passes", "in sync"];
     assert_shows(health::panel(&Health::of(checks)), &parts, "<img");
@@ -130,6 +131,7 @@ fn the_size_of_a_node_is_unknown_while_partitions_have_no_leader() {
         };
         let health = Health::of(vec![Check {
             name: "leaders",
+            remedy: "",
             status,
             detail: String::new(),
             partitions: Vec::new(),
