@@ -1,7 +1,9 @@
 //! Sends a query to the leaders of its partitions, and combines their pages.
 
 use super::scan::{self, Browse};
-use super::{Browser, Converter, Direction, Page, Query, SCAN_MAX_BYTES, Selection, Unavailable, failed};
+use super::{
+    Browser, Converter, Cursor, Direction, Page, Query, SCAN_MAX_BYTES, Selection, Unavailable, failed,
+};
 use crate::admin::Error;
 use crate::context::Context;
 use crate::forward::Component;
@@ -52,10 +54,34 @@ impl Browser {
             }
             pending.retain(|selection| retried.contains(&selection.partition));
             if pending.is_empty() {
-                return Ok(combine(pages, query));
+                let has_several_leaders = pages.len() > 1;
+                let mut page = combine(pages, query);
+                if let Some(next) = page.next.filter(|_| has_several_leaders && query.is_search()) {
+                    let remaining = self.count_remaining(query, &page, next).await?;
+                    page.remaining = page.remaining.max(remaining);
+                }
+                return Ok(page);
             }
             tokio::time::sleep(BACKOFF).await;
         }
+    }
+
+    /// Counts the offsets that follow `next`, by reading one record from each leader. The counts in the leaders' pages
+    /// omit what they scanned beyond the end of the combined page.
+    async fn count_remaining(&self, query: &Query, page: &Page, next: Cursor) -> Result<u64, Error> {
+        let mut rest = Query { filter: None, search: None, limit: 1, scan_bytes: 1, ..query.clone() };
+        rest.partitions.retain(|selection| page.extents.contains_key(&selection.partition));
+        match query.direction {
+            Direction::Older => rest.before = Some(next),
+            Direction::Newer => rest.after = Some(next),
+        }
+        let mut requests = Vec::new();
+        for (leader, partitions) in self.group_by_leader(&rest, &rest.partitions)? {
+            let request = Browse { query: Query { partitions, ..rest.clone() }, schemas: BTreeSet::new() };
+            requests.push(self.query_leader(leader, request, false));
+        }
+        let pages = join_all(requests).await;
+        Ok(pages.iter().map(|(_, page)| page.remaining + page.records.len() as u64).sum())
     }
 
     fn group_by_leader(

@@ -34,7 +34,7 @@ pub struct Query {
     pub read_uncommitted: bool,
     /// A filter expression.
     pub filter: Option<String>,
-    /// Text that the key, a header, the message id or the decoded value must contain, ignoring ASCII case.
+    /// Text that the key, a header, the message id or the decoded value must contain, ignoring case.
     pub search: Option<String>,
     /// The maximum number of records. A page of large records has fewer.
     pub limit: usize,
@@ -153,7 +153,7 @@ pub struct Page {
     pub extents: BTreeMap<PartitionId, Extent>,
     /// The partitions whose records are missing.
     pub unavailable: Vec<Unavailable>,
-    /// The number of offsets that no leader has scanned yet. More may follow `next`.
+    /// For a search, the number of offsets that follow `next`. Otherwise, or if a leader fails, a lower bound.
     pub remaining: u64,
     /// The decompressed size of the scanned batches.
     pub scanned_bytes: usize,

@@ -65,8 +65,7 @@ pub(super) fn compile(query: &Query) -> Result<(Option<Filter>, Option<Regex>), 
         let message = format!("the search text has {} bytes, limit {SEARCH_MAX_BYTES}", text.len());
         return Err(Error::remote(Failure::new(Reason::InvalidArgument, message)));
     }
-    let escaped: Vec<String> = text.bytes().map(|byte| format!("\\x{byte:02x}")).collect();
-    let pattern = RegexBuilder::new(&escaped.concat()).unicode(false).case_insensitive(true).build();
+    let pattern = RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
     Ok((filter, Some(pattern.expect("a short literal is a valid pattern"))))
 }
 

@@ -252,3 +252,43 @@ async fn unavailable_partitions_are_named_and_the_others_returned() {
     let page = cluster.broker(VIEWER).browse(&context(), &query(3, 100)).await.unwrap();
     assert_eq!((page.records.len(), page.unavailable[0].partition), (20, PartitionId(lost)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_search_counts_the_records_after_its_page() {
+    let cluster = start(7, 1).await;
+    fill(&cluster, 7, 70).await;
+    let broker = cluster.broker(VIEWER);
+    let (all, _) = read_all(broker, query(7, 1000)).await;
+    for direction in [Direction::Older, Direction::Newer] {
+        for (text, limit, scan_bytes) in [
+            ("hay", 100, SCAN_MAX_BYTES),
+            ("hay", 10, SCAN_MAX_BYTES),
+            ("needle", 3, SCAN_MAX_BYTES),
+            ("absent", 100, 20_000),
+        ] {
+            let query = Query { direction, search: Some(text.into()), scan_bytes, ..query(7, limit) };
+            let page = broker.browse(&context(), &query).await.unwrap();
+            let older = all.partition_point(|record| record.before() < page.next.unwrap());
+            let expected = if direction == Direction::Older { older } else { all.len() - older };
+            assert_eq!(page.remaining, expected as u64, "{query:?}");
+        }
+    }
+}
+
+#[test]
+fn a_search_is_literal_and_ignores_case_in_every_script() {
+    let longest = "k".repeat(SEARCH_MAX_BYTES);
+    for (text, value, is_match) in [
+        ("MÜNCHEN", "München", true),
+        ("москва", "МОСКВА", true),
+        ("ΟΔΟΣ", "οδος", true),
+        ("(a #\\", "(A #\\", true),
+        (longest.as_str(), longest.as_str(), true),
+        ("e", "é", false),
+        ("a.c", "abc", false),
+    ] {
+        let (_, pattern) = scan::compile(&Query { search: Some(text.into()), ..query(1, 1) }).unwrap();
+        let binary = [&[0xff_u8][..], value.as_bytes()].concat();
+        assert_eq!(pattern.unwrap().is_match(&binary), is_match, "{text}");
+    }
+}
