@@ -11,6 +11,7 @@ use super::{
 };
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
+use crate::routes::Routes;
 use flotilla_machine::groups::{self as rules, Answer as Decided, Command};
 use flotilla_types::{Failure, Offset, PartitionId, Reason, ShardId, TopicId, TopicName, limits, shell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,6 +44,42 @@ impl GroupCoordinator {
                 client = %context.client, "group offsets reset");
         }
         Ok(seeked)
+    }
+
+    /// Creates a consumer group at a position in the specified partitions. Returns `None` if the seek needs an existing group.
+    ///
+    /// The caller has found no queue group with this name, which the coordinator checks only briefly.
+    pub(crate) async fn seek_new_group(
+        &self,
+        context: &Context,
+        seek: Seek,
+    ) -> Result<Option<Seeked>, Error> {
+        if seek.partitions.is_empty()
+            || !matches!(seek.to, SeekTo::Earliest | SeekTo::Latest | SeekTo::Time(_))
+        {
+            return Ok(None);
+        }
+        let mut plan = Seeked::default();
+        let wanted = find_partitions(&self.routes(), &seek.partitions, |_, _| None, &mut plan.errors);
+        let planned = self.plan_moves(&seek, &Goals::new(), wanted, &mut plan).await;
+        if planned.is_empty() {
+            return Ok(Some(plan));
+        }
+        let mut offsets = Vec::new();
+        for (step, (_, target)) in plan.moves.iter().zip(planned) {
+            offsets.push(OffsetCommit {
+                topic: step.topic.to_string(),
+                partition: step.partition.get() as i32,
+                offset: step.to as i64,
+                leader_epoch: None,
+                metadata: target.metadata,
+                topic_id: Some(target.topic),
+            });
+        }
+        let seek = Seek { partitions: Vec::new(), to: SeekTo::Offsets(offsets), ..seek };
+        let mut seeked = self.seek_group(context, seek).await?;
+        seeked.errors.extend(plan.errors);
+        Ok(Some(seeked))
     }
 
     async fn seek_here(&self, seek: Seek) -> Result<Seeked, Error> {
@@ -227,29 +264,7 @@ impl GroupCoordinator {
                     |stand: &Stand| stand.committed.is_some() || !matches!(seek.to, SeekTo::ShiftBy(_));
                 return Some(all.unwrap_or_default().into_iter().filter(moves).collect());
             }
-            let mut wanted = BTreeMap::new();
-            for (topic, partition) in &named {
-                match find(&routes, topic, *partition, None) {
-                    Ok(target) => {
-                        let Ok(name) = TopicName::new(topic) else { continue };
-                        let stand = Stand {
-                            topic: name,
-                            topic_id: target.topic,
-                            partition: target.partition,
-                            shard: target.shard,
-                            leader: target.leader,
-                            committed: committed(target.topic, target.partition),
-                            owner: None,
-                        };
-                        wanted.insert((stand.topic.clone(), stand.partition), stand);
-                    }
-                    Err(failure) => {
-                        let (topic, partition) = (topic.clone(), *partition);
-                        errors.push(PartitionFailure { topic, partition, failure });
-                    }
-                }
-            }
-            Some(wanted.into_values().collect())
+            Some(find_partitions(&routes, &named, committed, errors))
         })?;
         looked.ok_or_else(|| Error::NotFound(seek.group.clone()))
     }
@@ -264,6 +279,38 @@ impl GroupCoordinator {
         };
         Ok(self.call(fetch).await?.offsets)
     }
+}
+
+/// Looks up each partition once. Those that do not exist are added to `errors`.
+fn find_partitions(
+    routes: &Routes,
+    named: &[(String, i32)],
+    committed: impl Fn(TopicId, PartitionId) -> Option<u64>,
+    errors: &mut Vec<PartitionFailure>,
+) -> Vec<Stand> {
+    let mut wanted = BTreeMap::new();
+    for (topic, partition) in named {
+        match find(routes, topic, *partition, None) {
+            Ok(target) => {
+                let Ok(name) = TopicName::new(topic) else { continue };
+                let stand = Stand {
+                    topic: name,
+                    topic_id: target.topic,
+                    partition: target.partition,
+                    shard: target.shard,
+                    leader: target.leader,
+                    committed: committed(target.topic, target.partition),
+                    owner: None,
+                };
+                wanted.insert((stand.topic.clone(), stand.partition), stand);
+            }
+            Err(failure) => {
+                let (topic, partition) = (topic.clone(), *partition);
+                errors.push(PartitionFailure { topic, partition, failure });
+            }
+        }
+    }
+    wanted.into_values().collect()
 }
 
 /// Whether this makes a group that is not there.

@@ -162,3 +162,36 @@ async fn offsets_of_a_topic_that_no_member_subscribes_to_can_be_deleted() {
     let unknown = DeleteOffsets { group: GroupId::new("none").unwrap(), ..of_orders(&[]) };
     assert_eq!(reason(node.broker.delete_offsets(&context(), unknown).await), Reason::NotFound);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_seek_of_specified_partitions_creates_the_group_unless_it_is_relative() {
+    let node = with_topic(1).await;
+    let refunds = node.topic("refunds", 1, flotilla_types::topic::TopicSettings::default()).await;
+    node.produce(batch(&refunds, &["x", "y"], None)).await.unwrap();
+    let partitions = ["orders", "refunds", "absent"].map(|topic| (topic.to_owned(), 0));
+    for (name, to, expected) in [
+        ("start", SeekTo::Earliest, Ok(vec![0, 0])),
+        ("end", SeekTo::Latest, Ok(vec![0, 2])),
+        ("time", SeekTo::Time(0), Ok(vec![0, 0])),
+        ("offsets", SeekTo::Offsets(vec![offset("orders", 0, 0), offset("refunds", 0, 1)]), Ok(vec![0, 1])),
+        ("copy", SeekTo::LikeGroup(GroupId::new("end").unwrap()), Ok(vec![0, 2])),
+        ("shift", SeekTo::ShiftBy(1), Err(Reason::NotFound)),
+    ] {
+        let seek = async |to: SeekTo, validate_only: bool| -> Result<Vec<u64>, Reason> {
+            let seek = Seek {
+                group: GroupId::new(name).unwrap(),
+                partitions: partitions.to_vec(),
+                to,
+                validate_only,
+            };
+            let seeked =
+                node.broker.seek_group(&context(), seek).await.map_err(|error| error.describe().reason)?;
+            assert_eq!(seeked.errors.len(), 1, "{name}");
+            Ok(seeked.moves.iter().map(|step| step.to).collect())
+        };
+        for (validate_only, committed) in [(true, Err(Reason::NotFound)), (false, expected.clone())] {
+            assert_eq!(seek(to.clone(), validate_only).await, expected, "{name}");
+            assert_eq!(seek(SeekTo::ShiftBy(0), true).await, committed, "{name}");
+        }
+    }
+}

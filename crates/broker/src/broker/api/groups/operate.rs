@@ -135,7 +135,11 @@ impl Broker {
             }
             result => return result,
         };
-        self.queues.seek_queue_group(context, &seek, redeliver).await.map_err(from_queue)?.ok_or(refusal)
+        match self.queues.seek_queue_group(context, &seek, redeliver).await.map_err(from_queue)? {
+            Some(seeked) => Ok(seeked),
+            None if is_not_found(&refusal) => self.groups.seek_new_group(context, seek).await?.ok_or(refusal),
+            None => Err(refusal),
+        }
     }
 }
 
