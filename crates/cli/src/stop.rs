@@ -33,7 +33,7 @@ impl IdleTimer {
     }
 
     /// `is_idle` means that every partition has been read to its end or has an error.
-    pub(crate) fn has_expired(&mut self, now: Monotonic, is_idle: bool, has_errors: bool) -> bool {
+    fn has_expired(&mut self, now: Monotonic, is_idle: bool, has_errors: bool) -> bool {
         if is_idle && !has_errors {
             self.failing_since = None;
         }
@@ -48,12 +48,23 @@ impl IdleTimer {
         is_idle: impl FnOnce() -> bool,
         errors: impl Fn() -> Vec<PartitionError>,
     ) -> Option<Vec<PartitionError>> {
+        self.poll_with(now, is_idle, errors, |errors| !errors.is_empty())
+    }
+
+    /// Like [`IdleTimer::poll`], for a reader that also has other kinds of errors.
+    pub(crate) fn poll_with<E>(
+        &mut self,
+        now: Monotonic,
+        is_idle: impl FnOnce() -> bool,
+        errors: impl Fn() -> E,
+        has_errors: impl Fn(&E) -> bool,
+    ) -> Option<E> {
         // A partition with an error counts as idle, and errors are set and cleared concurrently.
         let (mut found, is_idle) = (errors(), is_idle());
-        if found.is_empty() {
+        if !has_errors(&found) {
             found = errors();
         }
-        self.has_expired(now, is_idle, !found.is_empty()).then_some(found)
+        self.has_expired(now, is_idle, has_errors(&found)).then_some(found)
     }
 }
 

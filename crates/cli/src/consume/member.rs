@@ -149,7 +149,6 @@ async fn follow(
 ) -> Result<(), Failed> {
     let mut left = arguments.num;
     let mut timer = IdleTimer::start(session, arguments.idle_timeout)?;
-    let mut heartbeat_timer = IdleTimer::start(session, Some(Duration::ZERO))?;
     let mut hints = Hints::new(session);
     let mut out = Vec::with_capacity(1 << 16);
     while left != Some(0) {
@@ -167,15 +166,14 @@ async fn follow(
             if consumer.state() == State::Joining && consumer.heartbeat_error().is_none() {
                 timer.restart(now);
             }
-            let failure = consumer.heartbeat_error();
             // A failed heartbeat is retried for as long as a failed fetch.
-            let is_retrying = !heartbeat_timer.has_expired(now, true, failure.is_some());
-            let is_idle = || {
-                !is_retrying
-                    && consumer.is_idle()
-                    && consumer.heartbeat_error().is_some() == failure.is_some()
-            };
-            if let Some(errors) = timer.poll(now, is_idle, || consumer.trouble()) {
+            let expired = timer.poll_with(
+                now,
+                || consumer.is_idle(),
+                || (consumer.trouble(), consumer.heartbeat_error()),
+                |(errors, failure)| !errors.is_empty() || failure.is_some(),
+            );
+            if let Some((errors, failure)) = expired {
                 require_topics(admin, named_topics(arguments)).await?;
                 check_readable(&errors)?;
                 return failure.map_or(Ok(()), |error| Err(error.into()));
