@@ -2,6 +2,7 @@
 //! unknown names, endless input and hostile text.
 
 mod formats;
+mod prompts;
 mod shell;
 mod shutdown;
 

@@ -25,6 +25,12 @@ pub fn confirm(what: &str, yes: bool) -> Result<(), Failed> {
     if agrees(&answer) { Ok(()) } else { Err(Failed::Other("canceled; no changes were made".to_owned())) }
 }
 
+/// The error for a command that would no longer do what the user has confirmed.
+pub fn outdated(change: &str) -> Failed {
+    Failed::Other(format!("{change} during the prompt; no changes were made"))
+        .hinted("run the command again".to_owned())
+}
+
 fn agrees(answer: &str) -> bool {
     matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

@@ -3,7 +3,7 @@
 mod settings;
 
 use crate::args::{OutputArgument, pair, partition_count, replication_factor};
-use crate::confirm::confirm;
+use crate::confirm::{confirm, outdated};
 use crate::exit::{Failed, is_not_found};
 use crate::move_progress;
 use crate::output::{Column, Printer, Shape};
@@ -242,10 +242,16 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Trim { topic, before, partitions, yes, dry_run, output } => {
             let printer = output.printer(&TRIMMED)?;
             let admin = session.client().await?.admin();
+            let topic_id = if yes || dry_run { None } else { Some(admin.topic(&topic).await?.topic_id) };
             let trims = trims(session, &admin, &topic, &before, &partitions).await?;
             warnings::of_trim(&admin, &topic).await;
             if !dry_run {
                 confirm(&format!("delete the records of {topic} before {before}"), yes)?;
+            }
+            if let Some(id) = topic_id
+                && admin.topic(&topic).await?.topic_id != id
+            {
+                return Err(outdated(&format!("topic {topic} was deleted and recreated")));
             }
             trim(&admin, printer, &topic, &trims, dry_run).await
         }

@@ -1,13 +1,14 @@
 //! `flotilla cluster reset-time`.
 
 use crate::args::OutputArgument;
-use crate::confirm::confirm;
+use crate::confirm::{confirm, outdated};
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::Args;
 use flotilla_types::duration;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// `flotilla cluster reset-time`.
@@ -45,6 +46,13 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
             reset.logs.len()
         );
         confirm(&action, arguments.yes)?;
+        if !arguments.yes {
+            let current = admin.reset_log_time(true).await?;
+            let counted: BTreeSet<&String> = reset.logs.iter().map(|(log, _)| log).collect();
+            if let Some((log, _)) = current.logs.iter().find(|(log, _)| !counted.contains(log)) {
+                return Err(outdated(&format!("the time of {log} moved ahead of the cluster time")));
+            }
+        }
         reset = admin.reset_log_time(false).await?;
     }
     let rows = reset.logs.iter().map(

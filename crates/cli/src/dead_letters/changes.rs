@@ -2,20 +2,22 @@
 
 use super::{Filter, Of, tells_more};
 use crate::args::OutputArgument;
-use crate::confirm::confirm;
+use crate::confirm::{confirm, outdated};
 use crate::escape::shell;
-use crate::exit::Failed;
+use crate::exit::{Failed, is_not_found};
 use crate::output::{Column, Shape};
 use crate::session::Session;
 use crate::signals::Signals;
 use clap::Args;
 use flotilla_client::Admin;
-use flotilla_client::queue::admin::{Chosen, DeadLetterRun, Progress, ReplayTo};
+use flotilla_client::queue::admin::{Chosen, DeadLetter, DeadLetterRun, Progress, ReplayTo};
 use flotilla_types::plural::counted;
-use flotilla_types::{Offset, Rate};
+use flotilla_types::{Monotonic, Offset, Rate};
 use serde_json::json;
 use std::collections::BTreeSet;
-use std::time::Duration;
+
+/// The maximum number of stored offsets in one request.
+const OFFSETS_MAX: usize = 10_000;
 
 /// Which dead letters are worked on.
 #[derive(Debug, Args)]
@@ -78,6 +80,30 @@ impl Which {
         }
     }
 
+    /// The stored offsets of the dead letters that are selected now, in ascending order.
+    async fn resolve(&self, admin: &Admin) -> Result<Vec<Offset>, Failed> {
+        if self.stored_offsets.is_empty() {
+            return Ok(admin
+                .dead_letter_offsets(&self.of.group, &self.of.topic, &self.filter.to_wire())
+                .await?);
+        }
+        let specified: BTreeSet<Offset> = self.stored_offsets.iter().copied().map(Offset).collect();
+        let mut existing = Vec::new();
+        for offset in specified {
+            if self.find(admin, offset).await?.is_some() {
+                existing.push(offset);
+            }
+        }
+        Ok(existing)
+    }
+
+    async fn find(&self, admin: &Admin, offset: Offset) -> Result<Option<DeadLetter>, Failed> {
+        match admin.dead_letter(&self.of.group, &self.of.topic, offset).await {
+            Err(error) if is_not_found(&error) => Ok(None),
+            result => Ok(Some(result?)),
+        }
+    }
+
     /// Fails if only some of the specified offsets are dead letters.
     fn check_complete(&self, progress: Progress) -> Result<(), Failed> {
         let specified = self.stored_offsets.iter().collect::<BTreeSet<_>>().len() as u64;
@@ -116,7 +142,9 @@ pub(super) async fn replay(session: &Session, arguments: &ReplayArguments) -> Re
     let admin = session.client().await?.admin();
     let mut run =
         admin.replay_dead_letters_at(group, topic, &which.chosen(), to, rate, which.dry_run).await?;
-    let progress = follow(session, &mut run, tells_more(session, printer.format), "replayed").await?;
+    let mut reporter = Reporter::new(session, tells_more(session, printer.format), "replayed")?;
+    reporter.follow(&mut run).await?;
+    let progress = reporter.total;
     which.check_matched(&admin, progress).await?;
     printer.one(row(progress))?;
     let hint = "use --republish to append the copies stored in the dead letters to the topic";
@@ -131,67 +159,94 @@ pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Resu
     let which = &arguments.which;
     let (group, topic, chosen) = (&which.of.group, &which.of.topic, which.chosen());
     let admin = session.client().await?.admin();
-    let begun = session.clock.monotonic();
     let mut progress = admin.purge_dead_letters(group, topic, &chosen, true).await?.finish().await?;
     which.check_matched(&admin, progress).await?;
     if !which.dry_run && progress.matched > 0 {
-        let what = format!(
-            "permanently delete {} of group {group} and topic {topic}",
-            counted(progress.matched, "dead letter")
-        );
-        confirm(&what, arguments.yes)?;
-        let chosen = match chosen {
-            Chosen::Filter(filter) if !arguments.yes => {
-                Chosen::Filter(older(filter, session.clock.monotonic().since(begun)))
-            }
-            chosen => chosen,
-        };
-        let mut run = admin.purge_dead_letters(group, topic, &chosen, false).await?;
-        progress = follow(session, &mut run, tells_more(session, printer.format), "deleted").await?;
+        let selections = if arguments.yes { vec![chosen] } else { confirm_purge(&admin, which).await? };
+        let mut reporter = Reporter::new(session, tells_more(session, printer.format), "deleted")?;
+        for chosen in &selections {
+            let start = admin.purge_dead_letters(group, topic, chosen, false);
+            let mut run = reporter.step(start).await?;
+            reporter.follow(&mut run).await?;
+        }
+        progress = reporter.total;
     }
     printer.one(row(progress))?;
     verdict(progress, "deleted", &[])?;
     which.check_complete(progress)
 }
 
-/// The filter without what was given up within this time: nobody was asked about that.
-fn older(filter: String, time: Duration) -> String {
-    if filter.split(' ').any(|word| word.starts_with("age>")) {
-        return filter; // it has no new ones
+/// Prompts, and returns the counted dead letters by offset, because a filter can match others by then.
+async fn confirm_purge(admin: &Admin, which: &Which) -> Result<Vec<Chosen>, Failed> {
+    let offsets = which.resolve(admin).await?;
+    let Some(&last) = offsets.last() else { return Ok(Vec::new()) };
+    let newest = which.find(admin, last).await?;
+    let (Of { topic, group }, count) = (&which.of, counted(offsets.len(), "dead letter"));
+    confirm(&format!("permanently delete {count} of group {group} and topic {topic}"), false)?;
+    // A new dead-letter topic reuses the offsets.
+    if which.find(admin, last).await? != newest {
+        return Err(outdated(&format!("dead letter {last} was removed or replaced")));
     }
-    format!("{filter} age>{}ms", time.as_millis()).trim_start().to_owned()
+    Ok(offsets.chunks(OFFSETS_MAX).map(|chunk| Chosen::Offsets(chunk.to_vec())).collect())
 }
 
-/// Says now and then how far it is, until it is finished.
-async fn follow(
-    session: &Session,
-    run: &mut DeadLetterRun,
-    shown: bool,
-    done: &str,
-) -> Result<Progress, Failed> {
-    let mut signals = Signals::new()?;
-    let mut last = Progress::default();
-    let mut next_line = session.clock.monotonic().plus(crate::progress::EVERY);
-    loop {
-        let progress = tokio::select! {
-            progress = run.next() => progress.inspect_err(|_| {
-                if shown && last.done > 0 {
-                    eprintln!("failed: at least {} of {} {done}", last.done, counted(last.matched, "dead letter"));
-                }
-            })?,
-            () = signals.any() => {
-                if shown {
-                    eprintln!("interrupted: at least {} of {} {done}", last.done, counted(last.matched, "dead letter"));
-                }
-                return Err(Failed::Interrupted);
+/// Reports the total progress of consecutive runs on stderr.
+struct Reporter<'a> {
+    session: &'a Session,
+    is_shown: bool,
+    /// `replayed` or `deleted`.
+    verb: &'static str,
+    signals: Signals,
+    next_line: Monotonic,
+    total: Progress,
+}
+
+impl<'a> Reporter<'a> {
+    fn new(session: &'a Session, is_shown: bool, verb: &'static str) -> Result<Self, Failed> {
+        let next_line = session.clock.monotonic().plus(crate::progress::EVERY);
+        Ok(Self { session, is_shown, verb, signals: Signals::new()?, next_line, total: Progress::default() })
+    }
+
+    async fn follow(&mut self, run: &mut DeadLetterRun) -> Result<(), Failed> {
+        let earlier = self.total;
+        while let Some(Progress { matched, done, failed }) = self.step(run.next()).await? {
+            self.total = Progress {
+                matched: earlier.matched + matched,
+                done: earlier.done + done,
+                failed: earlier.failed + failed,
+            };
+            let now = self.session.clock.monotonic();
+            if now >= self.next_line {
+                self.next_line = now.plus(crate::progress::EVERY);
+                self.print("");
             }
-        };
-        let Some(progress) = progress else { return Ok(last) };
-        last = progress;
-        let now = session.clock.monotonic();
-        if shown && now >= next_line {
-            next_line = now.plus(crate::progress::EVERY);
-            eprintln!("{} of {} {done}", last.done, counted(last.matched, "dead letter"));
+        }
+        Ok(())
+    }
+
+    /// Waits for a response. After an error or a signal, reports what has already been done.
+    async fn step<T>(
+        &mut self,
+        response: impl Future<Output = Result<T, flotilla_client::Error>>,
+    ) -> Result<T, Failed> {
+        tokio::select! {
+            result = response => {
+                if result.is_err() && self.total.done > 0 {
+                    self.print("failed: at least ");
+                }
+                Ok(result?)
+            }
+            () = self.signals.any() => {
+                self.print("interrupted: at least ");
+                Err(Failed::Interrupted)
+            }
+        }
+    }
+
+    fn print(&self, prefix: &str) {
+        if self.is_shown {
+            let Progress { matched, done, .. } = self.total;
+            eprintln!("{prefix}{done} of {} {}", counted(matched, "dead letter"), self.verb);
         }
     }
 }
@@ -213,14 +268,6 @@ fn verdict(progress: Progress, done: &str, causes: &[(String, u64)]) -> Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn what_comes_while_a_question_waits_is_not_deleted() {
-        let older = |filter: &str| older(filter.to_owned(), Duration::from_secs(2));
-        assert_eq!(older(""), "age>2000ms");
-        assert_eq!(older("cause=REJECTED age<60000ms"), "cause=REJECTED age<60000ms age>2000ms");
-        assert_eq!(older("age>60000ms"), "age>60000ms");
-    }
 
     #[test]
     fn what_was_left_behind_is_a_failure() {

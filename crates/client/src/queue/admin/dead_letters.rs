@@ -336,6 +336,22 @@ impl Admin {
         })
     }
 
+    /// Returns the stored offsets of all dead letters that match `filter`, in ascending order. Unlike the filter, they do
+    /// not select further dead letters as time passes.
+    pub async fn dead_letter_offsets(&self, group: &str, topic: &str, filter: &str) -> Result<Vec<Offset>> {
+        let mut offsets = Vec::new();
+        let mut request = request(group, topic, filter);
+        loop {
+            let page = self.page(&request).await?;
+            offsets
+                .extend(page.dead_letters.iter().map(|letter| Offset(letter.stored_offset.unsigned_abs())));
+            request.page_token = page.next_page_token;
+            if request.page_token.is_empty() {
+                return Ok(offsets);
+            }
+        }
+    }
+
     async fn page(&self, request: &v1::ListDeadLettersRequest) -> Result<v1::ListDeadLettersResponse> {
         let answer = anywhere(self.inner(), Repeat::Freely, |channel| {
             let request = request.clone();
