@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from apis import Api, done, each_api
@@ -48,9 +49,28 @@ def test_worker_callbacks(node: FakeNode, api: Api, action: str, name: str, coun
     for index in range(count):
         node.enqueue(*(bytes([index, slot]) for slot in range(concurrency)))
     api.run(body)
-    outcome = "RELEASE" if (name, action) == ("handler", "close") else "ACK"
-    assert [node.outcomes(job) for job in returned] == [[outcome]] * count * concurrency
+    assert [node.outcomes(job) for job in returned] == [["ACK"]] * count * concurrency
     assert len(node.values()) == 3 * len(returned)
+
+
+@each_api
+@pytest.mark.parametrize(("raised", "outcome"), [(fc.Reject("bad"), "REJECT"), (ValueError(), "RETRY")])
+def test_a_closed_client_disconnects_after_the_handler_has_ended(
+    node: FakeNode, api: Api, raised: Exception, outcome: str
+) -> None:
+    async def body(client: Any) -> None:
+        async def handler(job: fc.Job) -> None:
+            await done(client.close())
+            raise raised
+
+        transport = client._core.transport
+        with patch.object(transport, "close", wraps=transport.close) as disconnect:
+            await api.run_workers([client.worker("t", group="g", handler=api.callback(handler), shutdown_timeout=3600)])
+        disconnect.assert_awaited_once()
+
+    node.enqueue(b"a")
+    api.run(body)
+    assert node.outcomes(b"a") == [outcome]
 
 
 @each_api

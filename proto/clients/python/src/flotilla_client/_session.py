@@ -92,6 +92,8 @@ class Session(Resource):
         self.transport = Transport(Settings(endpoints, options))
         self.routes = Routes(self.transport)
         self.resources: set[Resource] = set()
+        # The workers that can still settle jobs. A closed client stays connected for them.
+        self.settling: set[Resource] = set()
         self._tasks = Tasks()
         # Never released. Of concurrent calls to `close`, the one that acquires it commits and flushes.
         self._first_closer = threading.Lock()
@@ -135,9 +137,13 @@ class Session(Resource):
         self.closed = True
         self._became_closed.notify()
         _open_sessions().discard(self)
-        await self.mode.run(self._disconnect())
+        await self.disconnect_if_unused(self.mode)
         if failure:
             raise failure
+
+    async def disconnect_if_unused(self, mode: Mode) -> None:
+        if self.closed and not self.settling:
+            await mode.run(self._disconnect())
 
     async def _disconnect(self) -> None:
         await self._tasks.close()

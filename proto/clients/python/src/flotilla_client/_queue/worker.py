@@ -9,7 +9,7 @@ from contextvars import ContextVar
 
 from .. import _check, _runtime
 from .._errors import FlotillaError
-from .._modes import Condition, NotAwaitedError, Signal
+from .._modes import Condition, Mode, NotAwaitedError, Signal
 from .._options import WorkerOptions
 from .._proto.queue_pb2 import SettleRequest
 from .._runtime import log
@@ -76,6 +76,7 @@ class WorkerCore(Resource):
             raise RuntimeError("the worker is already running; set concurrency to run more handlers")
         self.opened, self._runner = True, self._mode.caller()
         self.session.resources.add(self)
+        self.session.settling.add(self)
         tasks: list[asyncio.Task[None]] = []
         with sigterm.handled_by(self._on_sigterm) if self._handles_sigterm else nullcontext():
             try:
@@ -104,7 +105,7 @@ class WorkerCore(Resource):
                 if running := [task for task in tasks if task.cancel()]:
                     await asyncio.wait(running, timeout=_CANCEL_TIMEOUT)
             finally:
-                await self._mode.run(self._dispatcher.close())
+                await self._close_dispatcher(self._mode)
         await self._supervise(lambda: not self._settled)
 
     async def _supervise(self, is_done: Condition) -> None:
@@ -126,7 +127,16 @@ class WorkerCore(Resource):
             await self._mode.until(
                 self._changed, lambda: self.closed or (self._is_closed_by_callback() and self._slots <= self._closers), timeout
             )
-        await self.session.mode.run(self._dispatcher.close())
+            if self._slots & self._closers:
+                return  # A handler is closing the client. `run` settles its job when it returns.
+        await self._close_dispatcher(self.session.mode)
+
+    async def _close_dispatcher(self, mode: Mode) -> None:
+        try:
+            await mode.run(self._dispatcher.close())
+        finally:
+            self.session.settling.discard(self)
+            await self.session.disconnect_if_unused(mode)
 
     def _is_closed_by_callback(self) -> bool:
         """If so, `run` cannot end before `close` returns. This includes a signal handler."""
