@@ -175,7 +175,7 @@ test("every callback can stop, flush and close, and its job is still acknowledge
   }
 });
 
-test("a blocked event loop gets no jobs until it responds", async (t) => {
+test("a blocked event loop keeps its lease, and gets no jobs until it responds", async (t) => {
   const { hrtime } = process;
   let time = hrtime()[0];
   t.mock.method(process, "hrtime", () => [time, 0]);
@@ -187,7 +187,7 @@ test("a blocked event loop gets no jobs until it responds", async (t) => {
     );
     const changed = new Condition();
     const deliveries = ["running", "waiting"].map((id) => ({ topic: "t", deliveryId: Buffer.from(id) }));
-    let [credit, settles] = [0, 0];
+    let [credit, extensions] = [0, 0];
     node.on(receive, (call) => {
       const { request } = call.request;
       if (request.case === "open") {
@@ -197,7 +197,7 @@ test("a blocked event loop gets no jobs until it responds", async (t) => {
         credit += Number(request.value.records) - deliveries.length;
         call.reply({ response: { case: "deliveries", value: { deliveries: deliveries.splice(0) } } });
       } else if (request.case === "settle") {
-        settles++;
+        extensions += request.value.settlements.filter(({ outcome }) => outcome === Outcome.EXTEND).length;
         call.reply({ response: { case: "settled", value: { results: request.value.settlements.map(() => ({})) } } });
       }
       changed.notify();
@@ -213,7 +213,7 @@ test("a blocked event loop gets no jobs until it responds", async (t) => {
     assert(delivered?.kind === "delivered" && new LeaseState(delivered.memory, 0).claim());
     for (const round of [1, 2]) {
       time += 2;
-      await changed.until(() => settles >= round);
+      await changed.until(() => extensions >= round);
     }
     const creditWhileBlocked = credit;
     port1.postMessage({ kind: "pong" });
