@@ -1,7 +1,7 @@
 //! `flotilla node`.
 
 use crate::args::{OutputArgument, node_id};
-use crate::confirm::confirm;
+use crate::confirm::{confirm, outdated};
 use crate::exit::Failed;
 use crate::move_progress::{self, MOVES, MoveOptions};
 use crate::output::{Column, Shape};
@@ -181,6 +181,12 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             moves.progress().warnings.iter().for_each(|warning| warn(warning));
             if !options.dry_run {
                 confirm(&format!("remove {} from the cluster", nodes.names()), yes)?;
+                if !yes {
+                    let current = admin.remove_nodes(&nodes.ids(), true).await?;
+                    if current.progress().warnings != moves.progress().warnings {
+                        return Err(outdated("the number of active nodes changed"));
+                    }
+                }
                 moves = admin.remove_nodes(&nodes.ids(), false).await?;
             }
             printer.one(options.finish(session, &format!("removing {}", nodes.names()), moves).await?)
