@@ -30,7 +30,8 @@ async fn a_stopped_command_commits_only_what_it_has_completed() {
     eviction(fixture).await;
 }
 
-/// The node dies while each reader is blocked on its first record, so no timeout can expire earlier.
+/// The node dies while each reader is blocked on its first record. No timeout can expire earlier, however slow the
+/// start is, because a reader is not idle before it has reached the end of the log.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_reader_mistakes_an_outage_for_the_end_of_the_log() {
     const UNAVAILABLE: (i32, &str) = (7, "large/0 was unavailable");
