@@ -47,11 +47,13 @@ class Nodes:
 
     def flotilla(self, *words: object) -> Any:
         """What the command answers, as JSON."""
+        return json.loads(self.run(*words, "--no-progress", "-o", "json"))
+
+    def run(self, *words: object, stdin: str | None = None) -> str:
+        """The output of a `flotilla` command."""
         endpoints = ",".join(f"127.0.0.1:{self.port + node}" for node in range(3))
-        options = ["--endpoints", endpoints, "--no-progress", "-o", "json"]
-        command = [self.binaries + "/flotilla", *map(str, words), *options]
-        done = subprocess.run(command, env=self.environment, check=True, stdout=subprocess.PIPE, text=True)
-        return json.loads(done.stdout)
+        command = [self.binaries + "/flotilla", *map(str, words), "--endpoints", endpoints]
+        return subprocess.run(command, env=self.environment, input=stdin, check=True, stdout=subprocess.PIPE, text=True).stdout
 
     def produce(self, topic: str, *words: object) -> dict[str, Any]:
         """The report of a load of which no record may be lost."""

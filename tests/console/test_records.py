@@ -23,7 +23,7 @@ def test_find_a_record_by_its_decoded_value(console: Page, cluster: Deployment) 
     while not console.locator("tr.record").count():
         with console.expect_navigation():
             console.get_by_role("link", name="Continue").click()
-    console.get_by_role("row", name="order-1234").get_by_role("link").click()
+    console.get_by_role("row", name="order-1234").get_by_role("link").first.click()
     expect(console.get_by_role("group", name="Value")).to_contain_text(f'"id": "{payment}"')
     assert payment in cluster.cli(console.locator(".command code").inner_text().removeprefix("flotilla "))
     audit(console)
@@ -58,7 +58,7 @@ def test_markup_in_a_record_stays_text(console: Page, cluster: Deployment) -> No
     row = console.locator("[data-key='0@0']")
     expect(row).to_contain_text(f"{MARKUP}U+202E")
     expect(console.locator(INJECTED)).to_have_count(0)
-    row.get_by_role("link").click()
+    row.get_by_role("link").first.click()
     for panel in ["Value", "Metadata", "Headers"]:
         expect(console.locator(f"[data-key={panel}]")).to_contain_text(f"{MARKUP}U+202E")
     audit(console)

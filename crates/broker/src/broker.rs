@@ -32,6 +32,7 @@ use crate::quotas::Quotas;
 use crate::reconcile::Reconciler;
 use crate::repair::Repairer;
 use crate::retention::keep_retention;
+use crate::span_ring::Ring;
 use crate::traffic::TrafficRecorder;
 use crate::transactions::TransactionCoordinator;
 use arc_swap::ArcSwap;
@@ -60,6 +61,8 @@ pub struct Parts {
     pub clock: Arc<dyn Clock>,
     /// Chance.
     pub random: Arc<dyn Random>,
+    /// The recent spans of this node. The sink of the tracer adds them.
+    pub spans: Arc<Ring>,
     /// Blocking work in place, for simulations. A server says `false`.
     pub work_in_place: bool,
     /// Whether clients must authenticate. If not, ACLs do not restrict anonymous clients.
@@ -163,6 +166,7 @@ impl Broker {
             forward,
             clock,
             random,
+            spans,
             work_in_place,
             requires_auth,
             is_exposed,
@@ -247,7 +251,7 @@ impl Broker {
         });
         let repairer = Arc::new(Repairer::new(admin.clone()));
         let browser = Browser::new(reader.clone(), admin.registry.cache.clone());
-        let monitor = Monitor::new(admin.clone(), groups.clone(), queues.clone());
+        let monitor = Monitor::new(admin.clone(), groups.clone(), queues.clone(), spans);
         Self {
             core,
             admin,

@@ -61,6 +61,7 @@ pub mod repair;
 mod retention;
 pub mod routes;
 mod schema_cache;
+pub mod span_ring;
 pub mod tail;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

@@ -10,6 +10,7 @@ pub(crate) mod queues;
 pub(crate) mod rates;
 mod status;
 mod topics;
+pub(crate) mod traces;
 
 pub use crate::groups::status::{Activity, GroupStatus};
 pub use crate::traffic::STEP;
@@ -20,6 +21,7 @@ pub use queues::{LetterCount, LetterCounts};
 pub use rates::{Throughput, Traffic, TrafficPoint};
 pub use status::ClusterStatus;
 pub use topics::{OffsetRange, TopicState, TopicStates};
+pub use traces::{RecentTraces, RecordLocation, SPANS_PER_NODE, TraceList, TraceSpans};
 
 use crate::admin::{self, Admin};
 use crate::core::Core;
@@ -27,6 +29,7 @@ use crate::forward::{Component, Handler, Peers};
 use crate::groups::GroupCoordinator;
 use crate::groups::lag::Times;
 use crate::queue::QueueManager;
+use crate::span_ring::Ring;
 use cache::Cache;
 use parking_lot::Mutex;
 use std::ops::Deref;
@@ -38,12 +41,16 @@ pub(crate) const HANDLERS: &[Handler<Monitor>] = &[
     Handler::of::<rates::GetTraffic>(),
     Handler::of::<lag::GetLagReport>(),
     Handler::of::<queues::GetQueueReport>(),
+    Handler::of::<traces::FindAppend>(),
+    Handler::of::<traces::GetSpans>(),
+    Handler::of::<traces::ListTraces>(),
 ];
 
 pub(crate) struct Monitor {
     admin: Arc<Admin>,
     groups: Arc<GroupCoordinator>,
     queues: Arc<QueueManager>,
+    pub spans: Arc<Ring>,
     status_cache: Cache<ClusterStatus>,
     traffic_cache: Cache<Traffic>,
     topics_cache: Cache<TopicStates>,
@@ -55,11 +62,17 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    pub fn new(admin: Arc<Admin>, groups: Arc<GroupCoordinator>, queues: Arc<QueueManager>) -> Self {
+    pub fn new(
+        admin: Arc<Admin>,
+        groups: Arc<GroupCoordinator>,
+        queues: Arc<QueueManager>,
+        spans: Arc<Ring>,
+    ) -> Self {
         Self {
             admin,
             groups,
             queues,
+            spans,
             status_cache: Cache::new(),
             traffic_cache: Cache::new(),
             topics_cache: Cache::new(),

@@ -24,6 +24,7 @@ pub(crate) static STYLESHEET: Asset = Asset::new(
         include_str!("../assets/css/records.css"),
         include_str!("../assets/css/groups.css"),
         include_str!("../assets/css/queues.css"),
+        include_str!("../assets/css/traces.css"),
     ),
 );
 pub(crate) static SCRIPT: Asset = Asset::new(

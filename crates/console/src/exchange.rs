@@ -105,6 +105,7 @@ impl<T: Transport> Exchange<'_, T> {
             params,
             url: self.url.clone(),
             is_read_only: self.is_read_only(),
+            jaeger_url: self.console.settings.jaeger_url.clone(),
         })
     }
 

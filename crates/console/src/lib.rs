@@ -31,6 +31,8 @@ mod state;
 mod store;
 mod topic_page;
 mod topics;
+mod trace_link;
+mod traces;
 mod transport;
 mod ui;
 mod url;

@@ -18,4 +18,6 @@ pub(crate) struct Request {
     pub url: Url,
     /// Whether actions are refused. Pages then omit the links to them.
     pub is_read_only: bool,
+    /// The URL of the Jaeger UI, without a trailing slash.
+    pub jaeger_url: Option<Arc<str>>,
 }

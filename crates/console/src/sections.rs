@@ -9,8 +9,13 @@ use flotilla_types::Reason;
 use http::{Method, StatusCode};
 
 /// In the order of the navigation.
-static SECTIONS: &[Section] =
-    &[crate::overview::SECTION, crate::topics::SECTION, crate::groups::SECTION, crate::dead_letters::SECTION];
+static SECTIONS: &[Section] = &[
+    crate::overview::SECTION,
+    crate::topics::SECTION,
+    crate::groups::SECTION,
+    crate::dead_letters::SECTION,
+    crate::traces::SECTION,
+];
 
 /// The routes that require no authentication.
 static PUBLIC: &[Route] = &[

@@ -15,7 +15,7 @@ const SESSIONS_MAX: usize = 1024;
 const NOTICES_MAX: usize = 32;
 
 /// The parts of the node's configuration that affect the console.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Settings {
     /// False if authentication is off.
     pub accepts_tokens: bool,
@@ -25,6 +25,8 @@ pub struct Settings {
     pub port: u16,
     /// The time limit of a page or an action.
     pub deadline: Duration,
+    /// The URL of the Jaeger UI, without a trailing slash.
+    pub jaeger_url: Option<Arc<str>>,
 }
 
 /// The console of one node.

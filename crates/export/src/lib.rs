@@ -1,9 +1,10 @@
 //! Records as JSON lines and CSV rows. The CLI and the console write these formats, and `flotilla produce` reads them.
-//! Both also share the syntax of seek targets.
+//! Both also share the syntax of seek and trace targets.
 
 pub mod csv;
 pub mod json;
 pub mod seek;
+pub mod trace_target;
 
 use ::base64::Engine;
 use ::base64::engine::general_purpose::STANDARD;

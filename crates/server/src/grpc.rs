@@ -67,8 +67,6 @@ pub struct Api {
     pub phases: crate::shutdown::Phases,
     /// What is counted.
     pub metrics: crate::metrics::Metrics,
-    /// Recent spans.
-    pub spans: Arc<crate::telemetry::traces::Collected>,
     /// What the spans' service is called.
     pub service_name: Arc<str>,
 }

@@ -6,7 +6,6 @@ pub mod export;
 mod json;
 pub mod log;
 mod rate_limit;
-pub mod ring;
 mod text;
 pub mod traces;
 

@@ -96,6 +96,7 @@ mod readiness;
 mod records;
 mod repair;
 mod schemas;
+mod traces;
 mod transactions;
 
 pub use groups::{AnyGroup, GroupList, GroupType, ListedGroup};

@@ -2,14 +2,13 @@
 
 use super::{Answer, Request, Writer};
 use crate::context::sample_completed;
+use crate::span_ring::PRODUCE;
 use flotilla_types::trace::{
     Begun, CONVERSATION_ID, Carried, Journey, Span, SpanIds, SpanKind, Stage, TraceContext, TraceId,
     TraceState,
 };
 use flotilla_types::{Failure, Monotonic, PartitionId, ShardId, Term, TopicName};
 use std::sync::Arc;
-
-const NAME: &str = "flotilla.v1.Log/Produce";
 
 /// The timestamps and attributes of one batch. Collecting them costs a few clock reads; only
 /// [`Broker::record_produce_span`](crate::Broker::record_produce_span) creates spans.
@@ -117,23 +116,26 @@ impl Writer {
         let begun = begun?;
         self.record_stages(trace, begun, now);
         let base = outcome.ok().map(|answer| answer.base_offset.get());
-        let mut span = Span::new(NAME, SpanKind::Server, begun.place, self.tracer.times(trace.received, now))
-            .with("messaging.system", "flotilla")
-            .with("rpc.system", "grpc")
-            .with("rpc.service", "flotilla.v1.Log")
-            .with("rpc.method", "Produce")
-            .with("messaging.flotilla.node", self.info.id.get())
-            .with("messaging.flotilla.origin", begun.origin.name())
-            .with_some("messaging.destination.name", trace.topic.as_ref().map(ToString::to_string))
-            .with("messaging.destination.partition.id", trace.partition.to_string())
-            .with("messaging.batch.message_count", trace.records)
-            .with_some(CONVERSATION_ID, trace.correlation_id.clone())
-            .with("messaging.flotilla.bytes", trace.bytes)
-            .with_some("messaging.flotilla.offset", base)
-            .with_some("messaging.flotilla.leader_epoch", trace.shard.map(|(_, term)| term.get()))
-            .with_some("messaging.flotilla.producer_id", trace.producer.map(|(id, _)| id))
-            .with_some("messaging.flotilla.sequence", trace.producer.map(|(_, sequence)| sequence))
-            .linked(trace.creation.iter().copied().filter(|other| Some(other.span) != begun.place.parent));
+        let mut span =
+            Span::new(PRODUCE, SpanKind::Server, begun.place, self.tracer.times(trace.received, now))
+                .with("messaging.system", "flotilla")
+                .with("rpc.system", "grpc")
+                .with("rpc.service", "flotilla.v1.Log")
+                .with("rpc.method", "Produce")
+                .with("messaging.flotilla.node", self.info.id.get())
+                .with("messaging.flotilla.origin", begun.origin.name())
+                .with_some("messaging.destination.name", trace.topic.as_ref().map(ToString::to_string))
+                .with("messaging.destination.partition.id", trace.partition.to_string())
+                .with("messaging.batch.message_count", trace.records)
+                .with_some(CONVERSATION_ID, trace.correlation_id.clone())
+                .with("messaging.flotilla.bytes", trace.bytes)
+                .with_some("messaging.flotilla.offset", base)
+                .with_some("messaging.flotilla.leader_epoch", trace.shard.map(|(_, term)| term.get()))
+                .with_some("messaging.flotilla.producer_id", trace.producer.map(|(id, _)| id))
+                .with_some("messaging.flotilla.sequence", trace.producer.map(|(_, sequence)| sequence))
+                .linked(
+                    trace.creation.iter().copied().filter(|other| Some(other.span) != begun.place.parent),
+                );
         if trace.begun.is_none() {
             span = span.linked(trace.carried.context());
         }

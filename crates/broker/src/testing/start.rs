@@ -2,6 +2,7 @@
 
 use crate::broker::{Broker, Parts};
 use crate::core::{NodeInfo, Registration, Serving};
+use crate::span_ring::Ring;
 use crate::{BrokerObserver, Config, Forward};
 use flotilla_machine::controller::NodeSpec;
 use flotilla_raft::{Host, Transport};
@@ -55,6 +56,7 @@ impl Setup {
             forward,
             clock,
             random,
+            spans: Arc::new(Ring::new(8192)),
             work_in_place: true,
             requires_auth: false,
             is_exposed: false,

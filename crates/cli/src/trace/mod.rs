@@ -4,7 +4,6 @@
 
 pub mod draw;
 pub mod find;
-pub mod target;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -17,9 +16,9 @@ use clap::Args;
 use draw::{Canvas, WIDTH, draw};
 use find::{Found, find};
 use flotilla_client::admin::TraceSpan;
+use flotilla_export::trace_target::Target;
 use serde_json::{Value, json};
 use std::io::{BufWriter, IsTerminal, Write};
-use target::Target;
 
 const EXAMPLES: &str = "Nodes keep only their own most recent spans. A collector such as Jaeger also stores client \
 spans, and retains them longer. The default output is a waterfall chart; -o wide, csv and jsonl print one row \

@@ -7,8 +7,8 @@ use crate::group_page::DEAD_LETTERS;
 use crate::record_view::{self, ValueView};
 use crate::request::Request;
 use crate::response::Response;
-use crate::topic_page;
 use crate::ui::{self, Page};
+use crate::{topic_page, trace_link};
 use flotilla_broker::browse::{Converter, Record};
 use flotilla_broker::queue::DeadLetter;
 use flotilla_types::Reason;
@@ -28,6 +28,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         .ok_or_else(|| selection.not_found())?;
     let original = read_original(request, &letter).await;
     let (status, footer) = (cause::badge(&letter), ui::command(&selection.command("show", &[])));
+    let trace = trace_link::button(trace_link::of_letter(request, &letter));
     let render = move |converter: &Converter| {
         let copy = Record { schema_id: letter.schema_id, ..Record::parse(&letter.record, letter.timestamp) };
         let record = if letter.is_copy { Some(&copy) } else { original.as_ref().ok() };
@@ -48,7 +49,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         .crumb("Dead letters", index::PATH)
         .crumb(selection.group.as_str(), &selection.queue_url(DEAD_LETTERS).to_string())
         .status(status)
-        .actions(selection.actions(request));
+        .actions(html! { (trace) (selection.actions(request)) });
     Ok(page.into())
 }
 

@@ -9,6 +9,7 @@ use crate::record_view;
 use crate::request::Request;
 use crate::response::Response;
 use crate::topic_page::{self, TOPIC};
+use crate::trace_link;
 use crate::ui::{self, Column, Page};
 use flotilla_broker::AnyGroup;
 use flotilla_broker::monitor::LetterCounts;
@@ -19,7 +20,7 @@ use std::collections::BTreeMap;
 
 /// The stored offset at which the page starts.
 const FROM: &str = "from";
-const COLUMNS: [Column; 7] = [
+const COLUMNS: [Column; 8] = [
     Column::number("Letter"),
     Column::text("Cause"),
     Column::text("Reason"),
@@ -27,6 +28,7 @@ const COLUMNS: [Column; 7] = [
     Column::number("Attempts"),
     Column::number("Partition, offset"),
     Column::number("Dead-lettered"),
+    Column::number("Trace"),
 ];
 
 /// A group's source topics, each with the number of dead letters in its dead-letter topic.
@@ -137,7 +139,7 @@ fn panel(request: &Request, selection: &Selection, from: Offset, page: &LetterPa
         return ui::panel("Dead letters", body).footer(footer).render();
     };
     let now = request.clock.wall();
-    let rows = html! { @for letter in &page.letters { (row(selection, letter, now)) } };
+    let rows = html! { @for letter in &page.letters { (row(request, selection, letter, now)) } };
     ui::panel("Dead letters", ui::table("Dead letters", &COLUMNS, rows))
         .note(format!("{} in {}, oldest first", ui::number(page.total), first.stored_in.0))
         .actions(selection.actions(request))
@@ -145,7 +147,7 @@ fn panel(request: &Request, selection: &Selection, from: Offset, page: &LetterPa
         .render()
 }
 
-fn row(selection: &Selection, letter: &DeadLetter, now: TimestampMs) -> Markup {
+fn row(request: &Request, selection: &Selection, letter: &DeadLetter, now: TimestampMs) -> Markup {
     let (offset, key) = (letter.stored_offset.get(), record::find_key(&letter.record).ok().flatten());
     html! {
         tr.record data-key=(offset) {
@@ -158,6 +160,7 @@ fn row(selection: &Selection, letter: &DeadLetter, now: TimestampMs) -> Markup {
             td.number { (letter.attempts) }
             td.number.muted { (letter.partition.get()) ", " (letter.offset.get()) }
             td.number.muted { (group_page::interval(letter.at, now)) " ago" }
+            (trace_link::cell(trace_link::of_letter(request, letter), !letter.trace_id.is_empty()))
         }
     }
 }

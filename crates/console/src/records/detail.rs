@@ -5,10 +5,10 @@ use crate::record_view::{self, ValueView};
 use crate::request::Request;
 use crate::response::Response;
 use crate::topic_page::{self, LIST, PRODUCE, RECORDS, TOPIC};
+use crate::trace_link;
 use crate::ui::{self, Page, Tone};
 use flotilla_broker::browse::{Converter, Record, RecordState};
-use flotilla_types::trace::TRACEPARENT;
-use flotilla_types::{Offset, Operation, PartitionId, Reason, TopicName, TraceContext, shell};
+use flotilla_types::{Offset, Operation, PartitionId, Reason, TopicName, shell};
 use maud::{Markup, html};
 
 pub(crate) const VALUE_PATH: &str = "/console/topics/record/value";
@@ -56,6 +56,7 @@ async fn load(request: &Request) -> Result<(TopicName, Record, RecordState), Err
 fn actions(request: &Request, topic: &TopicName, record: &Record) -> Markup {
     let url = |path: &'static str| topic_page::record_url(path, topic, record.partition, record.offset);
     html! {
+        (trace_link::button(trace_link::is_allowed(request).then(|| trace_link::of_record(topic, record))))
         a.button href=(url(RECORDS)) { "Browse from here" }
         @if record.value.is_some() { a.button href=(url(VALUE_PATH)) download { "Download value" } }
         @if !record.is_malformed && topic_page::may(request, Operation::Write, topic) {
@@ -86,15 +87,13 @@ fn metadata(record: &Record) -> Markup {
         ("Deliver at", record.deliver_at),
         ("Expires at", record.expire_at),
     ];
-    let traceparent = record.headers.iter().rfind(|header| header.key == TRACEPARENT);
-    let trace = traceparent.and_then(|header| TraceContext::parse(&header.value));
     ui::properties(html! {
         (ui::property("Key", record_view::field(record.key.as_deref())))
         @if let Some(id) = &record.message_id { (ui::property("Message ID", record_view::field(Some(id.as_bytes())))) }
         @for (name, time) in times {
             @if let Some(time) = time { (ui::property(name, html! { (record_view::time(time)) " UTC" })) }
         }
-        @if let Some(context) = trace {
+        @if let Some(context) = trace_link::context(record) {
             (ui::property("Trace ID", html! {
                 span.record-field { (context.trace.to_string()) }
                 @if !context.sampled { " " (ui::tag("not sampled")) }

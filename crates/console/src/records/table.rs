@@ -3,19 +3,20 @@
 use crate::error::Error;
 use crate::request::Request;
 use crate::ui::{self, Column};
-use crate::{record_view, topic_page};
+use crate::{record_view, topic_page, trace_link};
 use flotilla_broker::browse::{Converter, Record, SCAN_MAX_BYTES};
 use flotilla_types::TopicName;
 use flotilla_types::format::size;
 use maud::{Markup, html};
 
-pub(super) const COLUMNS: [Column; 6] = [
+pub(super) const COLUMNS: [Column; 7] = [
     Column::number("Offset"),
     Column::number("Partition"),
     Column::text("Appended (UTC)"),
     Column::text("Key"),
     Column::text("Value"),
     Column::number("Size"),
+    Column::number("Trace"),
 ];
 
 /// Decodes the values on the pool.
@@ -24,7 +25,7 @@ pub(super) async fn rows(
     topic: &TopicName,
     records: Vec<Record>,
 ) -> Result<Markup, Error> {
-    let name = topic.clone();
+    let (name, links_traces) = (topic.clone(), trace_link::is_allowed(request));
     let render = move |converter: &Converter| {
         // A value can be much larger as JSON.
         let mut decoded_bytes = 0;
@@ -32,7 +33,7 @@ pub(super) async fn rows(
             let decoded = if decoded_bytes < SCAN_MAX_BYTES { converter.decode(record) } else { None };
             let json = decoded.and_then(Result::ok).map(|decoded| decoded.json);
             decoded_bytes += json.as_ref().map_or(0, String::len);
-            row(&name, record, json.as_deref())
+            row(&name, record, json.as_deref(), links_traces)
         });
         html! { @for row in rows { (row) } }
     };
@@ -43,9 +44,10 @@ pub(super) fn render(rows: Markup) -> Markup {
     ui::table("Records", &COLUMNS, rows)
 }
 
-fn row(topic: &TopicName, record: &Record, json: Option<&str>) -> Markup {
+fn row(topic: &TopicName, record: &Record, json: Option<&str>, links_traces: bool) -> Markup {
     let url = topic_page::record_url(topic_page::RECORD, topic, record.partition, record.offset);
     let (partition, offset) = (record.partition.get(), record.offset.get());
+    let is_sampled = trace_link::context(record).is_some_and(|context| context.sampled);
     html! {
         tr.record data-key={ (partition) "@" (offset) } {
             th.number scope="row" { a href=(url) { (offset) } }
@@ -56,6 +58,7 @@ fn row(topic: &TopicName, record: &Record, json: Option<&str>) -> Markup {
             td.number.muted {
                 @if let Some(value) = &record.value { (size(value.len() as u64)) } @else { (ui::missing()) }
             }
+            (trace_link::cell(links_traces.then(|| trace_link::of_record(topic, record)), is_sampled))
         }
     }
 }

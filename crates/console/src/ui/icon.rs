@@ -8,6 +8,7 @@ pub(crate) enum Icon {
     Topics,
     Groups,
     DeadLetters,
+    Traces,
     Search,
     Neutral,
     Info,
@@ -37,6 +38,7 @@ impl Icon {
                 "M3.7 5.3a2.3 2.3 0 1 0 4.6 0 2.3 2.3 0 1 0-4.6 0M1.5 13c1-4 8-4 9 0M11 3.2a2.3 2.3 0 0 1 0 4.2M12.3 10.3q1.8.8 2.2 2.7"
             }
             Self::DeadLetters => "M14 7.5V3H2v9h6M2 3.5l6 4.5 6-4.5M10.5 10l3.5 3.5M14 10l-3.5 3.5",
+            Self::Traces => "M2 3h12M4 6.3h5M6.5 9.7h5M10 13h4",
             Self::Search => "M2.5 7a4.5 4.5 0 1 0 9 0 4.5 4.5 0 1 0-9 0M10.3 10.3L14 14",
             Self::Neutral => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M5.5 8h5",
             Self::Info => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M8 7.8v3M8 5.2v.1",

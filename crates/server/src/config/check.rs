@@ -197,6 +197,10 @@ impl Config {
             .check()
             .and(traces.batching.check())
             .map_err(|error| invalid_in("telemetry.traces", error))?;
+        if let Err(why) = traces.jaeger_base() {
+            let value = format!("{:?}, which {why}", flotilla_http_client::mask_url(&traces.jaeger_url));
+            return Err(invalid(&key("jaeger_url"), value, "a URL such as \"http://127.0.0.1:16686\""));
+        }
         if !(0.0..=1.0).contains(&traces.sample_ratio) {
             return Err(invalid(&key("sample_ratio"), traces.sample_ratio, "0 to 1"));
         }

@@ -1,5 +1,6 @@
 //! The `[telemetry]` table, and the standard `OTEL_…` variables that supply its defaults.
 
+use flotilla_http_client::Url;
 use flotilla_otlp::{Batching, Signal, Variables};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -57,6 +58,8 @@ pub struct Traces {
     pub slow: Duration,
     /// Newest spans kept in memory for `flotilla trace`. Default 8192, some 8 MiB; 0 keeps none.
     pub ring_spans: u32,
+    /// The URL at which browsers reach the Jaeger UI, for links from the console. Default empty: no links.
+    pub jaeger_url: String,
     /// The export queue and its batches.
     #[serde(flatten)]
     pub batching: Batching,
@@ -71,6 +74,7 @@ impl Default for Traces {
             max_spans_per_second: 2000,
             slow: Duration::from_secs(1),
             ring_spans: 8192,
+            jaeger_url: String::new(),
             batching: Batching::default(),
         }
     }
@@ -83,6 +87,15 @@ impl Default for MetricsExport {
 }
 
 impl Traces {
+    /// `jaeger_url` without a trailing slash, or the reason why it is invalid.
+    pub fn jaeger_base(&self) -> Result<Option<&str>, &'static str> {
+        match self.jaeger_url.as_str() {
+            "" => Ok(None),
+            url if url.contains(['?', '#']) => Err("has a query or a fragment"),
+            url => Url::parse(url).map(|_| Some(url.trim_end_matches('/'))),
+        }
+    }
+
     /// What this node's spans and metrics are told apart by.
     pub fn service_name(&self, node: u32) -> String {
         if self.service_name.is_empty() { format!("flotilla-node-{node}") } else { self.service_name.clone() }

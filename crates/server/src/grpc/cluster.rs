@@ -219,7 +219,7 @@ impl Cluster for Api {
     ) -> Result<Response<v1::GetTraceResponse>, Status> {
         let context = self.calls.context(&request);
         self.calls.checked("GetTrace", &context, self.broker.permit_cluster(&context))?;
-        let ring = self.spans.ring();
+        let ring = self.broker.span_ring();
         let trace = self.calls.checked("GetTrace", &context, spans::find(ring, request.get_ref()))?;
         Ok(Response::new(spans::kept(ring, trace, self.broker.node().get(), &self.service_name)))
     }

@@ -1,7 +1,7 @@
 //! Calls and their traces: contexts from metadata, SERVER spans, and what is kept of a trace, on the wire.
 
-use crate::telemetry::ring::{Position, Ring};
 use flotilla_broker::Traced;
+use flotilla_broker::span_ring::{Position, Ring, value_text};
 use flotilla_proto::convert::Invalid;
 use flotilla_proto::v1;
 use flotilla_types::trace::{
@@ -149,11 +149,7 @@ fn span_to_wire(span: &Span, service: &str) -> v1::TraceSpan {
 fn attributes(attributes: &[(&'static str, Value)]) -> Vec<v1::trace_span::Attribute> {
     let attribute = |(key, value): &(&'static str, Value)| v1::trace_span::Attribute {
         key: (*key).to_owned(),
-        value: match value {
-            Value::Text(text) => text.clone().into_owned(),
-            Value::Number(number) => number.to_string(),
-            Value::Flag(flag) => flag.to_string(),
-        },
+        value: value_text(value),
     };
     attributes.iter().map(attribute).collect()
 }

@@ -109,7 +109,6 @@ pub(super) async fn serve_clients(
         limits: Arc::new(config.limits.clone()),
         phases: phases.clone(),
         metrics: metrics.clone(),
-        spans: Arc::clone(&context.spans),
         service_name: config.telemetry.traces.service_name(config.node_id.get()).into(),
     };
     let routes = grpc::routes(api, authenticator, health.clone()).map_err(StartError::system)?;
@@ -185,6 +184,7 @@ fn create_console(context: &Context, broker: &Arc<Broker>, address: SocketAddr) 
         allows_anonymous_actions: is_local,
         port: address.port(),
         deadline: config.limits.deadline,
+        jaeger_url: config.telemetry.traces.jaeger_base().ok().flatten().map(Arc::from),
     };
     Console::new(Arc::clone(broker), Arc::clone(&context.clock), settings)
 }

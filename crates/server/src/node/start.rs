@@ -183,6 +183,7 @@ async fn start_broker(
         forward: Arc::clone(transport) as Arc<dyn flotilla_broker::Forward>,
         clock: Arc::clone(&context.clock),
         random: Arc::clone(&context.random),
+        spans: Arc::clone(context.spans.ring()),
         work_in_place: false,
         requires_auth: context.config.auth.mode == AuthMode::Required,
         is_exposed,

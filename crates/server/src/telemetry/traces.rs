@@ -6,7 +6,7 @@
 use crate::config::Traces;
 use crate::metrics::{Metrics, TraceDropLabel, TraceLabels};
 use crate::telemetry::conventions;
-use crate::telemetry::ring::Ring;
+use flotilla_broker::span_ring::Ring;
 use flotilla_otlp::{Outgoing, Queue};
 use flotilla_types::trace::{Origin, Span, SpanSink, Tracer};
 use flotilla_types::{Clock, Random};
@@ -22,7 +22,7 @@ const TRACE_SPANS: u64 = 12;
 #[derive(Debug)]
 pub struct Collected {
     settings: Traces,
-    ring: Ring,
+    ring: Arc<Ring>,
     queue: Option<Queue>,
     rate: Rate,
     metrics: Metrics,
@@ -35,7 +35,7 @@ impl Collected {
         let made = || flotilla_otlp::spans::queue(settings.batching, Arc::new(metrics.clone()));
         let (queue, spans) = exports.then(made).unzip();
         let rate = Rate { clock, max: u64::from(settings.max_spans_per_second), window: AtomicU64::new(0) };
-        let ring = Ring::new(settings.ring_spans as usize);
+        let ring = Arc::new(Ring::new(settings.ring_spans as usize));
         (Arc::new(Self { settings: settings.clone(), ring, queue, rate, metrics }), spans)
     }
 
@@ -48,7 +48,7 @@ impl Collected {
     }
 
     /// Recent spans.
-    pub fn ring(&self) -> &Ring {
+    pub fn ring(&self) -> &Arc<Ring> {
         &self.ring
     }
 }

@@ -31,6 +31,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.schemas();
     samples.relay();
     samples.monitor();
+    samples.traces();
     samples.browse();
     samples.failure();
     assert_covers_all_requests(&samples.covered);
@@ -496,6 +497,23 @@ impl Samples {
         self.add("LagReport", GetLagReport { shards: of([1, 1024]) }, report);
         let report = json!({"partitions": 2, "sources": [["q", "t", "t.q.dlq"]], "letters": {"t.q.dlq": 3}});
         self.add("QueueReport", GetQueueReport { group: of("q") }, report);
+    }
+
+    fn traces(&mut self) {
+        use crate::monitor::traces::{FindAppend, GetSpans, ListTraces};
+        let (trace, id) = ("ab".repeat(16), "cd".repeat(8));
+        let record = json!({"topic": "t", "partition": 1, "offset": 4});
+        self.add("FindAppend", FindAppend { record: of(&record) }, json!([5, trace]));
+        let report = json!({
+            "spans": [], "unrelated": 1, "truncated": 2, "batches": [trace], "evicted_before": 3, "is_disabled": false,
+        });
+        self.add("Spans", GetSpans { traces: of([&trace]), record: of(record) }, report);
+        let span = json!({
+            "trace": trace, "span": id, "parent": id, "name": "n", "kind": "Server", "service": "node 1", "start": 5,
+            "end": 7, "attributes": [["k", "v"]], "events": [{"name": "e", "time": 6, "attributes": []}],
+            "links": [[trace, id]], "failed": true, "status_message": "m",
+        });
+        self.add("Traces", ListTraces { list: of("Failed") }, [span]);
     }
 
     fn browse(&mut self) {

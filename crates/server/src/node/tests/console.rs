@@ -15,3 +15,5 @@ mod rows;
 mod sessions;
 mod site;
 mod topics;
+mod trace_data;
+mod traces;

@@ -6,6 +6,7 @@ mod public;
 mod queues;
 mod records;
 mod topics;
+mod traces;
 
 use super::browser::encode;
 use super::site::Site;
@@ -18,6 +19,7 @@ pub(super) const SECTIONS: &[Section] = &[
     topics::SECTION,
     groups::SECTION,
     queues::SECTION,
+    traces::SECTION,
 ];
 
 /// Text that would end an attribute and start an element if it were not escaped.

@@ -1,10 +1,13 @@
-//! The newest spans of this node, for `GetTrace`.
+//! The newest spans of this node, for `GetTrace` and the console.
 
 use flotilla_types::TimestampMs;
 use flotilla_types::trace::{Span, TraceId, Value};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
+
+/// The name of the span that covers a produce request on the leader.
+pub const PRODUCE: &str = "flotilla.v1.Log/Produce";
 
 /// A bounded queue of spans: the oldest goes when one more comes.
 #[derive(Debug)]
@@ -44,12 +47,26 @@ impl Ring {
 
     /// All spans of a trace that are here, by their starts.
     pub fn trace(&self, trace: TraceId) -> Vec<Arc<Span>> {
+        self.select(|span| span.context.trace == trace)
+    }
+
+    /// The matching spans, ordered by start time. `matches` runs under the lock, so it must be cheap.
+    pub(crate) fn select(&self, matches: impl Fn(&Span) -> bool) -> Vec<Arc<Span>> {
         let kept = self.kept.lock();
         let mut found: Vec<_> =
-            kept.iter().map(|(_, span)| span).filter(|span| span.context.trace == trace).cloned().collect();
+            kept.iter().map(|(_, span)| span).filter(|span| matches(span)).cloned().collect();
         drop(kept);
         found.sort_by_key(|span| (span.start, std::cmp::Reverse(span.end)));
         found
+    }
+
+    /// The last `count` spans that were recorded.
+    pub(crate) fn latest(&self, count: usize) -> Vec<Arc<Span>> {
+        self.kept.lock().iter().rev().take(count).map(|(_, span)| Arc::clone(span)).collect()
+    }
+
+    pub(crate) fn is_disabled(&self) -> bool {
+        self.max == 0
     }
 
     /// The trace of the request that appended a record, newest first.
@@ -76,8 +93,17 @@ impl Ring {
     }
 }
 
+/// An attribute's value as it is displayed.
+pub fn value_text(value: &Value) -> String {
+    match value {
+        Value::Text(text) => text.clone().into_owned(),
+        Value::Number(number) => number.to_string(),
+        Value::Flag(flag) => flag.to_string(),
+    }
+}
+
 fn appended(span: &Span, at: Position<'_>) -> bool {
-    if span.name != "flotilla.v1.Log/Produce" || span.is_error() {
+    if span.name != PRODUCE || span.is_error() {
         return false;
     }
     let number = |key| match span.attribute(key) {

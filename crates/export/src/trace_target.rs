@@ -13,6 +13,15 @@ pub enum Target {
     Record(RecordPosition),
 }
 
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Trace(trace) => write!(f, "{trace}"),
+            Self::Record(position) => write!(f, "{position}"),
+        }
+    }
+}
+
 /// Where a record is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordPosition {

@@ -1,0 +1,42 @@
+//! The spans that the nodes retain. Like `GetTrace`, these calls require permission to describe the cluster.
+
+use crate::access::Denied;
+use crate::broker::Broker;
+use crate::context::Context;
+use crate::monitor::{MissingNodes, RecentTraces, RecordLocation, TraceList, TraceSpans};
+use crate::span_ring::Ring;
+use flotilla_types::trace::TraceId;
+
+impl Broker {
+    /// The spans of this node. The caller must check [`Broker::permit_cluster`] before it reveals them.
+    pub fn span_ring(&self) -> &Ring {
+        &self.monitor.spans
+    }
+
+    /// The trace of the request that appended a record, if a node retains it.
+    pub async fn find_append(
+        &self,
+        context: &Context,
+        record: &RecordLocation,
+    ) -> Result<(Option<TraceId>, MissingNodes), Denied> {
+        self.permit_cluster(context)?;
+        Ok(self.monitor.find_append(record).await)
+    }
+
+    /// The spans of `traces` on all nodes. With `record`, omits the deliveries and settlements of its topic's other records.
+    pub async fn trace_spans(
+        &self,
+        context: &Context,
+        traces: &[TraceId],
+        record: Option<&RecordLocation>,
+    ) -> Result<TraceSpans, Denied> {
+        self.permit_cluster(context)?;
+        Ok(self.monitor.trace_spans(traces, record).await)
+    }
+
+    /// Up to 100 traces from all nodes.
+    pub async fn recent_traces(&self, context: &Context, list: TraceList) -> Result<RecentTraces, Denied> {
+        self.permit_cluster(context)?;
+        Ok(self.monitor.recent_traces(list).await)
+    }
+}
