@@ -53,7 +53,7 @@ pub(super) fn panel(request: &Request, tree: &Tree<'_>, command: Markup) -> Resu
     if has_gaps {
         let link = |value: &str| request.url.clone().with(AXIS, value).to_string();
         let links = [("Compressed", link("compressed"), !is_linear), ("Linear", link("linear"), is_linear)];
-        let note = if is_linear { "" } else { "Shaded periods are idle and not to scale" };
+        let note = if is_linear { "" } else { "Shaded periods are not to scale" };
         panel = panel.note(note).actions(ui::segments("Time axis", &links));
     }
     Ok(panel.render())
