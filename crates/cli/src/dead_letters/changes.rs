@@ -12,7 +12,7 @@ use clap::Args;
 use flotilla_client::Admin;
 use flotilla_client::queue::admin::{Chosen, DeadLetter, DeadLetterRun, Progress, ReplayTo};
 use flotilla_types::plural::counted;
-use flotilla_types::{Monotonic, Offset, Rate};
+use flotilla_types::{Monotonic, Offset, Rate, Reason};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -162,7 +162,8 @@ pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Resu
     let mut progress = admin.purge_dead_letters(group, topic, &chosen, true).await?.finish().await?;
     which.check_matched(&admin, progress).await?;
     if !which.dry_run && progress.matched > 0 {
-        let selections = if arguments.yes { vec![chosen] } else { confirm_purge(&admin, which).await? };
+        let selections =
+            if arguments.yes { vec![chosen] } else { confirm_purge(&admin, which, progress.matched).await? };
         let mut reporter = Reporter::new(session, tells_more(session, printer.format), "deleted")?;
         for chosen in &selections {
             let start = admin.purge_dead_letters(group, topic, chosen, false);
@@ -177,12 +178,27 @@ pub(super) async fn purge(session: &Session, arguments: &PurgeArguments) -> Resu
 }
 
 /// Prompts, and returns the counted dead letters by offset, because a filter can match others by then.
-async fn confirm_purge(admin: &Admin, which: &Which) -> Result<Vec<Chosen>, Failed> {
-    let offsets = which.resolve(admin).await?;
+async fn confirm_purge(admin: &Admin, which: &Which, matched: u64) -> Result<Vec<Chosen>, Failed> {
+    let Of { topic, group } = &which.of;
+    let prompt = |count: u64| {
+        let letters = counted(count, "dead letter");
+        confirm(&format!("permanently delete {letters} of group {group} and topic {topic}"), false)
+    };
+    let offsets = match which.resolve(admin).await {
+        // Without `read` on the group, only the counts can be compared.
+        Err(Failed::Cluster(error)) if error.reason() == Some(Reason::PermissionDenied) => {
+            prompt(matched)?;
+            let recount = admin.purge_dead_letters(group, topic, &which.chosen(), true).await?;
+            if recount.finish().await?.matched != matched {
+                return Err(outdated("the number of matching dead letters changed"));
+            }
+            return Ok(vec![which.chosen()]);
+        }
+        result => result?,
+    };
     let Some(&last) = offsets.last() else { return Ok(Vec::new()) };
     let newest = which.find(admin, last).await?;
-    let (Of { topic, group }, count) = (&which.of, counted(offsets.len(), "dead letter"));
-    confirm(&format!("permanently delete {count} of group {group} and topic {topic}"), false)?;
+    prompt(offsets.len() as u64)?;
     // A new dead-letter topic reuses the offsets.
     if which.find(admin, last).await? != newest {
         return Err(outdated(&format!("dead letter {last} was removed or replaced")));
