@@ -69,7 +69,8 @@ impl Monitor {
             return None;
         }
         let topics: BTreeSet<TopicName> = report.sources.into_iter().map(|(_, topic, _)| topic).collect();
-        let (partitions, _) = self.queues.stats_within(group, Some(&topics), NODE_TIMEOUT).await.ok()?;
+        let (partitions, _) =
+            self.queues.stats_within(group, Some(&topics), Some(NODE_TIMEOUT)).await.ok()?;
         self.queues.describe_partitions(context, group, partitions).await.ok()?
     }
 

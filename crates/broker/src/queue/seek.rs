@@ -73,7 +73,8 @@ impl QueueManager {
     ) -> Result<Option<Vec<PartitionStats>>, Error> {
         check_group(&seek.group)?;
         if seek.validate_only {
-            let (partitions, _) = self.stats_within(&seek.group, None, self.groups.report_timeout()).await?;
+            let (partitions, _) =
+                self.stats_within(&seek.group, None, Some(self.groups.report_timeout())).await?;
             if !partitions.is_empty() {
                 return Ok(Some(partitions));
             }

@@ -126,15 +126,15 @@ impl QueueManager {
             self.topic_route(topic)?;
         }
         let topics = topic.map(|topic| BTreeSet::from([topic.clone()]));
-        self.stats_within(group, topics.as_ref(), self.peers().timeout).await
+        self.stats_within(group, topics.as_ref(), None).await
     }
 
-    /// Like `collect_stats`, for several topics and with a timeout for each remote leader.
+    /// Like `collect_stats`, for several topics. With a `timeout` for each remote leader, it also skips offline ones.
     pub(crate) async fn stats_within(
         &self,
         group: &GroupId,
         topics: Option<&BTreeSet<TopicName>>,
-        timeout: Duration,
+        timeout: Option<Duration>,
     ) -> Result<(Vec<PartitionStats>, bool), Error> {
         let routes = self.serving_routes()?;
         let wanted =
@@ -142,11 +142,14 @@ impl QueueManager {
         let wanted: Vec<_> = wanted.collect();
         let mut by_node: BTreeMap<NodeId, Vec<ShardId>> = BTreeMap::new();
         for (_, _, placed) in &wanted {
-            if let Some(node) = self.who_leads(placed) {
+            if let Some(node) = self.who_leads(placed)
+                && (timeout.is_none() || self.is_online(node))
+            {
                 by_node.entry(node).or_default().push(placed.shard);
             }
         }
         let mut summaries: BTreeMap<ShardId, Result<QueueSummary, Failure>> = BTreeMap::new();
+        let timeout = timeout.unwrap_or(self.peers().timeout);
         let calls = by_node.iter().flat_map(|(node, shards)| {
             shards.chunks(ASKED_AT_ONCE).map(move |shards| async move {
                 let request = GetStats { group: group.clone(), shards: shards.to_vec() };
