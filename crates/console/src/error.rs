@@ -36,6 +36,14 @@ impl Error {
         Self { status, failure: Box::new(failure), remedy: None }
     }
 
+    /// The error of a call that changes nothing, and whose outcome is therefore never in doubt.
+    pub(crate) fn of_read(error: &impl Describe) -> Self {
+        let mut failure = error.describe();
+        failure.outcome_unknown = false;
+        failure.message = failure.message.replacen("outcome unknown: ", "", 1);
+        Self::of(failure)
+    }
+
     /// An error that the console detects itself.
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self::of(Failure::new(reason, message))
@@ -94,5 +102,19 @@ impl Render for Error {
 impl<E: Describe> From<E> for Error {
     fn from(error: E) -> Self {
         Self::of(error.describe())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flotilla_broker::forward;
+
+    #[test]
+    fn only_a_change_has_an_unknown_outcome() {
+        let timeout = forward::Error::OutcomeUnknown("no response".to_owned());
+        let read = Error::of_read(&timeout);
+        assert_eq!((read.title(), read.failure.message.as_str()), ("Temporarily unavailable", "no response"));
+        assert_eq!(Error::from(timeout).title(), "Outcome unknown");
     }
 }

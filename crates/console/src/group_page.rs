@@ -36,7 +36,7 @@ const TOPICS_SHOWN: usize = 3;
 const ACTIONS: [(&str, &str, Operation); 3] = [
     ("Seek", SEEK, Operation::Alter),
     ("Pause delivery", PAUSE, Operation::Alter),
-    ("Delete", DELETE, Operation::Delete),
+    ("Delete group", DELETE, Operation::Delete),
 ];
 
 pub(crate) fn url(path: &'static str, group: &GroupId) -> Url {
@@ -72,7 +72,7 @@ pub(crate) async fn with_timeout<T>(
         let message = format!("the group's coordinator or a partition leader did not respond within {limit}");
         return Err(Error::new(Reason::LeaderNotAvailable, message));
     };
-    Ok(result?)
+    result.map_err(|error| Error::of_read(&error))
 }
 
 pub(crate) fn state(activity: Activity, is_queue: bool) -> (Tone, &'static str) {

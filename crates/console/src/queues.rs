@@ -24,8 +24,10 @@ pub(crate) async fn body(request: &Request, group: &QueueGroup) -> Result<Markup
         group.partitions.iter().filter_map(|stats| stats.summary.as_ref().ok()).collect();
     let is_partial = known.len() < group.partitions.len();
     let content = html! {
-        @if is_partial || counts.is_partial {
+        @if is_partial {
             (partial::incomplete(&counts.missing, "The counts omit the partitions that were not reported."))
+        } @else if counts.is_partial {
+            (partial::incomplete(&counts.missing, "Only the number of dead letters may be incomplete."))
         }
         (warnings(group, &known))
         (ui::stats(html! { (figures(group, &known, is_partial)) (dead_letters(request, &group.group, &counts)) }))

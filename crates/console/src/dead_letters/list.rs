@@ -20,13 +20,14 @@ use std::collections::BTreeMap;
 
 /// The stored offset at which the page starts.
 const FROM: &str = "from";
-const COLUMNS: [Column; 8] = [
+const COLUMNS: [Column; 9] = [
     Column::number("Letter"),
     Column::text("Cause"),
     Column::text("Reason"),
     Column::text("Key"),
     Column::number("Attempts"),
-    Column::number("Partition, offset"),
+    Column::number("Partition"),
+    Column::number("Offset"),
     Column::number("Dead-lettered"),
     Column::number("Trace"),
 ];
@@ -158,7 +159,8 @@ fn row(request: &Request, selection: &Selection, letter: &DeadLetter, now: Times
             }
             td.record-key { @if letter.is_copy { (record_view::preview(key)) } @else { (ui::tag("no copy")) } }
             td.number { (letter.attempts) }
-            td.number.muted { (letter.partition.get()) ", " (letter.offset.get()) }
+            td.number.muted { (letter.partition.get()) }
+            td.number.muted { (letter.offset.get()) }
             td.number.muted { (group_page::interval(letter.at, now)) " ago" }
             (trace_link::cell(trace_link::of_letter(request, letter), !letter.trace_id.is_empty()))
         }

@@ -142,7 +142,7 @@ impl Selection {
                 format!("the leader of {topic}/0 or of its dead-letter topic did not respond within {limit}");
             return Err(Error::new(Reason::LeaderNotAvailable, message));
         };
-        Ok(result?)
+        result.map_err(|error| Error::of_read(&error))
     }
 
     pub fn not_found(&self) -> Error {

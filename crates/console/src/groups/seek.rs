@@ -154,7 +154,9 @@ impl Seek {
     async fn validate(&self, request: &Request, to: SeekTo) -> Result<Seeked, Error> {
         let partitions = self.selected(request)?;
         let seek = groups::Seek { group: self.group.clone(), partitions, to, validate_only: true };
-        Ok(Box::pin(request.broker.seek_group(&request.context, seek)).await?)
+        Box::pin(request.broker.seek_group(&request.context, seek))
+            .await
+            .map_err(|error| Error::of_read(&error))
     }
 
     fn target(&self, request: &Request) -> Result<Target, Error> {

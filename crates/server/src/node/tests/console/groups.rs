@@ -9,7 +9,7 @@ use flotilla_broker::groups::{
 };
 use flotilla_broker::produce::NewRecord;
 use flotilla_broker::queue::{Outcome, Policy, Pull, Settlement, Side, UpdateQueue};
-use flotilla_broker::testing::create;
+use flotilla_broker::testing::{create, offset_commit};
 use flotilla_types::{GroupId, MemberId, Offset, PartitionId};
 use std::time::Duration;
 
@@ -66,12 +66,8 @@ async fn append(site: &Site, partition: u32) {
 /// The metadata is the group's name.
 async fn commit(site: &Site, group: &str, offsets: [i64; 2]) {
     let offsets = (0..).zip(offsets).map(|(partition, offset)| OffsetCommit {
-        topic: "orders".to_owned(),
-        partition,
-        offset,
-        leader_epoch: None,
         metadata: group.to_owned(),
-        topic_id: None,
+        ..offset_commit("orders", partition, offset)
     });
     let request = CommitOffsets {
         group: id(group),
@@ -150,8 +146,7 @@ async fn tables_are_searched_filtered_and_sorted() {
         ("groups/explain?group=billing", "", "Nothing blocks this group"),
         ("groups/explain?group=workers", "NO_MEMBERS", "the group has no workers Start a consumer or worker"),
     ] {
-        let page = admin.get(&format!("/console/{url}")).await;
-        page.expect(200, text);
+        let page = admin.until_shown(&format!("/console/{url}"), &[text]).await;
         // The first key is the panel's.
         assert_eq!(page.attributes("data-key")[1..].join(" "), rows, "{url}");
     }
@@ -175,9 +170,9 @@ async fn the_picture_shows_each_step_of_a_rebalance() {
     assert_eq!(tiles(&page), "owned revoking awaited");
     page.expect(200, "Waiting for 1 member to revoke partitions alpha");
     assert!(page.body.contains("orders/1: being revoked from alpha, awaited by beta, lag 1 record"));
-    admin.get("/console/groups/lag?group=billing").await.expect(200, "alpha Revoking awaited by beta");
-    admin.get("/console/groups/explain?group=billing").await.expect(200, "UNREVOKED orders/1 member alpha");
-    admin.get("/console/groups").await.expect(200, "billing Rebalancing");
+    admin.until_shown("/console/groups/lag?group=billing", &["alpha Revoking awaited by beta"]).await;
+    admin.until_shown("/console/groups/explain?group=billing", &["UNREVOKED orders/1 member alpha"]).await;
+    admin.until_shown("/console/groups", &["billing Rebalancing"]).await;
 
     report(&site, "alpha", alpha, 1).await;
     report(&site, "beta", beta, 0).await;
@@ -199,7 +194,7 @@ async fn deleted_records_count_as_lost_but_not_as_lag_or_skipped() {
         page.expect(200, text);
     }
     assert!(page.links().contains(&"/console/topics/records?topic=orders&partition=0&offset=5".to_owned()));
-    admin.get("/console/groups/seek?group=billing&to=end").await.expect(200, "orders/0 2 6 skips 1");
+    admin.until_shown("/console/groups/seek?group=billing&to=end", &["orders/0 2 6 skips 1"]).await;
     admin.edit(&outdated, CONFIRM).await.expect(200, "The reviewed offset was deleted in 1 partition");
     site.stop().await;
 }
@@ -292,9 +287,9 @@ async fn skipping_a_queue_does_not_reopen_records_settled_after_the_dry_run() {
     append(&site, 1).await;
     admin.edit(&page, &confirm).await.expect(200, "Moved group workers in 2 partitions");
     let delete = "/console/groups/delete?group=workers";
-    admin.get(delete).await.expect(200, "Unsettled records 1 In flight 0");
+    admin.until_shown(delete, &["Unsettled records 1 In flight 0"]).await;
     fill(&mut admin, "/console/groups/seek?group=workers&to=2", &confirm).await.expect(200, "Moved group");
-    admin.get(delete).await.expect(200, "Unsettled records 10 In flight 0");
+    admin.until_shown(delete, &["Unsettled records 10 In flight 0"]).await;
     site.stop().await;
 }
 
@@ -305,15 +300,15 @@ async fn both_group_types_are_paused_resumed_and_deleted() {
         let url = |page: &str| format!("/console/groups/{page}?group={group}");
         fill(&mut admin, &url("pause"), &[("duration", "0s")]).await.expect(400, "above 0");
         fill(&mut admin, &url("pause"), &[("duration", "1h")]).await.expect(200, "Paused for another");
-        admin.get("/console/groups").await.expect(200, &format!("{group} Paused"));
-        admin.get(&url("explain")).await.expect(200, "Resume the group");
+        admin.until_shown("/console/groups", &[&format!("{group} Paused")]).await;
+        admin.until_shown(&url("explain"), &["Resume the group"]).await;
         fill(&mut admin, &url("resume"), &[]).await.expect(200, &format!("{group} {state}"));
         let list = fill(&mut admin, &url("delete"), &[("confirm", group)]).await;
         list.expect(200, "Deleted group");
         assert!(!list.links().contains(&url("group")));
     }
     heartbeat(&site, join("alpha", "")).await;
-    admin.get("/console/groups/seek?group=billing&to=end").await.expect(200, "1 active member");
+    admin.until_shown("/console/groups/seek?group=billing&to=end", &["1 active member"]).await;
     fill(&mut admin, "/console/groups/delete?group=billing", CONFIRM).await.expect(409, "force the deletion");
     site.stop().await;
 }

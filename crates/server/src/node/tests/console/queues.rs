@@ -51,7 +51,7 @@ async fn pages_show_the_depth_and_change_no_lease_offset_or_attempt() {
     let mut admin = site.admin().await;
     for (url, text) in [
         (INDEX, "workers 4 jobs jobs.workers.dlq"),
-        (LIST, "3 Rejected timeout null 1 0, 3"),
+        (LIST, "3 Rejected timeout null 1 0 3"),
         (LETTER, "payload"),
         (REPLAY, "This replays 4 dead letters"),
         (PURGE, "This deletes 4 dead letters"),
@@ -61,7 +61,7 @@ async fn pages_show_the_depth_and_change_no_lease_offset_or_attempt() {
         (QUEUE, "jobs/0 6 3 2 1"),
         (QUEUE, "Lease 1h Max deliveries 5 Backoff 1s to 5m, multiplier 2, jitter 0.2"),
     ] {
-        admin.get(url).await.expect(200, text);
+        admin.until_shown(url, &[text]).await;
     }
     assert_eq!(letters(&site).await, before);
     settle(&site, held, Outcome::Acknowledge, None, "").await;
@@ -167,7 +167,7 @@ async fn an_action_affects_only_the_letters_of_its_dry_run_and_only_once() {
         let again = admin.edit(&form, CONFIRM).await;
         again.expect(200, "0 of 2 dead letters 2 were already replayed or purged");
         assert_eq!(rows(&again), [2]);
-        admin.get(QUEUE).await.expect(200, "Unsettled 0");
+        admin.until_shown(QUEUE, &["Unsettled 0"]).await;
         admin.get(LETTER).await.expect(404, "replayed or purged");
         site.stop().await;
     }
@@ -205,7 +205,7 @@ async fn a_dry_run_does_not_apply_to_another_dead_letter_topic() {
     }
     add_letters(&site, 1, "unseen").await;
     admin.edit(&form, CONFIRM).await.expect(400, "replaced after the dry run");
-    admin.get(INDEX).await.expect(200, "workers ≤ 1 jobs failed shared");
+    admin.until_shown(INDEX, &["workers ≤ 1 jobs failed shared"]).await;
     site.stop().await;
 }
 
@@ -213,10 +213,10 @@ async fn a_dry_run_does_not_apply_to_another_dead_letter_topic() {
 async fn a_letter_without_a_copy_needs_its_original_and_failures_are_counted() {
     let site = start(Policy { copy_value: false, ..policy() }, 3).await;
     let mut admin = site.admin().await;
-    admin.get(QUEUE).await.expect(200, "1 warning dead letters of group workers have no copy");
-    admin.get(LETTER).await.expect(200, "payload");
+    admin.until_shown(QUEUE, &["1 warning dead letters of group workers have no copy"]).await;
+    admin.until_shown(LETTER, &["payload"]).await;
     trim_first(&site).await;
-    admin.get(LETTER).await.expect(200, "original record, which cannot be read");
+    admin.until_shown(LETTER, &["original record, which cannot be read"]).await;
     for (status, text) in [
         (200, "Replayed 2 of 3 dead letters 1 failed because"),
         (409, "1 failed because the record is no longer"),
@@ -245,14 +245,14 @@ async fn dead_letters_outlive_their_group_and_topic() {
     let site = start(policy(), 1).await;
     let mut admin = site.admin().await;
     site.broker().delete_topic(&site.context(), &topic(), None).await.unwrap();
-    admin.get(INDEX).await.expect(200, "workers 1 jobs");
+    admin.until_shown(INDEX, &["workers 1 jobs"]).await;
     assert_eq!(rows(&admin.get(LIST).await), [0]);
-    admin.get(LETTER).await.expect(200, "payload");
+    admin.until_shown(LETTER, &["payload"]).await;
     access::topic(site.broker(), "jobs").await;
     produce(&site, 1).await;
-    admin.get(LETTER).await.expect(200, "was deleted and created again");
+    admin.until_shown(LETTER, &["was deleted and created again"]).await;
     let form = admin.get(PURGE).await;
     admin.edit(&form, CONFIRM).await.expect(200, "Purged 1 dead letter");
-    admin.get(INDEX).await.expect(200, "No dead letters");
+    admin.until_shown(INDEX, &["No dead letters"]).await;
     site.stop().await;
 }
