@@ -47,10 +47,6 @@ class Nodes:
 
     def flotilla(self, *words: object) -> Any:
         """What the command answers, as JSON."""
-        return json.loads(self.output(*words))
-
-    def output(self, *words: object) -> str:
-        """The unparsed JSON output of a command."""
         return json.loads(self.run(*words, "--no-progress", "-o", "json"))
 
     def run(self, *words: object, stdin: str | None = None) -> str:
