@@ -275,6 +275,9 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<crate::monitor::rates::GetTraffic>(&broker.monitor).await;
     table.one_node::<crate::monitor::lag::GetLagReport>(&broker.monitor).await;
     table.one_node::<crate::monitor::queues::GetQueueReport>(&broker.monitor).await;
+    table.one_node::<crate::monitor::traces::FindAppend>(&broker.monitor).await;
+    table.one_node::<crate::monitor::traces::GetSpans>(&broker.monitor).await;
+    table.one_node::<crate::monitor::traces::ListTraces>(&broker.monitor).await;
 
     table.one_node::<crate::repair::entry::FetchEntry>(&*broker.repairer).await;
     table.one_node::<crate::repair::rebuild::GetIntegrity>(&*broker.repairer).await;

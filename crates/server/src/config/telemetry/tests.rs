@@ -117,7 +117,7 @@ fn invalid_explicit_settings_are_errors() {
     for (line, expected) in [
         ("metrics.headers=key:hunter2", "telemetry.metrics.headers: header 1 is not name=value"),
         ("traces.jaeger_url=jaeger:16686", "does not begin with http:// or https://"),
-        ("traces.jaeger_url=http://user:hunter2@jaeger", "contains a user name"),
+        ("traces.jaeger_url=http://jaeger:99999", "has no valid port"),
         ("traces.jaeger_url=http://jaeger/#search", "has a query or a fragment"),
         ("traces.compression=zstd", "telemetry.traces.compression"),
         ("metrics.timeout=0s", "telemetry.metrics.timeout: 0ms is out of range, expected 1ms to 1h"),
