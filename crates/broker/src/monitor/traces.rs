@@ -175,7 +175,8 @@ impl TraceList {
     fn includes(self, span: &Span) -> bool {
         match self {
             Self::Latest | Self::Slowest => {
-                span.parent.is_none() || span.attribute("messaging.flotilla.origin").is_some()
+                span.parent.is_none()
+                    || ["rpc.method", "http.route"].iter().any(|key| span.attribute(key).is_some())
             }
             Self::Failed => span.is_error(),
         }

@@ -3,8 +3,8 @@
 //! A record can be appended in a millisecond and consumed hours later. On a linear axis, all work would then be narrower
 //! than a pixel, so long periods without work are compressed.
 
-/// An idle period is compressed if it exceeds the time of all work by this factor.
-const IDLE_FACTOR: i128 = 2;
+/// An idle period is compressed if it exceeds the time of all work divided by this.
+const IDLE_DIVISOR: i128 = 2;
 /// With `n` compressed periods, each is as wide as `1 / (n + GAP_DIVISOR)` of the remaining time.
 const GAP_DIVISOR: f64 = 3.0;
 
@@ -32,7 +32,7 @@ impl Scale {
         let outside =
             |gaps: &[Interval]| to - from - gaps.iter().map(|(start, end)| end - start).sum::<i128>();
         let busy = outside(&gaps);
-        gaps.retain(|(start, end)| busy > 0 && end - start > busy * IDLE_FACTOR);
+        gaps.retain(|(start, end)| busy > 0 && end - start > busy / IDLE_DIVISOR);
 
         let count = gaps.len() as f64;
         let gap_width = 100.0 / (2.0 * count + GAP_DIVISOR);

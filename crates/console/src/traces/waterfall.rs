@@ -19,8 +19,9 @@ const TICKS_PERCENT: [f64; 5] = [0.0, 25.0, 50.0, 75.0, 100.0];
 const INDENT_MAX: usize = 10;
 const COLORS: usize = 5;
 /// The attributes that distinguish spans of the same name, each with its prefix.
-const CAPTIONS: [(&str, &str); 4] = [
+const CAPTIONS: [(&str, &str); 5] = [
     (span::OFFSET, "@"),
+    ("messaging.batch.message_count", "batch of "),
     (span::GROUP, ""),
     ("messaging.flotilla.attempt", "attempt "),
     ("messaging.flotilla.outcome", ""),
@@ -37,7 +38,7 @@ struct Waterfall<'a> {
 pub(super) fn panel(request: &Request, tree: &Tree<'_>, command: Markup) -> Result<Markup, Error> {
     let is_linear = request.params.choice(AXIS, &[("compressed", false), ("linear", true)])?;
     let listing = Listing::<Row<'_>>::new(request, &[("tree", |_, _| Ordering::Equal)])?;
-    let (rows, pagination) = listing.page(tree.rows.iter().collect());
+    let (rows, pagination) = listing.page(chronological(tree));
     let scale = Scale::new(rows.iter().filter_map(|row| row.span()).flat_map(work).collect());
     let has_gaps = !scale.gaps().is_empty();
     let services: BTreeSet<_> =
@@ -57,6 +58,19 @@ pub(super) fn panel(request: &Request, tree: &Tree<'_>, command: Markup) -> Resu
         panel = panel.note(note).actions(ui::segments("Time axis", &links));
     }
     Ok(panel.render())
+}
+
+/// All deliveries of a record start at its commit, so they and their settlements are ordered by end time instead.
+fn chronological<'t, 'a>(tree: &'t Tree<'a>) -> Vec<&'t Row<'a>> {
+    let is_record_leaf = |row: &Row<'_>| {
+        !row.has_children
+            && row.span().is_some_and(|placed| span::attribute(placed.span, span::OFFSET).is_some())
+    };
+    let mut rows: Vec<&Row<'a>> = tree.rows.iter().collect();
+    for siblings in rows.chunk_by_mut(|a, b| a.depth == b.depth && is_record_leaf(a) && is_record_leaf(b)) {
+        siblings.sort_by_key(|row| row.span().map(|placed| placed.end()));
+    }
+    rows
 }
 
 /// The parts of a span that must be drawn to scale.

@@ -118,7 +118,9 @@ async fn stages_and_bars_stay_readable_if_a_record_waits_for_hours() {
     ] {
         admin.get(&(by_id(1) + query)).await.expect(200, part);
     }
-    assert!(admin.get(&by_id(1)).await.body.contains(r#"<rect x="4.76%" width="14.29%""#), "raft commit");
+    let page = admin.get(&by_id(1)).await;
+    assert!(page.body.find("@0 · fast").unwrap() < page.body.find("@0 · slow").unwrap());
+    assert!(page.body.contains(r#"<rect x="4.76%" width="14.29%""#), "raft commit");
     site.stop().await;
 }
 
@@ -184,6 +186,7 @@ async fn traces_are_listed_and_opened_in_every_notation() {
     let mut admin = site.admin().await;
     let other = Span { context: context(2, 3), ..span(3, 0, "election", (20, 21)) };
     add(&site, [span(1, 0, "election", (0, 9)), span(2, 1, "apply", (1, 2)).failed("E", "m"), other]);
+    add(&site, [span(4, 1, "raft append_entries", (1, 30)).with("messaging.flotilla.origin", "parent")]);
     for (view, traces) in [("latest", vec![2, 1]), ("slowest", vec![1, 2]), ("failed", vec![1])] {
         let mut links = trace_links(&admin.get(&format!("/console/traces?view={view}")).await);
         links.retain(|link| [by_id(1), by_id(2)].contains(link));
