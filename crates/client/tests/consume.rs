@@ -72,7 +72,9 @@ async fn positions_are_where_they_say() {
     consumer.resume(TOPIC, P0).unwrap();
     assert_eq!(read(&mut consumer, 2).await, expected(base + 1..base + 3));
     consumer.seek(TOPIC, P0, Position::End).unwrap();
-    assert!(consumer.poll(Duration::from_millis(200)).await.unwrap().is_empty());
+    while consumer.position(TOPIC, P0).is_none() {
+        assert!(consumer.poll(Duration::from_millis(10)).await.unwrap().is_empty());
+    }
     drop(
         client
             .producer(ProducerOptions::default())

@@ -109,6 +109,10 @@ async fn a_node_that_hangs_keeps_no_news_from_producers_and_readers() {
             client.producer(ProducerOptions { request_timeout: LONG, ..ProducerOptions::default() });
         let mut consumer = client.consumer(ConsumerOptions { max_wait: LONG, ..ConsumerOptions::default() });
         consumer.assign(TOPIC, P0, Position::End).unwrap();
+        // The end is resolved in the background, and must not include the next record.
+        while consumer.position(TOPIC, P0).is_none() {
+            assert!(consumer.poll(Duration::from_millis(10)).await.unwrap().is_empty());
+        }
         send(&producer, "before").await;
         consumer.next().await.unwrap();
         let hangs = mock.pause(leader);
