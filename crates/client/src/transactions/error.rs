@@ -84,8 +84,10 @@ pub(super) fn rules_out_commit(error: &Error) -> bool {
 
 /// Whether the same call, repeated, may succeed.
 pub(crate) fn may_repeat(error: &Error) -> bool {
+    // A new cluster reports a retriable `UNSUPPORTED_VERSION` until it has set its feature level.
+    let is_transient = !is_end(error) || error.reason() == Some(Reason::UnsupportedVersion);
     error.is_outcome_unknown()
-        || (matches!(error.action(), Action::Retry | Action::RefreshMetadata) && !is_end(error))
+        || (matches!(error.action(), Action::Retry | Action::RefreshMetadata) && is_transient)
 }
 
 #[cfg(test)]
@@ -115,6 +117,13 @@ mod tests {
             assert!(error.is_abortable(), "{error}");
             assert!(!may_repeat(error.error()), "{error}");
         }
+    }
+
+    #[test]
+    fn a_missing_feature_level_is_retried_only_in_a_new_cluster() {
+        let pending = Failure::new(Reason::UnsupportedVersion, "no level yet").action(Action::Retry);
+        assert!(may_repeat(&Error::from_wire(to_wire(&pending))));
+        assert!(!may_repeat(&told(Reason::UnsupportedVersion)));
     }
 
     #[test]
