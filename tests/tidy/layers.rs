@@ -6,7 +6,8 @@ use crate::repository::{Repository, dependencies};
 const LAYERS: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("filter", &["types"]),
-    ("export", &["types"]),
+    ("export", &["schema", "types"]),
+    ("input", &["types"]),
     ("proto", &["types"]),
     ("otlp", &["tls", "types"]),
     ("tls", &["types"]),
@@ -16,10 +17,10 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("machine", &["types"]),
     ("raft", &["machine", "store", "types"]),
     ("broker", &["raft", "machine", "store", "filter", "schema", "types"]),
-    ("console", &["broker", "export", "filter", "types"]),
+    ("console", &["broker", "export", "filter", "schema", "input", "types"]),
     ("server", &["console", "broker", "raft", "filter", "otlp", "proto", "tls", "types", "http-client"]),
     ("client", &["filter", "otlp", "proto", "tls", "types"]),
-    ("cli", &["client", "export", "schema", "tls", "types", "http-client"]),
+    ("cli", &["client", "export", "input", "schema", "tls", "types", "http-client"]),
 ];
 
 /// Every crate is in the table and has no edge that is not; every crate of the table is there.

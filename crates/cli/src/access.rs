@@ -1,12 +1,6 @@
 //! `flotilla access`: what principals may do.
 
 pub(crate) mod checks;
-mod principals;
-pub(crate) mod remaining;
-mod resources;
-mod subject;
-#[cfg(test)]
-mod tests;
 
 use crate::args::OutputArgument;
 use crate::exit::{Failed, is_not_found};
@@ -15,6 +9,7 @@ use crate::session::Session;
 use crate::warnings;
 use clap::Subcommand;
 use flotilla_client::admin::AccessRule;
+use flotilla_input::access::principals;
 use flotilla_types::{Operation, Operations, ResourcePattern};
 use serde_json::{Value, json};
 
@@ -134,7 +129,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             }
             let result = admin.revoke(&rule).await;
             if result.as_ref().err().is_none_or(is_not_found) {
-                checks::warn_all(remaining::after_revoke(&before, &rule));
+                checks::remaining_acls(&before, &rule);
                 if result.is_err() {
                     checks::principal(&admin, &rule.principal).await;
                 }

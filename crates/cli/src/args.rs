@@ -4,14 +4,12 @@ use crate::escape::shell;
 use crate::exit::Failed;
 use crate::output::{Output, Printer, Shape};
 use clap::{Args, ValueEnum, ValueHint};
-use flotilla_types::bytesize::ByteSize;
 use flotilla_types::{Compression, limits};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-/// The longest duration. Added to the current time, it is still a valid timestamp.
-const DURATION_MAX: Duration = Duration::from_secs(1_000_000 * 86_400);
+pub use flotilla_input::{duration, positive_duration, size};
+
 /// The API represents offsets and sizes as signed 64-bit numbers.
 pub(crate) const INT64_MAX: u64 = i64::MAX as u64;
 
@@ -174,32 +172,6 @@ impl From<CompressionName> for Compression {
             CompressionName::Zstd => Self::Zstd,
         }
     }
-}
-
-/// Reads `500ms`, `30s`, `10m`, `12h`, `7d`.
-pub fn duration(text: &str) -> Result<Duration, String> {
-    match flotilla_types::duration::parse(text)? {
-        time if time > DURATION_MAX => {
-            Err(format!("expected at most {}", flotilla_types::duration::format(DURATION_MAX)))
-        }
-        time => Ok(time),
-    }
-}
-
-/// Like [`duration`], for options that cannot work with zero.
-pub(crate) fn positive_duration(text: &str) -> Result<Duration, String> {
-    let time = duration(text)?;
-    if time.is_zero() {
-        Err("expected a positive duration, such as 500ms or 10s".to_owned())
-    } else {
-        Ok(time)
-    }
-}
-
-/// Reads `64MiB`, `1GiB`, `500`.
-pub fn size(text: &str) -> Result<ByteSize, String> {
-    let size: ByteSize = text.parse()?;
-    if size.0 > INT64_MAX { Err(format!("expected less than {}", ByteSize(INT64_MAX + 1))) } else { Ok(size) }
 }
 
 /// Reads `key=value`.

@@ -61,7 +61,6 @@ pub mod profile;
 pub mod progress;
 pub mod queue;
 pub mod quota;
-mod rate;
 pub mod record_filter;
 pub mod record_writer;
 #[cfg(test)]

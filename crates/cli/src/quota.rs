@@ -1,11 +1,12 @@
 //! `flotilla quota`: how much principals may use a second.
 
-use crate::access::{checks, remaining};
+use crate::access::checks;
 use crate::args::OutputArgument;
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
 use crate::session::Session;
 use clap::{Args, Subcommand};
+use flotilla_input::access::remaining;
 use flotilla_types::Quota;
 use flotilla_types::bytesize::ByteSize;
 use serde_json::{Value, json};
@@ -50,7 +51,7 @@ pub struct Limits {
     #[arg(long, value_parser = size, value_name = "SIZE")]
     fetch: Option<ByteSize>,
     /// Maximum requests per second. Each produced batch counts as a request
-    #[arg(long, value_name = "N", value_parser = crate::rate::requests)]
+    #[arg(long, value_name = "N", value_parser = flotilla_input::rate::requests)]
     requests: Option<u32>,
 }
 
@@ -66,7 +67,7 @@ impl Limits {
 }
 
 fn size(text: &str) -> Result<ByteSize, String> {
-    let size = ByteSize(crate::rate::bytes(text)?);
+    let size = ByteSize(flotilla_input::rate::bytes(text)?);
     if size.0 == 0 {
         Err("expected a size greater than 0; use `flotilla quota remove` to remove a quota".to_owned())
     } else {

@@ -1,6 +1,6 @@
 //! `flotilla token`: what programs show to say who calls.
 
-use crate::access::{checks, remaining};
+use crate::access::checks;
 use crate::args::{OutputArgument, duration, positive_duration};
 use crate::confirm::confirm;
 use crate::exit::Failed;
@@ -157,7 +157,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let admin = session.client().await?.admin();
             let before = checks::before_change("other tokens of the principal", admin.tokens(None)).await;
             let (revoked, unreached) = admin.revoke_token(&token_id).await?;
-            checks::warn_all(remaining::other_tokens(&before, &revoked, session.clock.wall()));
+            checks::remaining_tokens(&before, &revoked, session.clock.wall());
             checks::anonymous_access(&admin).await;
             warnings::of_unreachable(&unreached);
             Ok(())

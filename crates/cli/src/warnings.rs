@@ -184,7 +184,7 @@ pub(crate) async fn of_dropped(admin: &Admin, group: &str, topics: &[String]) {
 /// After access was revoked: the nodes that have not applied the change.
 pub(crate) fn of_unreachable(nodes: &[NodeId]) {
     for node in nodes {
-        warn(&format!("node {node} is unreachable and applies the old access rules until it reconnects"));
+        warn(&flotilla_input::access::remaining::unreachable(*node));
     }
 }
 

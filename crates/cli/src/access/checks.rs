@@ -1,31 +1,30 @@
 //! Queries the cluster for the warnings of `access`, `token` and `quota`, and prints them.
 
-use super::{principals, resources};
 use crate::exit::Failed;
 use crate::warnings::{briefly, warn};
 use flotilla_client::Admin;
-use flotilla_client::admin::AccessRule;
-use flotilla_types::token::looks_like_jwt;
-use flotilla_types::{ResourceClass, Token};
-
-/// Precedes the node ids in the detail of the `access` health check.
-const ANONYMOUS_NODES: &str = "nodes that accept anonymous clients: ";
+use flotilla_client::admin::{AccessRule, TokenInfo};
+use flotilla_input::access::{Acl, KnownToken, principals, remaining, resources};
+use flotilla_types::{ResourceClass, TimestampMs};
 
 pub(crate) fn warn_all(warnings: impl IntoIterator<Item = String>) {
     warnings.into_iter().for_each(|warning| warn(&warning));
 }
 
-/// Principals are listed and logged, so a token must not become one.
 pub(crate) fn reject_token(principal: &str) -> Result<(), Failed> {
-    let last_word = principal.split_whitespace().next_back().unwrap_or_default();
-    let remedy = if Token::parse(last_word).is_some() {
-        "`flotilla token list` shows its principal"
-    } else if looks_like_jwt(last_word) && last_word.contains('.') {
-        "use the value of the claim that auth.openid.principal_claim names"
-    } else {
-        return Ok(());
-    };
-    Err(Failed::Usage(format!("expected a principal, but got a token; {remedy}")))
+    principals::reject_token(principal).map_err(Failed::Usage)
+}
+
+/// Warns of the ACLs that still allow a revoked operation.
+pub(super) fn remaining_acls(before: &[AccessRule], revoked: &AccessRule) {
+    let before: Vec<Acl> = before.iter().map(acl).collect();
+    warn_all(remaining::after_revoke(&before, &acl(revoked)));
+}
+
+/// Warns if the principal of a revoked token has other valid tokens.
+pub(crate) fn remaining_tokens(before: &[TokenInfo], revoked: &TokenInfo, now: TimestampMs) {
+    let before: Vec<KnownToken> = before.iter().map(known).collect();
+    warn_all(remaining::other_tokens(&before, &known(revoked), now));
 }
 
 /// Reads a list for the warnings about a change. It is read first, because the change may end the caller's own access.
@@ -50,6 +49,7 @@ pub(crate) async fn principal(admin: &Admin, name: &str) {
             tokio::try_join!(admin.tokens(None), admin.access_rules(None), admin.quotas())?;
         let others = rules.iter().map(|rule| rule.principal.as_str());
         let others: Vec<&str> = others.chain(quotas.iter().map(|(name, _)| name.as_str())).collect();
+        let tokens: Vec<KnownToken> = tokens.iter().map(known).collect();
         warn_all(principals::unmatched(name, &tokens, &others));
         Ok(())
     })
@@ -59,7 +59,8 @@ pub(crate) async fn principal(admin: &Admin, name: &str) {
 /// Warns if the principal of a new token is unlikely to match the intended ACLs.
 pub(crate) async fn token_principal(admin: &Admin, name: &str) {
     briefly("a misspelled principal", async {
-        warn_all(principals::without_acls(name, &admin.access_rules(None).await?));
+        let acls: Vec<Acl> = admin.access_rules(None).await?.iter().map(acl).collect();
+        warn_all(principals::without_acls(name, &acls));
         Ok(())
     })
     .await;
@@ -67,7 +68,7 @@ pub(crate) async fn token_principal(admin: &Admin, name: &str) {
 
 /// Warns if a new ACL is unlikely to match a request.
 pub(super) async fn resource(admin: &Admin, rule: &AccessRule) {
-    warn_all(resources::inapplicable(rule));
+    warn_all(resources::inapplicable(&acl(rule)));
     briefly("a misspelled resource", async {
         let existing: Vec<String> = match rule.resource.class() {
             ResourceClass::Topic => admin.topics().await?.into_iter().map(|topic| topic.topic).collect(),
@@ -87,11 +88,19 @@ pub(super) async fn resource(admin: &Admin, rule: &AccessRule) {
 pub(crate) async fn anonymous_access(admin: &Admin) {
     briefly("nodes that do not require authentication", async {
         let checks = admin.health().await?.checks;
-        let mut clauses = checks.iter().filter(|check| check.name == "access").flat_map(|check| check.detail.split("; "));
-        if let Some(nodes) = clauses.find_map(|clause| clause.strip_prefix(ANONYMOUS_NODES)) {
-            warn(&format!("clients without a token bypass ACLs and quotas, because auth.mode is not \"required\" on these nodes: {nodes}"));
-        }
+        let access = checks.iter().find(|check| check.name == "access");
+        warn_all(access.and_then(|check| remaining::anonymous_access(&check.detail)));
         Ok(())
     })
     .await;
+}
+
+fn acl(rule: &AccessRule) -> Acl {
+    let AccessRule { principal, resource, operations } = rule.clone();
+    Acl { principal, resource, operations }
+}
+
+fn known(token: &TokenInfo) -> KnownToken {
+    let TokenInfo { token_id, principal, expire_time, revoke_time, .. } = token.clone();
+    KnownToken { token_id, principal, expire_time, revoke_time }
 }

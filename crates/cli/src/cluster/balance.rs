@@ -26,7 +26,7 @@ pub struct Arguments {
     #[arg(value_enum)]
     state: Option<State>,
     /// Bytes per second that each node receives for all moves and for healing, such as 200MiB. 0 means no limit
-    #[arg(long, value_name = "SIZE", value_parser = crate::rate::bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = flotilla_input::rate::bytes)]
     rate: Option<u64>,
     /// List the moves that the balancer would start if it were on, without changing anything
     #[arg(long)]

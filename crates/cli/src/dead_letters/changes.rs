@@ -44,7 +44,7 @@ pub struct ReplayArguments {
     #[arg(long)]
     republish: bool,
     /// Maximum replay rate, such as 50/s, 10/m or 100/15m
-    #[arg(long, value_name = "RATE", value_parser = crate::rate::records)]
+    #[arg(long, value_name = "RATE", value_parser = flotilla_input::rate::records)]
     rate: Option<Rate>,
     #[command(flatten)]
     output: OutputArgument,

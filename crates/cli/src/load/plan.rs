@@ -32,7 +32,7 @@ pub struct ProduceArguments {
         value_parser = replication_factor())]
     pub replication_factor: Option<u32>,
     /// Target rate in records per second across all producers; 0 is unlimited
-    #[arg(short = 'r', long, default_value_t = 1_000.0, value_parser = crate::rate::target)]
+    #[arg(short = 'r', long, default_value_t = 1_000.0, value_parser = flotilla_input::rate::target)]
     pub rate: f64,
     /// Duration of the measurement
     #[arg(short = 'd', long, value_parser = positive_duration, default_value = "10s", value_name = "TIME")]

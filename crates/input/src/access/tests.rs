@@ -1,26 +1,23 @@
 //! Tests the warnings about ACLs, tokens and quotas, and their absence in ordinary use.
 
 use super::*;
-use flotilla_client::admin::TokenInfo;
-use flotilla_types::Quota;
+use flotilla_types::{Operation, Quota};
 
-fn rule(text: &str) -> AccessRule {
+fn rule(text: &str) -> Acl {
     let words: Vec<&str> = text.split(' ').collect();
-    AccessRule {
+    Acl {
         principal: words[0].to_owned(),
-        operations: revoked(words[1]).unwrap(),
+        operations: if words[1] == "all" {
+            Operation::ALL.into_iter().collect()
+        } else {
+            words[1].parse().unwrap()
+        },
         resource: words[2].parse().unwrap(),
     }
 }
 
-fn token(id: &str, principal: &str, expire_time: Option<i64>, revoke_time: Option<i64>) -> TokenInfo {
-    TokenInfo {
-        token_id: id.to_owned(),
-        principal: principal.to_owned(),
-        create_time: 0,
-        expire_time,
-        revoke_time,
-    }
+fn token(id: &str, principal: &str, expire_time: Option<i64>, revoke_time: Option<i64>) -> KnownToken {
+    KnownToken { token_id: id.to_owned(), principal: principal.to_owned(), expire_time, revoke_time }
 }
 
 /// An empty `expected` means that there must be no warning.
@@ -58,7 +55,7 @@ fn a_revocation_reports_the_access_that_remains() {
         ("w admin cluster", "w admin cluster", ""),
         ("w read topic:t;v read topic:t;w read group:t;w read topic:t1;w alter cluster", "w all topic:t", ""),
     ] {
-        let rules: Vec<AccessRule> = before.split(';').map(rule).collect();
+        let rules: Vec<Acl> = before.split(';').map(rule).collect();
         assert_warns(before, remaining::after_revoke(&rules, &rule(revoke)), expected);
     }
     let revoked = token("1", "w", None, None);
@@ -181,10 +178,10 @@ fn a_token_is_rejected_as_a_principal_without_being_printed() {
     let jwt = "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJhIn0.c2lnbmF0dXJl";
     for secret in [token.reveal(), jwt] {
         for text in [secret.to_owned(), format!("Bearer {secret}\n")] {
-            assert!(!checks::reject_token(&text).unwrap_err().to_string().contains(secret));
+            assert!(!principals::reject_token(&text).unwrap_err().contains(secret));
         }
     }
     for principal in ["billing", "eyJones", "CN=Orders Service", ""] {
-        assert!(checks::reject_token(principal).is_ok(), "{principal}");
+        assert!(principals::reject_token(principal).is_ok(), "{principal}");
     }
 }

@@ -6,7 +6,7 @@ use std::error::Error;
 use std::time::Duration;
 
 /// A limit on records. A number per second above the highest rate is capped.
-pub(crate) fn records(text: &str) -> Result<Rate, InvalidRate> {
+pub fn records(text: &str) -> Result<Rate, InvalidRate> {
     match rate::split(text) {
         Some((amount, period)) if period == Duration::from_secs(1) => {
             amount.parse().ok().and_then(Rate::per_second).ok_or(InvalidRate)
@@ -16,7 +16,7 @@ pub(crate) fn records(text: &str) -> Result<Rate, InvalidRate> {
 }
 
 /// A benchmark's records per second; 0 is unlimited.
-pub(crate) fn target(text: &str) -> Result<f64, String> {
+pub fn target(text: &str) -> Result<f64, String> {
     let (amount, period) = split(text)?;
     let amount: f64 = amount.parse().map_err(|_| format!("{text:?} is not a valid rate"))?;
     let per_second = amount / period.as_secs_f64();
@@ -28,9 +28,9 @@ pub(crate) fn target(text: &str) -> Result<f64, String> {
 }
 
 /// Bytes per second, rounded down to whole bytes but never to 0.
-pub(crate) fn bytes(text: &str) -> Result<u64, String> {
+pub fn bytes(text: &str) -> Result<u64, String> {
     let (amount, period) = split(text)?;
-    let amount = crate::args::size(amount)?.0;
+    let amount = crate::size(amount)?.0;
     match i64::try_from(u128::from(amount) * 1_000_000_000 / period.as_nanos()) {
         Ok(per_second) if per_second > 0 || amount == 0 => Ok(per_second.unsigned_abs()),
         _ => Err(format!("expected 1 to {} bytes per second", i64::MAX)),
@@ -38,7 +38,7 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
 }
 
 /// Requests per second, which a quota stores as a whole number.
-pub(crate) fn requests(text: &str) -> Result<u32, Box<dyn Error + Send + Sync>> {
+pub fn requests(text: &str) -> Result<u32, Box<dyn Error + Send + Sync>> {
     let (amount, period) = split(text)?;
     // A `ParseIntError` is returned as it is, so that the message gets the tip on number formats.
     let per_second = whole_per_second(amount.parse()?, period);

@@ -2,17 +2,31 @@
 //!
 //! The cluster has no list of certificates or OpenID users, so an unknown name alone is not suspicious.
 
-use super::subject;
-use crate::escape::shell::quote;
-use flotilla_client::admin::{AccessRule, TokenInfo};
+use super::{Acl, KnownToken, subject};
+use flotilla_types::Token;
+use flotilla_types::shell::quote;
+use flotilla_types::token::looks_like_jwt;
 
 /// The principal of ACLs and quotas that apply to all principals.
-pub(super) const EVERYONE: &str = "*";
+pub const EVERYONE: &str = "*";
 /// Shorter names often differ by one character on purpose.
 const TYPO_LENGTH_MIN: usize = 5;
 
+/// Principals are listed and logged, so a token must not become one.
+pub fn reject_token(principal: &str) -> Result<(), String> {
+    let last_word = principal.split_whitespace().next_back().unwrap_or_default();
+    let remedy = if Token::parse(last_word).is_some() {
+        "`flotilla token list` shows its principal"
+    } else if looks_like_jwt(last_word) && last_word.contains('.') {
+        "use the value of the claim that auth.openid.principal_claim names"
+    } else {
+        return Ok(());
+    };
+    Err(format!("expected a principal, but got a token; {remedy}"))
+}
+
 /// The warning for the principal of an ACL or a quota. `others` are the principals of all ACLs and quotas.
-pub(super) fn unmatched(name: &str, tokens: &[TokenInfo], others: &[&str]) -> Option<String> {
+pub fn unmatched(name: &str, tokens: &[KnownToken], others: &[&str]) -> Option<String> {
     if name == EVERYONE || tokens.iter().any(|token| token.principal == name) {
         return None;
     }
@@ -27,13 +41,13 @@ pub(super) fn unmatched(name: &str, tokens: &[TokenInfo], others: &[&str]) -> Op
 }
 
 /// The warning for the principal of a token.
-pub(super) fn without_acls(name: &str, rules: &[AccessRule]) -> Option<String> {
+pub fn without_acls(name: &str, rules: &[Acl]) -> Option<String> {
     let known = || rules.iter().map(|rule| rule.principal.as_str());
     misspelling(name).or_else(|| similar(name, known()).filter(|_| known().all(|other| other != name)))
 }
 
 /// Recognizes the notations of other tools, patterns, lists and reserved names.
-pub(super) fn misspelling(name: &str) -> Option<String> {
+pub fn misspelling(name: &str) -> Option<String> {
     let bare = name.trim().trim_matches(['"', '\'']);
     let bare = ["User:", "principal=", "principal:"]
         .iter()

@@ -1,13 +1,13 @@
 //! Detects ACLs whose operations or resource are unlikely to match a request.
 
+use super::Acl;
 use super::principals::is_typo;
-use flotilla_client::admin::AccessRule;
 use flotilla_types::Operation::{Create, Delete, Read, Write};
 use flotilla_types::ResourceClass::{Cluster, Group, Subject, TransactionalId};
 use flotilla_types::{Operation, ResourcePattern};
 
 /// One warning per operation that no request requires on this kind of resource.
-pub(super) fn inapplicable(rule: &AccessRule) -> Vec<String> {
+pub fn inapplicable(rule: &Acl) -> Vec<String> {
     let warning = |operation: Operation| {
         let advice = match (rule.resource.class(), operation) {
             (Cluster, Read | Write | Create | Delete) => format!("did you mean {operation} 'topic:*'?"),
@@ -27,7 +27,7 @@ pub(super) fn inapplicable(rule: &AccessRule) -> Vec<String> {
 }
 
 /// ACLs often precede their resources, so a pattern without a match has a warning only if a similar one is likely.
-pub(super) fn unmatched(pattern: &ResourcePattern, existing: &[String]) -> Option<String> {
+pub fn unmatched(pattern: &ResourcePattern, existing: &[String]) -> Option<String> {
     let name = pattern.name();
     let has_prefix = |prefix: &str| existing.iter().any(|other| other.starts_with(prefix));
     let likely = match name.strip_suffix('*') {

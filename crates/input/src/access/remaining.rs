@@ -1,17 +1,20 @@
 //! Describes the access and the limits that remain after a revocation or a quota change.
 
 use super::principals::EVERYONE;
-use flotilla_client::admin::{AccessRule, TokenInfo};
-use flotilla_types::{Operation, Operations, Quota, ResourceClass, TimestampMs};
+use super::{Acl, KnownToken};
+use flotilla_types::{NodeId, Operation, Operations, Quota, ResourceClass, TimestampMs};
 
 /// Maximum number of ACLs, tokens or principals that are listed.
 const LISTED_MAX: usize = 10;
 
+/// Precedes the node ids in the detail of the `access` health check.
+const ANONYMOUS_NODES: &str = "nodes that accept anonymous clients: ";
+
 /// The warnings for a revocation, given all ACLs before it.
-pub(super) fn after_revoke(before: &[AccessRule], revoked: &AccessRule) -> Vec<String> {
+pub fn after_revoke(before: &[Acl], revoked: &Acl) -> Vec<String> {
     let mut warnings = Vec::new();
     for rule in before {
-        let AccessRule { principal, resource, .. } = rule;
+        let Acl { principal, resource, .. } = rule;
         let mut granted = rule.operations;
         if *principal == revoked.principal && *resource == revoked.resource {
             let absent = revoked.operations.without(granted);
@@ -51,7 +54,7 @@ pub(super) fn after_revoke(before: &[AccessRule], revoked: &AccessRule) -> Vec<S
 }
 
 /// The warning for a revoked token whose principal has other valid tokens.
-pub(crate) fn other_tokens(tokens: &[TokenInfo], revoked: &TokenInfo, now: TimestampMs) -> Option<String> {
+pub fn other_tokens(tokens: &[KnownToken], revoked: &KnownToken, now: TimestampMs) -> Option<String> {
     let ids: Vec<String> = tokens
         .iter()
         .filter(|token| token.principal == revoked.principal && token.token_id != revoked.token_id)
@@ -68,11 +71,7 @@ pub(crate) fn other_tokens(tokens: &[TokenInfo], revoked: &TokenInfo, now: Times
 }
 
 /// The warnings for setting a quota, or for removing it if `new` is `None`, given all quotas before the change.
-pub(crate) fn after_quota_change(
-    before: &[(String, Quota)],
-    principal: &str,
-    new: Option<Quota>,
-) -> Vec<String> {
+pub fn after_quota_change(before: &[(String, Quota)], principal: &str, new: Option<Quota>) -> Vec<String> {
     let find = |wanted: &str| before.iter().find(|(name, _)| name == wanted);
     let mut warnings = Vec::new();
     if let Some((new, (owner, old))) = new.zip(find(principal).or_else(|| find(EVERYONE))) {
@@ -99,6 +98,19 @@ pub(crate) fn after_quota_change(
         warnings.push(format!("{principal} is still limited by the quota of '*'"));
     }
     warnings
+}
+
+/// The warning for nodes that do not require authentication, given the detail of the `access` health check.
+pub fn anonymous_access(detail: &str) -> Option<String> {
+    let nodes = detail.split("; ").find_map(|clause| clause.strip_prefix(ANONYMOUS_NODES))?;
+    Some(format!(
+        "clients without a token bypass ACLs and quotas, because auth.mode is not \"required\" on these nodes: {nodes}"
+    ))
+}
+
+/// The warning for a node that has not applied a revocation.
+pub fn unreachable(node: NodeId) -> String {
+    format!("node {node} is unreachable and applies the old access rules until it reconnects")
 }
 
 fn truncated(mut items: Vec<String>) -> Vec<String> {

@@ -1,0 +1,7 @@
+//! Validation of an operator's input, so that the CLI and the console accept the same values and give the same warnings.
+
+pub mod access;
+mod amount;
+pub mod rate;
+
+pub use amount::{duration, positive_duration, size};
