@@ -31,6 +31,7 @@ VALUES: dict[str, Callable[[int], object]] = {
     # JavaScript would round these ids.
     "payments": lambda n: {"id": str(2**62 + n), "order": f"order-{n}", "cents": n * 731 % 20000, "currency": "EUR"},
     "shipments": lambda n: {"order": f"order-{n}", "carrier": ["DHL", "UPS"][n % 2], "grams": n * 53 % 4000},
+    "refunds": lambda n: {"order": f"order-{n}", "amount": {"cents": n * 731 % 20000, "currency": "EUR"}, "reason": "late"},
     "page-views": lambda n: {"path": f"/products/{n * 37 % 900 + 100}", "load_ms": n * 17 % 400},
     "emails": lambda n: {"to": f"customer{n}@example.com", "template": "order-confirmation"},
 }
@@ -40,6 +41,7 @@ KEYED = r"-f '%k %v\n'"
 def seed(cluster: Deployment) -> None:
     _topics(cluster)
     _hostile_topic(cluster)
+    _refunds(cluster)
     _stream_groups(cluster)
     _queue_groups(cluster)
     _access(cluster)
@@ -95,6 +97,29 @@ def _hostile_topic(cluster: Deployment) -> None:
     cluster.cli(f"queue receive webhooks -g dispatcher --reject {quote(HOSTILE)} -n 3 --meta-only")
 
 
+def _refunds(cluster: Deployment) -> None:
+    """A schema with a reference and a deleted version, and two open transactions that block a group."""
+    money = {"type": "object", "properties": {"cents": {"type": "integer"}, "currency": {"enum": ["EUR", "USD"]}}}
+    cluster.cli("schema register common/money /dev/stdin --format json-schema --owner platform", json.dumps(money))
+    reasons = ["damaged", "late", "unwanted"]
+    for count, commit in enumerate(["3f9c2ab", "b71e04d", "e58a6c1"], 1):
+        fields = {"order": {"type": "string"}, "amount": {"$ref": "money.json"}, "reason": {"enum": reasons[:count]}}
+        cluster.cli(
+            "schema register refunds-value /dev/stdin --format json-schema --reference money.json=common/money@1 "
+            f"--owner finance --description 'Approved refunds' --label commit={commit}",
+            json.dumps({"title": "Refund", "type": "object", "properties": fields}),
+        )
+    cluster.cli("schema delete refunds-value@1 --yes")
+    cluster.cli("schema update refunds-value --compatibility backward-transitive")
+    cluster.cli("topic create refunds -p 3 --schema-subject refunds-value")
+    cluster.cli("group seek accounting --topic refunds --to start --yes")
+    for name, count in [("refund-batch-eu", 340), ("refund-batch-us", 25)]:
+        producer = cluster.spawn(f"produce refunds {KEYED} --transactional-id {name} --transaction-timeout 15m")
+        assert producer.stdin
+        producer.stdin.write(_records("refunds", 0, count).encode())
+    wait_until(lambda: cluster.cli("txn list").count("ONGOING") == 2)
+
+
 def _stream_groups(cluster: Deployment) -> None:
     for group, topic, consumed in [("analytics", "orders", 900), ("ledger", "payments", 700), ("tracking", "shipments", 250)]:
         cluster.cli(f"consume {topic} -g {group} -n {consumed}")
@@ -121,6 +146,17 @@ def _access(cluster: Deployment) -> None:
     cluster.cli("access grant billing read topic:orders")
     cluster.cli("access grant billing read group:billing")
     cluster.cli("quota set billing --fetch 50MiB")
+    for principal, acl, lifetime in [
+        ("operations", "admin cluster", "365d"),
+        ("checkout", "write,create 'topic:orders*'", "3d"),
+        ("settlement", "write transactional_id:settlement", "90d"),
+    ]:
+        cluster.cli(f"access grant {principal} {acl}")
+        token = cluster.cli(f"token create {principal} --lifetime {lifetime}")
+    cluster.cli(f"token rotate {token.split('_')[1]}")
+    cluster.cli("access grant CN=mailer,O=Shop read topic:emails")
+    cluster.cli("quota set checkout --produce 10MiB --requests 2000")
+    cluster.cli(f"quota set {quote(MARKUP)} --fetch 1MiB")
     cluster.cli(f"token create {quote(MARKUP)}")
     cluster.cli(f"access grant {quote(MARKUP)} read topic:webhooks")
 

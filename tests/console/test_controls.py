@@ -25,6 +25,20 @@ def test_sign_in_and_navigate_by_keyboard(page: Page, cluster: Deployment) -> No
     expect(page).to_have_url(cluster.url())
 
 
+@pytest.mark.parametrize("width", [400, 700, 900, 2000])
+def test_every_section_is_visible_and_has_its_own_shortcut(console: Page, width: int) -> None:
+    console.set_viewport_size({"width": width, "height": 600})
+    links = console.get_by_role("navigation", name="Sections").get_by_role("link").all()
+    assert links
+    for link in reversed(links):
+        console.keyboard.type(str(link.get_attribute("data-shortcut")).replace(" ", ""))
+        expect(link).to_have_attribute("aria-current", "page")
+        console.wait_for_load_state()
+        expect(link).to_be_in_viewport(ratio=0.99)
+        keys = console.locator("[data-shortcut]").evaluate_all("all => all.map(element => element.dataset.shortcut)")
+        assert len(keys) == len(set(keys))
+
+
 def test_shortcuts_can_be_disabled(console: Page) -> None:
     console.keyboard.press("?")
     expect(console.get_by_role("dialog")).to_contain_text("Go to Overview")

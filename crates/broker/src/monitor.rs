@@ -3,25 +3,31 @@
 //! A view needs no quorum and does not confirm leadership, so it wakes no idle shard and may be slightly stale. It omits
 //! the nodes that do not respond, and is cached briefly, so that its cost does not depend on the number of viewers.
 
+mod access;
 mod cache;
 pub(crate) mod lag;
 mod query;
 pub(crate) mod queues;
 pub(crate) mod rates;
+pub(crate) mod readers;
 mod status;
 mod topics;
 pub(crate) mod traces;
+pub(crate) mod transactions;
 
 pub use crate::groups::status::{Activity, GroupStatus};
 pub use crate::traffic::STEP;
+pub use access::AccessState;
 pub use cache::MAX_AGE;
 pub use lag::{GroupLag, GroupLags};
 pub use query::{MissingNodes, NODE_TIMEOUT, NodeFailure};
 pub use queues::{LetterCount, LetterCounts};
 pub use rates::{Throughput, Traffic, TrafficPoint};
+pub use readers::{ReaderType, TopicReaders};
 pub use status::ClusterStatus;
 pub use topics::{OffsetRange, TopicState, TopicStates};
 pub use traces::{RecentTraces, RecordLocation, SPANS_PER_NODE, TraceList, TraceSpans};
+pub use transactions::{BlockedRanges, OpenTransactions};
 
 use crate::admin::{self, Admin};
 use crate::core::Core;
@@ -39,6 +45,8 @@ use std::sync::atomic::AtomicU64;
 /// The requests between nodes that this component handles.
 pub(crate) const HANDLERS: &[Handler<Monitor>] = &[
     Handler::of::<rates::GetTraffic>(),
+    Handler::of::<readers::GetReaderReport>(),
+    Handler::of::<transactions::GetTransactionReport>(),
     Handler::of::<lag::GetLagReport>(),
     Handler::of::<queues::GetQueueReport>(),
     Handler::of::<traces::FindAppend>(),

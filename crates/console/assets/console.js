@@ -316,6 +316,16 @@ document.addEventListener("click", (event) => {
   }
 });
 
+// The Back button must not restore a secret.
+addEventListener("pagehide", () => document.querySelector("[data-secret]")?.remove());
+
+// A token that is pasted into a search must not become part of the URL. Its id finds the same rows.
+document.addEventListener("submit", () => {
+  for (const input of document.querySelectorAll("[data-token-search] input")) {
+    if (input instanceof HTMLInputElement) input.value = input.value.replace(/flotilla_([0-9a-f]{16})_\w+/g, "$1");
+  }
+});
+
 document.addEventListener("DOMContentLoaded", () => {
   applyTheme();
   if (document.getElementById("shortcuts")) startShortcuts();

@@ -10,7 +10,7 @@ use crate::request::Request;
 use crate::response::Response;
 use crate::ui::{self, Page, Tone};
 use crate::url::Url;
-use flotilla_types::Reason;
+use flotilla_types::{Reason, Token, TokenId};
 use maud::{Markup, Render, html};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -28,6 +28,8 @@ pub(crate) trait Action: Sized + Send + Sync + 'static {
     /// The query parameters that identify the resource. Other parameters are initial values of fields.
     const TARGET: &'static [&'static str];
     const IS_DESTRUCTIVE: bool;
+    /// Whether the user confirms a dry run by typing the name. Otherwise, submitting the form again is enough.
+    const REQUIRES_NAME: bool = true;
 
     /// The editable fields, if any, with their values from `request.params`.
     fn fields(_request: &Request) -> impl Future<Output = Result<Option<Markup>, Error>> + Send {
@@ -45,6 +47,11 @@ pub(crate) trait Action: Sized + Send + Sync + 'static {
     /// The equivalent command, from [`flotilla_types::shell::command`]. It must include every field.
     fn command(&self) -> String;
 
+    /// What the dry run depends on. Overridden if the command can omit a field.
+    fn reviewed_input(&self) -> String {
+        self.command()
+    }
+
     /// Overridden by an action that is destructive only with certain values.
     fn is_destructive(&self) -> bool {
         Self::IS_DESTRUCTIVE
@@ -56,6 +63,17 @@ pub(crate) trait Action: Sized + Send + Sync + 'static {
     }
 
     fn run(&self, request: &Request) -> impl Future<Output = Result<Outcome, Error>> + Send;
+
+    /// The token that a successful run has created.
+    fn issued(&self) -> Option<IssuedToken> {
+        None
+    }
+}
+
+/// A secret, which appears only in the action's notice.
+pub(crate) struct IssuedToken {
+    pub token: Token,
+    pub replaces: Option<TokenId>,
 }
 
 pub(crate) struct Outcome {
@@ -68,6 +86,7 @@ pub(crate) struct Outcome {
 /// The result of an action, displayed once.
 pub(crate) struct Notice {
     pub outcome: Outcome,
+    pub issued: Option<IssuedToken>,
     command: String,
 }
 
@@ -76,6 +95,10 @@ impl Render for Notice {
         let Outcome { message, warnings, .. } = &self.outcome;
         let tone = if warnings.is_empty() { Tone::Good } else { Tone::Warning };
         let body = html! {
+            @if let Some(issued) = &self.issued {
+                p { "Copy the token now. The cluster stores only its hash, so it cannot be shown again." }
+                div data-secret { (ui::code("New token", issued.token.reveal())) }
+            }
             @for warning in warnings { p { (ui::text(warning)) } }
             (ui::command(&self.command))
         };
@@ -128,15 +151,15 @@ pub(crate) async fn submit<A: Action>(request: &Request) -> Result<Submission, E
 
 async fn run<A: Action>(action: &A, request: &Request) -> Result<Notice, Error> {
     let (name, typed) = (action.name(), request.params.text(CONFIRM).unwrap_or_default());
-    if action.is_destructive() && typed.trim() != name.trim() {
+    if A::REQUIRES_NAME && action.is_destructive() && typed.trim() != name.trim() {
         return Err(Error::invalid(format!("the confirmation is {typed:?}, expected {name:?}")));
     }
     let entry = ActionEntry::start(&request.context, A::PATH, name);
     let result = action.run(request).await;
     entry.finish(result.as_ref().err());
-    Ok(Notice { outcome: result?, command: action.command() })
+    Ok(Notice { outcome: result?, issued: action.issued(), command: action.command() })
 }
 
 fn fingerprint(action: &impl Action) -> String {
-    format!("{:016x}", xxh3_64(action.command().as_bytes()))
+    format!("{:016x}", xxh3_64(action.reviewed_input().as_bytes()))
 }

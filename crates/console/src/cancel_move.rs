@@ -2,12 +2,13 @@
 
 use crate::action::{Action, Outcome};
 use crate::error::Error;
+use crate::node_page::names;
 use crate::params::Params;
 use crate::request::Request;
 use crate::url::{HOME, Url};
 use flotilla_broker::admin::{CancelMoves, MoveDescription};
 use flotilla_types::format::size;
-use flotilla_types::{NodeId, PartitionId, TopicName, shell};
+use flotilla_types::{PartitionId, TopicName, shell};
 use maud::{Markup, html};
 
 pub(crate) struct CancelMove {
@@ -71,16 +72,7 @@ impl Action for CancelMove {
 
 fn effects(running: &MoveDescription) -> Markup {
     html! {
-        p { "The partition stops moving to " (nodes(&running.to)) " and returns to " (nodes(&running.from)) "." }
+        p { "The partition stops moving to " (names(&running.to)) " and returns to " (names(&running.from)) "." }
         p { "No records are lost. The partial copy (" (size(running.copied_bytes)) ") is discarded." }
-    }
-}
-
-fn nodes(ids: &[NodeId]) -> String {
-    let names: Vec<String> = ids.iter().map(ToString::to_string).collect();
-    match names.as_slice() {
-        [] => "other nodes".to_owned(),
-        [only] => format!("node {only}"),
-        _ => format!("nodes {}", names.join(", ")),
     }
 }

@@ -15,6 +15,7 @@ use crate::ui::{Frame, Page};
 use crate::url::{HOME, SIGN_IN, Url};
 use crate::wire::{self, HttpResponse};
 use crate::{action, pages, sections};
+use flotilla_broker::Context;
 use flotilla_types::{Failure, Principal, Reason, duration};
 use http::request::Parts;
 use http::{Method, StatusCode, header};
@@ -77,7 +78,7 @@ impl<T: Transport> Exchange<'_, T> {
                 action::require_writable(&request)?;
                 request.params = self.read_form(request.params, FORM_MAX_BYTES).await?;
                 let submission = within_deadline(self.console, self.head, handler(&request)).await?;
-                Ok(self.conclude(submission, request.context.principal))
+                Ok(self.conclude(submission, request.context))
             }
             Endpoint::Asset(asset) => Ok(wire::asset(asset, &self.url)),
             Endpoint::SignInForm => self.show_sign_in(return_url(&query)).await,
@@ -102,6 +103,8 @@ impl<T: Transport> Exchange<'_, T> {
             broker: Arc::clone(&self.console.broker),
             context,
             clock: Arc::clone(&self.console.clock),
+            accepts_tokens: self.console.settings.accepts_tokens,
+            hash_token: self.console.settings.hash_token,
             params,
             url: self.url.clone(),
             is_read_only: self.is_read_only(),
@@ -127,11 +130,15 @@ impl<T: Transport> Exchange<'_, T> {
         }
     }
 
-    fn conclude(&mut self, submission: Submission, user: Principal) -> HttpResponse {
+    fn conclude(&mut self, submission: Submission, context: Context) -> HttpResponse {
         match submission {
             Submission::Completed(notice) => {
+                if let Some(issued) = &notice.issued {
+                    self.follow_rotation(&context, issued);
+                }
                 let next = notice.outcome.next.clone();
-                let id = self.console.notices.insert(user, notice, self.console.clock.monotonic());
+                let id =
+                    self.console.notices.insert(context.principal, notice, self.console.clock.monotonic());
                 self.cookies.set(&self.console.notice_cookie, &id, NOTICE_LIFETIME);
                 self.encode(Response::Redirect(next))
             }

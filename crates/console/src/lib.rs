@@ -5,10 +5,12 @@
 //!
 //! The console runs no task and no timer between requests.
 
+mod access;
 mod action;
 mod assets;
 mod audit;
 mod cancel_move;
+mod catalog;
 mod cookies;
 mod dead_letters;
 mod error;
@@ -16,6 +18,8 @@ mod exchange;
 mod group_page;
 mod groups;
 mod listing;
+mod node_page;
+mod nodes;
 mod overview;
 mod pages;
 mod params;
@@ -26,13 +30,16 @@ mod records;
 mod request;
 mod response;
 mod route;
+mod schemas;
 mod sections;
 mod state;
 mod store;
+mod subject_page;
 mod topic_page;
 mod topics;
 mod trace_link;
 mod traces;
+mod transactions;
 mod transport;
 mod ui;
 mod url;

@@ -3,17 +3,16 @@
 mod guidance;
 mod health;
 mod lag;
-mod moves;
-mod nodes;
 mod summary;
 mod traffic;
 
 use crate::cancel_move::CancelMove;
 use crate::error::Error;
+use crate::nodes::{members, moves};
 use crate::request::Request;
 use crate::response::Response;
 use crate::route::{Route, Section};
-use crate::{ui, url};
+use crate::{node_page, ui, url};
 use flotilla_broker::Denied;
 use flotilla_broker::health::Status;
 use maud::{Markup, Render, html};
@@ -58,13 +57,13 @@ async fn show(request: &Request) -> Result<Response, Error> {
     let routes = broker.routes();
     let is_healthy = status.health.status == Status::Healthy;
     let is_new = status.health.status != Status::Unhealthy && routes.topics.is_empty();
-    let may_cancel = !request.is_read_only && broker.may_alter_cluster(context);
+    let may_cancel = node_page::may_alter(request);
     let body = html! {
         (figures)
         @if !is_healthy { (health::panel(&status.health)) }
         @if is_new { (guidance::first_steps(&routes, broker.node())) }
         (traffic::panel(&rates, range, url))
-        (nodes::panel(&status, broker.node()))
+        (members::panel(&status, broker.node()))
         @if !is_new { (lagging) }
         (moves::panel(status.moves.as_ref(), may_cancel))
         @if is_healthy { (health::panel(&status.health)) }

@@ -43,6 +43,11 @@ impl Params {
         self.0.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
     }
 
+    /// The values of all parameters.
+    pub fn values(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(_, value)| value.as_str())
+    }
+
     /// Sets a parameter, replacing its previous value.
     pub fn set(&mut self, name: &str, value: impl Display) {
         self.0.retain(|(other, _)| other != name);

@@ -3,7 +3,7 @@
 use crate::params::Params;
 use crate::url::Url;
 use flotilla_broker::{Broker, Context};
-use flotilla_types::Clock;
+use flotilla_types::{Clock, Operation, Resource, Token, TokenHash};
 use std::sync::Arc;
 
 /// An authenticated request.
@@ -20,4 +20,14 @@ pub(crate) struct Request {
     pub is_read_only: bool,
     /// The URL of the Jaeger UI, without a trailing slash.
     pub jaeger_url: Option<Arc<str>>,
+    /// False if authentication is off.
+    pub accepts_tokens: bool,
+    pub hash_token: fn(&Token) -> TokenHash,
+}
+
+impl Request {
+    /// Whether the user may manage ACLs, tokens and quotas.
+    pub fn is_administrator(&self) -> bool {
+        self.broker.may(&self.context, Operation::Admin, &Resource::CLUSTER)
+    }
 }

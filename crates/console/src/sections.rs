@@ -15,6 +15,11 @@ static SECTIONS: &[Section] = &[
     crate::groups::SECTION,
     crate::dead_letters::SECTION,
     crate::traces::SECTION,
+    crate::transactions::SECTION,
+    crate::schemas::SECTION,
+    crate::catalog::SECTION,
+    crate::nodes::SECTION,
+    crate::access::SECTION,
 ];
 
 /// The routes that require no authentication.
@@ -63,4 +68,15 @@ pub(crate) fn navigation() -> Vec<ui::Section> {
 pub(crate) fn entry_of(path: &str) -> Option<&'static str> {
     let section = SECTIONS.iter().find(|section| section.routes.iter().any(|route| route.path == path))?;
     Some(section.routes[0].path)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn each_section_has_its_own_shortcut() {
+        let keys: BTreeSet<char> = super::SECTIONS.iter().map(|section| section.key).collect();
+        assert_eq!(keys.len(), super::SECTIONS.len());
+    }
 }

@@ -3,7 +3,7 @@
 use crate::action::Notice;
 use crate::store::Store;
 use flotilla_broker::Broker;
-use flotilla_types::Clock;
+use flotilla_types::{Clock, Token, TokenHash};
 use std::sync::Arc;
 use std::time::Duration;
 use xxhash_rust::xxh3::xxh3_64;
@@ -19,6 +19,8 @@ const NOTICES_MAX: usize = 32;
 pub struct Settings {
     /// False if authentication is off.
     pub accepts_tokens: bool,
+    /// Computes the hash that the cluster stores for a new token.
+    pub hash_token: fn(&Token) -> TokenHash,
     /// Whether anonymous users may run actions.
     pub allows_anonymous_actions: bool,
     /// The port that serves the console.

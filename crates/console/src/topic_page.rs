@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use crate::request::Request;
+use crate::subject_page;
 use crate::ui::{self, Page};
 use crate::url::Url;
 use flotilla_broker::routes::TopicRoute;
@@ -19,10 +20,16 @@ pub(crate) const RECORD: &str = "/console/topics/record";
 pub(crate) const PARTITIONS: &str = "/console/topics/partitions";
 pub(crate) const GROUPS: &str = "/console/topics/groups";
 pub(crate) const SETTINGS: &str = "/console/topics/settings";
+pub(crate) const ACCESS: &str = "/console/topics/access";
 pub(crate) const PRODUCE: &str = "/console/topics/produce";
 
-const TABS: [(&str, &str); 4] =
-    [("Records", RECORDS), ("Partitions", PARTITIONS), ("Groups", GROUPS), ("Settings", SETTINGS)];
+const TABS: [(&str, &str); 5] = [
+    ("Records", RECORDS),
+    ("Partitions", PARTITIONS),
+    ("Groups", GROUPS),
+    ("Access", ACCESS),
+    ("Settings", SETTINGS),
+];
 
 pub(crate) fn url(path: &'static str, topic: &TopicName) -> Url {
     Url::new(path).with(TOPIC, topic)
@@ -60,11 +67,12 @@ pub(crate) fn page(request: &Request, topic: &TopicRoute, tab: &str, body: Marku
     let tabs: Vec<_> = TABS
         .into_iter()
         .filter(|&(_, path)| path != RECORDS || may(request, Operation::Read, &topic.name))
+        .filter(|&(_, path)| path != ACCESS || request.is_administrator())
         .map(|(label, path)| (label, url(path, &topic.name), path == tab))
         .collect();
     let summary = html! {
         (counted(topic.partitions.len(), "partition")) " · " (counted(replication_factor(topic), "replica"))
-        @if let Some(subject) = &topic.config.schema_subject { " · schema " (ui::text(subject.as_str())) }
+        @if let Some(subject) = &topic.config.schema_subject { " · schema " (subject_page::link(request, subject)) }
         @if let Some(source) = topic.labels.get(dead_letter::LABEL) { " · dead letters of " (ui::text(source)) }
     };
     let actions = html! {

@@ -5,10 +5,10 @@ mod delete;
 mod escapes;
 mod fields;
 mod list;
-mod partitions;
+pub(crate) mod partitions;
 mod produce;
 mod settings;
-mod totals;
+pub(crate) mod totals;
 mod trim;
 mod update;
 
@@ -28,6 +28,7 @@ pub(crate) const SECTION: Section = Section {
         Route::get(topic_page::PARTITIONS, |request| Box::pin(partitions::show(request))),
         Route::get(topic_page::GROUPS, |request| Box::pin(groups::of_topic(request))),
         Route::get(topic_page::SETTINGS, |request| Box::pin(std::future::ready(settings::show(request)))),
+        Route::get(topic_page::ACCESS, |request| Box::pin(crate::access::of_topic(request))),
         Route::form::<create::Create>(),
         Route::action::<create::Create>(),
         Route::form::<update::Update>(),

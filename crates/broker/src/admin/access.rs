@@ -123,13 +123,23 @@ declare_request! {
 }
 
 impl TokenInfo {
-    fn new(id: TokenId, token: &Token) -> Self {
+    pub(crate) fn new(id: TokenId, token: &Token) -> Self {
         let Token { principal, created_at, expires_at, revoked_at, .. } = token.clone();
         Self { id, principal, created_at, expires_at, revoked_at }
     }
 
+    /// When it expires or is revoked, whichever is earlier.
+    pub fn ends_at(&self) -> Option<TimestampMs> {
+        self.expires_at.into_iter().chain(self.revoked_at).min()
+    }
+
+    /// Whether it authenticates its principal at this time.
+    pub fn is_valid_at(&self, time: TimestampMs) -> bool {
+        self.ends_at().is_none_or(|end| end > time)
+    }
+
     /// How long it was to be valid when it was made.
-    fn lifetime(&self) -> Option<Duration> {
+    pub fn lifetime(&self) -> Option<Duration> {
         let lifetime = self.expires_at?.saturating_sub(self.created_at);
         Some(Duration::from_millis(lifetime.max(0).unsigned_abs()))
     }

@@ -42,12 +42,13 @@ pub(super) async fn page<A: Action>(request: &Request, error: Option<&Error>) ->
     Ok(Page::new(A::TITLE, html! { div.action { (panel) } }))
 }
 
-fn confirmation(action: &impl Action, effects: &Markup, typed: &str) -> Markup {
+fn confirmation<A: Action>(action: &A, effects: &Markup, typed: &str) -> Markup {
+    let tone = if A::REQUIRES_NAME { Tone::Warning } else { Tone::Info };
     let hint = html! { "Type " code { (ui::text(&action.name())) } " to confirm." };
     html! {
-        (ui::notice(Tone::Warning, "Dry run", effects))
+        (ui::notice(tone, "Dry run", effects))
         (ui::hidden(REVIEWED, &fingerprint(action)))
-        (ui::field(CONFIRM, "Confirmation").value(typed).hint(hint).required().autofocus())
+        @if A::REQUIRES_NAME { (ui::field(CONFIRM, "Confirmation").value(typed).hint(hint).required().autofocus()) }
     }
 }
 
@@ -55,7 +56,7 @@ fn buttons<A: Action>(params: &Params, has_dry_run: bool) -> Markup {
     html! {
         div.inline {
             @if has_dry_run {
-                button.button.danger type="submit" { (A::TITLE) }
+                button.button.danger[A::REQUIRES_NAME].primary[!A::REQUIRES_NAME] type="submit" { (A::TITLE) }
             } @else if A::IS_DESTRUCTIVE {
                 (ui::submit("Show dry run"))
             } @else {

@@ -1,13 +1,14 @@
 //! Signing in and out. A session only stores the token, which is validated again for each request.
 
 use super::Exchange;
+use crate::action::IssuedToken;
 use crate::error::Error;
 use crate::state::SESSION_LIFETIME;
 use crate::transport::Transport;
 use crate::url::{SIGN_IN, Url};
 use crate::wire::{self, HttpResponse};
 use crate::{audit, pages};
-use flotilla_broker::Context;
+use flotilla_broker::{Context, ShownToken};
 use flotilla_types::Reason;
 use http::{Method, StatusCode};
 
@@ -66,12 +67,8 @@ impl<'a, T: Transport> Exchange<'a, T> {
         }
         let token = normalize(pasted);
         match self.transport.authenticate(Some(&token)).await {
-            Ok(Context { principal, client, .. }) => {
-                self.end_session();
-                audit::session("sign_in", &principal, &client);
-                let id =
-                    self.console.sessions.insert(principal, token.into(), self.console.clock.monotonic());
-                self.cookies.set(&self.console.session_cookie, &id, SESSION_LIFETIME);
+            Ok(context) => {
+                self.start_session(&context, &token);
                 wire::redirect(&next)
             }
             Err(denied) => {
@@ -90,6 +87,25 @@ impl<'a, T: Transport> Exchange<'a, T> {
     fn sign_in_form(&self, next: &Url, error: Option<&Error>) -> HttpResponse {
         let status = error.map_or(StatusCode::OK, |error| error.status);
         wire::html(status, pages::sign_in(next, error, self.user.is_some()).standalone())
+    }
+
+    /// Continues with the new token if the session's token was rotated. Without an overlap, the session would otherwise
+    /// end before the new token is displayed.
+    pub(super) fn follow_rotation(&mut self, context: &Context, issued: &IssuedToken) {
+        if issued.replaces.is_some_and(|old| context.token == Some(ShownToken::Own(old))) {
+            self.start_session(context, issued.token.reveal());
+        }
+    }
+
+    fn start_session(&mut self, context: &Context, token: &str) {
+        self.end_session();
+        audit::session("sign_in", &context.principal, &context.client);
+        let id = self.console.sessions.insert(
+            context.principal.clone(),
+            token.into(),
+            self.console.clock.monotonic(),
+        );
+        self.cookies.set(&self.console.session_cookie, &id, SESSION_LIFETIME);
     }
 
     fn end_session(&mut self) {

@@ -1,5 +1,6 @@
 //! Explanations of why the overview is empty or incomplete, and what to do about it.
 
+use crate::access;
 use crate::ui::{self, Tone};
 use flotilla_broker::routes::Routes;
 use flotilla_types::{NodeId, shell};
@@ -25,6 +26,7 @@ pub(super) fn restricted(principal: &str) -> Markup {
     let body = html! {
         p { "They require the permission to describe the cluster. An administrator can grant it:" }
         (ui::command(&shell::command("access grant", &[principal, "describe", "cluster"], &[])))
+        p { a href=(access::OWN) { "Show your permissions" } }
     };
     ui::notice(Tone::Info, "Health, traffic, nodes and replica moves are hidden", body)
 }

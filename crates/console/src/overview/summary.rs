@@ -1,27 +1,21 @@
 //! The key figures at the top of the overview.
 
+use crate::nodes::members;
 use crate::partial;
-use crate::ui::{self, Tone};
+use crate::ui;
 use flotilla_broker::admin::NodeDescription;
 use flotilla_broker::monitor::GroupLags;
 use flotilla_broker::routes::Routes;
-use maud::{Markup, Render, html};
+use maud::{Markup, html};
 
 pub(super) fn figures(routes: &Routes, nodes: Option<&[NodeDescription]>, lags: &GroupLags) -> Markup {
     let records = lags.groups.iter().map(|lag| lag.records).fold(0, u64::saturating_add);
     let is_lower_bound = lags.is_partial || lags.groups.iter().any(|lag| lag.is_partial);
     ui::stats(html! {
-        @if let Some(nodes) = nodes { (nodes_online(nodes)) }
+        @if let Some(nodes) = nodes { (members::online(nodes)) }
         (ui::stat("Topics", ui::number(routes.topics.len() as u64)))
         (ui::stat("Partitions", ui::number(routes.partitions().count() as u64)))
         (ui::stat("Groups", partial::count(lags.groups.len() as u64, lags.is_partial)))
         (ui::stat("Total lag", partial::count(records, is_lower_bound)).unit(if records == 1 { "record" } else { "records" }))
     })
-}
-
-fn nodes_online(nodes: &[NodeDescription]) -> Markup {
-    let members = || nodes.iter().filter(|node| node.controller.is_some());
-    let (online, total) = (members().filter(|node| node.is_online).count(), members().count());
-    let tone = if online == total { Tone::Neutral } else { Tone::Warning };
-    ui::stat("Nodes online", online).unit(&format!("of {total}")).tone(tone).render()
 }

@@ -1,6 +1,6 @@
 //! The panels in states that a single node cannot produce.
 
-use super::{health, lag, moves, nodes, traffic};
+use super::{health, lag, members, moves, traffic};
 use crate::url::{HOME, Url};
 use flotilla_broker::admin::{
     self, BalancerStatus, ControllerRole, MoveCause, MoveDescription, MoveList, NodeDescription, NodeStatus,
@@ -137,7 +137,7 @@ fn the_size_of_a_node_is_unknown_while_partitions_have_no_leader() {
             partitions: Vec::new(),
         }]);
         let moves = Err(admin::Error::Refused(String::new()));
-        nodes::panel(&ClusterStatus { health, nodes: Ok(vec![node]), moves }, NodeId(1))
+        members::panel(&ClusterStatus { health, nodes: Ok(vec![node]), moves }, NodeId(1))
     };
     assert_shows(panel(Status::Healthy), &["Online", "Draining", "&lt;img&gt;", "0B"], "<img");
     assert_shows(panel(Status::Unhealthy), &["1.0KiB free"], "0B");

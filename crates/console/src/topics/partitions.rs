@@ -3,6 +3,7 @@
 use super::totals::{Health, Totals, records};
 use crate::error::Error;
 use crate::listing::{Listing, SortKey};
+use crate::node_page;
 use crate::request::Request;
 use crate::response::Response;
 use crate::topic_page::{self, PARTITIONS, RECORDS};
@@ -35,7 +36,9 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         ui::empty("No unhealthy partitions", "Every partition has a leader, and its replicas are in sync.")
     } else {
         let may_read = topic_page::may(request, Operation::Read, &topic.name);
-        ui::table("Partitions", &columns(&listing), html! { @for state in shown { (row(state, may_read)) } })
+        let columns: Vec<Column> =
+            columns(&listing).into_iter().chain(node_page::action_column(request)).collect();
+        ui::table("Partitions", &columns, html! { @for state in shown { (row(request, state, may_read)) } })
     };
     let command = shell::command("topic describe", &[topic.name.as_str()], &[("--partitions", None)]);
     let panel = ui::panel("Partitions", content)
@@ -58,7 +61,7 @@ fn columns(listing: &Listing<'_, PartitionState>) -> [Column; 8] {
     ]
 }
 
-fn row(state: &PartitionState, may_read: bool) -> Markup {
+fn row(request: &Request, state: &PartitionState, may_read: bool) -> Markup {
     let number = state.partition.get();
     let known = |value: String| html! { @if state.known { (value) } @else { (ui::missing()) } };
     html! {
@@ -70,23 +73,26 @@ fn row(state: &PartitionState, may_read: bool) -> Markup {
             }
             td { (Health::of(state).badge()) }
             td {
-                @if let Some(leader) = state.leader.filter(|_| !state.is_leaderless()) { "Node " (leader.get()) }
+                @if let Some(leader) = state.leader.filter(|_| !state.is_leaderless()) { (node_page::link(request, leader)) }
                 @else { (ui::missing()) }
             }
             td { div.inline { @for member in &state.replicas { (replica(member)) } } }
             td.number { (known(state.log_start.to_string())) }
             td.number {
                 (known(state.high_watermark.to_string()))
-                @if state.last_stable < state.high_watermark { div.detail { "open transaction at " (state.last_stable.get()) } }
+                @if state.last_stable < state.high_watermark {
+                    div.detail { a href=(crate::transactions::of_topic(&state.topic)) { "open transaction" } " at " (state.last_stable.get()) }
+                }
             }
             td.number { (known(ui::number(records(state)))) }
             td.number { (known(size(state.size_bytes))) }
+            (node_page::action_cell(request, state))
         }
     }
 }
 
 /// The node's ID, and the reason if the replica is not in sync.
-fn replica(replica: &Replica) -> Markup {
+pub(crate) fn replica(replica: &Replica) -> Markup {
     let (tone, state) = match replica.role {
         _ if !replica.online => (Tone::Danger, "offline".to_owned()),
         Role::Missing => (Tone::Warning, "missing".to_owned()),

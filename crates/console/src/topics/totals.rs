@@ -9,7 +9,7 @@ use maud::{Markup, html};
 
 /// Ordered by severity.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Health {
+pub(crate) enum Health {
     #[default]
     Healthy,
     /// The leader did not report the partition.

@@ -6,9 +6,14 @@ use maud::{Markup, Render, html};
 pub(crate) enum Icon {
     Overview,
     Topics,
+    Schemas,
+    Catalog,
+    Transactions,
     Groups,
     DeadLetters,
     Traces,
+    Nodes,
+    Access,
     Search,
     Neutral,
     Info,
@@ -34,11 +39,18 @@ impl Icon {
         match self {
             Self::Overview => "M2 2h4.5v6H2zM9.5 2H14v3H9.5zM2 11h4.5v3H2zM9.5 8H14v6H9.5z",
             Self::Topics => "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3",
+            Self::Schemas => {
+                "M6 2.5C2 2.5 5.5 8 2 8c3.5 0 0 5.5 4 5.5M10 2.5c4 0 .5 5.5 4 5.5-3.5 0 0 5.5-4 5.5"
+            }
+            Self::Catalog => "M8 4Q5.5 2.5 2 3v9.5q3.5-.5 6 1 2.5-1.5 6-1V3q-3.5-.5-6 1v9.5",
+            Self::Transactions => "M2.5 5h11M11 2.5L13.5 5 11 7.5M13.5 11h-11M5 8.5L2.5 11 5 13.5",
             Self::Groups => {
                 "M3.7 5.3a2.3 2.3 0 1 0 4.6 0 2.3 2.3 0 1 0-4.6 0M1.5 13c1-4 8-4 9 0M11 3.2a2.3 2.3 0 0 1 0 4.2M12.3 10.3q1.8.8 2.2 2.7"
             }
             Self::DeadLetters => "M14 7.5V3H2v9h6M2 3.5l6 4.5 6-4.5M10.5 10l3.5 3.5M14 10l-3.5 3.5",
             Self::Traces => "M2 3h12M4 6.3h5M6.5 9.7h5M10 13h4",
+            Self::Nodes => "M2 2.5h12v4.3H2zM2 9.2h12v4.3H2zM4.5 4.7h.1M4.5 11.3h.1",
+            Self::Access => "M3 7h10v7H3zM5 7V5a3 3 0 0 1 6 0v2M8 10v1",
             Self::Search => "M2.5 7a4.5 4.5 0 1 0 9 0 4.5 4.5 0 1 0-9 0M10.3 10.3L14 14",
             Self::Neutral => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M5.5 8h5",
             Self::Info => "M2 8a6 6 0 1 0 12 0A6 6 0 1 0 2 8M8 7.8v3M8 5.2v.1",

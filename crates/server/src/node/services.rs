@@ -181,6 +181,7 @@ fn create_console(context: &Context, broker: &Arc<Broker>, address: SocketAddr) 
     }
     let settings = flotilla_console::Settings {
         accepts_tokens: config.auth.mode != AuthMode::Off,
+        hash_token: crate::auth::hash,
         allows_anonymous_actions: is_local,
         port: address.port(),
         deadline: config.limits.deadline,

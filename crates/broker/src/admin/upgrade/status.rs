@@ -113,7 +113,7 @@ impl Features {
     }
 
     /// The level after a request to finalize without these nodes.
-    pub(super) fn finalize_level(&self, without: &[NodeId]) -> Result<FeatureLevel, Error> {
+    pub fn finalize_level(&self, without: &[NodeId]) -> Result<FeatureLevel, Error> {
         if let Some(unknown) = without.iter().find(|id| self.nodes.iter().all(|node| node.node != **id)) {
             return Err(Error::NotFound { what: "node", name: unknown.to_string() });
         }

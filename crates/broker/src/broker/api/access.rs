@@ -6,7 +6,8 @@ use crate::access::Denied;
 use crate::admin::{self, AccessPage, ListAccess, NewToken, Rule, TokenInfo};
 use crate::broker::Broker;
 use crate::broker::needs::cluster;
-use crate::context::Context;
+use crate::context::{Context, ShownToken};
+use crate::monitor::AccessState;
 use crate::quotas::Used;
 use flotilla_types::{NodeId, Operation, Principal, Quota, ResourcePattern, TokenHash, TokenId};
 use std::time::Duration;
@@ -36,6 +37,22 @@ impl Broker {
     /// Returns when the caller's token or certificate expires or is revoked. Streams must end then.
     pub async fn token_ended(&self, context: &Context) {
         self.core.token_ended(context).await;
+    }
+
+    /// All ACLs, tokens and quotas, as this node enforces them. Needs no quorum.
+    pub fn access_state(&self, context: &Context) -> Result<AccessState, Denied> {
+        self.core.permit(context, [cluster(Operation::Admin)])?;
+        self.core.serving().map_err(|_| Denied::NotReady)?;
+        Ok(AccessState::new(&self.core.routes().access))
+    }
+
+    /// The ACLs and the quota that apply to the caller, and the token that it has presented. Requires no permission.
+    pub fn own_access(&self, context: &Context) -> Result<AccessState, Denied> {
+        self.core.permit_list(context)?;
+        let Principal::Named(name) = &context.principal else { return Ok(AccessState::default()) };
+        let mut state = AccessState::new(&self.core.routes().access).for_principal(name);
+        state.tokens.retain(|token| context.token == Some(ShownToken::Own(token.id)));
+        Ok(state)
     }
 
     administered_by! { admin:

@@ -5,9 +5,11 @@ use crate::admin;
 use crate::broker::Broker;
 use crate::broker::needs::{group, topic};
 use crate::context::Context;
-use crate::monitor::{ClusterStatus, GroupLags, OffsetRange, TopicStates, Traffic};
+use crate::monitor::{
+    ClusterStatus, GroupLags, OffsetRange, OpenTransactions, TopicReaders, TopicStates, Traffic,
+};
 use crate::routes::TopicRoute;
-use flotilla_types::{Operation, Resource, TimestampMs, TopicName};
+use flotilla_types::{Operation, Resource, TimestampMs, TopicName, TransactionalId};
 use std::sync::Arc;
 
 impl Broker {
@@ -15,6 +17,12 @@ impl Broker {
     pub async fn cluster_status(&self, context: &Context) -> Result<Arc<ClusterStatus>, Denied> {
         self.permit_cluster(context)?;
         Ok(self.monitor.cluster_status().await)
+    }
+
+    /// Like [`Broker::get_features`], from this node's state.
+    pub fn feature_levels(&self, context: &Context) -> Result<admin::Features, admin::Error> {
+        self.permit_cluster(context)?;
+        self.admin.features()
     }
 
     /// Whether the caller may alter the cluster, so that a dashboard can omit actions that would be denied.
@@ -41,6 +49,42 @@ impl Broker {
             self.may(context, Operation::Describe, &Resource::topic(state.route.name.as_str()))
         });
         Ok(states)
+    }
+
+    /// The topics in this node's routing table that the caller may describe.
+    pub fn topic_routes(&self, context: &Context) -> Result<Vec<Arc<TopicRoute>>, Denied> {
+        self.core.permit_list(context)?;
+        let mut topics: Vec<_> = self.core.routes().topics.values().cloned().collect();
+        topics.retain(|route| self.may(context, Operation::Describe, &Resource::topic(route.name.as_str())));
+        Ok(topics)
+    }
+
+    /// The groups that the caller may describe, by the topics that they read.
+    pub async fn topic_readers(&self, context: &Context) -> Result<TopicReaders, Denied> {
+        self.core.permit_list(context)?;
+        let mut readers = self.monitor.topic_readers().await;
+        readers.topics.retain(|_, groups| {
+            groups.retain(|id, _| self.may(context, Operation::Describe, &Resource::group(id.as_str())));
+            !groups.is_empty()
+        });
+        Ok(readers)
+    }
+
+    /// The open transactions that the caller may describe. Offsets also require `describe` on their topic.
+    pub async fn open_transactions(
+        &self,
+        context: &Context,
+        only: Option<&TransactionalId>,
+    ) -> Result<OpenTransactions, Denied> {
+        self.core.permit_list(context)?;
+        let mut open = self.monitor.open_transactions(only).await;
+        let is_visible = |resource: Resource<'_>| self.may(context, Operation::Describe, &resource);
+        open.transactions.retain(|id, _| is_visible(Resource::transactional_id(id.as_str())));
+        open.blocked.retain(|id, ranges| {
+            ranges.retain(|(name, _), _| is_visible(Resource::topic(name.as_str())));
+            is_visible(Resource::transactional_id(id.as_str()))
+        });
+        Ok(open)
     }
 
     /// The current offsets of each partition of a topic, or `None` if its leader is unavailable.

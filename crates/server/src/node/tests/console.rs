@@ -1,9 +1,11 @@
 //! The web console. `routes` applies the security checks to the table in `rows`, and the other modules test behavior.
 
+mod access;
 mod actions;
 mod browser;
 mod groups;
 pub(super) mod log;
+mod nodes;
 mod overview;
 mod port;
 mod produce;
@@ -12,8 +14,10 @@ mod queues;
 mod records;
 mod routes;
 mod rows;
+mod schemas;
 mod sessions;
 mod site;
 mod topics;
 mod trace_data;
 mod traces;
+mod transactions;

@@ -1,12 +1,16 @@
 //! The table of all routes, with one file for each section.
 
+mod access;
 mod groups;
+mod nodes;
 mod overview;
 mod public;
 mod queues;
 mod records;
+mod schemas;
 mod topics;
 mod traces;
+mod transactions;
 
 use super::browser::encode;
 use super::site::Site;
@@ -15,8 +19,12 @@ use futures::future::LocalBoxFuture;
 pub(super) const SECTIONS: &[Section] = &[
     public::SECTION,
     overview::SECTION,
+    nodes::SECTION,
+    access::SECTION,
     records::SECTION,
     topics::SECTION,
+    schemas::SECTION,
+    transactions::SECTION,
     groups::SECTION,
     queues::SECTION,
     traces::SECTION,

@@ -3,14 +3,17 @@
 use super::browser::Browser;
 use super::log;
 use crate::config::{AuthMode, Config};
-use crate::node::tests::{Dev, access, dev_with};
+use crate::node::tests::{Dev, access, dev_with, join};
+use crate::node::{Node, Startup};
 use flotilla_broker::testing::{administrator, batch_of, body};
 use flotilla_broker::{Broker, Context};
 use flotilla_types::{Compression, Token, TopicName};
+use parking_lot::Mutex;
 
 pub(super) struct Site {
     pub dev: Dev,
     pub admin_token: Token,
+    second: Mutex<Option<Node>>,
     _token_file: tempfile::NamedTempFile,
 }
 
@@ -30,7 +33,14 @@ impl Site {
             change(config);
         })
         .await;
-        Self { dev, admin_token, _token_file: file }
+        Self { dev, admin_token, second: Mutex::new(None), _token_file: file }
+    }
+
+    /// Adds node 2 to the cluster.
+    pub async fn add_node(&self) {
+        let config = join::joining(&self.dev.data.path().join("second"), &self.dev.node);
+        let node = join::start_ready(&config, Startup::Existing).await;
+        *self.second.lock() = Some(node);
     }
 
     pub fn broker(&self) -> &Broker {
@@ -76,6 +86,9 @@ impl Site {
     }
 
     pub async fn stop(self) {
+        if let Some(second) = self.second.into_inner() {
+            second.stop().await;
+        }
         self.dev.node.stop().await;
     }
 }

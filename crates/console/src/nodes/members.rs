@@ -1,6 +1,7 @@
 //! The members of the cluster with their state and load.
 
 use crate::error::Error;
+use crate::node_page::{self, DETAIL};
 use crate::ui::{self, Column, Tone};
 use flotilla_broker::admin::{ControllerRole, NodeDescription, NodeStatus};
 use flotilla_broker::health::{DISK, Health, LEADERS};
@@ -23,7 +24,7 @@ const COLUMNS: [Column; 9] = [
     Column::text("Disk"),
 ];
 
-pub(super) fn panel(status: &ClusterStatus, own: NodeId) -> Markup {
+pub(crate) fn panel(status: &ClusterStatus, own: NodeId) -> Markup {
     let body = match &status.nodes {
         Ok(nodes) => {
             let members = nodes.iter().filter(|node| node.controller.is_some());
@@ -37,40 +38,61 @@ pub(super) fn panel(status: &ClusterStatus, own: NodeId) -> Markup {
         .render()
 }
 
+pub(crate) fn online(nodes: &[NodeDescription]) -> Markup {
+    let members = || nodes.iter().filter(|node| node.controller.is_some());
+    let (online, total) = (members().filter(|node| node.is_online).count(), members().count());
+    let tone = if online == total { Tone::Neutral } else { Tone::Warning };
+    ui::stat("Nodes online", online).unit(&format!("of {total}")).tone(tone).render()
+}
+
 fn row(node: &NodeDescription, own: NodeId, health: &Health) -> Markup {
-    let optional = |text: &str| if text.is_empty() { ui::missing() } else { ui::text(text) };
-    let has_responded = node.disk.is_some();
-    // Only a partition's leader reports its size.
-    let has_size = has_responded && !health.fails(LEADERS);
     html! {
         tr data-key=(node.node.get()) {
             th scope="row" {
-                span.inline {
-                    (node.node.get())
-                    @if node.controller == Some(ControllerRole::Leader) { (ui::tag("controller")) }
-                    @if node.node == own { (ui::tag("this node")) }
-                }
+                span.inline { a href=(node_page::url(DETAIL, node.node)) { "Node " (node.node.get()) } (tags(node, own)) }
             }
             td { span.inline { (state(node)) } }
             td.muted { (optional(&node.client)) }
             td { (optional(&node.version)) }
             td { (optional(&node.rack)) }
-            td.number { @if has_responded { (ui::number(node.leaders)) } @else { (ui::missing()) } }
+            td.number { (leaders(node)) }
             td.number { (ui::number(node.replicas)) }
-            td.number { @if has_size { (size(node.bytes)) } @else { (ui::missing()) } }
-            td { (disk(node, health.fails(DISK))) }
+            td.number { (data(node, health)) }
+            td { (disk(node, health)) }
         }
     }
 }
 
-fn state(node: &NodeDescription) -> Markup {
+pub(super) fn optional(text: &str) -> Markup {
+    if text.is_empty() { ui::missing() } else { ui::text(text) }
+}
+
+pub(super) fn tags(node: &NodeDescription, own: NodeId) -> Markup {
+    html! {
+        @if node.controller == Some(ControllerRole::Leader) { (ui::tag("controller")) }
+        @if node.node == own { (ui::tag("this node")) }
+    }
+}
+
+pub(super) fn leaders(node: &NodeDescription) -> Markup {
+    html! { @if node.disk.is_some() { (ui::number(node.leaders)) } @else { (ui::missing()) } }
+}
+
+/// Only a partition's leader reports its size.
+pub(super) fn data(node: &NodeDescription, health: &Health) -> Markup {
+    html! { @if node.disk.is_some() && !health.fails(LEADERS) { (size(node.bytes)) } @else { (ui::missing()) } }
+}
+
+pub(super) fn state(node: &NodeDescription) -> Markup {
     let (tone, connection) = match (node.is_online, node.disk) {
         (true, Some(_)) => (Tone::Good, "Online"),
         (true, None) => (Tone::Warning, "Not responding"),
         (false, _) => (Tone::Danger, "Offline"),
     };
     let phase = match node.status {
-        NodeStatus::Active | NodeStatus::Approved | NodeStatus::Removed => None,
+        NodeStatus::Approved => return ui::badge(Tone::Info, "Approved"),
+        NodeStatus::Removed => return ui::badge(Tone::Neutral, "Removed"),
+        NodeStatus::Active => None,
         NodeStatus::Healing => Some("Healing"),
         NodeStatus::Draining => Some("Draining"),
         NodeStatus::Drained => Some("Drained"),
@@ -79,9 +101,9 @@ fn state(node: &NodeDescription) -> Markup {
     html! { (ui::badge(tone, connection)) @if let Some(phase) = phase { (ui::badge(Tone::Info, phase)) } }
 }
 
-fn disk(node: &NodeDescription, has_finding: bool) -> Markup {
+pub(super) fn disk(node: &NodeDescription, health: &Health) -> Markup {
     let Some((free, total @ 1..)) = node.disk else { return ui::missing() };
     let used = 1.0 - free as f64 / total as f64;
-    let tone = if has_finding && used >= DISK_WARNING { Tone::Warning } else { Tone::Neutral };
+    let tone = if health.fails(DISK) && used >= DISK_WARNING { Tone::Warning } else { Tone::Neutral };
     ui::meter(&format!("Disk usage of node {}", node.node), used, tone, format!("{} free", size(free)))
 }

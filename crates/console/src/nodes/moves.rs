@@ -20,7 +20,7 @@ const COLUMNS: [Column; 6] = [
     Column::number("Action"),
 ];
 
-pub(super) fn panel(list: Result<&MoveList, &admin::Error>, may_cancel: bool) -> Markup {
+pub(crate) fn panel(list: Result<&MoveList, &admin::Error>, may_cancel: bool) -> Markup {
     let panel = |body: Markup| ui::panel("Replica moves", body).footer(ui::command("flotilla cluster moves"));
     let list = match list {
         Ok(list) => list,
@@ -44,11 +44,35 @@ pub(super) fn panel(list: Result<&MoveList, &admin::Error>, may_cancel: bool) ->
     panel(ui::table("Replica moves", columns, rows)).note(note).render()
 }
 
-fn row(shard: &MoveDescription, may_cancel: bool) -> Markup {
-    let name = match &shard.partition {
+/// The moves of a dry run.
+pub(super) fn planned(moves: &[MoveDescription]) -> Markup {
+    let columns =
+        [Column::text("Partition"), Column::text("Nodes"), Column::text("Cause"), Column::number("Size")];
+    let rows = html! {
+        @for shard in moves.iter().take(MOVES_SHOWN) {
+            tr {
+                th scope="row" { (ui::text(&shard_name(shard))) }
+                td { span.muted { (node_list(&shard.from)) " → " } (node_list(&shard.to)) }
+                td { (ui::tag(cause(shard.cause))) }
+                td.number { (size(shard.bytes)) }
+            }
+        }
+    };
+    html! {
+        (ui::table("Planned moves", &columns, rows))
+        @if moves.len() > MOVES_SHOWN { p { "The table shows the first " (MOVES_SHOWN) "." } }
+    }
+}
+
+fn shard_name(shard: &MoveDescription) -> String {
+    match &shard.partition {
         Some((topic, partition)) => format!("{topic}/{partition}"),
         None => format!("coordinator {}", shard.shard),
-    };
+    }
+}
+
+fn row(shard: &MoveDescription, may_cancel: bool) -> Markup {
+    let name = shard_name(shard);
     let fraction = shard.copied_bytes as f64 / shard.bytes as f64;
     let copied = format!("{} of {}", size(shard.copied_bytes), size(shard.bytes));
     html! {
