@@ -1,8 +1,6 @@
 //! `flotilla catalog`: topics with their owners, schemas and readers.
 
-mod asyncapi;
 mod collect;
-mod entry;
 #[cfg(test)]
 mod tests;
 
@@ -12,8 +10,9 @@ use crate::output::{Column, Output, Shape};
 use crate::session::Session;
 use crate::warnings::warn;
 use clap::Args;
-use entry::Entry;
+use flotilla_export::catalog::{Entry, asyncapi};
 use flotilla_types::plural::counted;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// The number of hidden subjects that a warning names.
@@ -78,10 +77,30 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
         warn(&warning);
     }
     if arguments.asyncapi {
-        printer.one(asyncapi::document(&entries, asyncapi::payloads(&admin, &entries).await?))
+        printer.one(asyncapi::document(&entries, collect::payloads(&admin, &entries).await?))
     } else {
-        printer.list(entries.iter().map(|entry| entry.row(printer.format)).collect())
+        printer.list(entries.iter().map(|entry| row(entry, printer.format)).collect())
     }
+}
+
+fn row(entry: &Entry, format: Output) -> Value {
+    match format {
+        Output::Table => {
+            let mut row = entry.flat_row(false);
+            row["versions"] = if entry.hidden.is_some() { "hidden".into() } else { ranges(&entry.versions) };
+            row
+        }
+        Output::Wide | Output::Csv => entry.flat_row(true),
+        _ => json!(entry),
+    }
+}
+
+fn ranges(versions: &[i32]) -> Value {
+    let range = |run: &[i32]| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    };
+    versions.chunk_by(|a, b| b - a == 1).map(range).collect()
 }
 
 fn hidden_warning(entries: &[Entry]) -> Option<String> {

@@ -5,6 +5,7 @@ use crate::escape::{self, printable};
 use crate::exit::Failed;
 use crate::stdout::print_result;
 use clap::ValueEnum;
+use flotilla_export::rows::{self, cell, field};
 use flotilla_types::TimestampMs;
 use serde_json::{Value, json};
 
@@ -130,14 +131,12 @@ fn render(output: Output, shape: &Shape, items: &[Value], list: bool) -> Result<
     Ok(match output {
         Output::Table => table(shape.columns.iter().filter(|column| !column.wide), items),
         Output::Wide => table(shape.columns.iter(), items),
-        Output::Json => escape::json(&format!("{:#}\n", whole())),
-        Output::Jsonl => {
-            items.iter().fold(String::new(), |text, item| text + &escape::json(&item.to_string()) + "\n")
-        }
+        Output::Json => rows::json(&whole()),
+        Output::Jsonl => rows::json_lines(items),
         Output::Yaml => {
             escape::yaml::to_string(&whole()).map_err(|error| Failed::Other(error.to_string()))?
         }
-        Output::Csv => csv(shape, items),
+        Output::Csv => rows::csv(&shape.columns.iter().map(|column| column.field).collect::<Vec<_>>(), items),
         Output::Help => help(shape),
     })
 }
@@ -150,31 +149,6 @@ fn help(shape: &Shape) -> String {
         text.push_str(&format!("  {field:width$}  {about}{note}\n"));
     }
     text
-}
-
-fn field<'a>(item: &'a Value, path: &str) -> &'a Value {
-    path.split('.').try_fold(item, |value, name| value.get(name)).unwrap_or(&Value::Null)
-}
-
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::String(text) => text.is_empty(),
-        Value::Array(items) => items.is_empty(),
-        _ => false,
-    }
-}
-
-fn cell(value: &Value) -> String {
-    match value {
-        empty if is_empty(empty) => "-".to_owned(),
-        Value::String(text) => text.clone(),
-        Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(","),
-        Value::Object(fields) => {
-            fields.iter().map(|(name, value)| format!("{name}={}", cell(value))).collect::<Vec<_>>().join(",")
-        }
-        other => other.to_string(),
-    }
 }
 
 fn table<'a>(columns: impl Iterator<Item = &'a Column>, items: &[Value]) -> String {
@@ -205,19 +179,6 @@ fn table<'a>(columns: impl Iterator<Item = &'a Column>, items: &[Value]) -> Stri
 /// Formats a timestamp as RFC 3339. Null if it is absent or out of range.
 pub(crate) fn timestamp(ms: Option<TimestampMs>) -> Value {
     ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()).map_or(Value::Null, |t| json!(t.to_string()))
-}
-
-fn csv(shape: &Shape, items: &[Value]) -> String {
-    let quote = |text: String| escape::csv::quote(&escape::csv::neutralize(&text));
-    let header: Vec<String> = shape.columns.iter().map(|c| c.field.to_owned()).collect();
-    let mut text = header.join(",") + "\n";
-    for item in items {
-        // A dash could be a value.
-        let plain = |value: &Value| if is_empty(value) { String::new() } else { cell(value) };
-        let row: Vec<String> = shape.columns.iter().map(|c| quote(plain(field(item, c.field)))).collect();
-        text.push_str(&(row.join(",") + "\n"));
-    }
-    text
 }
 
 #[cfg(test)]

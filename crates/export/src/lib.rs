@@ -1,10 +1,14 @@
-//! Records as JSON lines and CSV rows. The CLI and the console write these formats, and `flotilla produce` reads them.
-//! Both also share the syntax of seek and trace targets.
+//! The output formats that the CLI and the console share: records as JSON lines and CSV rows, which `flotilla produce`
+//! also reads, the catalog, and differences between schemas.
 
+pub mod catalog;
 pub mod csv;
+pub mod diff;
 pub mod json;
 pub mod seek;
 pub mod trace_target;
+pub mod rows;
+pub mod yaml;
 
 use ::base64::Engine;
 use ::base64::engine::general_purpose::STANDARD;

@@ -1,40 +1,45 @@
-//! Builds the catalog from the cluster's topics, groups and subjects.
+//! Loads the topics, groups and subjects of the catalog.
 
-use super::entry::{Entry, Hidden, Reader};
 use crate::exit::{Failed, is_not_found};
+use crate::schema::registry;
 use flotilla_client::admin::{SchemaFormat, TopicDescription};
 use flotilla_client::groups::admin::GroupType;
 use flotilla_client::{Admin, Result};
+use flotilla_export::catalog::asyncapi::{Payloads, latest_versions, schema_location};
+use flotilla_export::catalog::{Catalog, Entry, Reader, Subject};
 use flotilla_types::{Reason, dead_letter};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) const REQUESTS_IN_FLIGHT: usize = 16;
-
-type Entries = BTreeMap<String, Entry>;
+const REQUESTS_IN_FLIGHT: usize = 16;
 
 /// The entries of the `selected` topics, or of all if there are none, in order of name.
 pub(super) async fn entries(admin: &Admin, selected: &[String]) -> std::result::Result<Vec<Entry>, Failed> {
-    let topics = admin.describe_topics().await?;
-    let mut entries: Entries = topics.iter().map(|found| (found.topic.topic.clone(), entry(found))).collect();
+    let mut described = admin.describe_topics().await?;
     for name in selected {
-        if !entries.contains_key(name) {
+        if !described.iter().any(|found| found.topic.topic == *name) {
             // The error distinguishes a missing topic from a hidden one.
-            entries.insert(name.clone(), entry(&admin.describe_topic(name).await?));
+            described.push(admin.describe_topic(name).await?);
         }
     }
-    entries.retain(|name, _| selected.is_empty() || selected.contains(name));
-    for TopicDescription { topic, .. } in &topics {
-        if let Some(source) = topic.labels.get(dead_letter::LABEL) {
-            link_dead_letters(&mut entries, source, &topic.topic);
-        }
-    }
-    add_groups(admin, &mut entries).await?;
+    let topics: Vec<_> = described
+        .iter()
+        .map(|TopicDescription { topic, settings, .. }| (topic.topic.as_str(), &topic.labels, settings))
+        .collect();
+    let mut catalog = Catalog::new(&topics, selected);
+    add_groups(admin, &mut catalog).await?;
     // A cluster without a registry has no such topic.
-    if entries.values().any(|entry| entry.subject.is_some()) {
-        add_subjects(admin, &mut entries).await?;
-    }
-    Ok(entries.into_values().collect())
+    let subjects = if catalog.has_subjects() { subjects(admin).await? } else { BTreeMap::new() };
+    Ok(catalog.finish(&subjects))
+}
+
+pub(super) async fn payloads(admin: &Admin, entries: &[Entry]) -> std::result::Result<Payloads, Failed> {
+    let fetch = |(subject, version): (String, i32)| async move {
+        let schema = admin.schema(&subject, Some(version)).await?;
+        let bundle = registry::bundle(admin, &schema, &schema_location(&subject)).await?;
+        Ok::<_, Failed>((subject, bundle))
+    };
+    stream::iter(latest_versions(entries)).map(fetch).buffered(REQUESTS_IN_FLIGHT).try_collect().await
 }
 
 /// Whether lists may be incomplete. They do not report what they omit, so this tries a request for administrators.
@@ -45,29 +50,7 @@ pub(super) async fn is_restricted(admin: &Admin) -> bool {
     })
 }
 
-fn entry(TopicDescription { topic, settings, .. }: &TopicDescription) -> Entry {
-    let label = |name: &str| topic.labels.get(name).filter(|text| !text.is_empty()).cloned();
-    let subject = settings.schema_subject.as_ref();
-    Entry {
-        topic: topic.topic.clone(),
-        owner: label("owner"),
-        description: label("description"),
-        subject: subject.map(|subject| subject.as_str().to_owned()),
-        schema_check: subject.map(|_| settings.schema_check.unwrap_or_default().name()),
-        ..Entry::default()
-    }
-}
-
-fn link_dead_letters(entries: &mut Entries, source: &str, target: &str) {
-    if let Some(entry) = entries.get_mut(source) {
-        entry.dead_letter_topics.insert(target.to_owned());
-    }
-    if let Some(entry) = entries.get_mut(target) {
-        entry.dead_letters_of.insert(source.to_owned());
-    }
-}
-
-async fn add_groups(admin: &Admin, entries: &mut Entries) -> Result<()> {
+async fn add_groups(admin: &Admin, catalog: &mut Catalog) -> Result<()> {
     let ids: BTreeSet<String> = admin.groups("").await?.into_iter().map(|group| group.group_id).collect();
     let mut groups = stream::iter(ids).map(|id| readers(admin, id)).buffered(REQUESTS_IN_FLIGHT);
     while let Some(group) = groups.next().await {
@@ -76,12 +59,7 @@ async fn add_groups(admin: &Admin, entries: &mut Entries) -> Result<()> {
             continue;
         }
         for (topic, reader) in group? {
-            if let Some(target) = &reader.dead_letter_topic {
-                link_dead_letters(entries, &topic, target);
-            }
-            if let Some(entry) = entries.get_mut(&topic) {
-                entry.groups.push(reader);
-            }
+            catalog.add_reader(&topic, reader);
         }
     }
     Ok(())
@@ -105,27 +83,21 @@ async fn readers(admin: &Admin, id: String) -> Result<BTreeMap<String, Reader>> 
     Ok(topics.map(|topic| (topic.clone(), reader(topic))).collect())
 }
 
-async fn add_subjects(admin: &Admin, entries: &mut Entries) -> Result<()> {
+async fn subjects(admin: &Admin) -> Result<BTreeMap<String, Subject>> {
     let (subjects, schemas) = tokio::try_join!(admin.subjects(false), admin.schema_versions("", false))?;
-    let subjects: BTreeMap<_, _> = subjects.iter().map(|subject| (&subject.subject, subject)).collect();
     let mut versions = BTreeMap::<String, Vec<i32>>::new();
     for schema in schemas {
         versions.entry(schema.subject).or_default().push(schema.version);
     }
-    let nonempty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-    for entry in entries.values_mut() {
-        let Some(name) = &entry.subject else { continue };
-        // A topic's subject always has a version, so only ACLs can remove it from the lists.
-        let Some(subject) = subjects.get(name) else {
-            entry.hidden = Some(Hidden::Subject);
-            continue;
+    let subjects = subjects.into_iter().map(|found| {
+        let subject = Subject {
+            owner: found.owner,
+            description: found.description,
+            format: found.format.map(SchemaFormat::name),
+            compatibility: found.compatibility.name(),
+            versions: versions.remove(&found.subject).unwrap_or_default(),
         };
-        entry.owner = entry.owner.take().or_else(|| nonempty(&subject.owner));
-        entry.description = entry.description.take().or_else(|| nonempty(&subject.description));
-        entry.format = subject.format.map(SchemaFormat::name);
-        entry.compatibility = Some(subject.compatibility.name());
-        entry.versions = versions.get(name).cloned().unwrap_or_default();
-        entry.hidden = entry.versions.is_empty().then_some(Hidden::Versions);
-    }
-    Ok(())
+        (found.subject, subject)
+    });
+    Ok(subjects.collect())
 }

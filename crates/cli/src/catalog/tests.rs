@@ -1,9 +1,9 @@
 //! The rows and the AsyncAPI document of a catalog. `commands/table.toml` has the cases that need a node.
 
-use super::asyncapi::{document, key, schema_location};
-use super::entry::{Entry, Hidden, Reader};
-use super::{ENTRY, hidden_warning};
-use crate::output::Output;
+use super::{ENTRY, hidden_warning, row};
+use crate::output::{Output, Printer};
+use flotilla_export::catalog::asyncapi::{document, key, schema_location};
+use flotilla_export::catalog::{Entry, FileFormat, Hidden, Reader};
 use flotilla_schema::{Bundle, Format, Reference};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -37,10 +37,25 @@ fn rows_have_the_documented_fields_in_every_format() {
         (Output::Csv, json!([1, 2, 3, 5]), json!("billing (queue, key == 'a')")),
         (Output::Json, json!([1, 2, 3, 5]), json!([group])),
     ] {
-        let row = entry.row(format);
+        let row = row(&entry, format);
         assert_eq!((&row["versions"], &row["groups"]), (&versions, &groups));
         let fields: BTreeSet<_> = row.as_object().unwrap().keys().map(String::as_str).collect();
         assert_eq!(fields, ENTRY.columns.iter().map(|column| column.field).collect::<BTreeSet<_>>());
+    }
+}
+
+#[test]
+fn a_file_from_the_console_equals_the_output() {
+    let entries = entries();
+    for (output, format) in [
+        (Output::Csv, FileFormat::Csv),
+        (Output::Json, FileFormat::Json),
+        (Output::Jsonl, FileFormat::JsonLines),
+        (Output::Yaml, FileFormat::Yaml),
+    ] {
+        let rows = entries.each_ref().map(|entry| row(entry, output));
+        let printed = Printer::new(output, &ENTRY).unwrap().list_text(&rows).unwrap();
+        assert_eq!(format.write(&entries, Default::default()).unwrap(), printed);
     }
 }
 
@@ -49,7 +64,7 @@ fn a_hidden_subject_is_reported() {
     let entries = entries();
     assert_eq!(hidden_warning(&entries[..1]), None);
     assert!(hidden_warning(&entries).unwrap().contains("1 subject (secret)"));
-    assert_eq!(entries[1].row(Output::Table)["versions"], "hidden");
+    assert_eq!(row(&entries[1], Output::Table)["versions"], "hidden");
     assert_eq!(
         document(&entries, Default::default())["channels"]["salaries"],
         json!({ "address": "salaries", "x-flotilla": { "subject": "secret", "hidden": "subject" } })

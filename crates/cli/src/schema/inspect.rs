@@ -12,13 +12,8 @@ use clap::Args;
 use flotilla_client::Admin;
 use flotilla_client::admin::RegisteredSchema;
 use flotilla_types::SubjectName;
-use serde_json::{Value, json};
-use similar::TextDiff;
+use serde_json::json;
 use std::io::IsTerminal;
-use std::time::Duration;
-
-/// After this time, the rest of a diff is correct but not minimal.
-const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) const DIFF: Shape = Shape {
     what: "the difference between two versions",
@@ -111,8 +106,7 @@ pub(super) async fn diff(session: &Session, arguments: DiffArguments) -> Result<
     };
     let (from, to) = (name_of(&old), name_of(&new));
     let (old, new) = (comparable_text(&admin, &old).await?, comparable_text(&admin, &new).await?);
-    let lines = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(old.as_str(), new.as_str());
-    let diff = lines.unified_diff().header(&from, &to).to_string();
+    let diff = flotilla_export::diff::unified((&from, &old), (&to, &new));
     if printer.format == Output::Table {
         print_text(&diff)
     } else {
@@ -128,20 +122,10 @@ async fn predecessor(admin: &Admin, schema: &RegisteredSchema) -> Result<Registe
     Ok(admin.schema(&schema.subject, Some(earlier.version)).await?)
 }
 
-/// The references and the definition, in a form that does not depend on the author's formatting.
 async fn comparable_text(admin: &Admin, schema: &RegisteredSchema) -> Result<String, Failed> {
-    let mut lines: Vec<String> = schema
-        .references
-        .iter()
-        .map(|to| format!("reference {}={}@{}", to.name, to.subject, to.version))
-        .collect();
-    lines.sort();
     let compiled = compile(admin, schema).await?;
-    let text = compiled.normalized().trim_end();
-    lines.push(
-        serde_json::from_str::<Value>(text).map_or_else(|_| text.to_owned(), |json| format!("{json:#}")),
-    );
-    Ok(lines.join("\n") + "\n")
+    let references = schema.references.iter().map(|to| format!("{}={}@{}", to.name, to.subject, to.version));
+    Ok(flotilla_export::diff::comparable_text(&compiled, references))
 }
 
 /// A pipe or a file gets the exact text.

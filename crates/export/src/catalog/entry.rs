@@ -1,12 +1,13 @@
 //! What the catalog reports about one topic.
 
-use crate::output::Output;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
+/// A topic in the catalog.
 #[derive(Default, Serialize)]
-pub(super) struct Entry {
+#[allow(missing_docs, reason = "`flotilla catalog -o help` describes the fields")]
+pub struct Entry {
     pub topic: String,
     pub owner: Option<String>,
     pub description: Option<String>,
@@ -25,16 +26,18 @@ pub(super) struct Entry {
 
 /// A group that reads the topic.
 #[derive(Serialize)]
-pub(super) struct Reader {
+#[allow(missing_docs, reason = "`flotilla catalog -o help` describes the fields")]
+pub struct Reader {
     pub group_id: String,
     pub group_type: String,
     pub filter: Option<String>,
     pub dead_letter_topic: Option<String>,
 }
 
+/// What ACLs hide of a topic's subject.
 #[derive(Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Hidden {
+pub enum Hidden {
     /// The caller may not describe the subject.
     Subject,
     /// The caller may describe the subject, but not read it.
@@ -42,34 +45,38 @@ pub(super) enum Hidden {
 }
 
 impl Entry {
-    pub fn row(&self, format: Output) -> Value {
+    /// The columns of the CSV format.
+    pub const FIELDS: [&str; 12] = [
+        "topic",
+        "owner",
+        "subject",
+        "format",
+        "versions",
+        "compatibility",
+        "schema_check",
+        "groups",
+        "dead_letter_topics",
+        "dead_letters_of",
+        "hidden",
+        "description",
+    ];
+
+    /// The entry with its groups as text, for a table or CSV.
+    pub fn flat_row(&self, shows_filters: bool) -> Value {
         let mut row = json!(self);
-        if matches!(format, Output::Table | Output::Wide | Output::Csv) {
-            let groups: Vec<String> = self.groups.iter().map(|group| group.summary(format)).collect();
-            row["groups"] = groups.join(", ").into();
-        }
-        if format == Output::Table {
-            row["versions"] = if self.hidden.is_some() { "hidden".into() } else { ranges(&self.versions) };
-        }
+        let groups: Vec<String> = self.groups.iter().map(|group| group.summary(shows_filters)).collect();
+        row["groups"] = groups.join(", ").into();
         row
     }
 }
 
 impl Reader {
-    fn summary(&self, format: Output) -> String {
+    fn summary(&self, shows_filter: bool) -> String {
         let (id, kind) = (&self.group_id, self.group_type.to_lowercase());
         match &self.filter {
             None => format!("{id} ({kind})"),
-            Some(_) if format == Output::Table => format!("{id} ({kind}, filtered)"),
-            Some(filter) => format!("{id} ({kind}, {filter})"),
+            Some(filter) if shows_filter => format!("{id} ({kind}, {filter})"),
+            Some(_) => format!("{id} ({kind}, filtered)"),
         }
     }
-}
-
-fn ranges(versions: &[i32]) -> Value {
-    let range = |run: &[i32]| match run {
-        [first, .., last] => format!("{first}-{last}"),
-        _ => run[0].to_string(),
-    };
-    versions.chunk_by(|a, b| b - a == 1).map(range).collect()
 }

@@ -3,35 +3,26 @@
 //! A channel has only the latest version of its subject, because AsyncAPI requires each value to match exactly one of
 //! the channel's messages. The document has no addresses, times or schema ids, so equal catalogs give equal text.
 
-use super::collect::REQUESTS_IN_FLIGHT;
-use super::entry::Entry;
-use crate::exit::Failed;
-use crate::schema::registry;
-use flotilla_client::Admin;
+use super::Entry;
 use flotilla_schema::Bundle;
-use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// By subject.
-pub(super) type Payloads = BTreeMap<String, Bundle>;
+pub type Payloads = BTreeMap<String, Bundle>;
 
-pub(super) async fn payloads(admin: &Admin, entries: &[Entry]) -> Result<Payloads, Failed> {
-    let latest: BTreeMap<String, i32> =
-        entries.iter().filter_map(|entry| Some((entry.subject.clone()?, *entry.versions.last()?))).collect();
-    let fetch = |(subject, version): (String, i32)| async move {
-        let schema = admin.schema(&subject, Some(version)).await?;
-        let bundle = registry::bundle(admin, &schema, &schema_location(&subject)).await?;
-        Ok::<_, Failed>((subject, bundle))
-    };
-    stream::iter(latest).map(fetch).buffered(REQUESTS_IN_FLIGHT).try_collect().await
+/// The version of each subject that the document needs as a payload.
+pub fn latest_versions(entries: &[Entry]) -> BTreeMap<String, i32> {
+    entries.iter().filter_map(|entry| Some((entry.subject.clone()?, *entry.versions.last()?))).collect()
 }
 
-pub(super) fn schema_location(subject: &str) -> String {
+/// The location of a subject's payload, for [`Bundle::new`].
+pub fn schema_location(subject: &str) -> String {
     format!("#/components/messages/{}/payload/schema", key(subject))
 }
 
-pub(super) fn document(entries: &[Entry], payloads: Payloads) -> Value {
+/// Builds the document.
+pub fn document(entries: &[Entry], payloads: Payloads) -> Value {
     let mut document = json!({
         "asyncapi": "3.0.0",
         "info": { "title": "Flotilla topics", "version": "1.0.0" },
@@ -97,7 +88,7 @@ fn extension(mut row: Value, omitted: &[&str]) -> Value {
 
 /// A distinct key for each name. Bytes that AsyncAPI does not allow become `_xHH`, as does the start of `_x`, of an
 /// extension's prefix, and of `__proto__`, which JavaScript tools cannot use as a key.
-pub(super) fn key(name: &str) -> String {
+pub fn key(name: &str) -> String {
     let is_reserved = name.starts_with("x-") || name == "__proto__";
     let mut key = String::new();
     for (index, byte) in name.bytes().enumerate() {
