@@ -75,10 +75,11 @@ impl State {
 }
 
 pub(crate) fn compile(format: &str, text: &str, references: &[Reference<'_>]) -> Result<Schema, String> {
-    let known =
-        [Format::JsonSchema, Format::Protobuf, Format::Avro].into_iter().find(|known| known.name() == format);
-    let format = known.ok_or_else(|| format!("format {format:?} is not supported"))?;
-    Schema::parse(format, text, references).map_err(|error| error.to_string())
+    Schema::parse(parse_format(format)?, text, references).map_err(|error| error.to_string())
+}
+
+pub(crate) fn parse_format(name: &str) -> Result<Format, String> {
+    Format::from_name(name).ok_or_else(|| format!("format {name:?} is not supported"))
 }
 
 /// The definitions of direct and indirect references.

@@ -21,6 +21,14 @@ pub enum Format {
 }
 
 impl Format {
+    /// Every format.
+    pub const ALL: [Self; 3] = [Self::JsonSchema, Self::Protobuf, Self::Avro];
+
+    /// The inverse of [`Format::name`].
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|format| format.name() == name)
+    }
+
     /// The name on the command line. It is part of the fingerprint.
     pub fn name(self) -> &'static str {
         match self {

@@ -13,6 +13,9 @@ use flotilla_types::{GroupId, MemberId, NodeId, PartitionId, ShardId, TimestampM
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+/// A consumer group, its filter and its topics.
+pub(crate) type GroupTopics = (GroupId, Option<String>, BTreeSet<TopicName>);
+
 /// What a group has to do with in one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Stand {
@@ -73,6 +76,22 @@ impl GroupCoordinator {
         group.lag = Total::of(&group.positions).whole();
         group.members = members;
         Ok(group)
+    }
+
+    /// Each group of a coordinator with its filter, and the topics that it subscribes to or has offsets in. `None`
+    /// unless this node is the leader.
+    pub(crate) fn topics_by_group(&self, coordinator: ShardId) -> Option<Vec<GroupTopics>> {
+        let (shard, routes) = (self.led(coordinator)?, self.routes());
+        let ids = by_id(&routes);
+        let found = look(&shard, |groups| {
+            let all = groups.iter().map(|(name, group)| {
+                let mut topics = subscribed(groups, group);
+                topics.extend(stands(groups, group, (&routes, &ids)).into_iter().map(|stand| stand.topic));
+                (name.clone(), group.filter().map(str::to_owned), topics)
+            });
+            all.collect::<Vec<_>>()
+        });
+        found.ok()
     }
 
     /// Without members and positions.

@@ -52,9 +52,9 @@ declare_request! {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct QueueReport {
     /// The number of partitions that the report covers.
-    partitions: usize,
+    pub partitions: usize,
     /// Each group with a topic that it reads, and the dead-letter topic of that pair.
-    sources: BTreeSet<(GroupId, TopicName, TopicName)>,
+    pub sources: BTreeSet<(GroupId, TopicName, TopicName)>,
     /// The number of dead letters by dead-letter topic.
     letters: BTreeMap<TopicName, u64>,
 }
@@ -99,7 +99,7 @@ impl Monitor {
         LetterCounts { queues: queues.collect(), is_partial, missing }
     }
 
-    async fn load_queues(&self, group: Option<&GroupId>) -> (QueueReport, MissingNodes) {
+    pub(super) async fn load_queues(&self, group: Option<&GroupId>) -> (QueueReport, MissingNodes) {
         let request = |_| GetQueueReport { group: group.cloned() };
         let (reports, missing) = query_nodes::<GetQueueReport>(self, self, request).await;
         let mut all = QueueReport::default();

@@ -1,11 +1,11 @@
 //! Calls about transactions, as clients make them, by way of any node.
 
 use super::lead::{AbortTransaction, EndTransaction, GetTransaction, Producer, check_timeout};
-use super::{Error, Holder, InitProducer, Transaction, TransactionCoordinator};
+use super::{Error, Holder, InitProducer, Transaction, TransactionCoordinator, TransactionState};
 use crate::context::Context;
-use crate::forward::Component;
+use crate::forward::{Component, RequestError};
 use flotilla_types::error::Describe;
-use flotilla_types::{ProducerEpoch, ProducerId, TransactionalId};
+use flotilla_types::{Failure, ProducerEpoch, ProducerId, Reason, TransactionalId};
 
 impl TransactionCoordinator {
     pub async fn init_transactional(
@@ -49,6 +49,21 @@ impl TransactionCoordinator {
             self.counted_transaction(self.call_for(context, AbortTransaction { id: id.clone() }).await)?;
         tracing::warn!(%id, producer = %aborted.producer, client = %context.client, "transaction aborted by an operator");
         Ok(aborted)
+    }
+
+    /// Sends the producer's own abort, because the operator's command has no epoch.
+    pub async fn abort_transaction_epoch(&self, context: &Context, holder: Holder) -> Result<(), Error> {
+        let Holder { id, producer, epoch } = holder.clone();
+        let found = self.get_transaction(context, id.clone()).await?;
+        // The request would also end an epoch whose transaction has not started yet.
+        if (found.state, found.producer, found.epoch) != (TransactionState::Ongoing, producer, epoch) {
+            let message =
+                format!("the transaction of {id} in epoch {epoch} is not open; nothing was aborted");
+            return Err(Error::remote(Failure::new(Reason::InvalidTxnState, message)));
+        }
+        self.counted_transaction(self.call_for(context, EndTransaction { holder, commit: false }).await)?;
+        tracing::warn!(%id, %producer, client = %context.client, "transaction aborted by an operator");
+        Ok(())
     }
 
     pub(super) fn counted_transaction<T>(&self, answer: Result<T, Error>) -> Result<T, Error> {

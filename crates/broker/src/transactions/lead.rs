@@ -275,7 +275,7 @@ pub(super) fn look<T>(shard: &Shard, look: impl FnOnce(&Rules) -> T) -> Result<T
 }
 
 /// A transaction as people see it, by the node that decides it.
-pub(super) fn show(
+pub(crate) fn show(
     routes: &Routes,
     coordinator: NodeId,
     id: &TransactionalId,

@@ -2,6 +2,7 @@
 
 mod causes;
 mod members;
+mod operator;
 mod readers;
 mod scale;
 

@@ -182,7 +182,7 @@ impl Admin {
         ))
     }
 
-    fn find_schema(
+    pub(super) fn find_schema(
         &self,
         context: &Context,
         routes: &Routes,

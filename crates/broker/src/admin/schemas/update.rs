@@ -113,7 +113,7 @@ impl Admin {
     }
 
     /// The selected versions. Unlike the controller's own check, an error names the blocker if the caller may see it.
-    fn deletable(
+    pub(super) fn deletable(
         &self,
         context: &Context,
         routes: &Routes,

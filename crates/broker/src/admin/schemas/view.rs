@@ -1,5 +1,8 @@
 //! A snapshot of the registry for one caller, for requests that combine several reads.
 
+mod compile;
+mod describe;
+
 use super::compatibility::level_of;
 use super::read::select;
 use super::{Compatibility, NewSchema, SchemaInfo, Visibility};
@@ -40,6 +43,10 @@ pub struct ScopeSettings {
 }
 
 impl Admin {
+    pub fn local_registry<'a>(&'a self, context: &'a Context) -> RegistryView<'a> {
+        RegistryView { admin: self, context, routes: self.routes() }
+    }
+
     pub async fn view_registry<'a>(&'a self, context: &'a Context) -> Result<RegistryView<'a>, Error> {
         Ok(RegistryView { admin: self, context, routes: self.current_registry().await? })
     }
@@ -82,11 +89,15 @@ impl RegistryView<'_> {
 
     /// The ids of the readable schemas that reference a version directly.
     pub fn referenced_by(&self, subject: &SubjectName, version: SchemaVersion) -> BTreeSet<SchemaId> {
+        self.referrers(subject, version).iter().map(|user| user.id).collect()
+    }
+
+    /// The readable versions that reference a version directly.
+    pub fn referrers(&self, subject: &SubjectName, version: SchemaVersion) -> Vec<VersionEntry> {
         let definitions = self.routes.schemas.definitions();
-        let users = self.readable(|user| {
+        self.readable(|user| {
             definitions[&user.id].references.iter().any(|to| to.subject == *subject && to.version == version)
-        });
-        users.iter().map(|user| user.id).collect()
+        })
     }
 
     /// The settings of a subject, which need not exist, or the global settings.

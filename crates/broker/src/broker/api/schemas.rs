@@ -64,6 +64,12 @@ impl Broker {
         self.admin.view_registry(context).await
     }
 
+    /// Returns this node's copy of the registry, which needs no quorum and may be slightly stale.
+    pub fn local_registry<'a>(&'a self, context: &'a Context) -> Result<RegistryView<'a>, Error> {
+        self.core.permit_list(context)?;
+        Ok(self.admin.local_registry(context))
+    }
+
     /// The permissions for configuring a topic. A new subject becomes readable for the topic's clients, so the caller
     /// needs read access to it.
     pub(super) fn needs_of_topic<'a>(

@@ -35,6 +35,9 @@ impl Broker {
         /// Aborts the open transaction, regardless of which producer holds the id.
         abort_transaction(id: TransactionalId) -> Result<Transaction, Error>,
             needs [transactional_id(Operation::Alter, &id)];
+        /// Aborts the transaction of one producer epoch, and never a later one.
+        abort_transaction_epoch(holder: Holder) -> Result<(), Error>,
+            needs [transactional_id(Operation::Alter, &holder.id)], about format!("epoch {}", holder.epoch);
     }
 
     listed_by! { transactions:

@@ -273,6 +273,8 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<PollEvents>(&*broker).await;
     table.one_node::<crate::browse::Browse>(&broker.browser).await;
     table.one_node::<crate::monitor::rates::GetTraffic>(&broker.monitor).await;
+    table.one_node::<crate::monitor::readers::GetReaderReport>(&broker.monitor).await;
+    table.one_node::<crate::monitor::transactions::GetTransactionReport>(&broker.monitor).await;
     table.one_node::<crate::monitor::lag::GetLagReport>(&broker.monitor).await;
     table.one_node::<crate::monitor::queues::GetQueueReport>(&broker.monitor).await;
     table.one_node::<crate::monitor::traces::FindAppend>(&broker.monitor).await;

@@ -489,6 +489,11 @@ impl Samples {
         use crate::monitor::{lag::GetLagReport, queues::GetQueueReport, rates::GetTraffic};
         let step = json!({"counts": [1.5, 20.0, 3.0, 40.0], "latencies": {"44": 2}});
         self.add("Traffic", GetTraffic { age_ms: 700 }, [step]);
+        let request = crate::monitor::readers::GetReaderReport { coordinators: of([1]) };
+        self.add("ReaderReport", request, json!({"coordinators": {"1": [["g", "f", ["orders"]]]}}));
+        let request = crate::monitor::transactions::GetTransactionReport { id: of("t") };
+        let blocked = json!([["t", "orders", 1, {"start": 3, "end": 9}]]);
+        self.add("TransactionReport", request, json!({"shards": 2, "transactions": [], "blocked": blocked}));
         let queues = json!({"q": [4, {"secs": 2, "nanos": 0}]});
         let report = json!({
             "coordinators": {"1": [{"group": "g", "offsets": [[1024, 5]]}]},
