@@ -22,6 +22,7 @@ pub(crate) static STYLESHEET: Asset = Asset::new(
         include_str!("../assets/css/chart.css"),
         include_str!("../assets/css/overview.css"),
         include_str!("../assets/css/records.css"),
+        include_str!("../assets/css/schemas.css"),
         include_str!("../assets/css/groups.css"),
         include_str!("../assets/css/queues.css"),
         include_str!("../assets/css/traces.css"),

@@ -31,7 +31,8 @@ pub(crate) const RESUME: &str = "/console/groups/resume";
 pub(crate) const DELETE: &str = "/console/groups/delete";
 
 /// Long enough for a leader election, and shorter than the script's timeout for an update.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(6);
+pub(crate) const LOAD_TIMEOUT: Duration = Duration::from_secs(6);
+const GROUPS_SHOWN: usize = 5;
 const TOPICS_SHOWN: usize = 3;
 const ACTIONS: [(&str, &str, Operation); 3] = [
     ("Seek", SEEK, Operation::Alter),
@@ -99,6 +100,20 @@ pub(crate) fn topic_links<'a>(
                 && request.broker.topic_route(&request.context, topic).is_ok() {
                 a href=(topic_page::first_tab(request, topic)) { (topic.as_str()) }
             } @else { (topic.as_str()) }
+        }
+        @if omitted > 0 { " and " (omitted) " more" }
+    }
+}
+
+/// The first few groups, with links to those that the user may describe.
+pub(crate) fn links<'a>(request: &Request, groups: impl ExactSizeIterator<Item = &'a GroupId>) -> Markup {
+    let omitted = groups.len().saturating_sub(GROUPS_SHOWN);
+    html! {
+        @for (index, group) in groups.take(GROUPS_SHOWN).enumerate() {
+            @if index > 0 { ", " }
+            @if request.broker.may(&request.context, Operation::Describe, &Resource::group(group.as_str())) {
+                a href=(url(DETAIL, group)) { (group.as_str()) }
+            } @else { (group.as_str()) }
         }
         @if omitted > 0 { " and " (omitted) " more" }
     }

@@ -4,6 +4,7 @@ mod hex;
 mod pretty;
 mod value;
 
+pub(crate) use pretty::indent;
 pub(crate) use value::ValueView;
 
 use crate::ui;

@@ -20,7 +20,7 @@ mod table;
 mod text;
 mod toolbar;
 
-pub(crate) use code::{code, json};
+pub(crate) use code::{code, json, protobuf};
 pub(crate) use command::command;
 pub(crate) use form::{disclosure, field, form, hidden, link_button, submit};
 pub(crate) use frame::{Frame, Section};

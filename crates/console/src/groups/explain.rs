@@ -7,7 +7,7 @@ use crate::response::Response;
 use crate::ui::{self, Tone};
 use flotilla_broker::AnyGroup;
 use flotilla_broker::groups::{Finding, cause};
-use flotilla_types::{TimestampMs, shell};
+use flotilla_types::{GroupId, TimestampMs, shell};
 use maud::{Markup, html};
 
 /// For each cause.
@@ -19,12 +19,12 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     let group = group_page::load(request).await?;
     let findings = match &group {
         AnyGroup::Consumer(_) => {
-            group_page::with_timeout(request.broker.explain_group(&request.context, id)).await
+            group_page::with_timeout(request.broker.explain_group(&request.context, id.clone())).await
         }
         AnyGroup::Queue(queue) => Ok(request.broker.explain_queue(queue)),
     };
     let content = match findings {
-        Ok(findings) => causes(findings, request.clock.wall()),
+        Ok(findings) => causes(&id, findings, request.clock.wall()),
         Err(error) => html! { (error) },
     };
     let body = ui::live("findings", html! { (ui::panel("Findings", content).footer(ui::command(&command))) });
@@ -35,7 +35,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     Ok(page.into())
 }
 
-fn causes(mut findings: Vec<Finding>, now: TimestampMs) -> Markup {
+fn causes(group: &GroupId, mut findings: Vec<Finding>, now: TimestampMs) -> Markup {
     if findings.is_empty() {
         return ui::empty(
             "Nothing blocks this group",
@@ -52,6 +52,9 @@ fn causes(mut findings: Vec<Finding>, now: TimestampMs) -> Markup {
                     @for finding in run.iter().take(FINDINGS_SHOWN) { (line(finding, now)) }
                     @if run.len() > FINDINGS_SHOWN { p { "and " (run.len() - FINDINGS_SHOWN) " more" } }
                     p.muted { (remedy) }
+                    @if run[0].cause == cause::OPEN_TRANSACTION {
+                        p { a href=(crate::transactions::of_group(group)) { "Show the transactions" } }
+                    }
                 }
             }
         }

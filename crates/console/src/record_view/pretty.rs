@@ -4,7 +4,7 @@
 const INDENT_MAX: usize = 16;
 
 /// `json` is a valid document or the start of one.
-pub(super) fn indent(json: &str) -> String {
+pub(crate) fn indent(json: &str) -> String {
     let mut out = String::with_capacity(json.len() * 2);
     let (mut depth, mut is_in_string, mut is_escaped) = (0_usize, false, false);
     for c in json.chars() {

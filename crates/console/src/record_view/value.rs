@@ -3,9 +3,9 @@
 use super::{as_text, hex, pretty};
 use crate::error::Error;
 use crate::request::Request;
+use crate::subject_page;
 use crate::ui::{self, Tone};
 use crate::url::Url;
-use flotilla_broker::admin::schemas::Format;
 use flotilla_broker::browse::Decoded;
 use flotilla_types::escape;
 use flotilla_types::format::size;
@@ -116,12 +116,10 @@ impl ValueView {
     }
 }
 
-fn schema(decoded: &Decoded) -> String {
-    let format = match decoded.format {
-        Format::JsonSchema => "JSON Schema",
-        Format::Protobuf => "Protobuf",
-        Format::Avro => "Avro",
-    };
-    let prefix = if decoded.is_prefixed { ", Confluent prefix" } else { "" };
-    format!("{format} {} (ID {}{prefix})", decoded.schema, decoded.schema.id)
+fn schema(decoded: &Decoded) -> Markup {
+    let name = &decoded.schema;
+    html! {
+        (subject_page::format_label(decoded.format.name())) " " (subject_page::version_link(&name.subject, name.version))
+        " (ID " (name.id) @if decoded.is_prefixed { ", Confluent prefix" } ")"
+    }
 }

@@ -29,9 +29,10 @@ pub(crate) async fn show(request: &Request) -> Result<Response, Error> {
         .actions(actions);
     let page = match state {
         RecordState::Committed => page,
-        RecordState::Pending => page
-            .status(ui::badge(Tone::Warning, "Pending"))
-            .summary("An open transaction hides this record from consumers of committed records."),
+        RecordState::Pending => page.status(ui::badge(Tone::Warning, "Pending")).summary(html! {
+            "An " a href=(crate::transactions::of_topic(&topic)) { "open transaction" }
+            " hides this record from consumers of committed records."
+        }),
         RecordState::Aborted => page
             .status(ui::badge(Tone::Danger, "Aborted"))
             .summary("Its transaction was aborted, so consumers of committed records skip it."),

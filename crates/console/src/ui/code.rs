@@ -7,6 +7,10 @@ use super::icon::Icon;
 use super::text::text;
 
 const LAYOUT: [char; 2] = ['\n', '\t'];
+const PROTOBUF_KEYWORDS: &str = "syntax package import option message enum oneof map repeated optional required reserved extend service rpc returns";
+
+/// A CSS class and a length in bytes.
+type Token = (Option<&'static str>, usize);
 
 /// Keeps line feeds and tabs, and shows other control characters as code points.
 pub(crate) fn code(label: &str, source: &str) -> Markup {
@@ -15,6 +19,15 @@ pub(crate) fn code(label: &str, source: &str) -> Markup {
 
 /// Highlights serialized JSON without parsing it, so numbers stay exact and truncated input is acceptable.
 pub(crate) fn json(label: &str, source: &str) -> Markup {
+    highlight(label, source, next_token)
+}
+
+/// Highlights a `.proto` file in the colors of JSON.
+pub(crate) fn protobuf(label: &str, source: &str) -> Markup {
+    highlight(label, source, next_protobuf_token)
+}
+
+fn highlight(label: &str, source: &str, next_token: fn(&str) -> Option<Token>) -> Markup {
     let mut rest = source;
     let tokens = std::iter::from_fn(|| {
         let (class, length) = next_token(rest)?;
@@ -51,8 +64,7 @@ fn multiline(source: &str) -> Markup {
     }
 }
 
-/// The CSS class and the length in bytes of the first token.
-fn next_token(source: &str) -> Option<(Option<&'static str>, usize)> {
+fn next_token(source: &str) -> Option<Token> {
     let is_literal = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
     Some(match source.chars().next()? {
         '"' => {
@@ -70,5 +82,22 @@ fn next_token(source: &str) -> Option<(Option<&'static str>, usize)> {
         }
         c if is_literal(c) => (Some("json-literal"), source.find(|c| !is_literal(c)).unwrap_or(source.len())),
         _ => (None, source.find(|c| c == '"' || is_literal(c)).unwrap_or(source.len())),
+    })
+}
+
+fn next_protobuf_token(source: &str) -> Option<Token> {
+    let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let through = |end: &str| source.find(end).map_or(source.len(), |at| at + end.len());
+    let word = &source[..source.find(|c| !is_word(c)).unwrap_or(source.len())];
+    Some(match source.chars().next()? {
+        '"' => next_token(source)?,
+        '/' if source.starts_with("//") => (Some("muted"), through("\n")),
+        '/' if source.starts_with("/*") => (Some("muted"), through("*/")),
+        '/' => (None, 1),
+        '0'..='9' => (Some("json-literal"), word.len()),
+        c if is_word(c) => {
+            (PROTOBUF_KEYWORDS.split(' ').any(|known| known == word).then_some("json-key"), word.len())
+        }
+        _ => (None, source.find(|c| is_word(c) || c == '"' || c == '/').unwrap_or(source.len())),
     })
 }
