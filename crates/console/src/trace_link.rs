@@ -7,7 +7,7 @@ use crate::ui::Icon;
 use crate::url::Url;
 use flotilla_broker::browse::Record;
 use flotilla_broker::queue::DeadLetter;
-use flotilla_export::trace_target::RecordPosition;
+use flotilla_input::trace_target::RecordPosition;
 use flotilla_types::trace::{TRACEPARENT, TraceId};
 use flotilla_types::{Operation, Resource, TopicName, TraceContext};
 use maud::{Markup, html};

@@ -5,8 +5,6 @@ pub mod catalog;
 pub mod csv;
 pub mod diff;
 pub mod json;
-pub mod seek;
-pub mod trace_target;
 pub mod rows;
 pub mod yaml;
 

@@ -3,5 +3,7 @@
 pub mod access;
 mod amount;
 pub mod rate;
+pub mod seek;
+pub mod trace_target;
 
 pub use amount::{duration, positive_duration, size};

@@ -11,7 +11,7 @@ use clap::Args;
 use flotilla_client::Admin;
 use flotilla_client::groups::admin::{Move, SeekTo};
 use flotilla_client::groups::{CommitOffset, TopicPartition};
-use flotilla_export::seek::SeekTarget;
+use flotilla_input::seek::SeekTarget;
 use flotilla_types::file::FileKind;
 use flotilla_types::plural::counted;
 use flotilla_types::{Offset, PartitionId, TimestampMs, TopicName};

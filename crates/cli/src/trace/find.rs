@@ -6,7 +6,7 @@ use crate::session::Session;
 use crate::stop::check_readable;
 use flotilla_client::admin::{KeptTrace, NodeTrace, TraceSpan};
 use flotilla_client::{Client, ConsumerOptions, Isolation, OffsetQuery, OutOfRange, Position};
-use flotilla_export::trace_target::{RecordPosition, Target};
+use flotilla_input::trace_target::{RecordPosition, Target};
 use flotilla_types::format::rfc3339;
 use flotilla_types::trace::{Carried, TRACEPARENT, TraceId};
 use std::collections::HashSet;

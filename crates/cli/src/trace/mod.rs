@@ -16,7 +16,7 @@ use clap::Args;
 use draw::{Canvas, WIDTH, draw};
 use find::{Found, find};
 use flotilla_client::admin::TraceSpan;
-use flotilla_export::trace_target::Target;
+use flotilla_input::trace_target::Target;
 use serde_json::{Value, json};
 use std::io::{BufWriter, IsTerminal, Write};
 

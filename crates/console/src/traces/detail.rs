@@ -8,7 +8,7 @@ use crate::response::Response;
 use crate::trace_link::{self, GROUP, LIST, TARGET};
 use crate::ui::{self, Page, Tone};
 use crate::{record_view, topic_page};
-use flotilla_export::trace_target::{RecordPosition, Target};
+use flotilla_input::trace_target::{RecordPosition, Target};
 use flotilla_types::format::elapsed;
 use flotilla_types::plural::counted;
 use flotilla_types::shell;

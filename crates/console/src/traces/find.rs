@@ -5,7 +5,7 @@ use crate::request::Request;
 use crate::trace_link::{self, CREATED_IN};
 use flotilla_broker::browse::Record;
 use flotilla_broker::monitor::{RecordLocation, TraceSpans};
-use flotilla_export::trace_target::{RecordPosition, Target};
+use flotilla_input::trace_target::{RecordPosition, Target};
 use flotilla_types::trace::TraceId;
 
 pub(super) struct Found {

@@ -9,7 +9,7 @@ use crate::ui::{self, Column, Page, Tone};
 use crate::url::Url;
 use crate::{partial, record_view};
 use flotilla_broker::monitor::TraceList;
-use flotilla_export::trace_target::Target;
+use flotilla_input::trace_target::Target;
 use flotilla_types::format::elapsed;
 use flotilla_types::trace::TraceSpan;
 use maud::{Markup, html};

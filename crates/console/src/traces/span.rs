@@ -1,6 +1,6 @@
 //! Interprets the names and attributes of spans. `docs/operating/traces.md` lists them.
 
-use flotilla_export::trace_target::RecordPosition;
+use flotilla_input::trace_target::RecordPosition;
 use flotilla_types::trace::TraceSpan;
 use flotilla_types::{Offset, PartitionId, TimestampMs, TopicName};
 

@@ -3,7 +3,7 @@
 use super::plan;
 use flotilla_broker::AnyGroup;
 use flotilla_broker::groups::SeekTo;
-use flotilla_export::seek::SeekTarget;
+use flotilla_input::seek::SeekTarget;
 use flotilla_types::{GroupId, TimestampMs};
 use maud::{Markup, html};
 
