@@ -11,6 +11,7 @@ use crate::response::Response;
 use crate::ui::{self, Page, Tone};
 use crate::url::Url;
 use flotilla_types::{Reason, Token, TokenId};
+use http::StatusCode;
 use maud::{Markup, Render, html};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -18,6 +19,8 @@ use xxhash_rust::xxh3::xxh3_64;
 const CONFIRM: &str = "confirm";
 /// The hidden field that identifies the command whose dry run was displayed.
 const REVIEWED: &str = "reviewed";
+/// The hidden field that identifies the warnings of that dry run.
+const WARNED: &str = "warned";
 
 /// A validated request for a change.
 pub(crate) trait Action: Sized + Send + Sync + 'static {
@@ -124,6 +127,21 @@ pub(crate) fn require_writable(request: &Request) -> Result<(), Error> {
     Ok(())
 }
 
+/// Warnings for a dry run that depend on the cluster's state. See [`require_warned`].
+pub(crate) fn warned(warnings: &Markup) -> Markup {
+    html! { (warnings) (ui::hidden(WARNED, &hash(&warnings.0))) }
+}
+
+/// Fails if the action now has warnings that its dry run did not show.
+pub(crate) fn require_warned(request: &Request, warnings: &Markup) -> Result<(), Error> {
+    if warnings.0.is_empty() || request.params.text(WARNED) == Some(hash(&warnings.0).as_str()) {
+        return Ok(());
+    }
+    Err(Error::invalid("the cluster has changed since the dry run")
+        .with_status(StatusCode::CONFLICT)
+        .with_remedy("Nothing was changed. Review the new warnings."))
+}
+
 pub(crate) async fn show<A: Action>(request: &Request) -> Result<Response, Error> {
     require_writable(request)?;
     Ok(form::page::<A>(request, None).await?.into())
@@ -161,5 +179,9 @@ async fn run<A: Action>(action: &A, request: &Request) -> Result<Notice, Error> 
 }
 
 fn fingerprint(action: &impl Action) -> String {
-    format!("{:016x}", xxh3_64(action.reviewed_input().as_bytes()))
+    hash(&action.reviewed_input())
+}
+
+fn hash(text: &str) -> String {
+    format!("{:016x}", xxh3_64(text.as_bytes()))
 }

@@ -3,7 +3,7 @@
 use super::fields::{self, CHECKED, PRINCIPAL, RESOURCE};
 use super::page::{self, ACLS, PRINCIPAL_PAGE};
 use super::{lockout, warnings};
-use crate::action::{Action, Outcome};
+use crate::action::{self, Action, Outcome};
 use crate::error::Error;
 use crate::params::Params;
 use crate::request::Request;
@@ -127,13 +127,14 @@ impl Action for Revoke {
                 " This also affects connected clients."
             }
             @for warning in warnings::revoked_acl(&state, rule) { p { (ui::text(&warning)) } }
-            (lockout::of_acl(request, &state, rule))
+            (action::warned(&lockout::of_acl(request, &state, rule)))
         })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
         let (rule, before) = (&self.0, request.broker.access_state(&request.context)?);
         granted(&before, &rule.principal, &rule.resource)?;
+        action::require_warned(request, &lockout::of_acl(request, &before, rule))?;
         let unreachable = request.broker.revoke(&request.context, rule.clone()).await?;
         let mut warnings = warnings::revoked_acl(&before, rule);
         warnings.extend(unreachable.into_iter().map(remaining::unreachable));

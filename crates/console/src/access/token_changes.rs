@@ -2,7 +2,7 @@
 
 use super::page::{self, PRINCIPAL_PAGE, TOKENS};
 use super::{fields, lockout, warnings};
-use crate::action::{Action, IssuedToken, Outcome};
+use crate::action::{self, Action, IssuedToken, Outcome};
 use crate::error::Error;
 use crate::group_page::interval;
 use crate::params::Params;
@@ -218,12 +218,13 @@ impl Action for Revoke {
         Ok(html! {
             p { "This token of " (ui::text(&token.principal)) " stops working immediately, and its streams end. This cannot be undone." }
             @if let Some(warning) = warnings::revoked_token(request, &state, token) { p { (ui::text(&warning)) } }
-            (lockout::of_token(request, &state, self.0))
+            (action::warned(&lockout::of_token(request, &state, self.0)))
         })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
         let before = request.broker.access_state(&request.context)?;
+        action::require_warned(request, &lockout::of_token(request, &before, self.0))?;
         let (token, unreachable) = request.broker.revoke_token(&request.context, self.0).await?;
         let others = warnings::revoked_token(request, &before, &token);
         Ok(outcome(

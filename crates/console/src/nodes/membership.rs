@@ -1,7 +1,7 @@
 //! The actions that approve, drain and remove nodes.
 
 use super::members;
-use crate::action::{Action, Outcome};
+use crate::action::{self, Action, Outcome};
 use crate::error::Error;
 use crate::node_page::{self, DETAIL, LIST, NODE};
 use crate::params::Params;
@@ -126,12 +126,15 @@ impl<const KIND: usize> Action for Change<KIND> {
             (ui::properties(html! {
                 @for node in leaving { (ui::property(&format!("Data on node {}", node.node), members::data(node, &status.health))) }
             }))
-            @for warning in &plan.warnings { p { strong { "Warning: " } (ui::text(warning)) } }
+            (action::warned(&warnings(&plan)))
             @if removes_own { p { "This console stops working when its node is removed. Continue in the console of another node." } }
         })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
+        if Self::IS_DESTRUCTIVE {
+            action::require_warned(request, &warnings(&self.send(request, true).await?))?;
+        }
         let is_redundant =
             Self::ACTION == NodeAction::Approve && self.nodes.is_subset(&request.broker.members());
         let plan = self.send(request, false).await?;
@@ -144,4 +147,8 @@ impl<const KIND: usize> Action for Change<KIND> {
         let next = only.map_or_else(|| Url::new(LIST), |node| node_page::url(DETAIL, *node));
         Ok(Outcome { message, warnings: plan.warnings, next })
     }
+}
+
+fn warnings(plan: &NodePlan) -> Markup {
+    html! { @for warning in &plan.warnings { p { strong { "Warning: " } (ui::text(warning)) } } }
 }

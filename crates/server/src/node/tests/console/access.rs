@@ -111,6 +111,20 @@ async fn a_dry_run_warns_of_a_lockout() {
             }
         }
     }
+    // A warning that arises after the dry run requires another confirmation.
+    let mut reviewed = Vec::new();
+    for (form, name) in [(&forms[0], "alice".to_owned()), (&forms[2], token.id().to_string())] {
+        reviewed.push((alice.get(&format!("{ACLS}/{form}")).await, name));
+    }
+    for principal in ["*", "bob"] {
+        site.broker().revoke(&site.context(), access::rule(principal, ADMIN)).await.unwrap();
+    }
+    for (page, name) in &reviewed {
+        alice
+            .submit(page, &[("admin", "on"), ("confirm", name.as_str())])
+            .await
+            .expect(409, "No administrator token");
+    }
     site.stop().await;
 }
 
