@@ -112,7 +112,7 @@ def _refunds(cluster: Deployment) -> None:
     cluster.cli("schema delete refunds-value@1 --yes")
     cluster.cli("schema update refunds-value --compatibility backward-transitive")
     cluster.cli("topic create refunds -p 3 --schema-subject refunds-value")
-    cluster.cli("group seek accounting --topic refunds --to start --yes")
+    cluster.cli("group seek accounting --topic refunds --to 0 --yes")
     for name, count in [("refund-batch-eu", 340), ("refund-batch-us", 25)]:
         producer = cluster.spawn(f"produce refunds {KEYED} --transactional-id {name} --transaction-timeout 15m")
         assert producer.stdin

@@ -7,7 +7,7 @@ from deployment import DEADLINE_SECONDS, Deployment, wait_until
 
 def test_an_abort_unblocks_a_group(console: Page, cluster: Deployment) -> None:
     cluster.cli("topic create transfers -p 1")
-    cluster.cli("group seek clearing --topic transfers --to start --yes")
+    cluster.cli("group seek clearing --topic transfers --to 0 --yes")
     producer = cluster.spawn("produce transfers --transactional-id stuck --transaction-timeout 15m")
     assert producer.stdin
     producer.stdin.write(b"discarded\n")
