@@ -36,8 +36,8 @@ pub(super) fn show(request: &Request) -> Result<Response, Error> {
                 td { (format_label(&info.schema.format)) }
                 td { (record_view::time(info.created_at)) }
                 td { div.tagged { @for (key, value) in &info.schema.labels { (ui::tag(ui::text(&format!("{key}={value}")))) } } }
-                td {
-                    div.inline.version-actions {
+                td.number {
+                    div.row-actions {
                         @if info.version > versions[0].version {
                             a href=(subject_page::url(CHANGES, &subject).with(TO, info.version)) { "Compare" }
                         }

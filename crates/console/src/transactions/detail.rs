@@ -35,12 +35,12 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     let may_abort = !request.is_read_only
         && transaction.state == TransactionState::Ongoing
         && request.broker.may(&request.context, Operation::Alter, &Resource::transactional_id(id.as_str()));
-    // Live updates patch the status but not the actions, and the link depends on the epoch.
-    let status = html! { (view::badge(transaction.state)) @if may_abort { a.button href=(Abort::url(&transaction)) { "Abort" } } };
+    let actions = html! { @if may_abort { a.button href=(Abort::url(&transaction)) { "Abort" } } };
     let Transaction { producer, epoch, coordinator, .. } = transaction;
     let page = Page::new(id.as_str(), ui::live("transaction", body))
         .crumb("Transactions", LIST)
-        .status(status)
+        .status(view::badge(transaction.state))
+        .actions(ui::live("actions", actions))
         .summary(format!("Producer {producer}, epoch {epoch} · coordinated by node {coordinator}"));
     Ok(page.into())
 }

@@ -59,7 +59,7 @@ pub(super) async fn describe(request: &Request, id: &TransactionalId) -> Result<
             format!("the coordinator of {id} did not respond within {}", duration::format(LOAD_TIMEOUT));
         return Err(Error::new(Reason::CoordinatorLoading, message));
     };
-    Ok(result?)
+    result.map_err(|error| Error::of_read(&error))
 }
 
 pub(super) fn topics(transaction: &Transaction) -> BTreeSet<&TopicName> {

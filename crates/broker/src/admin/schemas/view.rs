@@ -8,6 +8,7 @@ use super::read::select;
 use super::{Compatibility, NewSchema, SchemaInfo, Visibility};
 use crate::admin::{Admin, Error};
 use crate::context::Context;
+use crate::forward::RequestError;
 use crate::routes::Routes;
 use flotilla_machine::controller::schemas::{Schemas, Version};
 use flotilla_types::schema::SubjectMode;
@@ -43,8 +44,9 @@ pub struct ScopeSettings {
 }
 
 impl Admin {
-    pub fn local_registry<'a>(&'a self, context: &'a Context) -> RegistryView<'a> {
-        RegistryView { admin: self, context, routes: self.routes() }
+    pub fn local_registry<'a>(&'a self, context: &'a Context) -> Result<RegistryView<'a>, Error> {
+        self.serving().map_err(Error::quarantined)?;
+        Ok(RegistryView { admin: self, context, routes: self.routes() })
     }
 
     pub async fn view_registry<'a>(&'a self, context: &'a Context) -> Result<RegistryView<'a>, Error> {

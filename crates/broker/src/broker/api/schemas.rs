@@ -67,7 +67,7 @@ impl Broker {
     /// Returns this node's copy of the registry, which needs no quorum and may be slightly stale.
     pub fn local_registry<'a>(&'a self, context: &'a Context) -> Result<RegistryView<'a>, Error> {
         self.core.permit_list(context)?;
-        Ok(self.admin.local_registry(context))
+        self.admin.local_registry(context)
     }
 
     /// The permissions for configuring a topic. A new subject becomes readable for the topic's clients, so the caller
