@@ -70,7 +70,9 @@ impl<T: Transport> Exchange<'_, T> {
         match endpoint {
             Endpoint::View(handler) => {
                 let request = self.admit(query).await?;
-                let response = within_deadline(self.console, self.head, handler(&request)).await?;
+                let response = within_deadline(self.console, self.head, handler(&request))
+                    .await
+                    .map_err(Error::for_read)?;
                 Ok(self.encode(response))
             }
             Endpoint::Action(handler) => {

@@ -21,7 +21,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
     }
     let params = &request.params;
     let result = if params.text(PRINCIPAL).is_some() {
-        verdict(request).await.unwrap_or_else(|error| error.render())
+        verdict(request).await.unwrap_or_else(|error| error.for_read().render())
     } else {
         let text = "Enter a principal and a resource to see whether an ACL allows the operation.";
         ui::panel("Result", ui::empty("Check a permission", text)).render()

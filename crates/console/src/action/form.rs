@@ -10,7 +10,7 @@ use maud::{Markup, html};
 
 /// `error` is the reason why the last submission failed.
 pub(super) async fn page<A: Action>(request: &Request, error: Option<&Error>) -> Result<Page, Error> {
-    let fields = A::fields(request).await?;
+    let fields = A::fields(request).await.map_err(Error::for_read)?;
     // Without fields, the user cannot correct an error in this form.
     let action = match A::parse(&request.params) {
         Err(error) if fields.is_none() => return Err(error),
@@ -18,7 +18,7 @@ pub(super) async fn page<A: Action>(request: &Request, error: Option<&Error>) ->
     };
     let (mut effects, mut error_shown) = (None, error.cloned());
     if let Some(action) = action.as_ref().filter(|action| action.is_destructive()) {
-        match action.dry_run(request).await {
+        match action.dry_run(request).await.map_err(Error::for_read) {
             Ok(markup) => effects = Some(markup),
             Err(error) if fields.is_none() => return Err(error),
             Err(error) => error_shown = error_shown.or(Some(error)),

@@ -30,7 +30,7 @@ pub(crate) fn panel(status: &ClusterStatus, own: NodeId) -> Markup {
             let members = nodes.iter().filter(|node| node.controller.is_some());
             ui::table("Nodes", &COLUMNS, html! { @for node in members { (row(node, own, &status.health)) } })
         }
-        Err(error) => Error::from(error.clone()).render(),
+        Err(error) => Error::of_read(error).render(),
     };
     ui::panel("Nodes", body)
         .note("Counts include coordinators")

@@ -133,7 +133,8 @@ impl<const KIND: usize> Action for Change<KIND> {
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
         if Self::IS_DESTRUCTIVE {
-            action::require_warned(request, &warnings(&self.send(request, true).await?))?;
+            let plan = self.send(request, true).await.map_err(Error::for_read)?;
+            action::require_warned(request, &warnings(&plan))?;
         }
         let is_redundant =
             Self::ACTION == NodeAction::Approve && self.nodes.is_subset(&request.broker.members());

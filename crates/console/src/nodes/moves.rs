@@ -24,7 +24,7 @@ pub(crate) fn panel(list: Result<&MoveList, &admin::Error>, may_cancel: bool) ->
     let panel = |body: Markup| ui::panel("Replica moves", body).footer(ui::command("flotilla cluster moves"));
     let list = match list {
         Ok(list) => list,
-        Err(error) => return panel(Error::from(error.clone()).render()).render(),
+        Err(error) => return panel(Error::of_read(error).render()).render(),
     };
     if list.moves.is_empty() {
         let balancer = match (list.balancer.is_enabled, list.balancer.paused_for) {
