@@ -12,21 +12,21 @@ from deployment import Deployment
 def test_a_topic_is_created_updated_and_deleted(console: Page) -> None:
     console.get_by_role("link", name="Topics", exact=True).click()
     console.get_by_role("link", name="Create topic").click()
-    console.get_by_label("Name").fill("refunds")
+    console.get_by_label("Name").fill("returns")
     console.get_by_role("button", name="Create topic").click()
     console.get_by_role("link", name="Settings").click()
     console.get_by_role("link", name="Edit").click()
     console.get_by_label("retention", exact=True).fill("1h")
     console.get_by_role("button", name="Update topic").click()
-    console.get_by_label("Confirmation").fill("refunds")
+    console.get_by_label("Confirmation").fill("returns")
     audit(console)
     console.get_by_role("button", name="Update topic").click()
     expect(console.get_by_role("row", name="retention 1h")).to_be_visible()
     console.get_by_role("link", name="Delete topic").click()
-    console.get_by_label("Confirmation").fill("refunds")
+    console.get_by_label("Confirmation").fill("returns")
     console.get_by_role("button", name="Delete topic").click()
-    expect(console.get_by_text("Deleted topic refunds")).to_be_visible()
-    expect(console.get_by_role("row", name="refunds")).to_have_count(0)
+    expect(console.get_by_text("Deleted topic returns")).to_be_visible()
+    expect(console.get_by_role("row", name="returns")).to_have_count(0)
 
 
 def test_a_resend_and_its_command_keep_every_byte(console: Page, cluster: Deployment) -> None:

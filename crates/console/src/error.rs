@@ -38,10 +38,14 @@ impl Error {
 
     /// The error of a call that changes nothing, and whose outcome is therefore never in doubt.
     pub(crate) fn of_read(error: &impl Describe) -> Self {
-        let mut failure = error.describe();
-        failure.outcome_unknown = false;
-        failure.message = failure.message.replacen("outcome unknown: ", "", 1);
-        Self::of(failure)
+        Self::of(error.describe()).for_read()
+    }
+
+    /// See [`Error::of_read`].
+    pub(crate) fn for_read(mut self) -> Self {
+        self.failure.outcome_unknown = false;
+        self.failure.message = read_message(&self.failure);
+        self
     }
 
     /// An error that the console detects itself.
@@ -90,6 +94,11 @@ impl Error {
             _ => "Correct the input and try again.",
         })
     }
+}
+
+/// The message of a failed call that changes nothing.
+pub(crate) fn read_message(failure: &Failure) -> String {
+    failure.message.replacen("outcome unknown: ", "", 1)
 }
 
 impl Render for Error {

@@ -96,10 +96,7 @@ pub(crate) fn topic_links<'a>(
     html! {
         @for (index, topic) in topics.take(TOPICS_SHOWN).enumerate() {
             @if index > 0 { ", " }
-            @if request.broker.may(&request.context, Operation::Describe, &Resource::topic(topic.as_str()))
-                && request.broker.topic_route(&request.context, topic).is_ok() {
-                a href=(topic_page::first_tab(request, topic)) { (topic.as_str()) }
-            } @else { (topic.as_str()) }
+            (topic_page::link(request, topic.as_str()))
         }
         @if omitted > 0 { " and " (omitted) " more" }
     }

@@ -50,6 +50,29 @@ pub(crate) fn first_tab(request: &Request, topic: &TopicName) -> Url {
     url(if may(request, Operation::Read, topic) { RECORDS } else { PARTITIONS }, topic)
 }
 
+/// The name, as a link if the topic exists and the user may describe it.
+pub(crate) fn link(request: &Request, name: &str) -> Markup {
+    match TopicName::new(name).ok().filter(|topic| is_visible(request, topic)) {
+        Some(topic) => html! { a href=(first_tab(request, &topic)) { (name) } },
+        None => html! { (ui::text(name)) },
+    }
+}
+
+/// `TOPIC/PARTITION`, as a link to its records if the user may read them.
+pub(crate) fn partition_link(request: &Request, topic: &TopicName, partition: PartitionId) -> Markup {
+    let name = format!("{topic}/{partition}");
+    html! {
+        @if may(request, Operation::Read, topic) && is_visible(request, topic) {
+            a href=(url(RECORDS, topic).with("partition", partition)) { (name) }
+        } @else { (name) }
+    }
+}
+
+fn is_visible(request: &Request, topic: &TopicName) -> bool {
+    request.broker.may(&request.context, Operation::Describe, &Resource::topic(topic.as_str()))
+        && request.broker.topic_route(&request.context, topic).is_ok()
+}
+
 /// Whether to offer a link. The broker authorizes the request itself.
 pub(crate) fn may(request: &Request, operation: Operation, topic: &TopicName) -> bool {
     (operation == Operation::Read || !request.is_read_only)
@@ -73,7 +96,7 @@ pub(crate) fn page(request: &Request, topic: &TopicRoute, tab: &str, body: Marku
     let summary = html! {
         (counted(topic.partitions.len(), "partition")) " · " (counted(replication_factor(topic), "replica"))
         @if let Some(subject) = &topic.config.schema_subject { " · schema " (subject_page::link(request, subject)) }
-        @if let Some(source) = topic.labels.get(dead_letter::LABEL) { " · dead letters of " (ui::text(source)) }
+        @if let Some(source) = topic.labels.get(dead_letter::LABEL) { " · dead letters of " (link(request, source)) }
     };
     let actions = html! {
         @if may(request, Operation::Write, &topic.name) {

@@ -26,7 +26,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         .letters
         .pop()
         .ok_or_else(|| selection.not_found())?;
-    let original = read_original(request, &letter).await;
+    let original = read_original(request, &letter).await.map_err(Error::for_read);
     let (status, footer) = (cause::badge(&letter), ui::command(&selection.command("show", &[])));
     let trace = trace_link::button(trace_link::of_letter(request, &letter));
     let render = move |converter: &Converter| {

@@ -11,7 +11,6 @@ use crate::ui::{self, Column, Page, Tone};
 use flotilla_broker::monitor::LetterCount;
 use flotilla_types::Operation;
 use maud::{Markup, html};
-use std::iter::once;
 
 pub(super) const PATH: &str = "/console/dead-letters";
 const KEYS: [SortKey<LetterCount>; 2] =
@@ -68,8 +67,8 @@ fn row(request: &Request, queue: &LetterCount) -> Markup {
                     @if queue.is_shared { "≤ " } (ui::number(count))
                 } @else { (ui::badge(Tone::Danger, "Unavailable")) }
             }
-            td.wrap { (group_page::topic_links(request, once(topic))) }
-            td.wrap.muted { (stored_in.as_str()) @if queue.is_shared { " " (ui::tag("shared")) } }
+            td.wrap { (topic_page::link(request, topic.as_str())) }
+            td.wrap.muted { (topic_page::link(request, stored_in.as_str())) @if queue.is_shared { " " (ui::tag("shared")) } }
         }
     }
 }

@@ -84,7 +84,7 @@ fn row(request: &Request, partition: &Partition<'_>, most: u64) -> Markup {
     let lost = consumer::lost(position);
     html! {
         tr data-key=(name) {
-            th scope="row" { (ui::text(&name)) }
+            th scope="row" { (topic_page::partition_link(request, &position.topic, position.partition)) }
             td.number.lag {
                 @if let Some(lag) = position.lag {
                     (ui::meter("Share of the largest lag", lag as f64 / most as f64, Tone::Neutral, ui::number(lag)))

@@ -1,11 +1,11 @@
 //! The table of a queue group's partitions.
 
 use super::depth::{STATES, bar, by_state};
-use crate::error::Error;
+use crate::error::{Error, read_message};
 use crate::listing::{Listing, SortKey};
-use crate::partial;
 use crate::request::Request;
 use crate::ui::{self, Column, Tone};
+use crate::{partial, topic_page};
 use flotilla_broker::queue::{Depth, PartitionStats, QueueGroup};
 use flotilla_types::shell;
 use maud::{Markup, Render, html};
@@ -31,8 +31,11 @@ pub(super) fn panel(request: &Request, group: &QueueGroup) -> Result<Markup, Err
     ];
     columns.extend(states.iter().map(|&state| Column::number(STATES[state].0)));
     columns.extend([listing.sortable(Column::number("Oldest"), "-age"), Column::number("Workers")]);
-    let table =
-        ui::table("Partitions", &columns, html! { @for stats in &shown { (row(stats, &states, scale)) } });
+    let table = ui::table(
+        "Partitions",
+        &columns,
+        html! { @for stats in &shown { (row(request, stats, &states, scale)) } },
+    );
     let options = [("--group", Some(group.group.as_str())), ("--by", Some("partition"))];
     let footer = html! { (ui::command(&shell::command("queue stats", &[], &options))) (pagination) };
     Ok(ui::panel("Partitions", table).footer(footer).render())
@@ -42,11 +45,11 @@ fn depth(stats: &PartitionStats) -> Depth {
     stats.summary.as_ref().map(|summary| summary.depth).unwrap_or_default()
 }
 
-fn row(stats: &PartitionStats, states: &[usize], scale: u64) -> Markup {
+fn row(request: &Request, stats: &PartitionStats, states: &[usize], scale: u64) -> Markup {
     let (name, counts) = (format!("{}/{}", stats.topic, stats.partition), by_state(&depth(stats)));
     html! {
         tr data-key=(name) {
-            th scope="row" { (ui::text(&name)) }
+            th scope="row" { (topic_page::partition_link(request, &stats.topic, stats.partition)) }
             @match &stats.summary {
                 Ok(summary) => {
                     td.number.depth-cell { div { (bar(counts, scale)) (ui::number(summary.depth.total())) } }
@@ -55,7 +58,7 @@ fn row(stats: &PartitionStats, states: &[usize], scale: u64) -> Markup {
                     td.number { (summary.workers) }
                 }
                 Err(failure) => {
-                    td.wrap.muted colspan=(states.len() + 3) { (ui::badge(Tone::Danger, "Unavailable")) " " (ui::text(&failure.message)) }
+                    td.wrap.muted colspan=(states.len() + 3) { (ui::badge(Tone::Danger, "Unavailable")) " " (ui::text(&read_message(failure))) }
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! Explains why a page may lack records that the user expects.
 
 use super::selection::Selection;
+use crate::error::read_message;
 use crate::ui::{self, Tone};
 use flotilla_broker::browse::Page;
 use flotilla_types::PartitionId;
@@ -34,9 +35,9 @@ pub(super) fn pending(page: &Page) -> Markup {
 }
 
 fn unavailable(page: &Page) -> Markup {
-    let mut causes: BTreeMap<&str, Vec<PartitionId>> = BTreeMap::new();
+    let mut causes: BTreeMap<String, Vec<PartitionId>> = BTreeMap::new();
     for missing in &page.unavailable {
-        causes.entry(&missing.failure.message).or_default().push(missing.partition);
+        causes.entry(read_message(&missing.failure)).or_default().push(missing.partition);
     }
     let title =
         counted_as(page.unavailable.len() as u64, "partition is unavailable", "partitions are unavailable");

@@ -7,7 +7,7 @@ use crate::request::Request;
 use crate::response::Response;
 use crate::trace_link::{self, GROUP, LIST, TARGET};
 use crate::ui::{self, Page, Tone};
-use crate::{record_view, topic_page};
+use crate::{group_page, record_view, topic_page};
 use flotilla_input::trace_target::{RecordPosition, Target};
 use flotilla_types::format::elapsed;
 use flotilla_types::plural::counted;
@@ -36,7 +36,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         let waterfall = waterfall::panel(request, &tree, command)?;
         html! { (stages::panel(spans, record, request.params.text(GROUP))) (waterfall) }
     };
-    let body = html! { (notices::all(&found.collected, &tree)) (content) (identifiers(&found)) };
+    let body = html! { (notices::all(&found.collected, &tree)) (content) (identifiers(request, &found)) };
     let mut page = Page::new(title, body).crumb("Traces", LIST).actions(actions(request, &found, record));
     if let Some(first) = spans.first() {
         page = page.summary(summary(first, spans, &tree));
@@ -77,12 +77,15 @@ fn actions(request: &Request, found: &Found, record: Option<&RecordPosition>) ->
     }
 }
 
-fn identifiers(found: &Found) -> Markup {
+fn identifiers(request: &Request, found: &Found) -> Markup {
+    let topics: BTreeSet<_> =
+        found.collected.spans.iter().filter_map(span::position).map(|at| at.topic).collect();
     let (ids, unrelated) = (correlation_ids(&found.collected.spans), found.collected.unrelated);
     let items = html! {
         @for (label, trace) in ["Trace ID", "Trace ID of the batch"].into_iter().zip(&found.traces) {
             (ui::property(label, html! { a.record-field href=(trace_link::url(trace)) { (trace.to_string()) } }))
         }
+        @if !topics.is_empty() { (ui::property("Topic", group_page::topic_links(request, topics.iter()))) }
         @for id in ids.iter().take(CORRELATION_IDS_MAX) {
             (ui::property("Correlation ID", record_view::field(Some(id.as_bytes()))))
         }

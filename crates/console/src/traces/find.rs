@@ -36,7 +36,7 @@ async fn find_record(request: &Request, position: &RecordPosition) -> Result<Fou
     let read = broker.read_record(context, &position.topic, partition, offset);
     let (append, record) = futures::future::join(broker.find_append(context, &location), read).await;
     let (appended_in, missing) = append?;
-    let record = record.map(|(record, _)| record).map_err(Error::from);
+    let record = record.map(|(record, _)| record).map_err(|error| Error::of_read(&error));
     let in_header = record.as_ref().ok().and_then(trace_link::context).map(|context| context.trace);
     let mut traces: Vec<_> = in_header.or(created_in).into_iter().chain(appended_in).collect();
     traces.dedup();

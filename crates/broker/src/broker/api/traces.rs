@@ -5,7 +5,8 @@ use crate::broker::Broker;
 use crate::context::Context;
 use crate::monitor::{MissingNodes, RecentTraces, RecordLocation, TraceList, TraceSpans};
 use crate::span_ring::Ring;
-use flotilla_types::trace::TraceId;
+use flotilla_types::trace::{TraceId, TraceSpan};
+use flotilla_types::{Operation, Resource};
 
 impl Broker {
     /// The spans of this node. The caller must check [`Broker::permit_cluster`] before it reveals them.
@@ -34,9 +35,23 @@ impl Broker {
         Ok(self.monitor.trace_spans(traces, record).await)
     }
 
-    /// Up to 100 traces from all nodes.
+    /// Up to 100 traces from all nodes, except those whose listed span names a resource that the caller may not describe.
     pub async fn recent_traces(&self, context: &Context, list: TraceList) -> Result<RecentTraces, Denied> {
         self.permit_cluster(context)?;
-        Ok(self.monitor.recent_traces(list).await)
+        let mut recent = self.monitor.recent_traces(list).await;
+        recent.spans.retain(|span| self.may_list(context, span));
+        Ok(recent)
+    }
+
+    fn may_list(&self, context: &Context, span: &TraceSpan) -> bool {
+        span.attributes.iter().all(|(key, name)| {
+            let resource = match key.as_str() {
+                "messaging.destination.name" => Resource::topic(name.as_str()),
+                "messaging.consumer.group.name" => Resource::group(name.as_str()),
+                "messaging.flotilla.transactional_id" => Resource::transactional_id(name.as_str()),
+                _ => return true,
+            };
+            self.may(context, Operation::Describe, &resource)
+        })
     }
 }

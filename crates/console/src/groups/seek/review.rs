@@ -1,6 +1,7 @@
 //! The dry run of a seek: the offsets before and after, and the records that are skipped or repeated.
 
 use super::target::Target;
+use crate::error::read_message;
 use crate::groups::consumer;
 use crate::ui::{self, Column};
 use flotilla_broker::AnyGroup;
@@ -35,7 +36,7 @@ pub(super) fn effects(group: &AnyGroup, target: &Target, seeked: &Seeked) -> Mar
         @if !seeked.errors.is_empty() {
             p { strong { (counted(seeked.errors.len(), "partition")) " will not move." } }
             @for error in seeked.errors.iter().take(ERRORS_SHOWN) {
-                p { (error.topic) "/" (error.partition) ": " (ui::text(&error.failure.message)) }
+                p { (error.topic) "/" (error.partition) ": " (ui::text(&read_message(&error.failure))) }
             }
         }
         (consequences(group, target))

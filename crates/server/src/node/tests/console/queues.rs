@@ -43,6 +43,29 @@ fn rows(page: &Page) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topics_are_linked_only_for_users_who_may_view_them() {
+    let site = start(policy(), 1).await;
+    let mut admin = site.admin().await;
+    for (index, (url, resources, query)) in [
+        (QUEUE, &["group:workers"][..], "jobs&partition=0"),
+        (INDEX, &["group:workers", "topic:jobs"][..], "jobs.workers.dlq"),
+        ("/console/topics/settings?topic=jobs.workers.dlq", &["topic:jobs.workers.dlq"][..], "jobs"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let (principal, suffix) = (format!("user{index}"), format!("?topic={query}"));
+        let has_link = |page: &Page| page.links().iter().any(|link| link.ends_with(&suffix));
+        admin.until(url, has_link).await;
+        for &resource in resources {
+            site.grant(&principal, ("describe", resource)).await;
+        }
+        assert!(!has_link(&site.user(&principal).await.until_shown(url, &["jobs"]).await), "{url}");
+    }
+    site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pages_show_the_depth_and_change_no_lease_offset_or_attempt() {
     let site = start(policy(), 4).await;
     produce(&site, 6).await;

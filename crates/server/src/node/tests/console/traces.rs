@@ -66,6 +66,7 @@ async fn a_produced_record_and_its_dead_letter_link_to_their_trace() {
         let page = admin.until_shown(&link, &parts).await;
         page.expect(200, "flotilla trace ");
         assert!(!page.text().contains("Open in Jaeger"));
+        assert!(page.links().contains(&"/console/topics/records?topic=jobs".to_owned()));
         assert_eq!(trace_links(&reader.get(url).await), [""; 0], "{url}");
     }
     site.stop().await;
@@ -176,6 +177,30 @@ async fn evicted_spans_are_reported_with_a_link_to_jaeger() {
         let parts = [title, "Node 1 has evicted spans older than 1970-01-01 00:00:00.007"];
         let page = admin.until_shown(&by_id(trace), &parts).await;
         assert!(page.links().contains(&format!("https://jaeger.example/ui/trace/{trace:032x}")));
+    }
+    site.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_omit_the_traces_of_resources_that_the_user_may_not_describe() {
+    let site = Site::start().await;
+    site.grant("operator", ("describe", "cluster")).await;
+    let mut user = site.user("operator").await;
+    for (trace, key, resource) in [
+        (1, "messaging.destination.name", "topic:private"),
+        (2, "messaging.consumer.group.name", "group:private"),
+        (3, "messaging.flotilla.transactional_id", "transactional_id:private"),
+    ] {
+        let root = Span { context: context(trace, 1), ..span(1, 0, PRODUCE, (0, 1)) };
+        add(&site, [root.with(key, "private").failed("E", "m")]);
+        let urls = ["latest", "slowest", "failed"].map(|view| format!("/console/traces?view={view}"));
+        for url in &urls {
+            assert!(!user.get(url).await.links().contains(&by_id(trace)), "{resource} in {url}");
+        }
+        site.grant("operator", ("describe", resource)).await;
+        for url in &urls {
+            user.until(url, |page| page.links().contains(&by_id(trace))).await;
+        }
     }
     site.stop().await;
 }
