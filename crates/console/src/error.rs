@@ -3,9 +3,10 @@
 use crate::ui::{self, Tone};
 use flotilla_types::error::Describe;
 use flotilla_types::text::abbreviate;
-use flotilla_types::{Action, Failure, Reason};
+use flotilla_types::{Action, Failure, Reason, duration};
 use http::StatusCode;
 use maud::{Markup, Render, html};
+use std::time::Duration;
 
 const MESSAGE_MAX_BYTES: usize = 2048;
 
@@ -94,6 +95,19 @@ impl Error {
             _ => "Correct the input and try again.",
         })
     }
+}
+
+/// Limits the time of a call that changes nothing. `responder` names what the call waits for.
+pub(crate) async fn read_within<T, E: Describe>(
+    limit: Duration,
+    responder: &str,
+    call: impl Future<Output = Result<T, E>>,
+) -> Result<T, Error> {
+    let Ok(result) = tokio::time::timeout(limit, call).await else {
+        let message = format!("{responder} did not respond within {}", duration::format(limit));
+        return Err(Error::new(Reason::LeaderNotAvailable, message));
+    };
+    result.map_err(|error| Error::of_read(&error))
 }
 
 /// The message of a failed call that changes nothing.

@@ -1,6 +1,6 @@
 //! The paths, the header and the tabs that the pages of a group share.
 
-use crate::error::Error;
+use crate::error::{Error, read_within};
 use crate::params::Params;
 use crate::request::Request;
 use crate::topic_page;
@@ -11,7 +11,7 @@ use flotilla_broker::groups::{self, Group};
 use flotilla_broker::monitor::Activity;
 use flotilla_broker::queue::QueueGroup;
 use flotilla_types::format::{elapsed, rfc3339};
-use flotilla_types::{GroupId, Operation, Reason, Resource, TimestampMs, TopicName, duration};
+use flotilla_types::{GroupId, Operation, Resource, TimestampMs, TopicName};
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -68,12 +68,7 @@ pub(crate) async fn load(request: &Request) -> Result<AnyGroup, Error> {
 pub(crate) async fn with_timeout<T>(
     query: impl Future<Output = Result<T, groups::Error>>,
 ) -> Result<T, Error> {
-    let Ok(result) = tokio::time::timeout(LOAD_TIMEOUT, query).await else {
-        let limit = duration::format(LOAD_TIMEOUT);
-        let message = format!("the group's coordinator or a partition leader did not respond within {limit}");
-        return Err(Error::new(Reason::LeaderNotAvailable, message));
-    };
-    result.map_err(|error| Error::of_read(&error))
+    read_within(LOAD_TIMEOUT, "the group's coordinator or a partition leader", query).await
 }
 
 pub(crate) fn state(activity: Activity, is_queue: bool) -> (Tone, &'static str) {

@@ -1,7 +1,7 @@
 //! The dead letters that a URL selects, with the same selectors as the CLI.
 
 use super::cause;
-use crate::error::Error;
+use crate::error::{Error, read_within};
 use crate::group_page::{self, DEAD_LETTERS, GROUP};
 use crate::params::Params;
 use crate::request::Request;
@@ -136,13 +136,8 @@ impl Selection {
 
     pub async fn read(&self, request: &Request, query: ListLetters) -> Result<LetterPage, Error> {
         let read = request.broker.list_dead_letters(&request.context, &self.group, &self.topic, query);
-        let Ok(result) = tokio::time::timeout(READ_TIMEOUT, read).await else {
-            let (topic, limit) = (&self.topic, duration::format(READ_TIMEOUT));
-            let message =
-                format!("the leader of {topic}/0 or of its dead-letter topic did not respond within {limit}");
-            return Err(Error::new(Reason::LeaderNotAvailable, message));
-        };
-        result.map_err(|error| Error::of_read(&error))
+        let responder = format!("the leader of {}/0 or of its dead-letter topic", self.topic);
+        read_within(READ_TIMEOUT, &responder, read).await
     }
 
     pub fn not_found(&self) -> Error {

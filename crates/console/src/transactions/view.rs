@@ -1,13 +1,13 @@
 //! Loads transactions together with the records and groups that they block.
 
-use crate::error::Error;
+use crate::error::{Error, read_within};
 use crate::group_page::{self, LOAD_TIMEOUT};
 use crate::partial;
 use crate::request::Request;
 use crate::ui::{self, Tone};
 use flotilla_broker::monitor::{OpenTransactions, TopicReaders};
 use flotilla_broker::transactions::{Transaction, TransactionState};
-use flotilla_types::{GroupId, Reason, TimestampMs, TopicName, TransactionalId, duration};
+use flotilla_types::{GroupId, TimestampMs, TopicName, TransactionalId};
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
@@ -54,12 +54,8 @@ impl View {
 /// The current or last transaction of an ID, from its coordinator.
 pub(super) async fn describe(request: &Request, id: &TransactionalId) -> Result<Transaction, Error> {
     let query = request.broker.get_transaction(&request.context, id.clone());
-    let Ok(result) = tokio::time::timeout(LOAD_TIMEOUT, query).await else {
-        let message =
-            format!("the coordinator of {id} did not respond within {}", duration::format(LOAD_TIMEOUT));
-        return Err(Error::new(Reason::CoordinatorLoading, message));
-    };
-    result.map_err(|error| Error::of_read(&error))
+    let responder = format!("the coordinator of {id}");
+    read_within(LOAD_TIMEOUT, &responder, query).await
 }
 
 pub(super) fn topics(transaction: &Transaction) -> BTreeSet<&TopicName> {

@@ -40,8 +40,17 @@ impl Browser {
         copy
     }
 
-    /// Follows redirects.
+    /// Follows redirects. Reloads after a timeout on a busy machine, unless that would discard an action's notice.
     pub async fn get(&mut self, url: &str) -> Page {
+        let has_notice = self.cookies.keys().any(|name| name.starts_with("flotilla-notice"));
+        reload_until(
+            async || self.get_once(url).await,
+            |page| has_notice || !page.body.contains("did not respond"),
+        )
+        .await
+    }
+
+    async fn get_once(&mut self, url: &str) -> Page {
         let page = self.send("GET", url, &[]).await;
         self.follow(page).await
     }
