@@ -7,9 +7,11 @@ use crate::request::Request;
 use crate::subject_page::{self, DETAIL, LIST, SUBJECT, VERSION};
 use crate::url::Url;
 use crate::{group_page, ui};
+use flotilla_broker::admin;
 use flotilla_broker::admin::schemas::DeleteSchema;
 use flotilla_types::plural::counted;
 use flotilla_types::{SchemaVersion, SubjectName, shell};
+use http::StatusCode;
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
@@ -27,7 +29,11 @@ impl Delete {
 
     fn effects(&self, request: &Request) -> Result<Markup, Error> {
         let registry = subject_page::registry(request)?;
-        let versions = registry.plan_deletion(&self.0)?;
+        let versions = registry.plan_deletion(&self.0).map_err(|error| {
+            let is_blocked = matches!(error, admin::Error::Refused(_));
+            let error = Error::from(error);
+            if is_blocked { error.with_status(StatusCode::CONFLICT) } else { error }
+        })?;
         let (info, history) = (registry.describe(&self.0.subject)?, registry.history(&self.0.subject)?);
         let remaining =
             history.into_iter().rfind(|(number, is_deleted)| !is_deleted && !versions.contains(number));

@@ -183,7 +183,7 @@ fn inputs(values: &Params) -> Markup {
             (ui::field(SUBJECT, "Subject").value(value(SUBJECT)).required().hint("Usually TOPIC-value"))
             (ui::select(FORMAT, "Format", &formats, value(FORMAT)))
         }
-        (ui::field(DEFINITION, "Definition").rows(14).value(value(DEFINITION)).required())
+        (ui::field(DEFINITION, "Definition").rows(12).value(value(DEFINITION)).required())
         (ui::disclosure("References", !value(REFERENCES).is_empty(), html! { (references) }))
     }
 }

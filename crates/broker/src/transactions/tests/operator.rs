@@ -55,6 +55,7 @@ async fn the_views_report_blocked_records_and_missing_nodes() {
     assert_eq!((readers.is_partial, readers.missing[&other]), (true, NodeFailure::NeedsUpgrade));
 
     cluster.replace_script(None);
+    tokio::time::sleep(crate::forward::REJECTION_TTL).await;
     cluster.silence(other);
     let open = tokio::time::timeout(NODE_TIMEOUT * 2, broker.open_transactions(&context, None)).await;
     assert_eq!(open.unwrap().unwrap().missing[&other], NodeFailure::NoResponse);
