@@ -59,7 +59,7 @@ pub(crate) fn action_cell(request: &Request, state: &PartitionState) -> Markup {
 pub(crate) fn parse_id(text: &str) -> Result<NodeId, String> {
     match text.trim().parse::<i32>() {
         Ok(id @ 1..) => Ok(NodeId(id.unsigned_abs())),
-        _ => Err(format!("expected a node id from 1 to {}", i32::MAX)),
+        _ => Err(format!("expected a node ID from 1 to {}", i32::MAX)),
     }
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn parse_id(text: &str) -> Result<NodeId, String> {
 pub(crate) fn parse_ids(text: &str) -> Result<Vec<NodeId>, String> {
     let ids: Vec<NodeId> =
         text.split([',', ' ']).filter(|word| !word.is_empty()).map(parse_id).collect::<Result<_, _>>()?;
-    if ids.is_empty() { Err("expected node ids, such as 4,5".to_owned()) } else { Ok(ids) }
+    if ids.is_empty() { Err("expected node IDs, such as 4,5".to_owned()) } else { Ok(ids) }
 }
 
 /// The nodes in the parameter [`NODE`].

@@ -20,7 +20,7 @@ pub(super) fn is_token(text: &str) -> bool {
 pub(super) fn reject_tokens(params: &Params) -> Result<(), Error> {
     if params.values().any(is_token) {
         return Err(Error::invalid("a field contains a token, which is a secret")
-            .with_remedy("Enter its principal or its id instead. The id is the 16 digits after flotilla_."));
+            .with_remedy("Enter its principal or its ID instead. The ID is the 16 digits after flotilla_."));
     }
     Ok(())
 }

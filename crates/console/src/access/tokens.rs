@@ -34,7 +34,7 @@ pub(super) fn show(request: &Request, state: AccessState, notice: Markup) -> Res
     let panel = ui::panel("Tokens", table(request, shown, Some(&listing)))
         .actions(listing.filter("Tokens to show", SHOW, &[("valid", "Valid"), ("all", "All")]))
         .footer(html! { (ui::command("flotilla token list")) (pagination) });
-    let body = html! { (notice) (page::search(listing.search(TOKENS, "Search principals and ids", &[SHOW]))) (panel) };
+    let body = html! { (notice) (page::search(listing.search(TOKENS, "Search principals and IDs", &[SHOW]))) (panel) };
     Ok(page::tabbed(request, TOKENS, body)
         .actions(html! { a.button.primary href=(Create::PATH) { (Create::TITLE) } }))
 }
@@ -57,7 +57,7 @@ pub(super) fn table(
     };
     let columns = vec![
         sortable("Principal", "principal"),
-        Column::text("Id"),
+        Column::text("ID"),
         Column::text("State"),
         sortable("Created", "-created"),
         sortable("Ends", "ends"),

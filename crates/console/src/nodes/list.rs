@@ -39,8 +39,8 @@ fn figures(nodes: &[NodeDescription]) -> Markup {
     ui::stats(html! {
         (members::online(nodes))
         (ui::stat("Replicas", ui::number(total(|node| node.replicas))))
-        (ui::stat("Data", partial::amount(total(|node| node.bytes), is_partial, size)).unit("in all replicas"))
-        @if let Some((free, node)) = fullest { (ui::stat("Least free space", size(free)).unit(&format!("on node {node}"))) }
+        (ui::stat("Data in all replicas", partial::amount(total(|node| node.bytes), is_partial, size)))
+        @if let Some((free, node)) = fullest { (ui::stat("Least free space", size(free)).unit(&format!("node {node}"))) }
     })
 }
 

@@ -11,6 +11,7 @@ use crate::url::Url;
 use flotilla_broker::admin::{ChangeNodes, NodeAction, NodePlan};
 use flotilla_types::NodeId;
 use flotilla_types::plural::counted_as;
+use http::StatusCode;
 use maud::{Markup, html};
 use std::collections::BTreeSet;
 
@@ -77,7 +78,13 @@ impl<const KIND: usize> Change<KIND> {
 
     async fn send(&self, request: &Request, validate_only: bool) -> Result<NodePlan, Error> {
         let change = ChangeNodes { nodes: self.nodes.clone(), action: Self::ACTION, validate_only };
-        Ok(request.broker.change_nodes(&request.context, change).await?)
+        match request.broker.change_nodes(&request.context, change).await.map_err(Error::from) {
+            // The IDs are valid, so the cause is the state of the cluster.
+            Err(error) if error.status == StatusCode::BAD_REQUEST => {
+                Err(error.with_status(StatusCode::CONFLICT))
+            }
+            result => result,
+        }
     }
 }
 
@@ -89,8 +96,8 @@ impl<const KIND: usize> Action for Change<KIND> {
 
     async fn fields(request: &Request) -> Result<Option<Markup>, Error> {
         let field = match Self::ACTION {
-            NodeAction::Approve => ui::field(NODE, "Node id"),
-            _ => ui::field(NODE, "Node ids").hint("One or several, such as 4,5."),
+            NodeAction::Approve => ui::field(NODE, "Node ID"),
+            _ => ui::field(NODE, "Node IDs").hint("One or several, such as 4,5."),
         };
         let field = field.value(request.params.text(NODE).unwrap_or_default()).required();
         Ok(Some(html! { p { (KINDS[KIND].description) } (field) }))

@@ -128,11 +128,11 @@ impl Action for Move {
         let params = &request.params;
         let target = Target::parse(params)?;
         let current = target.route(request)?.replicas;
-        let hint = "One id for each replica, the preferred leader first.";
+        let hint = "One ID for each replica, the preferred leader first.";
         let options = [("true", "Pin it to these nodes"), ("false", "Allow the balancer to move it")];
         Ok(Some(html! {
             p { (ui::text(&target.name())) " is on " (names(&current)) ". It stays available while it moves." }
-            (ui::field(TO, "Node ids").value(&params.text(TO).map_or_else(|| format_ids(&current), str::to_owned)).hint(hint).required())
+            (ui::field(TO, "Node IDs").value(&params.text(TO).map_or_else(|| format_ids(&current), str::to_owned)).hint(hint).required())
             (ui::select(PIN, "Afterwards", &options, params.text(PIN).unwrap_or("true")))
         }))
     }
