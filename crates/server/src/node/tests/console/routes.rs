@@ -152,12 +152,13 @@ async fn markup_stays_text_and_every_link_resolves() {
         let site = prepared(section, |_| ()).await;
         let (mut admin, mut named) = (site.admin().await, site.user(MARKUP).await);
         named.get("/console/unknown").await.expect(404, MARKUP);
+        let mut visited = [BTreeSet::new(), BTreeSet::new()];
         for row in section.rows.iter().filter(|row| !matches!(row.kind, Kind::PublicForm { .. })) {
-            for browser in [&mut admin, &mut site.browser()] {
+            for (browser, visited) in [&mut admin, &mut site.browser()].into_iter().zip(&mut visited) {
                 let page = browser.get(&row.url()).await;
                 page.expect(200, "");
                 check_markup(&page);
-                check_links(browser, &page).await;
+                check_links(browser, &page, visited).await;
             }
             check_markup(&named.get(&row.url()).await);
         }
@@ -201,7 +202,7 @@ fn check_markup(page: &Page) {
     }
 }
 
-async fn check_links(browser: &mut Browser, page: &Page) {
+async fn check_links(browser: &mut Browser, page: &Page, visited: &mut BTreeSet<String>) {
     if !is_html(page) {
         return;
     }
@@ -209,7 +210,7 @@ async fn check_links(browser: &mut Browser, page: &Page) {
         let (url, anchor) = link.split_once('#').unwrap_or((&link, ""));
         if url.is_empty() {
             assert!(page.attributes("id").iter().any(|id| id == anchor), "{} links to {link}", page.url);
-        } else {
+        } else if visited.insert(url.to_owned()) {
             assert!(url.starts_with("/console/"), "{} links to {link}", page.url);
             let target = browser.get(url).await;
             target.expect(200, "");
