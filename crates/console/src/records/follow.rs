@@ -46,7 +46,7 @@ pub(super) async fn load(
     };
     let body = html! { (ui::empty("Waiting for records", "New records appear here.")) (table::render(rows)) };
     let panel = ui::panel("Records", body)
-        .note(html! { "Newest first" (notices::pending(&page)) })
+        .note(html! { "Newest first" (notices::pending(&selection.query.topic, &page)) })
         .actions(actions)
         .footer(ui::command(&selection.command(&request.params, "end", None)));
     let content = html! { (notices::render(&selection, &page)) div.records data-feed=(update) { (panel) } };

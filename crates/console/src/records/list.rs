@@ -58,7 +58,7 @@ impl Listing {
         let is_tail = selection.order == Direction::Older && !is_search;
         let offset = if is_tail { format!("-{PAGE_RECORDS}:end") } else { ":end".to_owned() };
         let panel = ui::panel("Records", body)
-            .note(html! { (count) (notices::pending(page)) })
+            .note(html! { (count) (notices::pending(&selection.query.topic, page)) })
             .actions(self.actions())
             .footer(html! { (ui::command(&selection.command(params, &offset, None))) (self.paging()) });
         html! { (notices::render(selection, page)) div.records { (panel) } }
@@ -134,6 +134,12 @@ impl Listing {
             }
             _ if !page.unavailable.is_empty() => {
                 ui::empty("No records available", "Reload the page to try again.")
+            }
+            None if page.extents.values().any(|extent| extent.visible.end < extent.high_watermark) => {
+                ui::empty(
+                    "No committed records",
+                    "Set the isolation to Uncommitted to include open transactions.",
+                )
             }
             None => {
                 ui::empty("No records", ui::command(&shell::command("produce", &[query.topic.as_str()], &[])))

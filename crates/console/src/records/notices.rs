@@ -4,8 +4,8 @@ use super::selection::Selection;
 use crate::error::read_message;
 use crate::ui::{self, Tone};
 use flotilla_broker::browse::Page;
-use flotilla_types::PartitionId;
 use flotilla_types::plural::counted_as;
+use flotilla_types::{PartitionId, TopicName};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 
@@ -27,11 +27,12 @@ pub(super) fn render(selection: &Selection, page: &Page) -> Markup {
 }
 
 /// A suffix for the panel's note. Transactions are often open briefly, so a notice would move the table at each update.
-pub(super) fn pending(page: &Page) -> Markup {
+pub(super) fn pending(topic: &TopicName, page: &Page) -> Markup {
     let at_end = page.extents.values().filter(|extent| extent.selected.end == extent.visible.end);
     let count: u64 =
         at_end.map(|extent| extent.high_watermark.get().saturating_sub(extent.visible.end.get())).sum();
-    html! { @if count > 0 { " · " (ui::number(count)) " hidden by open transactions" } }
+    let url = crate::transactions::of_topic(topic);
+    html! { @if count > 0 { " · " (ui::number(count)) " hidden by " a href=(url) { "open transactions" } } }
 }
 
 fn unavailable(page: &Page) -> Markup {

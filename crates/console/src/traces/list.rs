@@ -62,7 +62,9 @@ fn table(spans: &[TraceSpan], list: TraceList) -> Markup {
         Some(longest) => {
             ui::table("Traces", &COLUMNS, html! { @for entry in spans { (row(entry, longest)) } })
         }
-        None if list == TraceList::Failed => ui::empty("No failures", "None of the recent spans has failed."),
+        None if list == TraceList::Failed => {
+            ui::empty("No failures", "None of the recent spans that you may list has failed.")
+        }
         None => ui::empty(
             "No traces",
             "Produce a record in the console, or set a topic's trace sample ratio. \

@@ -35,7 +35,7 @@ impl Broker {
         Ok(self.monitor.trace_spans(traces, record).await)
     }
 
-    /// Up to 100 traces from all nodes, except those whose listed span names a resource that the caller may not describe.
+    /// Up to 100 traces from all nodes, filtered by the caller's ACLs.
     pub async fn recent_traces(&self, context: &Context, list: TraceList) -> Result<RecentTraces, Denied> {
         self.permit_cluster(context)?;
         let mut recent = self.monitor.recent_traces(list).await;
@@ -43,15 +43,23 @@ impl Broker {
         Ok(recent)
     }
 
+    /// An error message can quote the request or a schema, so a failed span requires more than `describe`.
     fn may_list(&self, context: &Context, span: &TraceSpan) -> bool {
-        span.attributes.iter().all(|(key, name)| {
-            let resource = match key.as_str() {
-                "messaging.destination.name" => Resource::topic(name.as_str()),
-                "messaging.consumer.group.name" => Resource::group(name.as_str()),
-                "messaging.flotilla.transactional_id" => Resource::transactional_id(name.as_str()),
-                _ => return true,
-            };
-            self.may(context, Operation::Describe, &resource)
+        let attribute =
+            |key: &str| span.attributes.iter().find(|(name, _)| name == key).map(|(_, value)| value.as_str());
+        let topic = attribute("messaging.destination.name");
+        let is_request = attribute("rpc.method").or(attribute("http.route")).is_some();
+        let needs = [
+            (if span.failed { Operation::Read } else { Operation::Describe }, topic.map(Resource::topic)),
+            (Operation::Describe, attribute("messaging.consumer.group.name").map(Resource::group)),
+            (
+                Operation::Describe,
+                attribute("messaging.flotilla.transactional_id").map(Resource::transactional_id),
+            ),
+            (Operation::Admin, (span.failed && is_request && topic.is_none()).then_some(Resource::CLUSTER)),
+        ];
+        needs.into_iter().all(|(operation, resource)| {
+            resource.is_none_or(|resource| self.may(context, operation, &resource))
         })
     }
 }

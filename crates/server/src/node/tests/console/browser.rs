@@ -10,6 +10,8 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 
 const REDIRECTS_MAX: usize = 4;
+/// Node 1 serves the console, so no test stops it.
+const TIMEOUTS: [&str; 2] = ["did not respond within", "Node 1 did not respond"];
 const RELOADS_MAX: usize = 40;
 
 #[derive(Clone)]
@@ -45,7 +47,7 @@ impl Browser {
         let has_notice = self.cookies.keys().any(|name| name.starts_with("flotilla-notice"));
         reload_until(
             async || self.get_once(url).await,
-            |page| has_notice || !page.body.contains("did not respond"),
+            |page| has_notice || !TIMEOUTS.iter().any(|text| page.body.contains(text)),
         )
         .await
     }

@@ -182,22 +182,25 @@ async fn evicted_spans_are_reported_with_a_link_to_jaeger() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn lists_omit_the_traces_of_resources_that_the_user_may_not_describe() {
+async fn lists_are_filtered_by_the_users_acls() {
     let site = Site::start().await;
     site.grant("operator", ("describe", "cluster")).await;
     let mut user = site.user("operator").await;
-    for (trace, key, resource) in [
-        (1, "messaging.destination.name", "topic:private"),
-        (2, "messaging.consumer.group.name", "group:private"),
-        (3, "messaging.flotilla.transactional_id", "transactional_id:private"),
+    for (trace, key, has_failed, (operation, resource)) in [
+        (1, "messaging.destination.name", false, ("describe", "topic:private")),
+        (2, "messaging.destination.name", true, ("read", "topic:private")),
+        (3, "messaging.consumer.group.name", false, ("describe", "group:private")),
+        (4, "messaging.flotilla.transactional_id", false, ("describe", "transactional_id:private")),
+        (5, "http.route", true, ("admin", "cluster")),
     ] {
-        let root = Span { context: context(trace, 1), ..span(1, 0, PRODUCE, (0, 1)) };
-        add(&site, [root.with(key, "private").failed("E", "m")]);
-        let urls = ["latest", "slowest", "failed"].map(|view| format!("/console/traces?view={view}"));
+        let root = Span { context: context(trace, 1), ..span(1, 0, PRODUCE, (0, 1)) }.with(key, "private");
+        add(&site, [if has_failed { root.failed("E", "m") } else { root }]);
+        let views = ["latest", if has_failed { "failed" } else { "slowest" }];
+        let urls = views.map(|view| format!("/console/traces?view={view}"));
         for url in &urls {
             assert!(!user.get(url).await.links().contains(&by_id(trace)), "{resource} in {url}");
         }
-        site.grant("operator", ("describe", resource)).await;
+        site.grant("operator", (operation, resource)).await;
         for url in &urls {
             user.until(url, |page| page.links().contains(&by_id(trace))).await;
         }

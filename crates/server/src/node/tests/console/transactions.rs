@@ -4,9 +4,10 @@ use super::browser::Page;
 use super::groups::prepare_with_member;
 use super::site::Site;
 use super::topics::orders;
+use flotilla_broker::admin::Trim;
 use flotilla_broker::testing::batch;
 use flotilla_broker::transactions::{Holder, InitProducer};
-use flotilla_types::{ProducerStamp, Sequence, TransactionalId};
+use flotilla_types::{Offset, PartitionId, ProducerStamp, Sequence, TransactionalId};
 use std::time::Duration;
 
 const LIST: &str = "/console/transactions";
@@ -45,12 +46,16 @@ async fn each_page_that_reports_a_transaction_links_to_it() {
     for url in [
         "/console/groups/explain?group=billing",
         "/console/topics/partitions?topic=orders",
+        "/console/topics/records?topic=orders",
         "/console/topics/record?topic=orders&partition=0&offset=6",
     ] {
         let page = admin.until(url, |page| link(page, "/transactions?").is_some()).await;
         let list = link(&page, "/transactions?").unwrap();
         admin.until_shown(&list, &["copier Open", "timeout 15m orders 1 partition 2 audit , billing"]).await;
     }
+    let trim = Trim { topic: orders(), partition: PartitionId(0), before: Some(Offset(6)) };
+    assert!(site.broker().trim(&site.context(), vec![trim]).await.unwrap().is_empty());
+    admin.until_shown("/console/topics/records?topic=orders&partition=0", &["No committed records"]).await;
     for query in ["topic=other", "group=other", "q=other"] {
         admin.until_shown(&format!("{LIST}?{query}"), &["No matching transactions"]).await;
     }
