@@ -9,9 +9,9 @@ use crate::error::Error;
 use crate::params::Params;
 use crate::request::Request;
 use crate::ui;
-use flotilla_broker::queue::{LetterSelection, ListLetters};
+use flotilla_broker::queue::{LetterSelection, ListLetters, ReplayTo};
 use flotilla_types::plural::counted;
-use flotilla_types::{Offset, Reason, TimestampMs};
+use flotilla_types::{Offset, PartitionId, Reason, TimestampMs, TopicId, TopicName};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -79,7 +79,16 @@ impl Plan {
 pub(super) struct DryRun {
     plan: Plan,
     causes: BTreeMap<&'static str, u64>,
+    originals: Vec<Original>,
     is_complete: bool,
+}
+
+/// The record that a dead letter refers to.
+struct Original {
+    topic: TopicId,
+    partition: PartitionId,
+    offset: Offset,
+    has_copy: bool,
 }
 
 impl DryRun {
@@ -97,6 +106,12 @@ impl DryRun {
                 found.plan.newest = found.plan.newest.max(letter.at);
                 letter.stored_in.0.as_str().clone_into(&mut found.plan.stored_in);
                 *found.causes.entry(cause::label(letter)).or_default() += 1;
+                found.originals.push(Original {
+                    topic: letter.topic_id,
+                    partition: letter.partition,
+                    offset: letter.offset,
+                    has_copy: letter.is_copy,
+                });
             }
             found.is_complete = page.next.is_none();
             query.from = page.next.unwrap_or(page.end);
@@ -110,6 +125,19 @@ impl DryRun {
             }
             _ => Ok(found),
         }
+    }
+
+    /// The number of dead letters whose replay needs an original record that is known to be deleted.
+    pub async fn unreplayable(&self, request: &Request, topic: &TopicName, to: ReplayTo) -> u64 {
+        let id = request.broker.topic_route(&request.context, topic).ok().map(|route| route.id);
+        let ranges = request.broker.offset_ranges(&request.context, topic, None).await.unwrap_or_default();
+        let failing = self.originals.iter().filter(|original| {
+            let range = ranges.get(original.partition.get() as usize).and_then(Option::as_ref);
+            let is_deleted =
+                id != Some(original.topic) || range.is_some_and(|range| original.offset.get() < range.start);
+            is_deleted && (to == ReplayTo::Group || !original.has_copy)
+        });
+        failing.count() as u64
     }
 
     /// `verb` is in the third person, and `consequence` is a sentence.

@@ -63,7 +63,17 @@ impl Action for Replay {
             ReplayTo::Group => "Only this group receives each record again, starting at the first attempt.",
             ReplayTo::Topic => "Each record is appended to the topic, so every group receives it again.",
         };
-        Ok(DryRun::load(request, &self.selection).await?.describe(&self.selection, "replays", consequence))
+        let found = DryRun::load(request, &self.selection).await?;
+        let failing = found.unreplayable(request, &self.selection.topic, self.to).await;
+        Ok(html! {
+            (found.describe(&self.selection, "replays", consequence))
+            @if failing > 0 {
+                p {
+                    b { (ui::number(failing)) " will fail" } " because the original record was deleted."
+                    @if self.to == ReplayTo::Group { " A dead letter with a copy can be republished instead." }
+                }
+            }
+        })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {

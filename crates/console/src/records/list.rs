@@ -141,6 +141,9 @@ impl Listing {
                     "Set the isolation to Uncommitted to include open transactions.",
                 )
             }
+            None if page.extents.values().any(|extent| extent.visible.start.get() > 0) => {
+                ui::empty("No records retained", "Retention or a trim has deleted the earlier records.")
+            }
             None => {
                 ui::empty("No records", ui::command(&shell::command("produce", &[query.topic.as_str()], &[])))
             }

@@ -155,7 +155,7 @@ impl Update {
         let records = ranges.iter().flatten().map(|range| range.at_time.saturating_sub(range.start)).sum();
         let bound = if ranges.iter().all(Option::is_some) { "" } else { "at least " };
         Ok(format!(
-            "Records older than {} are deleted, unless a queue group has not settled them: currently {bound}{}.",
+            "Records older than {} are deleted: currently {bound}{}. Unsettled records of queue groups are kept.",
             duration::format(retention),
             ui::number(records)
         ))

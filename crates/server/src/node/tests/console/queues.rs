@@ -251,6 +251,25 @@ async fn a_letter_without_a_copy_needs_its_original_and_failures_are_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_predicts_which_replays_fail_after_a_trim() {
+    for copy_value in [true, false] {
+        let site = start(Policy { copy_value, ..policy() }, 1).await;
+        let mut admin = site.admin().await;
+        assert!(!admin.until_shown(REPLAY, &["Dry run"]).await.shows("will fail"));
+        trim_first(&site).await;
+        admin.until_shown("/console/topics/records?topic=jobs", &["No records retained"]).await;
+        for (to, fails) in [("group", true), ("topic", !copy_value)] {
+            let url = format!("{REPLAY}&to={to}");
+            let form = admin.until(&url, |page| page.shows("1 will fail") == fails).await;
+            let (status, text) =
+                if fails { (409, "1 failed because") } else { (200, "Replayed 1 dead letter") };
+            admin.edit(&form, CONFIRM).await.expect(status, text);
+        }
+        site.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replay_reports_its_progress_at_the_deadline() {
     let site = Site::start_with(|config| config.limits.deadline = Duration::from_secs(8)).await;
     create(&site, policy()).await;
