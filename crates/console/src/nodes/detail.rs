@@ -28,7 +28,8 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         @if is_member { (figures(&node, &status.health)) (properties(&node, &status.health, &features)) }
         @if let Ok(list) = &status.moves { (own_moves(list, id, may_alter)) }
     };
-    let partitions = if is_member { replicas::section(request, id, &states)? } else { Markup::default() };
+    // Also for a node that is not a member, because live updates stop if a region disappears.
+    let partitions = replicas::section(request, id, &states)?;
     Ok(Page::new(format!("Node {id}"), html! { (ui::live("node", summary)) (partitions) })
         .crumb("Nodes", LIST)
         .status(html! { (members::state(&node)) (members::tags(&node, broker.node())) })
