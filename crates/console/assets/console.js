@@ -316,6 +316,17 @@ document.addEventListener("click", (event) => {
   }
 });
 
+// An edit outdates a form's dry run and command. The next submission returns current ones.
+document.addEventListener("input", ({ target }) => {
+  const action = target instanceof Element && !target.closest("[data-dry-run]") && target.closest(".action");
+  if (!action) return;
+  for (const outdated of action.querySelectorAll("[data-dry-run], footer")) outdated.remove();
+  for (const button of action.querySelectorAll("[data-edited-label]")) {
+    button.textContent = button.getAttribute("data-edited-label");
+    button.classList.replace("danger", "primary");
+  }
+});
+
 // The Back button must not restore a secret.
 addEventListener("pagehide", () => document.querySelector("[data-secret]")?.remove());
 

@@ -29,7 +29,9 @@ pub(super) async fn page<A: Action>(request: &Request, error: Option<&Error>) ->
     let content = html! {
         @if let Some(error) = error_shown { div role="alert" { (error) } }
         (fields.unwrap_or_default())
-        @if let (Some(action), Some(effects)) = (&action, &effects) { (confirmation(action, effects, typed)) }
+        @if let (Some(action), Some(effects)) = (&action, &effects) {
+            div.form data-dry-run { (confirmation(action, effects, typed)) }
+        }
         (buttons::<A>(&request.params, effects.is_some()))
     };
     let form = ui::form(&target::<A>(&request.params).to_string(), content);
@@ -53,14 +55,15 @@ fn confirmation<A: Action>(action: &A, effects: &Markup, typed: &str) -> Markup 
 }
 
 fn buttons<A: Action>(params: &Params, has_dry_run: bool) -> Markup {
+    let label = if A::IS_DESTRUCTIVE { "Show dry run" } else { A::TITLE };
     html! {
         div.inline {
             @if has_dry_run {
-                button.button.danger[A::REQUIRES_NAME].primary[!A::REQUIRES_NAME] type="submit" { (A::TITLE) }
-            } @else if A::IS_DESTRUCTIVE {
-                (ui::submit("Show dry run"))
+                button.button.danger[A::REQUIRES_NAME].primary[!A::REQUIRES_NAME] type="submit" data-edited-label=(label) {
+                    (A::TITLE)
+                }
             } @else {
-                (ui::submit(A::TITLE))
+                (ui::submit(label))
             }
             (ui::link_button("Back", &A::back(params).to_string()))
         }
