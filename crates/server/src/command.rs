@@ -138,6 +138,7 @@ fn settings(arguments: &Arguments) -> Result<(Config, Option<PathBuf>), LoadErro
         }
         config = config.dev(directory);
         config.enable_dev_web();
+        config.enable_dev_kafka();
         config.cluster_id = dev_cluster_id(&config.data_dir, config.cluster_id);
     }
     config.check()?;
@@ -238,6 +239,7 @@ async fn serve(config: Config, arguments: &Arguments, levels: Levels, temporary:
 
 fn announce(node: &Node, scheme: &str, config: &Config) {
     let addresses = &node.addresses;
+    let kafka = addresses.kafka.map(|at| format!("  kafka    {at}\n")).unwrap_or_default();
     let web = addresses.web.map(|at| format!("  web      {scheme}://{at}\n")).unwrap_or_default();
     let console = addresses.web.filter(|_| config.listen.console);
     let console = console
@@ -245,7 +247,7 @@ fn announce(node: &Node, scheme: &str, config: &Config) {
         .unwrap_or_default();
     let text = format!(
         "flotilla node 1, for development: one node, replication factor 1\n  \
-         clients  {}\n  http     {scheme}://{}\n{web}{console}  data     {}\n",
+         clients  {}\n{kafka}  http     {scheme}://{}\n{web}{console}  data     {}\n",
         addresses.client,
         addresses.http,
         config.data_dir.display()

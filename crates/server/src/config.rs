@@ -6,6 +6,7 @@
 mod addresses;
 mod check;
 mod file;
+mod kafka;
 mod layers;
 pub(crate) mod secrets;
 mod sources;
@@ -49,6 +50,8 @@ pub struct Config {
     pub listen: Listen,
     /// The addresses at which clients and other nodes reach the node.
     pub advertise: Advertise,
+    /// The Kafka listener.
+    pub kafka: Kafka,
     /// Bounds of the client listener.
     pub limits: Limits,
     /// The connections between nodes.
@@ -75,6 +78,9 @@ pub struct Config {
     /// Whether `--dev` selected `listen.web`, so that the node may use another port if that one is in use.
     #[serde(skip)]
     pub(crate) web_is_automatic: bool,
+    /// The same for `listen.kafka`.
+    #[serde(skip)]
+    pub(crate) kafka_is_automatic: bool,
 }
 
 /// One node of a new cluster.
@@ -102,6 +108,8 @@ pub struct Listen {
     pub peer: String,
     /// Liveness, readiness and metrics. Default `127.0.0.1:7601`.
     pub http: String,
+    /// The Kafka protocol. Default empty: disabled.
+    pub kafka: String,
     /// The web console and the schema registry's REST API. Default empty: disabled.
     pub web: String,
     /// Host names that requests to `web` may use, in addition to the node's own. Default empty.
@@ -122,6 +130,17 @@ pub struct Advertise {
     pub peer: String,
 }
 
+/// The `[kafka]` table. It has no effect without `listen.kafka`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Kafka {
+    /// The `host:port` at which Kafka clients reach this node. Default empty: the host of the advertised client
+    /// address, with the port of `listen.kafka`.
+    pub advertise: String,
+    /// Whether a Metadata request may create topics. Default false, because a misspelled name would create one.
+    pub auto_create_topics: bool,
+}
+
 /// Bounds of the client listener. Each has a metric.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -133,6 +152,8 @@ pub struct Limits {
     pub connections_per_address: u32,
     /// Maximum number of open connections to `listen.web`. Default 512.
     pub web_connections: u32,
+    /// Maximum number of open connections to `listen.kafka`. Default 4096.
+    pub kafka_connections: u32,
     /// How long a new connection may take to send the HTTP/2 preface. Default 5s, against clients that
     /// open connections and say nothing.
     #[serde(with = "flotilla_types::duration")]
@@ -301,6 +322,7 @@ impl Default for Config {
             join: Vec::new(),
             listen: Listen::default(),
             advertise: Advertise::default(),
+            kafka: Kafka::default(),
             limits: Limits::default(),
             peer: Peer::default(),
             heal: Heal::default(),
@@ -313,6 +335,7 @@ impl Default for Config {
             broker: flotilla_broker::Config::default(),
             places: BTreeMap::new(),
             web_is_automatic: false,
+            kafka_is_automatic: false,
         }
     }
 }
@@ -337,6 +360,7 @@ impl Default for Listen {
             client: at(7401),
             peer: at(7501),
             http: at(7601),
+            kafka: String::new(),
             web: String::new(),
             web_hosts: Vec::new(),
             console: true,
@@ -351,6 +375,7 @@ impl Default for Limits {
             connections: 4096,
             connections_per_address: 0,
             web_connections: 512,
+            kafka_connections: 4096,
             handshake_timeout: Duration::from_secs(5),
             idle_timeout: Duration::from_secs(600),
             keepalive_interval: Duration::from_secs(20),

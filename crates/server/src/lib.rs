@@ -1,7 +1,7 @@
 //! The process: configuration, listeners, identity, telemetry, shutdown.
 //!
 //! A node listens three times: for clients (gRPC), for other nodes (gRPC, on a runtime of its own, so that
-//! bulk never delays votes) and for probes (HTTP). An optional fourth port serves the schema registry's REST API.
+//! bulk never delays votes) and for probes (HTTP). Optional ports serve Kafka clients, the console and the schema REST API.
 //! It turns wire messages into calls of the broker and
 //! outcomes into answers, and it is the only place where a failure becomes a status.
 //!
@@ -29,6 +29,7 @@ pub mod exit;
 pub mod grpc;
 pub mod http;
 pub mod identity;
+mod kafka;
 pub mod listener;
 pub mod metrics;
 pub mod node;

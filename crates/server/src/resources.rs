@@ -21,6 +21,10 @@ pub(crate) fn fit(config: &mut Config, metrics: &Metrics) -> u32 {
         let limit = i64::from(config.limits.web_connections);
         metrics.connection_limit.get_or_create(&ListenerLabel { listener: "web" }).set(limit);
     }
+    if !config.listen.kafka.is_empty() {
+        let limit = i64::from(config.limits.kafka_connections);
+        metrics.connection_limit.get_or_create(&ListenerLabel { listener: "kafka" }).set(limit);
+    }
     let rlimits = [Resource::As, Resource::Data].map(|resource| getrlimit(resource).current);
     match rlimits.into_iter().chain([memory::limit(Path::new("/"))]).flatten().min() {
         Some(limit) => {

@@ -45,6 +45,7 @@ impl Config {
         }
         let mut ports = vec![("client", &listen.client), ("peer", &listen.peer), ("http", &listen.http)];
         ports.extend(self.configured_web().map(|address| ("web", address)));
+        ports.extend(self.configured_kafka().map(|address| ("kafka", address)));
         for (port, address, set) in
             [("client", &own.client, &self.advertise.client), ("peer", &own.peer, &self.advertise.peer)]
         {

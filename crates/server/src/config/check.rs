@@ -38,7 +38,7 @@ impl fmt::Display for InvalidConfig {
 
 impl std::error::Error for InvalidConfig {}
 
-fn invalid(key: &str, value: impl ToString, expected: &str) -> InvalidConfig {
+pub(super) fn invalid(key: &str, value: impl ToString, expected: &str) -> InvalidConfig {
     let (key, value, expected) = (key.to_owned(), value.to_string(), expected.to_owned());
     InvalidConfig { place: None, key, value, expected }
 }
@@ -85,6 +85,7 @@ impl Config {
     fn check_all(&self) -> Result<(), InvalidConfig> {
         self.check_identity()?;
         self.check_addresses()?;
+        self.check_kafka()?;
         self.check_bounds()?;
         self.check_traces()?;
         self.check_metrics()?;
@@ -153,18 +154,22 @@ impl Config {
         nodes.chain(advertised).chain(join)
     }
 
-    fn check_addresses(&self) -> Result<(), InvalidConfig> {
+    /// The settings with the bind addresses of the gRPC and HTTP ports.
+    pub(super) fn listen_addresses(&self) -> impl Iterator<Item = (&'static str, &String)> {
         let listen = [
             ("listen.client", &self.listen.client),
             ("listen.peer", &self.listen.peer),
             ("listen.http", &self.listen.http),
         ];
+        listen.into_iter().chain(self.configured_web().map(|address| ("listen.web", address)))
+    }
+
+    fn check_addresses(&self) -> Result<(), InvalidConfig> {
         if let Some(host) = self.listen.web_hosts.iter().find(|host| !is_host_pattern(host)) {
             let expected = "a host name without scheme or port, or \"*\" for all names";
             return Err(invalid("listen.web_hosts", format!("{host:?}"), expected));
         }
-        let web = self.configured_web().map(|address| ("listen.web", address));
-        for (key, address) in listen.into_iter().chain(web).chain(self.remote_addresses()) {
+        for (key, address) in self.listen_addresses().chain(self.remote_addresses()) {
             let is_told = !key.starts_with("listen.");
             if port_of(address).is_none() {
                 let expected =
@@ -232,6 +237,7 @@ impl Config {
         let counts = [
             ("limits.connections", limits.connections),
             ("limits.web_connections", limits.web_connections),
+            ("limits.kafka_connections", limits.kafka_connections),
             ("limits.streams_per_connection", limits.streams_per_connection),
             ("limits.produce_in_flight_stream", limits.produce_in_flight_stream),
             ("peer.connections", peer.connections),

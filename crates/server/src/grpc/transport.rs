@@ -71,7 +71,7 @@ impl Protocol for Http2 {
     type Io = Prefaced;
 
     async fn handshake(&self, stream: Stream) -> std::io::Result<Prefaced> {
-        Prefaced::read(stream, self.settings.identity).await
+        Prefaced::read(stream, &self.settings).await
     }
 
     async fn serve(&self, io: Prefaced, connection: Connection) {

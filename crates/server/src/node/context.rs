@@ -27,6 +27,7 @@ pub(super) struct Context {
     pub random: Arc<dyn Random>,
     pub phases: Phases,
     pub metrics: Metrics,
+    pub kafka_metrics: flotilla_kafka::Metrics,
     pub pages: Pages,
     pub spans: Arc<Collected>,
     pub tracer: Tracer,
@@ -34,6 +35,8 @@ pub(super) struct Context {
     pub members: KnownMembers,
     /// The numbers of the client port and the peer port, once they are bound.
     pub grpc_ports: (u16, u16),
+    /// The advertised address of the Kafka port, once it is bound.
+    pub kafka_address: Option<String>,
 }
 
 impl Context {
@@ -55,12 +58,14 @@ impl Context {
                 random,
                 phases,
                 metrics,
+                kafka_metrics: flotilla_kafka::Metrics::default(),
                 pages,
                 spans,
                 tracer,
                 tls,
                 members,
                 grpc_ports: (0, 0),
+                kafka_address: None,
             },
             queue,
         ))
@@ -70,6 +75,7 @@ impl Context {
     pub fn registry(&self) -> Registry {
         let mut registry = Registry::default();
         self.metrics.register(&mut registry);
+        self.kafka_metrics.register(&mut registry);
         registry.register_collector(Box::new(Process::new(self.clock.wall())));
         registry
     }

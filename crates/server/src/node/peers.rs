@@ -39,6 +39,7 @@ impl Peers {
         let mut settings = grpc::transport::Settings::peer(&config.peer, &config.limits);
         settings.listener.tls = context.acceptor(Port::Peer);
         settings.identity = Some(context.identity(Port::Peer));
+        settings.kafka_address.clone_from(&context.kafka_address);
         let (phases, metrics, clock) =
             (context.phases.clone(), context.metrics.clone(), Arc::clone(&context.clock));
         runtime.spawn(async move {

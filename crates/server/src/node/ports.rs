@@ -17,6 +17,8 @@ pub struct Addresses {
     pub http: SocketAddr,
     /// The console and the schema registry's REST API, if the port is enabled.
     pub web: Option<SocketAddr>,
+    /// The Kafka protocol, if the port is enabled.
+    pub kafka: Option<SocketAddr>,
 }
 
 /// The bound sockets, which are not yet registered with a runtime.
@@ -25,27 +27,35 @@ pub(super) struct Ports {
     pub peer: TcpListener,
     pub http: TcpListener,
     pub web: Option<TcpListener>,
+    pub kafka: Option<TcpListener>,
 }
 
 pub(super) fn bind_all(config: &Config) -> Result<(Ports, Addresses), StartError> {
     let (client, client_at) = bind("listen.client", &config.listen.client)?;
     let (peer, peer_at) = bind("listen.peer", &config.listen.peer)?;
     let (http, http_at) = bind("listen.http", &config.listen.http)?;
-    let (web, web_at) = bind_web(config)?.unzip();
+    let (web, web_at) = bind_optional("listen.web", &config.listen.web, config.web_is_automatic)?.unzip();
+    let (kafka, kafka_at) =
+        bind_optional("listen.kafka", &config.listen.kafka, config.kafka_is_automatic)?.unzip();
     Ok((
-        Ports { client, peer, http, web },
-        Addresses { client: client_at, peer: peer_at, http: http_at, web: web_at },
+        Ports { client, peer, http, web, kafka },
+        Addresses { client: client_at, peer: peer_at, http: http_at, web: web_at, kafka: kafka_at },
     ))
 }
 
-fn bind_web(config: &Config) -> Result<Option<(TcpListener, SocketAddr)>, StartError> {
-    if config.listen.web.is_empty() {
+/// An empty address disables the port. An automatic address that is in use is replaced by a free port.
+fn bind_optional(
+    key: &'static str,
+    address: &str,
+    is_automatic: bool,
+) -> Result<Option<(TcpListener, SocketAddr)>, StartError> {
+    if address.is_empty() {
         return Ok(None);
     }
-    match bind("listen.web", &config.listen.web) {
-        Err(error) if config.web_is_automatic => {
+    match bind(key, address) {
+        Err(error) if is_automatic => {
             tracing::warn!("{error}; using a free port instead");
-            Ok(bind("listen.web", "127.0.0.1:0").ok())
+            Ok(bind(key, "127.0.0.1:0").ok())
         }
         bound => bound.map(Some),
     }
@@ -88,7 +98,9 @@ pub(super) fn security_summary(config: &Config, at: &Addresses) -> String {
         AuthMode::Off => "authentication is off",
     };
     let scope = match [at.client, at.peer, at.http].map(is_loopback) {
-        [true, true, true] if at.web.is_none_or(is_loopback) => "; listening on loopback only",
+        [true, true, true] if at.web.into_iter().chain(at.kafka).all(is_loopback) => {
+            "; listening on loopback only"
+        }
         [true, ..] => "; the client port is on loopback only",
         _ => "",
     };
@@ -118,6 +130,12 @@ fn why_exposed(config: &Config, at: &Addresses) -> Option<&'static str> {
              \"required\"",
         );
     }
+    if !authenticates_clients(config) && !at.kafka.is_none_or(is_loopback) {
+        return Some(
+            "authentication is not required and other hosts can reach the Kafka port; set tls.require = \
+             \"certificate\"",
+        );
+    }
     // ACLs do not apply to the peer port.
     let authenticates_nodes = config.tls.is_on() && config.tls.require != Require::None;
     (!authenticates_nodes && !is_loopback(at.peer)).then_some(
@@ -139,11 +157,13 @@ mod tests {
             if let Some(require) = require {
                 config.tls = flotilla_tls::Config { certificate: "node.crt".into(), require, ..config.tls };
             }
-            let at = Addresses { client, peer, http: far, web: Some(near) };
+            let at = Addresses { client, peer, http: far, web: Some(near), kafka: Some(near) };
             why_exposed(&config, &at).map(|why| why.starts_with("authentication is not required"))
         };
-        let at = Addresses { client: near, peer: near, http: near, web: Some(far) };
+        let at = Addresses { client: near, peer: near, http: near, web: Some(far), kafka: None };
         assert!(why_exposed(&Config::default(), &at).unwrap().contains("the web port"));
+        let at = Addresses { web: None, kafka: Some(far), ..at };
+        assert!(why_exposed(&Config::default(), &at).unwrap().contains("the Kafka port"));
         let (clients, nodes) = (Some(true), Some(false));
         for mode in [AuthMode::Off, AuthMode::Optional] {
             assert_eq!(exposed(mode, Some(Require::Tls), far, far), clients);

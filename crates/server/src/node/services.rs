@@ -1,4 +1,4 @@
-//! Starts the client port, the HTTP port, the web port and the node's background tasks.
+//! Starts the client port, the HTTP port, the web port, the Kafka port and the node's background tasks.
 
 use super::admission::close_connections;
 use super::context::Context;
@@ -9,6 +9,7 @@ use crate::certificates;
 use crate::config::AuthMode;
 use crate::grpc;
 use crate::http;
+use crate::kafka::Kafka;
 use crate::listener::{self, OnClosed};
 use crate::peer::PeerTransport;
 use crate::peer::discovery::DiscoveryService;
@@ -115,6 +116,7 @@ pub(super) async fn serve_clients(
     let mut settings = grpc::transport::Settings::client(&config.limits);
     settings.listener.tls = context.acceptor(Port::Client);
     settings.identity = Some(context.identity(Port::Client));
+    settings.kafka_address.clone_from(&context.kafka_address);
     settings.listener.ends_with_certificate = ports::authenticates_clients(config);
     settings.listener.on_closed = OnClosed::call({
         let broker = Arc::clone(broker);
@@ -127,6 +129,43 @@ pub(super) async fn serve_clients(
     tasks.spawn(async move {
         if wait_until_serving(&socket, &broker, &phases).await {
             grpc::transport::serve(socket, routes, settings, phases, metrics, clock).await;
+        }
+    });
+    Ok(())
+}
+
+/// Serves the Kafka protocol, with the TLS settings of the client port.
+pub(super) fn serve_kafka(
+    context: &Context,
+    socket: std::net::TcpListener,
+    broker: &Arc<Broker>,
+    tasks: &mut JoinSet<()>,
+) -> Result<(), StartError> {
+    let Context { config, clock, phases, metrics, kafka_metrics, tracer, .. } = context;
+    let socket = TcpListener::from_std(socket).map_err(StartError::system)?;
+    let settings = listener::Settings {
+        name: "kafka",
+        connections: config.limits.kafka_connections,
+        tls: context.acceptor(Port::Client),
+        ends_with_certificate: ports::authenticates_clients(config),
+        ..listener::Settings::client(&config.limits)
+    };
+    let options = flotilla_kafka::Options {
+        auto_create_topics: config.kafka.auto_create_topics,
+        idle_timeout: config.limits.idle_timeout,
+    };
+    let service = flotilla_kafka::Service::new(
+        Arc::clone(broker),
+        options,
+        Arc::clone(clock),
+        tracer.clone(),
+        kafka_metrics.clone(),
+    );
+    let protocol = Kafka { broker: Arc::clone(broker), service };
+    let (phases, metrics, clock) = (phases.clone(), metrics.clone(), Arc::clone(clock));
+    tasks.spawn(async move {
+        if wait_until_serving(&socket, &protocol.broker, &phases).await {
+            listener::serve(socket, protocol, settings, phases, metrics, clock).await;
         }
     });
     Ok(())
@@ -235,6 +274,8 @@ pub(super) fn export_telemetry(
 /// Reloads the TLS files when they change. A new certificate must stay valid for the addresses of `own`.
 pub(super) fn reload_certificates(context: &Context, own: NodeSpec, tasks: &mut JoinSet<()>) {
     let Context { tls: Some(tls), clock, phases, metrics, .. } = context else { return };
-    let (addresses, clock) = (vec![own.client, own.peer], Arc::clone(clock));
+    let (mut addresses, clock) = (vec![own.client, own.peer], Arc::clone(clock));
+    // Only an explicit address is added, because --dev binds to loopback regardless of the certificate.
+    addresses.extend(context.kafka_address.clone().filter(|_| !context.config.kafka_is_automatic));
     tasks.spawn(certificates::keep(Arc::clone(tls), addresses, metrics.clone(), clock, phases.clone()));
 }

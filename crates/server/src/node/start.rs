@@ -34,6 +34,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     // An address that is in use is reported before the store is read.
     let (sockets, addresses) = ports::bind_all(&context.config)?;
     context.grpc_ports = (addresses.client.port(), addresses.peer.port());
+    context.kafka_address = addresses.kafka.map(|at| context.config.advertised_kafka(at, addresses.client));
     let config = &context.config;
     // With `join`, an empty directory gets a store without --init.
     let expected =
@@ -71,6 +72,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     let (registry, own) = (Arc::new(registry), info.own.clone());
     context.pages.show(Arc::clone(&registry));
     let broker = start_broker(&context, raft, &peers, &transport, info, is_exposed).await?;
+    broker.advertise_kafka(context.kafka_address.clone());
     broker.set_security_summary(ports::security_summary(config, &addresses));
 
     let mut tasks = JoinSet::new();
@@ -93,6 +95,9 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
     services::reload_certificates(&context, own, &mut tasks);
     if let Some(socket) = sockets.web {
         services::serve_web(&context, socket, &broker, authenticator.clone(), &mut tasks)?;
+    }
+    if let Some(socket) = sockets.kafka {
+        services::serve_kafka(&context, socket, &broker, &mut tasks)?;
     }
     services::serve_clients(
         &context,
@@ -221,7 +226,8 @@ fn report_started(context: &Context, at: &Addresses, storage: &Storage) {
     }
     tracing::info!(
         node = %context.config.node_id, client = %at.client, peer = %at.peer, http = %at.http,
-        web = at.web.map(tracing::field::display), data = %context.config.data_dir.display(), "started"
+        web = at.web.map(tracing::field::display), kafka = at.kafka.map(tracing::field::display),
+        data = %context.config.data_dir.display(), "started"
     );
 }
 

@@ -26,6 +26,7 @@ mod groups;
 mod heal;
 mod identity;
 mod join;
+mod kafka;
 mod limits;
 mod moves;
 mod queue;

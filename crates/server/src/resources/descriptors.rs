@@ -20,7 +20,7 @@ const CONNECTIONS_MIN: u64 = 8;
 struct Shares {
     /// Files of the database, and segments.
     store: u64,
-    /// The client port and the web port.
+    /// The client port, the web port and the Kafka port.
     client: u64,
     peer: u64,
     http: u64,
@@ -54,9 +54,10 @@ pub(super) fn fit(config: &mut Config) -> u32 {
     let nodes = config.nodes().len() as u64;
     let reserved = RESERVED + inherited + PER_PEER * nodes + 4 * u64::from(config.store.background_jobs);
     let web = if config.listen.web.is_empty() { 0 } else { u64::from(config.limits.web_connections) };
+    let kafka = if config.listen.kafka.is_empty() { 0 } else { u64::from(config.limits.kafka_connections) };
     let wanted = Shares {
         store: u64::from(config.store.files_open_max) + u64::from(config.store.segments_open_max()),
-        client: u64::from(config.limits.connections) + web,
+        client: u64::from(config.limits.connections) + web + kafka,
         peer: u64::from(config.peer.connections),
         http: HTTP_CONNECTIONS,
     };
@@ -66,9 +67,12 @@ pub(super) fn fit(config: &mut Config) -> u32 {
         config.store.files_open_max = config.store.files_open_max.min((shares.store / 9 * 8) as u32);
     }
     config.limits.connections = shares.client as u32;
-    if web > 0 {
-        config.limits.web_connections = (web.saturating_mul(shares.client) / wanted.client).max(1) as u32;
-        config.limits.connections -= config.limits.web_connections;
+    let limits = &mut config.limits;
+    for (requested, setting) in [(web, &mut limits.web_connections), (kafka, &mut limits.kafka_connections)] {
+        if requested > 0 {
+            *setting = (requested.saturating_mul(shares.client) / wanted.client).max(1) as u32;
+            limits.connections = limits.connections.saturating_sub(*setting).max(1);
+        }
     }
     config.peer.connections = shares.peer as u32;
     if wanted.total() + reserved > limit {

@@ -16,6 +16,8 @@ pub struct Settings {
     pub listener: listener::Settings,
     /// Sent to a client that does not speak HTTP/2.
     pub identity: Option<NodePort>,
+    /// Logged when a Kafka client connects to this port.
+    pub kafka_address: Option<String>,
     /// A connection without an in-flight request for this long is closed.
     pub idle_timeout: Duration,
     /// Interval between pings on a connection without traffic.
@@ -40,6 +42,7 @@ impl Settings {
         Self {
             listener: listener::Settings::client(limits),
             identity: None,
+            kafka_address: None,
             idle_timeout: limits.idle_timeout,
             keepalive_interval: limits.keepalive_interval,
             keepalive_timeout: limits.keepalive_timeout,
