@@ -12,6 +12,9 @@ SCRIPT = Path(__file__).resolve().parents[4] / "scripts/cluster"
 
 
 class Cluster:
+    tls_require = "tls"
+    auth_mode = "required"
+
     def __init__(self, directory: Path, programs: Path | None = None) -> None:
         self.directory = directory
         self.port = int(os.environ.get("FLOTILLA_PORT") or _free_port())
@@ -47,8 +50,9 @@ class Cluster:
                 certificate = '{self.directory}/node.crt'
                 key = '{self.directory}/node.key'
                 ca = '{self.directory}/ca.crt'
+                require = '{self.tls_require}'
                 [auth]
-                mode = 'required'
+                mode = '{self.auth_mode}'
                 admin_token_file = '{self.directory}/admin.token'
                 {self.settings}
             """,

@@ -1,0 +1,66 @@
+"""The table of Kafka client libraries. Each has a driver, a program with the arguments `BOOTSTRAP TOPIC COMMAND...`:
+
+produce CODEC          sends the rows on stdin idempotently as they arrive, and prints their offsets in input order
+consume OFFSET COUNT   prints COUNT rows, reading both partitions from OFFSET without a group
+offset TIMESTAMP       prints the offset of a time in partition 0; -2 is the start and -1 the end
+"""
+
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from rows import CODECS
+
+INSTALLED = Path(os.environ["FLOTILLA_TEST_KAFKA_CLIENTS"])
+JAVA_VERSIONS = ("3.9.1", "4.3.1")
+FEATURES = frozenset({*CODECS, "consume"})
+
+
+@dataclass(frozen=True)
+class Client:
+    command: list[str]
+    features: frozenset[str] = FEATURES
+
+    @contextmanager
+    def start(self, *arguments: object) -> Iterator[subprocess.Popen[str]]:
+        """Runs the driver, which must exit successfully after the block."""
+        command = [*self.command, *map(str, arguments)]
+        with subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=Path(__file__).parent
+        ) as process:
+            try:
+                yield process
+                assert process.wait() == 0, command
+            finally:
+                process.kill()
+
+    def run(self, *arguments: object, stdin: str = "") -> list[str]:
+        with self.start(*arguments) as process:
+            return process.communicate(stdin)[0].splitlines()
+
+
+def java(version: str, main: str) -> Client:
+    directory = INSTALLED / f"java-{version}"
+    return Client(["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", f"{directory}:{directory}/*", main])
+
+
+def _python(module: str) -> Client:
+    return Client([sys.executable, "-B", "-m", f"drivers.{module}"])
+
+
+CLIENTS = {
+    "confluent-kafka": _python("confluent"),
+    "kafka-python": _python("kafka_python"),
+    "aiokafka": _python("aio"),
+    # KafkaJS includes only gzip, and consumes only in a group.
+    "kafkajs": Client(
+        ["env", f"NODE_PATH={INSTALLED}/node_modules", "node", "drivers/node/driver.cjs"], frozenset({"none", "gzip"})
+    ),
+    "franz-go": Client([f"{INSTALLED}/go-driver", "franz-go"]),
+    "sarama": Client([f"{INSTALLED}/go-driver", "sarama"]),
+    **{f"java-{version}": java(version, "Driver") for version in JAVA_VERSIONS},
+}

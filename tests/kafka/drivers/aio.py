@@ -1,0 +1,64 @@
+"""The driver of aiokafka."""
+
+import asyncio
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
+
+from drivers import main
+from rows import PARTITIONS, Row
+
+
+@dataclass
+class AioKafka:
+    bootstrap: str
+    topic: str
+
+    def produce(self, codec: str, rows: Iterable[Row]) -> list[int]:
+        async def send() -> list[int]:
+            options = {"enable_idempotence": True, "compression_type": None if codec == "none" else codec}
+            async with AIOKafkaProducer(bootstrap_servers=self.bootstrap, **options) as producer:
+                sent, unsent = [], iter(rows)
+                # Reading stdin must not block the event loop.
+                while r := await asyncio.to_thread(lambda: next(unsent, None)):
+                    sent.append(await producer.send(self.topic, r.value, r.key, r.partition, r.timestamp, r.headers))
+                return [(await future).offset for future in sent]
+
+        return asyncio.run(send())
+
+    def consume(self, offset: int, count: int) -> Iterator[Row]:
+        with asyncio.Runner() as runner, self._consumer(runner, offset) as consumer:
+            for _ in range(count):
+                r = runner.run(consumer.getone())
+                yield Row(r.partition, r.offset, r.timestamp, r.key, r.value, list(r.headers))
+
+    def offset(self, timestamp: int) -> int:
+        partition = TopicPartition(self.topic, 0)
+        with asyncio.Runner() as runner, self._consumer(runner, 0) as consumer:
+            if timestamp >= 0:
+                return int(runner.run(consumer.offsets_for_times({partition: timestamp}))[partition].offset)
+            query = consumer.end_offsets if timestamp == -1 else consumer.beginning_offsets
+            return int(runner.run(query([partition]))[partition])
+
+    @contextmanager
+    def _consumer(self, runner: asyncio.Runner, offset: int) -> Iterator[Any]:
+        async def start() -> Any:
+            consumer = AIOKafkaConsumer(bootstrap_servers=self.bootstrap)
+            await consumer.start()
+            consumer.assign([TopicPartition(self.topic, partition) for partition in range(PARTITIONS)])
+            for partition in consumer.assignment():
+                consumer.seek(partition, offset)
+            return consumer
+
+        consumer = runner.run(start())
+        try:
+            yield consumer
+        finally:
+            runner.run(consumer.stop())
+
+
+if __name__ == "__main__":
+    main(AioKafka)

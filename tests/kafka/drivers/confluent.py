@@ -1,0 +1,68 @@
+"""The driver of confluent-kafka."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+from drivers import main
+from rows import PARTITIONS, Row
+
+TIMEOUT_SECONDS = 120
+
+
+@dataclass
+class Confluent:
+    bootstrap: str
+    topic: str
+    settings: dict[str, Any] = field(default_factory=dict)
+
+    def produce(self, codec: str, rows: Iterable[Row]) -> list[int]:
+        offsets: dict[int, int] = {}
+
+        def delivered(number: int, error: object, message: Any) -> None:
+            assert error is None, error
+            offsets[number] = message.offset()
+
+        producer = Producer(self._config({"enable.idempotence": True, "compression.type": codec}))
+        # Without a connection, librdkafka delays its request for a producer id.
+        producer.list_topics(self.topic, TIMEOUT_SECONDS)
+        for number, row in enumerate(rows):
+            producer.produce(
+                self.topic,
+                row.value,
+                row.key,
+                row.partition,
+                on_delivery=partial(delivered, number),
+                timestamp=row.timestamp,
+                headers=list(row.headers),
+            )
+        assert producer.flush(TIMEOUT_SECONDS) == 0, "timed out"
+        return [offsets[number] for number in sorted(offsets)]
+
+    def consume(self, offset: int, count: int) -> Iterator[Row]:
+        with closing(self._consumer()) as consumer:
+            consumer.assign([TopicPartition(self.topic, partition, offset) for partition in range(PARTITIONS)])
+            for _ in range(count):
+                m: Any = consumer.poll(TIMEOUT_SECONDS)
+                assert m is not None, "timed out"
+                assert m.error() is None, m.error()
+                yield Row(m.partition(), m.offset(), m.timestamp()[1], m.key(), m.value(), m.headers() or [])
+
+    def offset(self, timestamp: int) -> int:
+        with closing(self._consumer()) as consumer:
+            return consumer.offsets_for_times([TopicPartition(self.topic, 0, timestamp)], TIMEOUT_SECONDS)[0].offset
+
+    def _consumer(self) -> Consumer:
+        # The library requires a group id even if the consumer never joins.
+        return Consumer(self._config({"group.id": "unused", "enable.auto.commit": False, "check.crcs": True}))
+
+    def _config(self, settings: dict[str, Any]) -> dict[str, Any]:
+        return {"bootstrap.servers": self.bootstrap, **settings, **self.settings}
+
+
+if __name__ == "__main__":
+    main(Confluent)

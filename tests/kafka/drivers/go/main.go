@@ -1,0 +1,49 @@
+// The drivers of franz-go and sarama. The first argument selects the library; tests/kafka/clients.py describes the rest.
+package main
+
+import (
+	"fmt"
+	"iter"
+	"log"
+	"os"
+	"strings"
+)
+
+type driver interface {
+	produce(codec string, rows iter.Seq[row]) []int64
+	consume(offset, count int64)
+	offset(timestamp int64) int64
+}
+
+type target struct {
+	brokers []string
+	topic   string
+}
+
+func main() {
+	to := target{strings.Split(os.Args[2], ","), os.Args[3]}
+	client := map[string]driver{"franz-go": franzDriver(to), "sarama": saramaDriver(to)}[os.Args[1]]
+	switch command, arguments := os.Args[4], os.Args[5:]; command {
+	case "produce":
+		for _, offset := range client.produce(arguments[0], readRows) {
+			fmt.Println(offset)
+		}
+	case "consume":
+		client.consume(number(arguments[0]), number(arguments[1]))
+	case "offset":
+		fmt.Println(client.offset(number(arguments[0])))
+	default:
+		log.Fatalf("unknown command %s", command)
+	}
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}

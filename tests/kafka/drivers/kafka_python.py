@@ -1,0 +1,43 @@
+"""The driver of kafka-python."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from itertools import islice
+
+from kafka import KafkaConsumer, KafkaProducer, TopicPartition
+
+from drivers import main
+from rows import PARTITIONS, Row
+
+
+@dataclass
+class KafkaPython:
+    bootstrap: str
+    topic: str
+
+    def produce(self, codec: str, rows: Iterable[Row]) -> list[int]:
+        options = {"enable_idempotence": True, "compression_type": None if codec == "none" else codec}
+        with closing(KafkaProducer(bootstrap_servers=self.bootstrap, **options)) as producer:
+            sent = [producer.send(self.topic, r.value, r.key, r.headers, r.partition, r.timestamp) for r in rows]
+            return [future.get().offset for future in sent]
+
+    def consume(self, offset: int, count: int) -> Iterator[Row]:
+        with closing(KafkaConsumer(bootstrap_servers=self.bootstrap)) as consumer:
+            consumer.assign([TopicPartition(self.topic, partition) for partition in range(PARTITIONS)])
+            for partition in consumer.assignment():
+                consumer.seek(partition, offset)
+            for r in islice(consumer, count):
+                yield Row(r.partition, r.offset, r.timestamp, r.key, r.value, r.headers)
+
+    def offset(self, timestamp: int) -> int:
+        partition = TopicPartition(self.topic, 0)
+        with closing(KafkaConsumer(bootstrap_servers=self.bootstrap)) as consumer:
+            if timestamp >= 0:
+                return int(consumer.offsets_for_times({partition: timestamp})[partition].offset)
+            query = consumer.end_offsets if timestamp == -1 else consumer.beginning_offsets
+            return int(query([partition])[partition])
+
+
+if __name__ == "__main__":
+    main(KafkaPython)

@@ -1,0 +1,49 @@
+// The driver of KafkaJS. tests/kafka/clients.py describes the commands.
+const { createInterface } = require("node:readline");
+const { CompressionTypes, Kafka, logLevel } = require("kafkajs");
+
+const BATCH_RECORDS = 50;
+const [bootstrap, topic, command, argument] = process.argv.slice(2);
+const kafka = new Kafka({ brokers: bootstrap.split(","), logLevel: logLevel.NOTHING });
+
+const decode = (text) => (text === "-" ? null : Buffer.from(text.slice(1), "hex"));
+
+function parse(line) {
+  const [partition, , timestamp, key, value, ...rest] = line.split(" ");
+  const headers = {};
+  for (let i = 0; i < rest.length; i += 2) (headers[rest[i]] ??= []).push(decode(rest[i + 1]));
+  return { partition: Number(partition), timestamp: Number(timestamp), key: decode(key), value: decode(value), headers };
+}
+
+async function produce(codec) {
+  const compression = { none: CompressionTypes.None, gzip: CompressionTypes.GZIP }[codec];
+  const producer = kafka.producer({ idempotent: true, maxInFlightRequests: 1 });
+  const pending = [];
+  const offsets = [];
+  // Each call has one partition, so that a retry never includes records that another leader has acknowledged.
+  async function flush() {
+    for (const partition of new Set(pending.map((message) => message.partition))) {
+      const messages = pending.filter((message) => message.partition === partition);
+      const [{ baseOffset }] = await producer.send({ topic, compression, messages });
+      messages.forEach((message, index) => (message.storedAt = Number(baseOffset) + index));
+    }
+    offsets.push(...pending.splice(0).map((message) => message.storedAt));
+  }
+  await producer.connect();
+  for await (const line of createInterface({ input: process.stdin })) {
+    if (pending.push(parse(line)) === BATCH_RECORDS) await flush();
+  }
+  await flush();
+  await producer.disconnect();
+  console.log(offsets.join("\n"));
+}
+
+async function offset(timestamp) {
+  const admin = kafka.admin();
+  await admin.connect();
+  const offsets = await admin.fetchTopicOffsetsByTimestamp(topic, Number(timestamp));
+  await admin.disconnect();
+  console.log(offsets.find(({ partition }) => partition === 0).offset);
+}
+
+({ produce, offset })[command](argument);

@@ -1,0 +1,50 @@
+"""Three real nodes with Kafka listeners, and their topics as the gRPC API sees them."""
+
+import csv
+import uuid
+from itertools import islice
+from typing import Literal
+
+import flotilla_client
+from cluster import Cluster
+
+from rows import PARTITIONS, Row
+
+
+class Nodes(Cluster):
+    tls_require = "none"
+    auth_mode = "optional"
+
+    @property
+    def bootstrap(self) -> str:
+        return ",".join(f"127.0.0.1:{self.port + 300 + index}" for index in range(3))
+
+    def start(self) -> None:
+        self.control("up")
+        self.cli("cluster health --exit-when-healthy --timeout 2m")
+
+    def create_topic(self) -> str:
+        topic = uuid.uuid4().hex
+        self.cli(f"topic create {topic} --partitions {PARTITIONS}")
+        return topic
+
+    def kill_leader(self, topic: str) -> None:
+        partitions = csv.DictReader(self.cli("cluster partitions -o csv").splitlines())
+        self.control("kill", next(row["leader_node_id"] for row in partitions if row["topic"] == topic))
+
+    def write(self, topic: str, rows: list[Row], codec: Literal["none", "lz4", "zstd"] = "lz4") -> None:
+        with self._connect() as client:
+            producer = client.producer(compression=codec)
+            for row in rows:
+                headers = [(name, value or b"") for name, value in row.headers]
+                producer.send(
+                    topic, row.value, key=row.key, headers=headers, partition=row.partition, timestamp_ms=row.timestamp
+                )
+            producer.flush()
+
+    def read(self, topic: str, count: int) -> list[Row]:
+        with self._connect() as client, client.reader(topic) as reader:
+            return [Row(r.partition, r.offset, r.timestamp_ms, r.key, r.value, list(r.headers)) for r in islice(reader, count)]
+
+    def _connect(self) -> flotilla_client.Client:
+        return flotilla_client.connect(self.variables["FLOTILLA_ENDPOINTS"], cafile=self.variables["FLOTILLA_CAFILE"])
