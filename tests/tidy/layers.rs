@@ -18,7 +18,11 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("raft", &["machine", "store", "types"]),
     ("broker", &["raft", "machine", "store", "filter", "schema", "types"]),
     ("console", &["broker", "export", "filter", "schema", "input", "types"]),
-    ("server", &["console", "broker", "raft", "filter", "otlp", "proto", "tls", "types", "http-client"]),
+    ("kafka", &["broker", "types"]),
+    (
+        "server",
+        &["console", "kafka", "broker", "raft", "filter", "otlp", "proto", "tls", "types", "http-client"],
+    ),
     ("client", &["filter", "otlp", "proto", "tls", "types"]),
     ("cli", &["client", "export", "input", "schema", "tls", "types", "http-client"]),
 ];

@@ -18,12 +18,25 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("config", &["server"]),
     ("clap", &["server", "cli"]),
     ("axum", &["server"]),
+    ("kafka-protocol", &["kafka"]),
     ("maud", &["console"]),
     (
         "tokio",
-        &["otlp", "tls", "http-client", "store", "raft", "broker", "console", "server", "client", "cli"],
+        &[
+            "otlp",
+            "tls",
+            "http-client",
+            "store",
+            "raft",
+            "broker",
+            "console",
+            "kafka",
+            "server",
+            "client",
+            "cli",
+        ],
     ),
-    ("tracing", &["otlp", "tls", "store", "raft", "broker", "console", "server", "client", "cli"]),
+    ("tracing", &["otlp", "tls", "store", "raft", "broker", "console", "kafka", "server", "client", "cli"]),
 ];
 
 /// Names each dependency outside its owners.

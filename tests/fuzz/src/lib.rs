@@ -9,6 +9,8 @@ pub mod calls;
 pub mod entries;
 pub mod files;
 pub mod filters;
+pub mod kafka_batches;
+pub mod kafka_requests;
 pub mod requests;
 pub mod seeds;
 pub mod settings;
@@ -28,11 +30,13 @@ pub struct Target {
 pub const TARGETS: &[Target] = &[
     Target { name: "requests", run: requests::run, seeds: seeds::requests },
     Target { name: "batches", run: batches::run, seeds: seeds::batches },
+    Target { name: "kafka_batches", run: kafka_batches::run, seeds: kafka_batches::seeds },
     Target { name: "entries", run: entries::run, seeds: seeds::entries },
     Target { name: "snapshots", run: snapshots::run, seeds: seeds::snapshots },
     Target { name: "files", run: files::run, seeds: seeds::files },
     Target { name: "settings", run: settings::run, seeds: seeds::settings },
     Target { name: "filters", run: filters::run, seeds: filters::seeds },
+    Target { name: "kafka_requests", run: kafka_requests::run, seeds: kafka_requests::seeds },
     Target { name: "calls", run: calls::run, seeds: seeds::calls },
 ];
 

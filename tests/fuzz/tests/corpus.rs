@@ -92,6 +92,11 @@ fn filters() {
 }
 
 #[test]
+fn kafka_requests() {
+    over_corpus("kafka_requests");
+}
+
+#[test]
 fn calls() {
     over_corpus("calls");
 }

@@ -1,0 +1,121 @@
+//! Fetch: a long poll over partitions. Fetch sessions are declined, so every request lists all of its partitions.
+
+mod response;
+
+use crate::call::{Call, Handler, Reply};
+use crate::errors::{Code, Error, Scope};
+use crate::guard::Kind::{Array, Fixed, Struct, Structs, Text};
+use crate::guard::{Field, field};
+use crate::ids;
+use async_trait::async_trait;
+use flotilla_broker::fetch::{self, FetchedPartition};
+use flotilla_types::{Offset, TopicId, TopicName};
+use kafka_protocol::messages::fetch_request::FetchPartition;
+use kafka_protocol::messages::{FetchRequest, FetchResponse};
+use std::time::Duration;
+
+pub(super) const LAYOUT: &[Field] = &[
+    field("replica_id", Fixed(4)).until(14),
+    field("max_wait_ms", Fixed(4)),
+    field("min_bytes", Fixed(4)),
+    field("max_bytes", Fixed(4)),
+    field("isolation_level", Fixed(1)),
+    field("session_id", Fixed(4)).since(7),
+    field("session_epoch", Fixed(4)).since(7),
+    field("topics", Structs(TOPIC)),
+    field("forgotten_topics_data", Structs(FORGOTTEN_TOPIC)).since(7),
+    field("rack_id", Text).since(11),
+    field("cluster_id", Text).since(12).tagged(0),
+    field("replica_state", Struct(REPLICA_STATE)).since(15).tagged(1),
+];
+const TOPIC: &[Field] = &[
+    field("topic", Text).until(12),
+    field("topic_id", Fixed(16)).since(13),
+    field("partitions", Structs(PARTITION)),
+];
+const PARTITION: &[Field] = &[
+    field("partition", Fixed(4)),
+    field("current_leader_epoch", Fixed(4)).since(9),
+    field("fetch_offset", Fixed(8)),
+    field("last_fetched_epoch", Fixed(4)).since(12),
+    field("log_start_offset", Fixed(8)).since(5),
+    field("partition_max_bytes", Fixed(4)),
+];
+const FORGOTTEN_TOPIC: &[Field] = &[
+    field("topic", Text).until(12),
+    field("topic_id", Fixed(16)).since(13),
+    field("partitions", Array(&Fixed(4))),
+];
+const REPLICA_STATE: &[Field] = &[field("replica_id", Fixed(4)), field("replica_epoch", Fixed(8))];
+
+#[async_trait]
+impl Handler for FetchRequest {
+    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+        // Epoch 0 requests a session, -1 uses none, and any other continues one.
+        if !matches!(self.session_epoch, -1 | 0) {
+            let code =
+                call.report(Error::new(Code::FetchSessionIdNotFound, "fetch sessions are not supported"));
+            let response =
+                FetchResponse::default().with_throttle_time_ms(call.throttle_ms()).with_error_code(code);
+            return call.respond(&response);
+        }
+        let results = read(&mut call, &self).await;
+        let body = response::encode(&mut call, &self.topics, results);
+        call.respond_with(body)
+    }
+}
+
+/// Returns one result per partition, in request order.
+async fn read(call: &mut Call<'_>, request: &FetchRequest) -> Vec<Result<FetchedPartition, Error>> {
+    let service = call.service;
+    let isolation = ids::isolation(request.isolation_level);
+    let (mut partitions, mut checks) = (Vec::new(), Vec::new());
+    for topic in &request.topics {
+        let resolved = if call.version >= 13 {
+            service.topics.find(&service.broker.routes(), topic.topic_id).map(|(name, id)| (name, Some(id)))
+        } else {
+            ids::topic(&topic.topic).map(|name| (name, None))
+        };
+        let resolved = isolation.clone().and(resolved);
+        for partition in &topic.partitions {
+            let converted = resolved.clone().and_then(|(name, id)| convert(name, id, partition));
+            checks.push(converted.map(|converted| partitions.push(converted)));
+        }
+    }
+    let may_wait = request.min_bytes > 0 && partitions.len() == checks.len();
+    let request = fetch::Request {
+        partitions,
+        min_bytes: size(request.min_bytes),
+        max_bytes: size(request.max_bytes),
+        max_wait: if may_wait { ids::millis(request.max_wait_ms) } else { Duration::ZERO },
+        isolation: isolation.unwrap_or_default(),
+        sparse: true,
+        filter: None,
+    };
+    let fetched = service.broker.fetch_kafka(&call.context, request).await;
+    call.throttle = call.throttle.max(fetched.throttle_time);
+    Scope::Read.merge(checks, fetched.partitions, |partition| partition.error.take())
+}
+
+fn convert(
+    topic: TopicName,
+    topic_id: Option<TopicId>,
+    partition: &FetchPartition,
+) -> Result<fetch::FetchPartition, Error> {
+    Ok(fetch::FetchPartition {
+        topic,
+        partition: ids::partition(partition.partition)?,
+        topic_id,
+        // The leader reports a negative offset as out of range.
+        offset: Offset(u64::try_from(partition.fetch_offset).unwrap_or(u64::MAX)),
+        leader_epoch: ids::term(partition.current_leader_epoch),
+        // Consumers detect divergence with OffsetForLeaderEpoch.
+        last_fetched_epoch: None,
+        max_bytes: size(partition.partition_max_bytes),
+    })
+}
+
+/// The broker would replace 0 with its default.
+fn size(bytes: i32) -> usize {
+    bytes.max(1) as usize
+}

@@ -1,0 +1,226 @@
+//! Metadata: lists nodes, topics and leaders, and creates missing topics if that is enabled.
+
+use crate::call::{Call, Handler, Reply};
+use crate::connection_error::ConnectionError;
+use crate::errors::{Code, Error, Scope};
+use crate::guard::Kind::{Fixed, Structs, Text};
+use crate::guard::{Field, field};
+use crate::ids::{self, Endpoint};
+use async_trait::async_trait;
+use flotilla_broker::admin::CreateTopic;
+use flotilla_broker::routes::{PartitionRoute, TopicRoute};
+use flotilla_broker::{Denied, KafkaMetadata};
+use flotilla_types::error::Describe;
+use flotilla_types::{NodeId, Operation, Reason, Resource, TopicName};
+use futures::future::join_all;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use kafka_protocol::messages::{self, BrokerId, MetadataRequest, MetadataResponse};
+use kafka_protocol::protocol::StrBytes;
+use std::collections::{BTreeMap, HashSet};
+
+pub(super) const LAYOUT: &[Field] = &[
+    field("topics", Structs(TOPIC)),
+    field("allow_auto_topic_creation", Fixed(1)).since(4),
+    field("include_cluster_authorized_operations", Fixed(1)).since(8).until(10),
+    field("include_topic_authorized_operations", Fixed(1)).since(8),
+];
+const TOPIC: &[Field] = &[field("topic_id", Fixed(16)).since(10), field("name", Text)];
+
+/// The number of topics that one request creates. The others are reported as unknown, and clients retry.
+const CREATE_MAX: usize = 32;
+
+/// Kafka's `AclOperation` codes with the permission that each requires. 10 and 11 describe and alter configs.
+const CLUSTER_OPERATIONS: &[(u8, Operation)] = &[
+    (5, Operation::Create),
+    (7, Operation::Alter),
+    (8, Operation::Describe),
+    (10, Operation::Describe),
+    (11, Operation::Alter),
+];
+/// The operations that a topic has in addition.
+const RECORD_OPERATIONS: &[(u8, Operation)] =
+    &[(3, Operation::Read), (4, Operation::Write), (6, Operation::Delete)];
+
+/// The reachable nodes that have a Kafka listener.
+type Brokers = BTreeMap<NodeId, Endpoint>;
+
+#[async_trait]
+impl Handler for MetadataRequest {
+    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+        match metadata(&mut call, &self).await {
+            Ok(response) => call.respond(&response),
+            // An empty response would mean that all topics were deleted.
+            Err(denied) => {
+                call.report(Scope::Metadata.error(&denied));
+                call.respond_with(Err(ConnectionError::Unavailable(denied.to_string())))
+            }
+        }
+    }
+}
+
+async fn metadata(call: &mut Call<'_>, request: &MetadataRequest) -> Result<MetadataResponse, Denied> {
+    let service = call.service;
+    // Version 0 has no null array, and requests all topics with an empty one.
+    let requested = request.topics.as_deref().filter(|topics| call.version > 0 || !topics.is_empty());
+    let (mut names, mut valid, mut invalid) = (Vec::new(), Vec::new(), Vec::new());
+    let mut seen = HashSet::new();
+    for topic in requested.unwrap_or_default() {
+        match resolve(call, topic) {
+            Ok(name) if seen.insert(name.clone()) => {
+                names.push(name);
+                valid.push(topic);
+            }
+            Ok(_) => {}
+            Err(error) => invalid.push(failed(call, topic, error)),
+        }
+    }
+    let mut found = service.broker.kafka_metadata(&call.context, requested.map(|_| names.as_slice())).await?;
+    if service.options.auto_create_topics && request.allow_auto_topic_creation {
+        create_missing(call, &names, &valid, &mut found).await;
+    }
+    let (routes, own) = (&found.routes, service.broker.node());
+    let online = routes.nodes.iter().filter(|(id, node)| node.online || **id == own);
+    let brokers: Brokers = online.filter_map(|(id, _)| Some((*id, Endpoint::find(routes, *id)?))).collect();
+    let mut response = MetadataResponse::default();
+    for (index, topic) in found.topics.into_iter().enumerate() {
+        match topic {
+            Ok(topic) => response.topics.push(describe_topic(call, request, &topic, &brokers)),
+            Err(failure) => {
+                response.topics.push(failed(call, valid[index], Scope::Metadata.failure(failure)))
+            }
+        }
+    }
+    response.topics.extend(invalid);
+    if request.include_cluster_authorized_operations {
+        response.cluster_authorized_operations = authorized(call, &Resource::CLUSTER, CLUSTER_OPERATIONS);
+    }
+    // Every node forwards requests to the controller.
+    let controller = routes.controller.map(|(node, _)| node).filter(|node| brokers.contains_key(node));
+    let brokers = brokers.into_values().map(|node| {
+        MetadataResponseBroker::default()
+            .with_node_id(node.id)
+            .with_host(node.host)
+            .with_port(node.port)
+            .with_rack(node.rack)
+    });
+    Ok(response
+        .with_throttle_time_ms(call.throttle_ms())
+        .with_cluster_id(Some(StrBytes::from_string(service.broker.cluster().to_string())))
+        .with_controller_id(ids::broker_id(controller.unwrap_or(own)))
+        .with_brokers(brokers.collect()))
+}
+
+fn resolve(call: &Call<'_>, topic: &MetadataRequestTopic) -> Result<TopicName, Error> {
+    match &topic.name {
+        Some(name) if topic.topic_id.is_nil() => {
+            TopicName::new(name).map_err(|error| Error::new(Code::InvalidTopicException, error.to_string()))
+        }
+        _ if call.version < 12 => {
+            Err(Error::new(Code::InvalidRequest, "topic ids require version 12 of Metadata"))
+        }
+        _ => call.service.topics.find(&call.service.broker.routes(), topic.topic_id).map(|(name, _)| name),
+    }
+}
+
+/// Creates the unknown topics that were requested by name, and replaces their results.
+async fn create_missing(
+    call: &Call<'_>,
+    names: &[TopicName],
+    requested: &[&MetadataRequestTopic],
+    found: &mut KafkaMetadata,
+) {
+    let broker = &call.service.broker;
+    let mut creations = Vec::new();
+    for ((name, topic), result) in names.iter().zip(requested).zip(&mut found.topics) {
+        let is_unknown = matches!(result, Err(failure) if failure.reason == Reason::UnknownTopicOrPartition);
+        if !is_unknown || !topic.topic_id.is_nil() || creations.len() == CREATE_MAX {
+            continue;
+        }
+        if let Err(denied) =
+            broker.authorize(&call.context, Operation::Create, Resource::topic(name.as_str()))
+        {
+            *result = Err(denied.describe());
+            continue;
+        }
+        let create = CreateTopic {
+            name: name.clone(),
+            partition_count: 0,
+            replication_factor: 0,
+            config: Default::default(),
+            labels: BTreeMap::new(),
+            validate_only: false,
+        };
+        creations.push(async move {
+            let created = broker.create_topic(&call.context, create).await;
+            // Another client may have created it first.
+            if let Some(route) = broker.routes().topics.get(name) {
+                *result = Ok(route.clone());
+            } else if let Err(error) = created {
+                *result = Err(error.describe());
+            }
+        });
+    }
+    join_all(creations).await;
+}
+
+/// Echoes the request, so that it does not reveal the name of a topic that the caller may not describe.
+fn failed(call: &mut Call<'_>, topic: &MetadataRequestTopic, error: Error) -> MetadataResponseTopic {
+    let name = topic.name.clone().or_else(|| (call.version < 12).then(messages::TopicName::default));
+    MetadataResponseTopic::default()
+        .with_name(name)
+        .with_topic_id(topic.topic_id)
+        .with_error_code(call.report(error))
+}
+
+fn describe_topic(
+    call: &Call<'_>,
+    request: &MetadataRequest,
+    topic: &TopicRoute,
+    brokers: &Brokers,
+) -> MetadataResponseTopic {
+    let partitions =
+        (0..).zip(&topic.partitions).map(|(index, route)| describe_partition(index, route, brokers));
+    let mut described = MetadataResponseTopic::default()
+        .with_name(Some(messages::TopicName(StrBytes::from_string(topic.name.to_string()))))
+        .with_topic_id(ids::topic_uuid(call.service.broker.cluster(), topic.id))
+        .with_partitions(partitions.collect());
+    if request.include_topic_authorized_operations {
+        let resource = Resource::topic(topic.name.as_str());
+        described.topic_authorized_operations =
+            authorized(call, &resource, CLUSTER_OPERATIONS) | authorized(call, &resource, RECORD_OPERATIONS);
+    }
+    described
+}
+
+fn describe_partition(index: i32, route: &PartitionRoute, brokers: &Brokers) -> MetadataResponsePartition {
+    let mut partition = MetadataResponsePartition::default().with_partition_index(index);
+    let leader = route.leader.filter(|(node, _)| brokers.contains_key(node));
+    // During a move, the leader may not be among the target replicas.
+    let leaving = leader.map(|(node, _)| node).filter(|node| !route.replicas.contains(node));
+    for node in route.replicas.iter().copied().chain(leaving) {
+        partition.replica_nodes.push(ids::broker_id(node));
+        let list = if brokers.contains_key(&node) {
+            &mut partition.isr_nodes
+        } else {
+            &mut partition.offline_replicas
+        };
+        list.push(ids::broker_id(node));
+    }
+    match leader {
+        Some((node, term)) => {
+            partition.with_leader_id(ids::broker_id(node)).with_leader_epoch(ids::epoch(term))
+        }
+        None => partition.with_leader_id(BrokerId(-1)).with_error_code(Code::LeaderNotAvailable.code()),
+    }
+}
+
+/// The bit field of the operations that the caller is allowed (KIP-430).
+fn authorized(call: &Call<'_>, resource: &Resource<'_>, operations: &[(u8, Operation)]) -> i32 {
+    let allowed = operations
+        .iter()
+        .filter(|(_, operation)| call.service.broker.may(&call.context, *operation, resource));
+    allowed.fold(0, |bits, (code, _)| bits | (1 << *code))
+}

@@ -1,0 +1,158 @@
+//! Produce: proposes each batch in request order, and responds when all outcomes are known.
+
+use crate::call::{Call, Handler, Reply, Response};
+use crate::connection_error::ConnectionError;
+use crate::errors::{self, Code, Error, Scope};
+use crate::guard::Kind::{Blob, Fixed, Structs, Text};
+use crate::guard::{Field, field};
+use crate::ids::{self, Endpoint};
+use crate::output::Output;
+use async_trait::async_trait;
+use bytes::Bytes;
+use flotilla_broker::Broker;
+use flotilla_broker::produce::{KafkaRequest, Pending, Permit};
+use kafka_protocol::messages::produce_request::PartitionProduceData;
+use kafka_protocol::messages::produce_response::{
+    BatchIndexAndErrorMessage, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
+};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
+use std::sync::Arc;
+
+pub(super) const LAYOUT: &[Field] = &[
+    field("transactional_id", Text),
+    field("acks", Fixed(2)),
+    field("timeout_ms", Fixed(4)),
+    field("topic_data", Structs(TOPIC)),
+];
+const TOPIC: &[Field] = &[field("name", Text), field("partition_data", Structs(PARTITION))];
+const PARTITION: &[Field] = &[field("index", Fixed(4)), field("records", Blob)];
+
+/// The limit on `record_errors` in one response.
+const RECORD_ERRORS_MAX: usize = 1000;
+
+/// A partition's index and its batch.
+type Proposal = (i32, Result<Pending, Error>);
+
+#[async_trait]
+impl Handler for ProduceRequest {
+    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+        let mut permit = call.service.broker.admit_frame(call.frame_bytes).await;
+        let mut topics = Vec::with_capacity(self.topic_data.len());
+        for topic in &self.topic_data {
+            let mut proposals = Vec::with_capacity(topic.partition_data.len());
+            for data in &topic.partition_data {
+                proposals.push((data.index, propose(&mut call, &self, &topic.name, data, &mut permit).await));
+            }
+            topics.push((topic.name.clone(), proposals));
+        }
+        let builder = ResponseBuilder {
+            broker: Arc::clone(&call.service.broker),
+            version: call.version,
+            response: ProduceResponse::default().with_throttle_time_ms(call.throttle_ms()),
+            error: None,
+            record_errors_left: RECORD_ERRORS_MAX,
+        };
+        call.respond_later(builder.complete(topics, self.acks))
+    }
+}
+
+async fn propose(
+    call: &mut Call<'_>,
+    request: &ProduceRequest,
+    topic: &str,
+    data: &PartitionProduceData,
+    permit: &mut Permit,
+) -> Result<Pending, Error> {
+    if !(-1..=1).contains(&request.acks) {
+        return Err(Error::new(
+            Code::InvalidRequiredAcks,
+            format!("acks is {}, but must be -1, 0 or 1", request.acks),
+        ));
+    }
+    let (topic, partition) = (ids::topic(topic)?, ids::partition(data.index)?);
+    let mut records = data.records.clone().unwrap_or_default();
+    // A slice would keep the whole frame in the tail cache, which accounts only for the batch.
+    if records.len() < call.frame_bytes - call.frame_bytes / 8 {
+        records = Bytes::copy_from_slice(&records);
+    }
+    let permit = permit.split(records.len());
+    let (timeout, client_id) = (ids::millis(request.timeout_ms), Some(Arc::clone(call.client_id)));
+    let batch = KafkaRequest { topic, partition, records, timeout, client_id };
+    let pending = call.service.broker.produce_kafka(&call.context, call.session, batch, permit).await;
+    call.throttle = call.throttle.max(pending.throttle_time());
+    Ok(pending)
+}
+
+/// Collects the outcomes of a request's batches.
+struct ResponseBuilder {
+    broker: Arc<Broker>,
+    version: i16,
+    response: ProduceResponse,
+    error: Option<Error>,
+    record_errors_left: usize,
+}
+
+impl ResponseBuilder {
+    async fn complete(mut self, topics: Vec<(TopicName, Vec<Proposal>)>, acks: i16) -> Response {
+        for (name, proposals) in topics {
+            let mut topic = TopicProduceResponse::default().with_name(name);
+            for (index, proposal) in proposals {
+                let partition = match proposal {
+                    Ok(pending) => self.outcome(pending).await,
+                    Err(error) => self.failed(error),
+                };
+                topic.partition_responses.push(partition.with_index(index));
+            }
+            self.response.responses.push(topic);
+        }
+        let body = match (acks, &self.error) {
+            (0, None) => Ok(None),
+            (0, Some(error)) => Err(ConnectionError::Unacknowledged(error.failure.message.clone())),
+            _ => Output::encoded(&self.response, self.version).map(Some),
+        };
+        Response { body, error: self.error }
+    }
+
+    async fn outcome(&mut self, mut pending: Pending) -> PartitionProduceResponse {
+        let trace = pending.take_trace();
+        let outcome = pending.await.map_err(|error| (Scope::Produce.error(&error), error.record_errors()));
+        if let Some(trace) = trace {
+            self.broker.record_produce_span(&trace, outcome.as_ref().map_err(|(error, _)| &*error.failure));
+        }
+        match outcome {
+            Ok(appended) => PartitionProduceResponse::default()
+                .with_base_offset(appended.base_offset.get() as i64)
+                .with_log_start_offset(appended.log_start.get() as i64),
+            Err((error, mut records)) => {
+                records.truncate(self.record_errors_left);
+                self.record_errors_left -= records.len();
+                let records = records.iter().map(|record| {
+                    BatchIndexAndErrorMessage::default()
+                        .with_batch_index(record.index as i32)
+                        .with_batch_index_error_message(Some(errors::message(&record.failure)))
+                });
+                self.failed(error).with_record_errors(records.collect())
+            }
+        }
+    }
+
+    fn failed(&mut self, error: Error) -> PartitionProduceResponse {
+        let error = error.downgrade_if(self.version < 4);
+        let mut partition = PartitionProduceResponse::default()
+            .with_error_code(error.code.code())
+            .with_base_offset(-1)
+            .with_error_message(Some(errors::message(&error.failure)));
+        if self.version >= 10
+            && let Some((leader, epoch)) = Endpoint::redirect(&self.broker.routes(), &error)
+        {
+            partition.current_leader.leader_id = leader.id;
+            partition.current_leader.leader_epoch = epoch;
+            if self.response.node_endpoints.iter().all(|known| known.node_id != leader.id) {
+                let endpoint = NodeEndpoint::default().with_node_id(leader.id).with_host(leader.host);
+                self.response.node_endpoints.push(endpoint.with_port(leader.port).with_rack(leader.rack));
+            }
+        }
+        self.error.get_or_insert(error);
+        partition
+    }
+}

@@ -1,0 +1,78 @@
+//! The interface between a connection and the handler of an API.
+
+use crate::connection_error::ConnectionError;
+use crate::errors::Error;
+use crate::output::Output;
+use crate::service::Service;
+use async_trait::async_trait;
+use flotilla_broker::Context;
+use flotilla_broker::produce::KafkaSession;
+use futures::future::BoxFuture;
+use kafka_protocol::protocol::Encodable;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest time for which a connection is muted. The broker enforces the rest at the next request.
+const THROTTLE_MAX: Duration = Duration::from_secs(10);
+
+/// A decoded request.
+#[async_trait]
+pub(crate) trait Handler: Send {
+    /// Executes the request. The connection reads the next request when this returns.
+    async fn handle(self: Box<Self>, call: Call<'_>) -> Reply;
+}
+
+/// The environment of one request.
+pub(crate) struct Call<'a> {
+    pub service: &'a Service,
+    pub session: &'a KafkaSession,
+    pub context: Context,
+    pub version: i16,
+    pub client_id: &'a Arc<str>,
+    pub frame_bytes: usize,
+    /// The longest throttle time of the quotas that the request was charged to.
+    pub throttle: Duration,
+    /// The first error in the response.
+    pub error: Option<Error>,
+}
+
+/// The result of a handler.
+pub(crate) struct Reply {
+    pub throttle: Duration,
+    pub response: BoxFuture<'static, Response>,
+}
+
+/// The outcome of a request.
+pub(crate) struct Response {
+    /// `None` if the client expects no response. An error closes the connection.
+    pub body: Result<Option<Output>, ConnectionError>,
+    /// The first error, for metrics and spans.
+    pub error: Option<Error>,
+}
+
+impl Call<'_> {
+    /// Records an error, and returns its code.
+    pub fn report(&mut self, error: Error) -> i16 {
+        let code = error.code.code();
+        self.error.get_or_insert(error);
+        code
+    }
+
+    pub fn throttle_ms(&self) -> i32 {
+        self.throttle.min(THROTTLE_MAX).as_millis() as i32
+    }
+
+    pub fn respond(self, message: &impl Encodable) -> Reply {
+        let body = Output::encoded(message, self.version);
+        self.respond_with(body)
+    }
+
+    pub fn respond_with(mut self, body: Result<Output, ConnectionError>) -> Reply {
+        let response = Response { body: body.map(Some), error: self.error.take() };
+        self.respond_later(std::future::ready(response))
+    }
+
+    pub fn respond_later(self, response: impl Future<Output = Response> + Send + 'static) -> Reply {
+        Reply { throttle: self.throttle.min(THROTTLE_MAX), response: Box::pin(response) }
+    }
+}

@@ -1,0 +1,242 @@
+//! Serves one connection in three concurrent stages: start requests, await their results, and write responses.
+//!
+//! Results are awaited separately from writing, so that a client that does not read holds no produce permits.
+
+use crate::api::Mode;
+use crate::call::{Call, Reply};
+use crate::connection_error::ConnectionError;
+use crate::errors::Error;
+use crate::frame::{self, Reservation};
+use crate::metrics::{ApiLabel, ReasonLabel, RequestLabels};
+use crate::output::Output;
+use crate::request::{self, Header};
+use crate::service::Service;
+use bytes::Bytes;
+use flotilla_broker::exemplar::Exemplar;
+use flotilla_broker::produce::KafkaSession;
+use flotilla_broker::{Context, Traced, sample_completed, traced};
+use flotilla_types::{Monotonic, Span, SpanKind};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+
+/// The limit on the requests of a connection that have started and whose response has not been sent.
+const IN_FLIGHT_MAX: usize = 64;
+/// How long input is discarded before closing. Unread input resets a TCP connection, which can drop the last responses.
+const LINGER: Duration = Duration::from_millis(250);
+
+/// A request that has started.
+struct InFlight<'a> {
+    header: Header,
+    reply: Reply,
+    received: Monotonic,
+    trace: Option<Arc<Traced>>,
+    slot: SemaphorePermit<'a>,
+    reservation: Reservation<'a>,
+}
+
+/// A response that is ready to be sent.
+struct Completed<'a> {
+    header: Header,
+    body: Output,
+    _slot: SemaphorePermit<'a>,
+}
+
+struct Connection<'a> {
+    service: &'a Service,
+    context: Context,
+    session: KafkaSession,
+    slots: &'a Semaphore,
+}
+
+impl Service {
+    /// Serves a connection until the client closes it or stays idle. When `shutdown` completes, it stops
+    /// reading, responds to the requests that it has read, and closes the stream. The caller logs the error.
+    pub async fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Send,
+        context: Context,
+        shutdown: impl Future<Output = ()> + Send,
+    ) -> Result<(), ConnectionError> {
+        let slots = Semaphore::new(IN_FLIGHT_MAX);
+        let connection =
+            Connection { service: self, context, session: KafkaSession::default(), slots: &slots };
+        let (reader, mut writer) = tokio::io::split(stream);
+        let mut reader = BufReader::new(reader);
+        let (started, in_flight) = mpsc::channel(IN_FLIGHT_MAX);
+        let (completed, responses) = mpsc::channel(IN_FLIGHT_MAX);
+        // When a stage ends, the earlier stages stop, and the later ones finish their queues.
+        let (reading, completing, writing) = tokio::join!(
+            connection.read_requests(&mut reader, started, shutdown),
+            connection.complete_requests(in_flight, completed),
+            write_responses(&mut writer, responses),
+        );
+        let close = async {
+            writer.shutdown().await?;
+            tokio::io::copy_buf(&mut reader, &mut tokio::io::sink()).await
+        };
+        tokio::time::timeout(LINGER, close).await.ok();
+        reading.and(completing).and(writing).inspect_err(|error| {
+            self.metrics.connection_errors.get_or_create(&ReasonLabel { reason: error.reason() }).inc();
+        })
+    }
+}
+
+impl<'a> Connection<'a> {
+    async fn read_requests(
+        &self,
+        reader: &mut (impl AsyncBufRead + Unpin),
+        started: mpsc::Sender<InFlight<'a>>,
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<(), ConnectionError> {
+        let service = self.service;
+        let mut shutdown = pin!(shutdown);
+        let mut revoked = pin!(service.broker.token_ended(&self.context));
+        let mut throttle = Duration::ZERO;
+        loop {
+            let next = async {
+                // KIP-219: the response reports the throttle time, and the connection is muted for that long.
+                if !throttle.is_zero() {
+                    tokio::time::sleep(throttle).await;
+                }
+                frame::read(&mut *reader, &service.budget, service.options.idle_timeout).await
+            };
+            let next = tokio::select! {
+                biased;
+                () = &mut shutdown => None,
+                () = started.closed() => None,
+                () = &mut revoked => return Err(ConnectionError::Unauthenticated),
+                next = next => next?,
+            };
+            let Some((frame, reservation)) = next else { return Ok(()) };
+            let request = self.start(frame, reservation).await?;
+            throttle = request.reply.throttle;
+            if started.send(request).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn start(
+        &self,
+        frame: Bytes,
+        reservation: Reservation<'a>,
+    ) -> Result<InFlight<'a>, ConnectionError> {
+        let Service { broker, clock, tracer, .. } = self.service;
+        let (received, frame_bytes) = (clock.monotonic(), frame.len());
+        let (header, handler) = request::decode(frame)?;
+        let is_pipelined = header.api.mode == Mode::Pipelined;
+        let slots = if is_pipelined { 1 } else { IN_FLIGHT_MAX as u32 };
+        let slot = self.slots.acquire_many(slots).await.expect("the semaphore is never closed");
+        let throttle = if is_pipelined {
+            broker.ready_to_produce(&self.context).await.then_some(Duration::ZERO)
+        } else {
+            broker.admit_request(&self.context.principal, || Ok(())).await.ok()
+        };
+        let throttle = throttle.ok_or(ConnectionError::Unauthenticated)?;
+        let trace = if is_pipelined { None } else { tracer.begin(None, 0.0).map(Traced::new) };
+        let call = Call {
+            service: self.service,
+            session: &self.session,
+            context: Context { trace: trace.clone(), ..self.context.clone() },
+            version: header.version,
+            client_id: &header.client_id,
+            frame_bytes,
+            throttle,
+            error: None,
+        };
+        let reply = traced(trace.clone(), handler.handle(call)).await;
+        Ok(InFlight { header, reply, received, trace, slot, reservation })
+    }
+
+    async fn complete_requests(
+        &self,
+        mut in_flight: mpsc::Receiver<InFlight<'a>>,
+        completed: mpsc::Sender<Completed<'a>>,
+    ) -> Result<(), ConnectionError> {
+        loop {
+            let next = tokio::select! {
+                biased;
+                () = completed.closed() => None,
+                next = in_flight.recv() => next,
+            };
+            let Some(InFlight { header, reply, received, trace, slot, reservation }) = next else {
+                return Ok(());
+            };
+            let response = reply.response.await;
+            drop(reservation);
+            self.record(&header, received, trace, response.error.as_ref());
+            if let Some(body) = response.body? {
+                completed.send(Completed { header, body, _slot: slot }).await.ok();
+            }
+        }
+    }
+
+    /// Records the metrics and the span of a request.
+    fn record(
+        &self,
+        header: &Header,
+        received: Monotonic,
+        trace: Option<Arc<Traced>>,
+        error: Option<&Error>,
+    ) {
+        let Service { broker, clock, tracer, metrics, .. } = self.service;
+        let (api, now) = (header.api.name, clock.monotonic());
+        let (latency, failure) = (now.since(received), error.map(|error| &*error.failure));
+        let trace = trace.or_else(|| match header.api.mode {
+            Mode::Serial => sample_completed(tracer, Some(latency), failure).map(Traced::new),
+            Mode::LongPoll => sample_completed(tracer, None, failure).map(Traced::new),
+            Mode::Pipelined => None,
+        });
+        let exemplar = trace.as_ref().map(|trace| Exemplar::now(trace.context().trace, &**clock));
+        metrics.request_duration.get_or_create(&ApiLabel { api }).note(latency, exemplar);
+        let labels = RequestLabels { api, error: error.map_or_else(|| "NONE".to_owned(), Error::name) };
+        metrics.requests.get_or_create(&labels).inc();
+        if let Some(failure) = failure {
+            tracing::debug!(api, client = %self.context.client, client_id = %header.client_id, "{}: {}", labels.error, failure.message);
+        }
+        let Some(trace) = trace else { return };
+        let mut span = Span::new(
+            format!("kafka/{api}"),
+            SpanKind::Server,
+            trace.begun.place,
+            tracer.times(received, now),
+        )
+        .with("messaging.system", "flotilla")
+        .with("rpc.system", "kafka")
+        .with("rpc.method", api)
+        .with("messaging.client.id", header.client_id.to_string())
+        .with("messaging.flotilla.origin", trace.begun.origin.name());
+        span.attributes.extend(trace.take_notes());
+        if span.attribute("messaging.flotilla.node").is_none() {
+            span = span.with("messaging.flotilla.node", broker.node().get());
+        }
+        tracer.record(match failure {
+            Some(failure) => span.failed(labels.error, failure.message.clone()),
+            None => span,
+        });
+    }
+}
+
+/// Responses that are ready together share a write.
+async fn write_responses(
+    writer: &mut (impl AsyncWrite + Unpin),
+    mut responses: mpsc::Receiver<Completed<'_>>,
+) -> Result<(), ConnectionError> {
+    let mut ready = Vec::new();
+    while responses.recv_many(&mut ready, IN_FLIGHT_MAX).await > 0 {
+        let mut output = Output::default();
+        for response in &mut ready {
+            response.header.frame_response(std::mem::take(&mut response.body), &mut output);
+        }
+        let write = async {
+            writer.write_all_buf(&mut output).await?;
+            writer.flush().await
+        };
+        frame::transfer("receive its response", write).await?;
+        ready.clear();
+    }
+    Ok(())
+}

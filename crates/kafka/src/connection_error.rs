@@ -1,0 +1,73 @@
+//! Errors that the protocol can report only by closing the connection.
+
+use std::time::Duration;
+
+/// Why a connection was closed.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectionError {
+    /// The stream failed, or ended within a request.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    /// The client uses another protocol.
+    #[error("received {protocol} on the Kafka port; {remedy}")]
+    WrongProtocol {
+        /// The detected protocol.
+        protocol: &'static str,
+        /// How to configure the client.
+        remedy: &'static str,
+    },
+    /// The request exceeds a limit.
+    #[error("request has {size} {unit}, limit {limit}; send smaller requests")]
+    TooLarge {
+        /// The size that the request declares.
+        size: usize,
+        /// The unit of the size and the limit.
+        unit: &'static str,
+        /// The limit.
+        limit: usize,
+    },
+    /// The request cannot be decoded.
+    #[error("malformed request: {0}")]
+    Malformed(String),
+    /// The API or its version is not supported.
+    #[error("version {version} of API key {key} is not supported; use a version that ApiVersions reports")]
+    Unsupported {
+        /// The API key.
+        key: i16,
+        /// The requested version.
+        version: i16,
+    },
+    /// The client was too slow to send a request or to receive a response.
+    #[error("client did not {0} within {1:?}")]
+    TimedOut(&'static str, Duration),
+    /// The client's token or certificate is no longer valid.
+    #[error("credentials have expired or were revoked")]
+    Unauthenticated,
+    /// A request without a response failed. Clients refresh their metadata when the connection closes.
+    #[error("produce request with acks=0 failed: {0}")]
+    Unacknowledged(String),
+    /// This node has no metadata to respond with. Clients try another node when the connection closes.
+    #[error("cannot serve metadata: {0}")]
+    Unavailable(String),
+    /// A bug in the encoding or decoding of a message.
+    #[error("internal error in the Kafka codec: {0}")]
+    Internal(String),
+}
+
+impl ConnectionError {
+    /// The value of the metric label `reason`.
+    pub(crate) fn reason(&self) -> &'static str {
+        match self {
+            Self::Io(_) => "io",
+            Self::WrongProtocol { .. } => "wrong_protocol",
+            Self::TooLarge { .. } => "too_large",
+            Self::Malformed(_) => "malformed",
+            Self::Unsupported { .. } => "unsupported",
+            Self::TimedOut(..) => "timeout",
+            Self::Unauthenticated => "unauthenticated",
+            Self::Unacknowledged(_) => "produce_failed",
+            Self::Unavailable(_) => "unavailable",
+            Self::Internal(_) => "internal",
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! Converts names, ids, epochs and addresses between Kafka's types and the broker's.
+
+use crate::errors::{Code, Error};
+use flotilla_broker::fetch::Isolation;
+use flotilla_broker::routes::Routes;
+use flotilla_types::{ClusterId, LogIndex, NodeId, PartitionId, Term, TopicId, TopicName};
+use kafka_protocol::messages::BrokerId;
+use kafka_protocol::protocol::StrBytes;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// A topic with an invalid name cannot exist.
+pub(crate) fn topic(name: &str) -> Result<TopicName, Error> {
+    TopicName::new(name).map_err(|_| Error::new(Code::UnknownTopicOrPartition, "invalid topic name"))
+}
+
+pub(crate) fn partition(index: i32) -> Result<PartitionId, Error> {
+    let unknown = |_| Error::new(Code::UnknownTopicOrPartition, format!("partition {index} is negative"));
+    u32::try_from(index).map(PartitionId).map_err(unknown)
+}
+
+/// A negative epoch is absent.
+pub(crate) fn term(epoch: i32) -> Option<Term> {
+    u64::try_from(epoch).ok().map(Term)
+}
+
+/// A term that does not fit is reported as absent, which disables the client's epoch checks.
+pub(crate) fn epoch(term: Term) -> i32 {
+    i32::try_from(term.get()).unwrap_or(-1)
+}
+
+pub(crate) fn broker_id(node: NodeId) -> BrokerId {
+    BrokerId(node.get() as i32)
+}
+
+pub(crate) fn millis(milliseconds: i32) -> Duration {
+    Duration::from_millis(milliseconds.max(0) as u64)
+}
+
+pub(crate) fn isolation(level: i8) -> Result<Isolation, Error> {
+    match level {
+        0 => Ok(Isolation::ReadUncommitted),
+        1 => Ok(Isolation::ReadCommitted),
+        _ => Err(Error::new(Code::InvalidRequest, format!("isolation level {level} is not 0 or 1"))),
+    }
+}
+
+/// The upper half of the cluster id, followed by the topic id.
+pub(crate) fn topic_uuid(cluster: ClusterId, topic: TopicId) -> Uuid {
+    Uuid::from_u64_pair(cluster.0.as_u64_pair().0, topic.get())
+}
+
+/// Topic names by id, rebuilt when the metadata changes.
+#[derive(Default)]
+pub(crate) struct TopicIndex(Mutex<(Option<LogIndex>, HashMap<TopicId, TopicName>)>);
+
+impl TopicIndex {
+    /// `routes` must be the complete table.
+    pub fn find(&self, routes: &Routes, uuid: Uuid) -> Result<(TopicName, TopicId), Error> {
+        let mut index = self.0.lock();
+        let (version, names) = &mut *index;
+        if *version < Some(routes.version) {
+            *version = Some(routes.version);
+            *names = routes.topics.values().map(|topic| (topic.id, topic.name.clone())).collect();
+        }
+        let id = TopicId(uuid.as_u64_pair().1);
+        match names.get(&id) {
+            Some(name) if routes.cluster.is_some_and(|cluster| topic_uuid(cluster, id) == uuid) => {
+                Ok((name.clone(), id))
+            }
+            _ => Err(Error::new(Code::UnknownTopicId, format!("topic id {uuid} is unknown"))),
+        }
+    }
+}
+
+/// The Kafka listener of a node.
+pub(crate) struct Endpoint {
+    pub id: BrokerId,
+    pub host: StrBytes,
+    pub port: i32,
+    pub rack: Option<StrBytes>,
+}
+
+impl Endpoint {
+    pub fn find(routes: &Routes, node: NodeId) -> Option<Self> {
+        let rack = &routes.nodes.get(&node)?.rack;
+        let rack = (!rack.is_empty()).then(|| StrBytes::from_string(rack.clone()));
+        Some(Self { rack, ..Self::parse(node, routes.kafka_addresses.get(&node)?)? })
+    }
+
+    /// Kafka sends IPv6 addresses without brackets.
+    pub fn parse(node: NodeId, address: &str) -> Option<Self> {
+        let (host, port) = address.rsplit_once(':')?;
+        let host = StrBytes::from_string(host.trim_matches(['[', ']']).to_owned());
+        Some(Self { id: broker_id(node), host, port: port.parse().ok()?, rack: None })
+    }
+
+    /// The leader that an error redirects to, and its epoch (KIP-951).
+    pub fn redirect(routes: &Routes, error: &Error) -> Option<(Self, i32)> {
+        let is_redirect = matches!(error.code, Code::NotLeaderOrFollower | Code::FencedLeaderEpoch);
+        let leader = error.failure.leader.as_ref().filter(|_| is_redirect)?;
+        Some((Self::find(routes, leader.node)?, epoch(leader.term)))
+    }
+}

@@ -1,0 +1,32 @@
+//! The Kafka protocol: converts the requests on a byte stream into calls of the broker.
+//!
+//! Start with [`Service`]. `connection` reads frames and keeps responses in order, `guard` checks a request before it is
+//! decoded, `api` has the table of APIs and their handlers, and `errors` maps failures to Kafka's error codes.
+//!
+//! This crate does not know sockets or TLS, and spawns no tasks.
+//!
+//! # Invariants
+//!
+//! - No length in a request causes an allocation before it is checked against the frame (`tests::versions`).
+//! - Responses are sent in request order, and batches are proposed in request order (`tests::connection`).
+//! - A write with an unknown outcome never gets a code that means "not written" (`errors::tests`).
+
+mod api;
+mod call;
+mod connection;
+mod connection_error;
+mod errors;
+mod frame;
+mod guard;
+mod ids;
+mod metrics;
+mod output;
+mod request;
+mod service;
+#[cfg(test)]
+mod tests;
+
+pub use connection_error::ConnectionError;
+pub use metrics::Metrics;
+pub use request::validate_request;
+pub use service::{Options, Service};

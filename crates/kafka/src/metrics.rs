@@ -1,0 +1,52 @@
+//! Metrics of Kafka requests and connections.
+
+use flotilla_broker::exemplar::Seconds;
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Unit;
+
+flotilla_types::metrics! {
+    /// Metrics of the Kafka listener.
+    #[derive(Clone)]
+    pub struct Metrics in sub_registry_with_prefix("flotilla_kafka");
+
+    requests: Family<RequestLabels, Counter> =
+        register("requests", "Kafka requests, by API and the first error in the response"),
+        with_series(RequestLabels { api: "ApiVersions", error: "NONE".to_owned() });
+    request_duration: Family<ApiLabel, Seconds> =
+        register_with_unit("request_duration", "Latency of Kafka requests, including long polls", Unit::Seconds),
+        with_series(ApiLabel { api: "ApiVersions" });
+    request_buffer: Gauge =
+        register_with_unit("request_buffer", "Memory reserved for Kafka requests in flight", Unit::Bytes);
+    connection_errors: Family<ReasonLabel, Counter> =
+        register("connection_errors", "Kafka connections closed because of an error, by reason"),
+        with_series(ReasonLabel { reason: "io" });
+}
+
+/// The API and the result of a request.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct RequestLabels {
+    pub(crate) api: &'static str,
+    pub(crate) error: String,
+}
+
+/// The API of a request.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct ApiLabel {
+    pub(crate) api: &'static str,
+}
+
+/// Why a connection was closed.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct ReasonLabel {
+    pub(crate) reason: &'static str,
+}
+
+/// Exports one series from the start, so that dashboards show zero instead of no data.
+fn with_series<L: Clone + Eq + std::hash::Hash, M: Default>(labels: L) -> Family<L, M> {
+    let family = Family::<L, M>::default();
+    drop(family.get_or_create(&labels));
+    family
+}

@@ -1,0 +1,66 @@
+//! Decodes a frame into a header and the handler of its API.
+
+use crate::api::{self, Api, UnsupportedApiVersions};
+use crate::call::Handler;
+use crate::connection_error::ConnectionError;
+use crate::guard::Guard;
+use crate::output::Output;
+use bytes::{Buf, BufMut, Bytes};
+use kafka_protocol::messages::ApiKey;
+use std::sync::Arc;
+
+/// The size of the API key, the version and the correlation id.
+const FIXED_HEADER_BYTES: usize = 8;
+/// Client ids are truncated to this length in spans and logs.
+const CLIENT_ID_MAX_BYTES: usize = 255;
+
+/// The header of a request.
+pub(crate) struct Header {
+    pub api: &'static Api,
+    pub version: i16,
+    pub client_id: Arc<str>,
+    correlation_id: i32,
+}
+
+impl Header {
+    /// Appends the response frame with this body.
+    pub fn frame_response(&self, body: Output, output: &mut Output) {
+        let tag_bytes = usize::from(self.api.key.response_header_version(self.version) >= 1);
+        output.tail.put_u32((size_of::<i32>() + tag_bytes + body.remaining()) as u32);
+        output.tail.put_i32(self.correlation_id);
+        output.tail.put_bytes(0, tag_bytes);
+        output.append(body);
+    }
+}
+
+/// Checks and decodes a frame, given without its size prefix, but does not execute it. This is the entry point for fuzzing.
+pub fn validate_request(frame: Bytes) -> Result<(), ConnectionError> {
+    decode(frame).map(|_| ())
+}
+
+pub(crate) fn decode(mut frame: Bytes) -> Result<(Header, Box<dyn Handler>), ConnectionError> {
+    if frame.len() < FIXED_HEADER_BYTES {
+        return Err(ConnectionError::Malformed(format!("{} bytes are too few for a header", frame.len())));
+    }
+    let (key, version, correlation_id) = (frame.get_i16(), frame.get_i16(), frame.get_i32());
+    let api = match api::APIS.iter().find(|api| api.key as i16 == key) {
+        Some(api) if api.versions.contains(&version) => api,
+        Some(api) if api.key == ApiKey::ApiVersions => {
+            let header = Header { api, version: 0, client_id: Arc::default(), correlation_id };
+            return Ok((header, Box::new(UnsupportedApiVersions(version))));
+        }
+        _ => return Err(ConnectionError::Unsupported { key, version }),
+    };
+    let (client_id, body) = Guard::new(&frame, version, api.is_flexible(version)).check(api.layout)?;
+    let client_id = String::from_utf8_lossy(&client_id[..client_id.len().min(CLIENT_ID_MAX_BYTES)])
+        .replace(char::is_control, "\u{fffd}");
+    let mut body = frame.slice_ref(body);
+    let handler = (api.decode)(&mut body, version)?;
+    if !body.is_empty() {
+        return Err(ConnectionError::Internal(format!(
+            "the layout of {} {version} differs from its decoder",
+            api.name
+        )));
+    }
+    Ok((Header { api, version, client_id: client_id.into(), correlation_id }, handler))
+}
