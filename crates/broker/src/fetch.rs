@@ -5,11 +5,14 @@
 
 mod ahead;
 mod committed;
+mod convert;
 mod deliveries;
 mod dense;
 pub(crate) mod divergence;
 mod error;
 mod filter;
+pub(crate) mod kafka;
+pub mod kafka_offsets;
 pub mod offsets;
 mod raft_log;
 pub(crate) mod range;
@@ -17,6 +20,7 @@ mod read;
 mod request;
 mod source;
 mod times;
+mod timestamps;
 
 pub use crate::tail::FetchedBatch;
 pub use error::Error;
@@ -35,7 +39,7 @@ use crate::tail::Tail;
 use filter::Scan;
 use flotilla_raft::{Progress, Shard};
 use flotilla_types::error::Describe;
-use flotilla_types::{Monotonic, Offset, Term, limits};
+use flotilla_types::{BatchFormat, Monotonic, Offset, Term, limits};
 use futures::future::{join_all, select_all};
 use read::Page;
 use source::{BatchSource, ReadRequest};
@@ -76,6 +80,8 @@ struct Reading {
     sources: (bool, bool),
     /// Whether the read ended in a long range without visible records.
     is_skipping: bool,
+    /// The format that the client reads.
+    format: BatchFormat,
 }
 
 /// Where what was read was.
@@ -120,6 +126,16 @@ impl Reader {
     pub async fn fetch(&self, context: &Context, request: Request) -> Result<Vec<FetchedPartition>, Error> {
         self.metrics.fetch_requests.inc();
         self.check_partition_count(&request)?;
+        Ok(self.long_poll(context, request, BatchFormat::Native).await)
+    }
+
+    /// Reads and waits until the request is satisfied. All returned batches have `format`.
+    async fn long_poll(
+        &self,
+        context: &Context,
+        request: Request,
+        format: BatchFormat,
+    ) -> Vec<FetchedPartition> {
         let came = self.clock.monotonic();
         let wait = context.remaining(came, request.max_wait.min(self.config.fetch_wait_max));
         let pause = self.await_quota_for(&context.principal, Used::Fetched, wait).await;
@@ -127,11 +143,11 @@ impl Reader {
         let wait = wait.saturating_sub(begun.since(came));
         let asked = if request.max_bytes == 0 { default_max_bytes(&request) } else { request.max_bytes };
         let max_bytes = asked.min(self.config.fetch_max_bytes.get());
-        let (mut answers, mut readings) = self.begin_all(&request).await;
+        let (mut answers, mut readings) = self.begin_all(&request, format).await;
         if !pause.is_zero() {
             // A caller so far ahead of its quota hears where the partitions are, and comes again.
             self.note_fetch(&answers, 0, None);
-            return Ok(answers);
+            return answers;
         }
         let mut bytes = 0;
         // Reading starts at a random partition, so that those with a backlog cannot fill every response.
@@ -197,7 +213,7 @@ impl Reader {
         self.metrics.fetch_stage("read", took.saturating_sub(waited_for), exemplar);
         self.metrics.fetch_stage("total", took, exemplar);
         self.tell_fetch(context, (&request, &answers[..], &readings[..]), bytes, (begun, waited_for));
-        Ok(answers)
+        answers
     }
 
     pub async fn validate_fetch(
@@ -206,7 +222,7 @@ impl Reader {
         request: Request,
     ) -> Result<Vec<FetchedPartition>, Error> {
         self.check_partition_count(&request)?;
-        Ok(self.begin_all(&request).await.0)
+        Ok(self.begin_all(&request, BatchFormat::Native).await.0)
     }
 
     fn check_partition_count(&self, request: &Request) -> Result<(), Error> {
@@ -214,11 +230,15 @@ impl Reader {
         if asked > limit { Err(Error::TooManyPartitions { asked, limit }) } else { Ok(()) }
     }
 
-    async fn begin_all(&self, request: &Request) -> (Vec<FetchedPartition>, Vec<Option<Reading>>) {
+    async fn begin_all(
+        &self,
+        request: &Request,
+        format: BatchFormat,
+    ) -> (Vec<FetchedPartition>, Vec<Option<Reading>>) {
         let mut responses: Vec<FetchedPartition> = request.partitions.iter().map(empty).collect();
         let mut beginning = Vec::with_capacity(responses.len());
         for (partition, response) in request.partitions.iter().zip(&mut responses) {
-            beginning.push(self.begin_reading(partition, response));
+            beginning.push(self.begin_reading(partition, response, format));
         }
         // Each may wait for the end of an election.
         let readings = join_all(beginning).await;
@@ -259,8 +279,13 @@ impl Reader {
     }
 
     /// Finds a partition and checks where the reader wants to begin.
-    async fn begin_reading(&self, asked: &FetchPartition, answer: &mut FetchedPartition) -> Option<Reading> {
-        match self.try_begin(asked, answer).await {
+    async fn begin_reading(
+        &self,
+        asked: &FetchPartition,
+        answer: &mut FetchedPartition,
+        format: BatchFormat,
+    ) -> Option<Reading> {
+        match self.try_begin(asked, answer, format).await {
             Ok(reading) => reading,
             Err(error) => {
                 answer.error = Some(error.describe());
@@ -274,6 +299,7 @@ impl Reader {
         &self,
         asked: &FetchPartition,
         answer: &mut FetchedPartition,
+        format: BatchFormat,
     ) -> Result<Option<Reading>, Error> {
         let routes = self.routes();
         let located = self.locate_soon(&routes, &asked.topic, asked.partition, asked.topic_id).await?;
@@ -307,6 +333,7 @@ impl Reader {
             bytes: 0,
             sources: (false, false),
             is_skipping: false,
+            format,
         }))
     }
 
@@ -396,7 +423,7 @@ impl Reader {
         Ok(read.max(1))
     }
 
-    /// Reads a page, without the batches that the isolation level hides.
+    /// Reads a page in the client's format, without the batches that the isolation level hides.
     async fn read_visible(
         &self,
         reading: &mut Reading,
@@ -415,7 +442,7 @@ impl Reader {
                 return Err(out_of_range(range.from, &now));
             }
         }
-        Ok(page)
+        self.convert(page, range, reading.format).await
     }
 
     /// Converts a page with gaps for a client that does not set `sparse`. See [`dense`].

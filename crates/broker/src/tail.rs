@@ -5,15 +5,25 @@
 //! can read it. Bodies are shared, never copied. Locks are held for a few
 //! pointers' time and never across an `await`.
 
+mod converted;
+
+pub(crate) use converted::Converted;
+
 use crate::metrics::Metrics;
 use bytes::Bytes;
 use flotilla_machine::Append;
 use flotilla_types::offset::batch_end;
-use flotilla_types::{BatchHeader, IndexRow, Offset, ShardId, Term, TimestampMs};
+use flotilla_types::record::kafka;
+use flotilla_types::{
+    BatchFormat, BatchHeader, Compression, IndexRow, Offset, ShardId, Term, TimestampMs, compression,
+};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Converted batches may take this fraction of the limit, in addition to it.
+const CONVERTED_DIVISOR: usize = 4;
 
 /// A batch with its position in the partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +60,24 @@ impl FetchedBatch {
         batch_end(self.base_offset, self.header.record_count, self.last_offset_delta)
     }
 
+    /// Whether reading its records requires decompression.
+    pub(crate) fn is_compressed(&self) -> bool {
+        match self.header.format {
+            BatchFormat::Native => self.header.compression != Compression::None,
+            BatchFormat::Kafka => kafka::is_compressed(&self.body),
+        }
+    }
+
+    /// Replaces the content of `plain` with the records as an uncompressed native body. Returns the base of their
+    /// timestamp deltas.
+    pub(crate) fn decode(&self, plain: &mut Vec<u8>) -> Result<TimestampMs, Box<dyn std::error::Error>> {
+        if self.header.is_kafka() {
+            return Ok(kafka::decode(&self.body, self.append_time, plain)?);
+        }
+        compression::decompress(self.header.compression, &self.body, plain)?;
+        Ok(if self.header.base_timestamp == 0 { self.append_time } else { self.header.base_timestamp })
+    }
+
     /// Bytes it weighs in an answer.
     pub fn weight(&self) -> usize {
         self.body.len() + BatchHeader::ENCODED_LEN + 24
@@ -64,6 +92,7 @@ pub struct Tail {
     order: Mutex<VecDeque<ShardId>>,
     bytes: AtomicUsize,
     limit: usize,
+    pub(crate) converted: Converted,
     metrics: Metrics,
 }
 
@@ -90,6 +119,7 @@ impl Tail {
             order: Mutex::default(),
             bytes: AtomicUsize::new(0),
             limit,
+            converted: Converted::new(limit / CONVERTED_DIVISOR),
             metrics,
         }
     }

@@ -30,6 +30,17 @@ impl Compression {
     }
 }
 
+/// The encoding of a batch's body.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[repr(u8)]
+pub enum BatchFormat {
+    /// A serialized `flotilla.v1.Records`. The gRPC API transfers only this format.
+    #[default]
+    Native = 0,
+    /// A Kafka batch, which contains its own codec and timestamps. See [`crate::record::kafka`].
+    Kafka = 1,
+}
+
 /// The producer of a batch, and the batch's position in that producer's sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProducerStamp {
@@ -52,7 +63,9 @@ pub struct BatchHeader {
     pub producer: Option<ProducerStamp>,
     /// Part of the producer's open transaction.
     pub transactional: bool,
-    /// How the body is compressed.
+    /// How the body is encoded.
+    pub format: BatchFormat,
+    /// How a native body is compressed.
     pub compression: Compression,
     /// The schema all records share.
     pub schema_id: Option<i32>,
@@ -65,7 +78,7 @@ pub struct BatchHeader {
 pub struct Batch {
     /// Describes the body.
     pub header: BatchHeader,
-    /// A serialized `flotilla.v1.Records`, compressed as the header specifies. Shared, not copied.
+    /// The records, encoded and compressed as the header specifies. Shared, not copied.
     pub body: Bytes,
 }
 
@@ -78,10 +91,16 @@ impl BatchHeader {
             base_timestamp: 0,
             producer: None,
             transactional: false,
+            format: BatchFormat::Native,
             compression: Compression::None,
             schema_id: None,
             crc32c: 0,
         }
+    }
+
+    /// Whether the body is a Kafka batch.
+    pub const fn is_kafka(&self) -> bool {
+        matches!(self.format, BatchFormat::Kafka)
     }
 
     /// The CRC32C of this header's fields (except `crc32c`) and the body, as the gRPC API defines it.
@@ -95,7 +114,8 @@ impl BatchHeader {
             fields[12 + place * 8..20 + place * 8].copy_from_slice(&number.to_le_bytes());
         }
         fields[36] = u8::from(self.transactional);
-        fields[37] = self.compression as u8;
+        // The native format is 0, so it does not affect the checksum that clients compute.
+        fields[37] = self.compression as u8 | ((self.format as u8) << 7);
         fields[38..42].copy_from_slice(&self.schema_id.unwrap_or(-1).to_le_bytes());
         crc32c::crc32c_append(crc32c::crc32c(&fields), body)
     }
@@ -132,14 +152,14 @@ impl BatchHeader {
     const TRANSACTIONAL: u8 = 2;
     const HAS_SCHEMA: u8 = 4;
 
-    /// The encoding in a command and on disk: version, flags, compression, 0, then count, timestamp, producer
+    /// The encoding in a command and on disk: version, flags, compression, format, then count, timestamp, producer
     /// id, epoch, sequence, schema id and CRC, little-endian.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let flags = if self.producer.is_some() { Self::HAS_PRODUCER } else { 0 }
             | if self.transactional { Self::TRANSACTIONAL } else { 0 }
             | if self.schema_id.is_some() { Self::HAS_SCHEMA } else { 0 };
         let producer = self.producer.map_or([0; 3], |p| [p.id.0, p.epoch.0, p.base_sequence.0]);
-        out.extend_from_slice(&[Self::VERSION, flags, self.compression as u8, 0]);
+        out.extend_from_slice(&[Self::VERSION, flags, self.compression as u8, self.format as u8]);
         out.extend_from_slice(&self.record_count.to_le_bytes());
         out.extend_from_slice(&self.base_timestamp.to_le_bytes());
         producer.iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
@@ -152,8 +172,8 @@ impl BatchHeader {
         let bytes: &[u8; Self::ENCODED_LEN] = bytes.get(..Self::ENCODED_LEN)?.try_into().ok()?;
         let word = |at: usize| bytes[at..at + 8].try_into().map(u64::from_le_bytes).ok();
         let half = |at: usize| bytes[at..at + 4].try_into().map(u32::from_le_bytes).ok();
-        let [version, flags, compression, zero, ..] = *bytes;
-        if version != Self::VERSION || zero != 0 || flags > 7 {
+        let [version, flags, compression, format, ..] = *bytes;
+        if version != Self::VERSION || flags > 7 {
             return None;
         }
         let producer = ProducerStamp {
@@ -166,6 +186,7 @@ impl BatchHeader {
             base_timestamp: word(8)? as i64,
             producer: (flags & Self::HAS_PRODUCER != 0).then_some(producer),
             transactional: flags & Self::TRANSACTIONAL != 0,
+            format: *[BatchFormat::Native, BatchFormat::Kafka].get(usize::from(format))?,
             compression: Compression::from_number(compression)?,
             schema_id: if flags & Self::HAS_SCHEMA != 0 { Some(half(40)? as i32) } else { None },
             crc32c: half(44)?,
@@ -192,7 +213,9 @@ mod tests {
 
     #[test]
     fn headers_come_back_as_they_were() {
-        for header in [header(), BatchHeader { producer: None, schema_id: Some(-5), ..header() }] {
+        let kafka = BatchHeader { format: BatchFormat::Kafka, ..header() };
+        assert_ne!(kafka.checksum(b"body"), header().checksum(b"body"));
+        for header in [header(), kafka, BatchHeader { producer: None, schema_id: Some(-5), ..header() }] {
             let header = header.with_checksum(b"body");
             let mut bytes = Vec::new();
             header.encode(&mut bytes);

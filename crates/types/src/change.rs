@@ -24,6 +24,8 @@ pub struct IndexRow {
     pub producer: Option<(ProducerId, ProducerEpoch)>,
     /// Part of a transaction.
     pub transactional: bool,
+    /// The highest record timestamp in the partition up to this batch. `None` in rows from before feature level 10.
+    pub max_timestamp: Option<TimestampMs>,
 }
 
 impl IndexRow {

@@ -33,8 +33,10 @@ impl FeatureLevel {
     pub const SCHEMAS: Self = Self(8);
     /// Queue settlements can be part of a transaction.
     pub const SETTLEMENTS: Self = Self(9);
+    /// Partitions store Kafka batches and index record timestamps, and nodes register a Kafka address.
+    pub const KAFKA: Self = Self(10);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::SETTLEMENTS;
+    pub const LATEST: Self = Self::KAFKA;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

@@ -58,7 +58,7 @@ pub mod trace;
 pub mod transaction;
 
 pub use access::{Operation, Operations, Resource, ResourceClass, ResourceKind, ResourcePattern};
-pub use batch::{Batch, BatchHeader, Compression, ProducerStamp};
+pub use batch::{Batch, BatchFormat, BatchHeader, Compression, ProducerStamp};
 pub use change::{ChangeSet, IndexRow, StateWrite};
 pub use error::{Action, Failure, LeaderHint, Reason};
 pub use group::{GroupEpoch, GroupId, InstanceId, MemberId};

@@ -8,6 +8,8 @@ pub const NAME_MAX_LEN: usize = 249;
 pub const RECORD_MAX_BYTES: usize = 1 << 20;
 /// Maximum batch size that a topic may allow, in bytes as sent. A topic's own limit is `max_batch_bytes`.
 pub const BATCH_MAX_BYTES: usize = 8 << 20;
+/// Maximum uncompressed size of a record in a Kafka batch. With dead-letter headers, it still fits in a batch.
+pub const KAFKA_RECORD_MAX_BYTES: usize = BATCH_MAX_BYTES - (64 << 10);
 /// Default batch size limit of a topic.
 pub const BATCH_DEFAULT_MAX_BYTES: usize = 1 << 20;
 /// The maximum body size for a topic with this limit. It allows for encoding overhead, so that a record of

@@ -4,6 +4,7 @@
 //! nothing is copied and no length field is trusted.
 
 mod find;
+pub mod kafka;
 mod locate;
 mod parts;
 
@@ -72,6 +73,11 @@ pub trait Visit<'a> {
     fn traceparent(&mut self, index: u32, carried: Carried) {
         let _ = (index, carried);
     }
+
+    /// Receives the timestamp delta of each record in a native body.
+    fn timestamp_delta(&mut self, delta: i64) {
+        let _ = delta;
+    }
 }
 
 impl<'a, F: FnMut(u32, &'a [u8])> Visit<'a> for F {
@@ -110,11 +116,12 @@ fn check_record<'a>(record: &'a [u8], index: u32, visit: &mut impl Visit<'a>) ->
             return Err(WalkError::RecordTooLarge { index, bytes });
         }
     }
-    let mut headers = 0usize;
+    let (mut headers, mut timestamp_delta) = (0usize, 0);
     let mut cursor = Cursor { bytes: record, at: 0 };
     while let Some((field, value)) = cursor.field()? {
         match (field, value) {
             (field::OFFSET_DELTA, _) => return Err(WalkError::OffsetDelta { index }),
+            (field::TIMESTAMP_DELTA, Value::Number(delta)) => timestamp_delta = delta as i64,
             (field::HEADER, header) => {
                 headers += 1;
                 if let Value::Bytes(header) = header
@@ -130,6 +137,7 @@ fn check_record<'a>(record: &'a [u8], index: u32, visit: &mut impl Visit<'a>) ->
             return Err(WalkError::TooManyHeaders { index });
         }
     }
+    visit.timestamp_delta(timestamp_delta);
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use crate::fetch::range::Slice;
 use crate::forward::{RequestError, Wire, declare_request};
 use flotilla_filter::Filter;
 use flotilla_types::limits::RESPONSE_MAX_BYTES;
-use flotilla_types::{Clock, Failure, Monotonic, Offset, PartitionId, Reason, compression, record};
+use flotilla_types::{Clock, Failure, Monotonic, Offset, PartitionId, Reason, record};
 use regex::bytes::{Regex, RegexBuilder};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -127,16 +127,12 @@ impl Scan {
         buffer: &mut Vec<u8>,
     ) -> Result<(), Box<dyn std::error::Error>> {
         let batch = &slice.batch;
-        compression::decompress(batch.header.compression, &batch.body, buffer)?;
+        let base_timestamp = batch.decode(buffer)?;
         if self.page.scanned_bytes + buffer.len() > self.query.scan_bytes && self.stop() {
             return Ok(());
         }
         self.page.scanned_bytes += buffer.len();
         self.page.stored_bytes += batch.body.len();
-        let base_timestamp = match batch.header.base_timestamp {
-            0 => batch.append_time,
-            timestamp => timestamp,
-        };
         let mut records = record::locate(buffer, batch.base_offset, batch.last_offset_delta)?;
         records.retain(|located| slice.offsets.contains(&located.offset));
         if self.query.direction == Direction::Older {

@@ -7,7 +7,7 @@ use super::source::ReadRequest;
 use super::{Error, FetchedBatch, Reader};
 use flotilla_machine::partitions::Fate;
 use flotilla_raft::Shard;
-use flotilla_types::{IndexRow, LogIndex, Offset, TimestampMs};
+use flotilla_types::{BatchFormat, IndexRow, LogIndex, Offset, TimestampMs};
 
 /// Reads that may find nothing to give before the reader is told how far it got.
 pub(super) const ROUNDS_MAX: usize = 64;
@@ -16,6 +16,7 @@ const LOOK_BYTES: usize = 1 << 20;
 
 impl Reader {
     /// Reads about `room` bytes from `from` on, and at least one batch, and removes those that are not committed.
+    /// The batches are in the native format.
     pub(crate) async fn read_committed(
         &self,
         shard: &Shard,
@@ -26,6 +27,7 @@ impl Reader {
         let request = ReadRequest { shard: shard.id(), from, bound, room, one_fits: true };
         let mut page = self.read(shard, request).await?;
         self.keep_committed(shard, &mut page);
+        let page = self.convert(page, request, BatchFormat::Native).await?;
         Ok((page.batches, page.end.max(from)))
     }
 
@@ -89,6 +91,7 @@ fn row(batch: &FetchedBatch) -> IndexRow {
         record_count: (batch.end_offset().get() - batch.base_offset.get()) as u32,
         body_bytes: batch.body.len() as u32,
         append_time: batch.append_time,
+        max_timestamp: None,
         term: batch.term,
         producer: batch.header.producer.map(|stamp| (stamp.id, stamp.epoch)),
         transactional: batch.header.transactional,

@@ -6,7 +6,7 @@
 
 use super::{FetchPartition, FetchedBatch, FetchedPartition, Reader};
 use flotilla_types::trace::{CONVERSATION_ID, Carried, SpanKind, TRACEPARENT, TraceContext, correlation_of};
-use flotilla_types::{Compression, Monotonic, Offset, ShardId, TopicName, compression, record};
+use flotilla_types::{BatchFormat, Compression, Monotonic, Offset, ShardId, TopicName, record};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -84,12 +84,12 @@ pub(super) fn contexts(
     from: Offset,
 ) -> Vec<(Offset, TraceContext, Option<String>)> {
     let mut plain = Vec::new();
-    let body: &[u8] = match batch.header.compression {
+    let body: &[u8] = match (batch.header.format, batch.header.compression) {
         _ if batch.body.len() > BODY_MAX_BYTES => &[],
-        Compression::None => &batch.body,
-        // A body that does not decompress is rejected on produce.
-        other => match compression::decompress(other, &batch.body, &mut plain) {
-            Ok(()) => &plain,
+        (BatchFormat::Native, Compression::None) => &batch.body,
+        // A body that does not decode is rejected on produce.
+        _ => match batch.decode(&mut plain) {
+            Ok(_) => &plain,
             Err(_) => &[],
         },
     };

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use std::ops::Range;
 
 /// Questions that are answered side by side: each may wait for the end of an election, or read from the disk.
-const AT_ONCE: usize = 16;
+pub(super) const AT_ONCE: usize = 16;
 
 /// Which offset is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@ mod depth;
 mod filters;
 mod gaps;
 mod input;
+mod kafka;
 mod leaders;
 mod leases;
 mod order;

@@ -152,7 +152,7 @@ pub fn add_header(record: &mut Vec<u8>, key: &str, value: &[u8]) {
     add_bytes(record, field::HEADER, &header);
 }
 
-fn put_varint(out: &mut Vec<u8>, mut number: u64) {
+pub(super) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;

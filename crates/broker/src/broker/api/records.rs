@@ -4,9 +4,10 @@ use crate::admin;
 use crate::broker::Broker;
 use crate::broker::needs::topic;
 use crate::context::Context;
-use crate::fetch::{self, FetchedPartition, offsets};
+use crate::fetch::{self, FetchedPartition, Isolation, kafka_offsets, offsets};
 use crate::produce::{self, Pending, Permit, ProduceTrace};
 use crate::quotas::Used;
+use flotilla_types::error::Describe;
 use flotilla_types::trace::{Carried, TraceId, TraceState};
 use flotilla_types::{Failure, Operation, TopicName};
 use std::time::Duration;
@@ -78,11 +79,38 @@ impl Broker {
         let partitions = self.reader.fetch(context, request).await?;
         // The permission may have been revoked during a long poll.
         self.core.permit(context, partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
+        Ok(self.charge_fetch(context, partitions))
+    }
+
+    /// Like [`Self::fetch`], but returns Kafka batches, takes any number of partitions, and reports every error per
+    /// partition. A control batch follows a gap at the end of a partition's batches. Ignores `sparse` and `filter`.
+    pub async fn fetch_kafka(&self, context: &Context, request: fetch::Request) -> Fetched {
+        let denial = |name: &TopicName| self.topic_denial(context, Operation::Read, name);
+        let partitions = self.reader.fetch_kafka(context, request, denial).await;
+        self.charge_fetch(context, partitions)
+    }
+
+    /// Looks up offsets by record timestamp or leader epoch, or at either end. Results and errors are in query order.
+    pub async fn list_kafka_offsets(
+        &self,
+        context: &Context,
+        queries: Vec<kafka_offsets::Query>,
+        isolation: Isolation,
+    ) -> Vec<offsets::Found> {
+        let denial = |name: &TopicName| self.topic_denial(context, Operation::Describe, name);
+        self.reader.list_kafka_offsets(queries, isolation, denial).await
+    }
+
+    fn topic_denial(&self, context: &Context, operation: Operation, name: &TopicName) -> Option<Failure> {
+        self.core.permit(context, [topic(operation, name)]).err().map(|denied| denied.describe())
+    }
+
+    fn charge_fetch(&self, context: &Context, partitions: Vec<FetchedPartition>) -> Fetched {
         let batches = partitions.iter().flat_map(|partition| &partition.batches);
         let returned: usize = batches.map(|batch| batch.body.len()).sum();
         let bytes = returned.max(partitions.iter().map(|partition| partition.scanned_bytes).sum()) as u64;
         let throttle_time = self.core.charge(&context.principal, Used::Fetched, bytes);
-        Ok(Fetched { partitions, throttle_time })
+        Fetched { partitions, throttle_time }
     }
 
     handled_by! { reader:

@@ -8,7 +8,7 @@ use flotilla_store::DiskUsage;
 use flotilla_types::{Clock, SubjectName};
 
 /// Has a worker reject all records that there are.
-async fn reject_all(node: &Node) {
+pub(super) async fn reject_all(node: &Node) {
     for delivery in take(&node.broker, 100).await {
         let reason = format!("bad {}", delivery.offset);
         let reject = Settlement { reason, ..says(&delivery, Outcome::Reject) };
@@ -16,7 +16,7 @@ async fn reject_all(node: &Node) {
     }
 }
 
-fn selection(filter: &str, offsets: &[Offset]) -> LetterSelection {
+pub(super) fn selection(filter: &str, offsets: &[Offset]) -> LetterSelection {
     LetterSelection { group: group(), topic: topic(), filter: filter.to_owned(), offsets: offsets.to_vec() }
 }
 
@@ -26,7 +26,7 @@ fn holds(record: &[u8], value: u8) -> bool {
 }
 
 /// What a run says at its end: matched, done, failed.
-async fn finish(run: Result<LetterRun, Error>) -> (u64, u64, u64) {
+pub(super) async fn finish(run: Result<LetterRun, Error>) -> (u64, u64, u64) {
     let mut run = run.unwrap();
     let mut last = Progress::default();
     while let Some(progress) = run.next().await {

@@ -1,0 +1,161 @@
+//! Searches a partition by record timestamps, which may be in any order.
+//!
+//! An index row has the highest timestamp up to its batch, so a binary search finds where to start reading. Usually that
+//! batch has the result. If the timestamp came from a record that has been trimmed, the later batches are scanned too.
+//! As in Kafka, records of aborted transactions count, and records without a timestamp do not.
+
+use super::read::ensure_running;
+use super::source::ReadRequest;
+use super::{Error, FetchedBatch, Reader, index_row_from};
+use crate::routes::RouteError;
+use flotilla_raft::Shard;
+use flotilla_store::{ReadError, Store};
+use flotilla_types::record::{self, Parts, kafka};
+use flotilla_types::{IndexRow, Offset, ShardId, Term, TimestampMs};
+use std::ops::Range;
+
+/// The size of a read. It is too small to start the read-ahead of fetches.
+const PAGE_BYTES: usize = 256 << 10;
+
+/// A record that a search has found.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Match {
+    pub offset: Offset,
+    pub timestamp: TimestampMs,
+    pub term: Term,
+}
+
+/// Tracks the first record with the highest timestamp, until one reaches `target`.
+#[derive(Clone, Copy)]
+struct Search {
+    target: TimestampMs,
+    highest: Option<Match>,
+}
+
+impl Reader {
+    /// The first record in `offsets` whose timestamp is `target` or later. `offsets` ends at a batch boundary.
+    pub(super) async fn first_record_at(
+        &self,
+        shard: &Shard,
+        offsets: Range<Offset>,
+        target: TimestampMs,
+    ) -> Result<Option<Match>, Error> {
+        let (id, indexed) = (shard.id(), offsets.start..shard.stored_to().min(offsets.end));
+        let start = self.read_index(shard, move |store| lower_bound(store, id, indexed, target)).await?;
+        let search = Search { target, highest: None };
+        Ok(self.scan_timestamps(shard, start..offsets.end, search).await?.found())
+    }
+
+    /// The first record in `offsets` with the highest timestamp.
+    pub(super) async fn record_with_max_timestamp(
+        &self,
+        shard: &Shard,
+        offsets: Range<Offset>,
+    ) -> Result<Option<Match>, Error> {
+        let (id, last) = (shard.id(), Offset(offsets.end.get().saturating_sub(1)));
+        let row = self.read_index(shard, move |store| store.index_floor(id, last)).await?;
+        let (mut start, mut highest) = (offsets.start, None);
+        if let Some(row) = row {
+            let indexed_end = row.end_offset().min(offsets.end);
+            highest = self.first_record_at(shard, start..indexed_end, indexed_timestamp(&row)).await?;
+            if highest.is_some() {
+                start = indexed_end;
+            }
+        }
+        let search = Search { target: TimestampMs::MAX, highest };
+        let highest = self.scan_timestamps(shard, start..offsets.end, search).await?.highest;
+        Ok(highest.filter(|record| record.timestamp > kafka::NO_TIMESTAMP))
+    }
+
+    async fn scan_timestamps(
+        &self,
+        shard: &Shard,
+        offsets: Range<Offset>,
+        mut search: Search,
+    ) -> Result<Search, Error> {
+        let (id, mut next, bound) = (shard.id(), offsets.start, offsets.end);
+        loop {
+            let from = next.max(shard.progress().log_start);
+            if from >= bound || search.found().is_some() {
+                return Ok(search);
+            }
+            let page = self
+                .read(shard, ReadRequest { shard: id, from, bound, room: PAGE_BYTES, one_fits: true })
+                .await?;
+            next = page.end;
+            if next.max(shard.progress().log_start) <= from {
+                return Err(Error::Unconfirmed);
+            }
+            let work = move || {
+                let scanned = search.scan(&page.batches, from);
+                scanned.map_err(|error| Error::Corrupt { shard: id, at: from, why: error.to_string() })
+            };
+            search = self.pool.run(work).await.map_err(|full| Error::Overloaded(full.0))??;
+        }
+    }
+
+    async fn read_index<T: Send + 'static>(
+        &self,
+        shard: &Shard,
+        read: impl FnOnce(&dyn Store) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, Error> {
+        let store = self.serving().map_err(RouteError::Quarantined)?.store.clone();
+        let result = self.pool.run(move || read(&*store)).await;
+        ensure_running(shard)?;
+        Ok(result.map_err(|full| Error::Overloaded(full.0))??)
+    }
+}
+
+impl Search {
+    fn found(self) -> Option<Match> {
+        self.highest.filter(|highest| highest.timestamp >= self.target)
+    }
+
+    fn scan(mut self, batches: &[FetchedBatch], from: Offset) -> Result<Self, Box<dyn std::error::Error>> {
+        let mut plain = Vec::new();
+        for batch in batches {
+            let base_timestamp = if batch.header.is_kafka() {
+                kafka::decode(&batch.body, kafka::NO_TIMESTAMP, &mut plain)?
+            } else {
+                batch.decode(&mut plain)?
+            };
+            for record::Located { offset, bytes } in
+                record::locate(&plain, batch.base_offset, batch.last_offset_delta)?
+            {
+                let delta = Parts::read(&plain[bytes]).map_or(0, |parts| parts.timestamp_delta);
+                let timestamp = base_timestamp.saturating_add(delta);
+                if offset >= from && self.highest.is_none_or(|highest| timestamp > highest.timestamp) {
+                    self.highest = Some(Match { offset, timestamp, term: batch.term });
+                }
+                if self.found().is_some() {
+                    return Ok(self);
+                }
+            }
+        }
+        Ok(self)
+    }
+}
+
+/// The append time stands in for the timestamps of batches from before they were indexed.
+fn indexed_timestamp(row: &IndexRow) -> TimestampMs {
+    row.max_timestamp.unwrap_or(row.append_time)
+}
+
+/// The offset before which no record in `offsets` reaches `target`, according to the index.
+fn lower_bound(
+    store: &dyn Store,
+    shard: ShardId,
+    offsets: Range<Offset>,
+    target: TimestampMs,
+) -> Result<Offset, ReadError> {
+    let (mut low, mut high) = (offsets.start, offsets.end);
+    while low < high {
+        let middle = Offset(low.get().midpoint(high.get()));
+        match index_row_from(store, shard, middle)? {
+            Some(row) if indexed_timestamp(&row) < target => low = row.end_offset(),
+            Some(row) => high = row.base_offset.min(middle),
+            None => high = middle,
+        }
+    }
+    Ok(low)
+}

@@ -1,0 +1,102 @@
+//! Kafka record batches (magic 2): validation, and conversion to and from `flotilla.v1.Records`.
+//!
+//! A batch is stored as it was sent, from its magic byte on. This part is the *body*. The fields before it, which
+//! Kafka's CRC does not cover, are the [`prefix`] that a fetch adds.
+
+mod build;
+mod codec;
+mod convert;
+mod error;
+mod header;
+mod records;
+pub mod testing;
+
+pub use build::{Builder, commit_marker, prefix};
+pub use codec::Codec;
+pub use convert::{decode, from_native, to_native, to_records};
+pub use error::Error;
+pub use header::NO_TIMESTAMP;
+
+use super::Visit;
+use crate::batch::{Batch, BatchFormat, BatchHeader};
+use crate::time::TimestampMs;
+use crate::trace::{CORRELATION_ID, Carried, TRACEPARENT, correlation_text};
+use bytes::Bytes;
+use header::{CRC_END, Header, MAGIC, PREFIX_LEN};
+use records::Records;
+
+/// What [`walk`] has found in a batch.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// The highest record timestamp, or `None` if no record has one. The batch header's value is not trusted.
+    pub max_timestamp: Option<TimestampMs>,
+    /// The correlation id that all records share.
+    pub correlation_id: Option<String>,
+}
+
+/// Parses the header of one partition's records in a Produce request, without copying. The returned header has no
+/// checksum yet, and the body must still pass [`walk`].
+pub fn parse(records: &Bytes) -> Result<Batch, Error> {
+    let (start, body) = records.split_first_chunk::<PREFIX_LEN>().ok_or(Error::Truncated)?;
+    if let Some(&magic) = body.first().filter(|magic| **magic != MAGIC) {
+        return Err(Error::Magic(magic));
+    }
+    // The length includes the leader epoch.
+    let length = u32::from_be_bytes([start[8], start[9], start[10], start[11]]) as usize;
+    let batch = body.get(..length.saturating_sub(4)).ok_or(Error::Truncated)?;
+    let header = Header::read(batch)?;
+    if batch.len() < body.len() {
+        return Err(Error::Header("is followed by more data, expected one batch per partition"));
+    }
+    header.validate()?;
+    let header = BatchHeader {
+        format: BatchFormat::Kafka,
+        producer: header.producer(),
+        transactional: header.is_transactional(),
+        ..BatchHeader::new(header.record_count as u32)
+    };
+    Ok(Batch { header, body: records.slice(PREFIX_LEN..) })
+}
+
+/// The compression codec of a body.
+pub fn codec(body: &[u8]) -> Result<Codec, Error> {
+    Header::read(body)?.codec()
+}
+
+/// Whether [`walk`] has to decompress the body.
+pub fn is_compressed(body: &[u8]) -> bool {
+    codec(body).is_ok_and(|codec| codec != Codec::None)
+}
+
+/// Validates a produced body in one pass over its records, and reports their `traceparent` headers to `visit`.
+pub fn walk(body: &[u8], visit: &mut impl for<'a> Visit<'a>) -> Result<Summary, Error> {
+    let header = Header::read(body)?;
+    let computed = crc32c::crc32c(&body[CRC_END..]);
+    if header.crc != computed {
+        return Err(Error::Checksum { declared: header.crc, computed });
+    }
+    header.validate()?;
+    let plain = header.decompress(body)?;
+    let mut records = Records::new(&header, &plain);
+    let (mut max_timestamp, mut shared_id) = (None, None);
+    while let Some(record) = records.read()? {
+        let index = record.index;
+        if record.offset_delta != index {
+            return Err(Error::OffsetDelta { index, delta: record.offset_delta });
+        }
+        max_timestamp = max_timestamp.max(record.timestamp);
+        let mut id = None;
+        for &(key, value) in records.headers() {
+            if key == TRACEPARENT.as_bytes() {
+                visit.traceparent(index, Carried::read(value.unwrap_or_default()));
+            } else if key == CORRELATION_ID.as_bytes() {
+                id = value;
+            }
+        }
+        shared_id = if index == 0 || shared_id == id { id } else { None };
+    }
+    Ok(Summary { max_timestamp, correlation_id: shared_id.and_then(correlation_text) })
+}
+
+#[cfg(test)]
+mod tests;

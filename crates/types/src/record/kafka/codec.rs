@@ -1,0 +1,98 @@
+//! Decompression of Kafka records, bounded by [`expansion_limit`].
+
+use super::error::Error;
+use crate::batch::Compression;
+use crate::compression::{self, DecompressError, expansion_limit};
+use std::borrow::Cow;
+use std::io::Read;
+
+/// The start of snappy-java's stream format. Two version numbers follow, and then blocks with a length prefix.
+pub(super) const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
+const XERIAL_HEADER_LEN: usize = 16;
+
+/// The compression type of a Kafka batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Codec {
+    /// Uncompressed.
+    None = 0,
+    /// A gzip stream.
+    Gzip = 1,
+    /// One raw Snappy block (librdkafka), or a xerial stream (Java).
+    Snappy = 2,
+    /// An LZ4 frame with independent blocks.
+    Lz4 = 3,
+    /// Zstandard frames.
+    Zstd = 4,
+}
+
+impl Codec {
+    /// All codecs, indexed by their number.
+    pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
+
+    pub(super) fn decompress(self, input: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
+        let plain = match self {
+            Self::None => return Ok(Cow::Borrowed(input)),
+            Self::Gzip => gzip(input),
+            Self::Snappy => snappy(input),
+            Self::Lz4 => frame(Compression::Lz4, input),
+            Self::Zstd => frame(Compression::Zstd, input),
+        };
+        plain.map(Cow::Owned)
+    }
+}
+
+fn frame(codec: Compression, input: &[u8]) -> Result<Vec<u8>, Error> {
+    let mut plain = Vec::new();
+    match compression::check_frame(codec, input)
+        .and_then(|()| compression::decompress(codec, input, &mut plain))
+    {
+        Ok(()) => Ok(plain),
+        Err(DecompressError::TooLarge { .. }) => Err(too_large(input)),
+        Err(error) => Err(corrupt(error)),
+    }
+}
+
+fn gzip(input: &[u8]) -> Result<Vec<u8>, Error> {
+    let (mut plain, limit) = (Vec::new(), expansion_limit(input.len()));
+    flate2::bufread::MultiGzDecoder::new(input)
+        .take(limit as u64 + 1)
+        .read_to_end(&mut plain)
+        .map_err(corrupt)?;
+    if plain.len() > limit { Err(too_large(input)) } else { Ok(plain) }
+}
+
+fn snappy(input: &[u8]) -> Result<Vec<u8>, Error> {
+    let mut plain: Vec<u8> = Vec::new();
+    let mut append = |block: &[u8]| -> Result<(), Error> {
+        let start = plain.len();
+        let end = start.saturating_add(snap::raw::decompress_len(block).map_err(corrupt)?);
+        if end > expansion_limit(input.len()) {
+            return Err(too_large(input));
+        }
+        plain.resize(end, 0);
+        snap::raw::Decoder::new().decompress(block, &mut plain[start..]).map_err(corrupt)?;
+        Ok(())
+    };
+    if input.starts_with(XERIAL_MAGIC) {
+        let truncated = || corrupt("the snappy stream is truncated");
+        let mut rest = input.get(XERIAL_HEADER_LEN..).ok_or_else(truncated)?;
+        while !rest.is_empty() {
+            let (length, blocks) = rest.split_first_chunk::<4>().ok_or_else(truncated)?;
+            let (block, next) =
+                blocks.split_at_checked(u32::from_be_bytes(*length) as usize).ok_or_else(truncated)?;
+            append(block)?;
+            rest = next;
+        }
+    } else {
+        append(input)?;
+    }
+    Ok(plain)
+}
+
+fn too_large(input: &[u8]) -> Error {
+    Error::Expansion { compressed: input.len(), limit: expansion_limit(input.len()) }
+}
+
+fn corrupt(error: impl std::fmt::Display) -> Error {
+    Error::Decompression(error.to_string())
+}
