@@ -346,6 +346,7 @@ mod tests {
                 term: Term(1),
                 producer: None,
                 transactional: false,
+                max_timestamp: None,
             };
             let changes = ChangeSet { index: offsets.map(row).collect(), ..ChangeSet::default() };
             write(Write::Apply { shard, changes, applied, membership: nothing(), checkpoint: None });
