@@ -40,6 +40,7 @@ async fn service(broker: &Arc<Broker>) -> Service {
     broker.advertise_kafka(Some(format!("[::1]:{}", 9000 + broker.node().get())));
     until(|| broker.kafka_ready().is_ok() && broker.routes().kafka_addresses.contains_key(&broker.node()))
         .await;
+    broker.await_access().await;
     let options = Options { auto_create_topics: false, idle_timeout: Duration::from_secs(120) };
     Service::new(Arc::clone(broker), options, Arc::new(TestClock::new()), Tracer::off(), Metrics::default())
 }

@@ -16,7 +16,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
         |key: u8, version: u8, fill: u8| [&[0, key, 0, version, 0, 0, 0, 1, 0, 0][..], &[fill; 256]].concat();
     let mut seeds = Vec::new();
     for key in 0..=u8::MAX {
-        let is_valid = |frame: &Vec<u8>| validate_request(frame.clone().into()).is_ok();
+        let decodes = |frame: &[u8]| validate_request(Bytes::copy_from_slice(frame)).is_ok();
+        // Unknown versions of ApiVersions are accepted without reading the body.
+        let is_valid = |frame: &Vec<u8>| decodes(frame) && !decodes(&frame[..8]);
         seeds.extend((0..32).map(|version| frame(key, version, 0)).find(is_valid));
         seeds.extend((0..32).map(|version| frame(key, version, 2)).rfind(is_valid));
     }

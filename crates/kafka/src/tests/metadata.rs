@@ -67,7 +67,6 @@ async fn a_topic_id_reveals_no_name_without_permission_and_is_not_reused() {
     let request = MetadataRequest::default().with_topics(Some(vec![topic]));
     assert_eq!(client.call(12, &request).await.topics[0].name, Some(name(TOPIC)));
 
-    node.broker.await_access().await;
     let context = Context { principal: Principal::Named("guest".into()), ..testing::context() };
     let mut guest = Client::connect(Arc::clone(&client.service), context);
     let denied = guest.call(12, &request).await.topics.remove(0);

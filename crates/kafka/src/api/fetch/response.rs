@@ -13,6 +13,9 @@ use kafka_protocol::messages::fetch_request::FetchTopic;
 use kafka_protocol::messages::fetch_response::{NodeEndpoint, PartitionData};
 use std::collections::BTreeMap;
 
+/// The base offset, length and leader epoch that precede a stored batch.
+const PREFIX_BYTES: usize = 16;
+
 /// `results` has one entry for each partition of `topics`.
 pub(super) fn encode(
     call: &mut Call<'_>,
@@ -77,13 +80,11 @@ impl Encoder {
         if self.version >= 11 {
             self.output.tail.put_i32(-1); // preferred_read_replica
         }
-        self.length(fetched.batches.iter().map(|batch| kafka::PREFIX_LEN + batch.body.len()).sum());
+        self.length(fetched.batches.iter().map(|batch| PREFIX_BYTES + batch.body.len()).sum());
         for batch in fetched.batches {
-            self.output.tail.put_slice(&kafka::prefix(
-                batch.base_offset,
-                ids::epoch(batch.term),
-                batch.body.len(),
-            ));
+            let prefix: [u8; PREFIX_BYTES] =
+                kafka::prefix(batch.base_offset, ids::epoch(batch.term), batch.body.len());
+            self.output.tail.put_slice(&prefix);
             self.output.push(batch.body);
         }
         self.no_tags();
