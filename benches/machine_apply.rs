@@ -22,6 +22,8 @@ fn command(number: u64, producer: Option<ProducerStamp>, ids: u32) -> Command {
         message_ids: (0..ids).map(|id| (id, u128::from(number) << 64 | u128::from(id))).collect(),
         dedup_window_ms: (ids > 0).then_some(60_000),
         joins: None,
+        max_timestamp: None,
+        any_sequence: false,
     })
 }
 

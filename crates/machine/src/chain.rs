@@ -162,6 +162,10 @@ fn put_index_row(row: &IndexRow, out: &mut Vec<u8>) {
     row.term.put(out);
     row.producer.put(out);
     row.transactional.put(out);
+    // A row without the field must have the same hash as in builds that lack it.
+    if let Some(timestamp) = row.max_timestamp {
+        timestamp.put(out);
+    }
 }
 
 fn put_blob(bytes: &[u8], out: &mut Vec<u8>) {

@@ -72,9 +72,19 @@ pub struct Append {
     /// the batch's producer and epoch. Absent if the batch belongs to a transaction that is already open
     /// here, or to none.
     pub joins: Option<TransactionalId>,
+    /// The highest record timestamp. It is relative to the append time in a gRPC batch whose base timestamp is 0. Absent
+    /// below the feature level of the Kafka listener.
+    pub max_timestamp: Option<TimestampMs>,
+    /// Whether the batch may have any sequence if the partition has no earlier batch of its producer.
+    pub any_sequence: bool,
 }
 
 impl Append {
+    /// Whether only `kind::APPEND_EXTENDED` can carry it.
+    fn is_extended(&self) -> bool {
+        self.max_timestamp.is_some() || self.any_sequence || self.batch.is_kafka()
+    }
+
     fn put(&self, out: &mut Vec<u8>) {
         self.append_time.put(out);
         self.expected_offset.put(out);
@@ -84,8 +94,13 @@ impl Append {
         self.dedup_window_ms.put(out);
     }
 
-    fn take(reader: &mut Reader<'_>, joins: Option<TransactionalId>) -> Result<Self, Bad> {
-        Ok(Self {
+    fn take(kind: u8, reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        let (joins, max_timestamp, any_sequence) = match kind {
+            kind::APPEND_EXTENDED => (Field::take(reader)?, Field::take(reader)?, Field::take(reader)?),
+            kind::APPEND_JOINING => (Some(TransactionalId::take(reader)?), None, false),
+            _ => (None, None, false),
+        };
+        let append = Self {
             append_time: Field::take(reader)?,
             expected_offset: Field::take(reader)?,
             batch: Field::take(reader)?,
@@ -93,7 +108,13 @@ impl Append {
             message_ids: Field::take(reader)?,
             dedup_window_ms: Field::take(reader)?,
             joins,
-        })
+            max_timestamp,
+            any_sequence,
+        };
+        if append.is_extended() != (kind == kind::APPEND_EXTENDED) {
+            return Err(Bad("a kind that does not match its fields"));
+        }
+        Ok(append)
     }
 }
 
@@ -127,6 +148,8 @@ mod kind {
     pub const END_TRANSACTION: u8 = 7;
     pub const RESET_TIME: u8 = 8;
     pub const DISCARD: u8 = 9;
+    /// `joins`, `max_timestamp` and `any_sequence`, then the fields of an append. Its batch may be in Kafka's format.
+    pub const APPEND_EXTENDED: u8 = 10;
 }
 
 impl Command {
@@ -142,6 +165,12 @@ impl Command {
         match self {
             Self::Append(append) => {
                 match &append.joins {
+                    joins if append.is_extended() => {
+                        out.push(kind::APPEND_EXTENDED);
+                        joins.put(out);
+                        append.max_timestamp.put(out);
+                        append.any_sequence.put(out);
+                    }
                     None => out.push(kind::APPEND),
                     Some(id) => {
                         out.push(kind::APPEND_JOINING);
@@ -196,10 +225,8 @@ impl Command {
             return Err(Malformed::Unknown { version, kind });
         }
         let command = match kind {
-            kind::APPEND => Self::Append(Append::take(&mut reader, None)?),
-            kind::APPEND_JOINING => {
-                let id = Field::take(&mut reader)?;
-                Self::Append(Append::take(&mut reader, Some(id))?)
+            kind::APPEND | kind::APPEND_JOINING | kind::APPEND_EXTENDED => {
+                Self::Append(Append::take(kind, &mut reader)?)
             }
             kind::END_TRANSACTION => Self::EndTransaction(Field::take(&mut reader)?),
             kind::TRIM => Self::Trim { log_start: Field::take(&mut reader)?, now: Field::take(&mut reader)? },

@@ -5,6 +5,7 @@ mod access;
 mod command;
 mod coordinators;
 mod features;
+mod kafka_addresses;
 mod move_records;
 mod moves;
 mod node_changes;
@@ -47,6 +48,7 @@ use flotilla_types::{
     ChangeSet, ClusterId, FeatureLevel, LogId, LogIndex, NodeId, Offset, PartitionId, ProducerId, ShardId,
     TopicId, TopicName,
 };
+use kafka_addresses::KafkaAddresses;
 use move_records::MoveRecords;
 use node_states::NodeStates;
 use nodes::Nodes;
@@ -78,6 +80,7 @@ pub struct Controller {
     moves: MoveRecords,
     /// Shared with readers, and copied on write.
     schemas: Arc<Schemas>,
+    kafka_addresses: KafkaAddresses,
 }
 
 /// The part that every command changes.
@@ -270,6 +273,7 @@ impl Controller {
             replica_sets,
             moves,
             schemas,
+            kafka_addresses,
             ..
         } = self;
         match command {
@@ -292,7 +296,14 @@ impl Controller {
             }
             Command::RebuildReplica { shard, replica } => self.rebuild_replica(at, *shard, *replica, changes),
             Command::UpdateNode { node } => nodes.update(node, changes),
-            Command::RetireNode { node } => nodes.retire(*node, topics.replicas_on(*node), changes),
+            Command::RetireNode { node } => {
+                let outcome = nodes.retire(*node, topics.replicas_on(*node), changes)?;
+                kafka_addresses.remove(*node, changes);
+                Ok(outcome)
+            }
+            Command::SetKafkaAddress { node, address } => {
+                self.set_kafka_address(*node, address.as_deref(), changes)
+            }
             Command::CreateTopic { name, config, labels, placement, now, request } => {
                 schemas.check_topic(config)?;
                 let new = NewTopic { name, config, labels, placement, now: *now, request: *request };
@@ -386,6 +397,7 @@ impl Controller {
         self.node_states.rows(out);
         self.moves.rows(out);
         self.schemas.rows(out);
+        self.kafka_addresses.rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -398,6 +410,7 @@ impl Controller {
             RowKind::StoreHistory => self.stores.load(row),
             RowKind::NodeState => self.node_states.load(row),
             RowKind::ShardMove => self.moves.load(row),
+            RowKind::KafkaAddress => self.kafka_addresses.load(row),
             RowKind::Feature => self.features.load(row),
             RowKind::Setting => self.settings.load(row),
             RowKind::Token | RowKind::AccessRule | RowKind::Quota => self.access.load(row),

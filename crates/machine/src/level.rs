@@ -27,6 +27,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 79..=80 | 121, ..] => FeatureLevel::FILTERS,
         [1, 60..=62, ..] => FeatureLevel::SCHEMAS,
         [1, 103..=104 | 122, ..] => FeatureLevel::SETTLEMENTS,
+        [1, 10 | 63, ..] => FeatureLevel::KAFKA,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -52,6 +53,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(74)) => FeatureLevel::FILTERS,
         ([1, ..], Some(46..=49)) => FeatureLevel::SCHEMAS,
         ([1, ..], Some(99 | 112)) => FeatureLevel::SETTLEMENTS,
+        ([1, ..], Some(50 | 113)) => FeatureLevel::KAFKA,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

@@ -10,6 +10,7 @@ mod refusal;
 mod settings;
 mod settlements;
 mod time_resets;
+mod timestamps;
 mod transactions;
 
 pub use checkpoints::Checkpoint;
@@ -29,6 +30,7 @@ use crate::shard::Ruled;
 use bytes::Bytes;
 use checkpoints::Checkpoints;
 use flotilla_types::{ChangeSet, IndexRow, LogId, Mutant, Offset, ProducerEpoch, TimestampMs, planted};
+use timestamps::MaxTimestamp;
 
 /// Most expired batches of message ids that an append removes: more than it adds, and few enough that the end
 /// of a busy window causes no pause.
@@ -46,6 +48,7 @@ pub struct Partition {
     transactions: Transactions,
     queues: Queues,
     time_resets: TimeResets,
+    max_timestamp: MaxTimestamp,
 }
 
 /// The part that every timed command changes.
@@ -239,7 +242,7 @@ impl Partition {
         }
         if let Some(stamp) = append.batch.producer {
             let now = self.head.log_time;
-            match self.producers.judge(stamp, &append.batch, now, &self.settings)? {
+            match self.producers.judge(stamp, append, now, &self.settings)? {
                 producers::Verdict::Next => {}
                 producers::Verdict::Repeated { base_offset, append_time } => {
                     return Ok(Verdict::Repeated { base_offset, append_time });
@@ -264,6 +267,7 @@ impl Partition {
     }
 
     fn append_fresh(&mut self, at: LogId, append: &Append, changes: &mut ChangeSet) -> Outcome {
+        let previous = (self.head.next_offset > Offset(0)).then_some(self.head.last_append_time);
         let row = IndexRow {
             base_offset: self.head.next_offset,
             log_index: at.index,
@@ -273,6 +277,7 @@ impl Partition {
             term: at.term,
             producer: append.batch.producer.map(|stamp| (stamp.id, stamp.epoch)),
             transactional: append.batch.transactional,
+            max_timestamp: self.max_timestamp.advance(append, self.head.log_time, previous, changes),
         };
         changes.index.push(row);
         self.enter_transaction(append, Some(row.base_offset), changes);
@@ -348,7 +353,8 @@ impl Partition {
             };
             let now = self.head.log_time;
             let held = self.transactions.is_open(stamp.id, stamp.epoch);
-            let forgotten = self.producers.record(stamp, batch, held, now, &self.settings, changes);
+            let next = producers::next_sequence(stamp.base_sequence, &append.batch);
+            let forgotten = self.producers.record(stamp, (batch, next), held, now, &self.settings, changes);
             self.head.producers_expired = self.head.producers_expired.saturating_add(forgotten);
         }
     }
@@ -502,6 +508,7 @@ impl Partition {
         self.queues.pause_rows(out);
         self.queues.settings_rows(out);
         self.queues.pending_rows(out);
+        self.max_timestamp.rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -525,6 +532,7 @@ impl Partition {
             | RowKind::QueuePending
             | RowKind::QueueSettings => self.queues.load(row),
             RowKind::TimeResets => self.time_resets.load(row),
+            RowKind::MaxTimestamp => self.max_timestamp.load(row),
             _ => Err(row.misplaced()),
         }
     }

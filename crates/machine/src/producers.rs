@@ -4,6 +4,7 @@
 //! time counts: a producer that has appended nothing for a long time is forgotten, and if there are too many,
 //! the longest idle one is. A producer with an open transaction stays.
 
+use crate::command::Append;
 use crate::encoding::fields;
 use crate::outcome::Broken;
 use crate::partitions::{Refusal, Settings};
@@ -21,6 +22,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const IDLE_MS: i64 = 5 * 60 * 1000;
 
 const _: () = assert!(IDLE_MS >= PRODUCER_REPEAT_MAX.as_millis() as i64 + 60_000);
+
+/// Kafka's sequences are non-negative 32-bit integers that wrap to 0.
+const KAFKA_SEQUENCES: u64 = 1 << 31;
 
 /// The producers that a partition remembers.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -85,17 +89,21 @@ impl Producers {
     pub(crate) fn judge(
         &self,
         stamp: ProducerStamp,
-        batch: &BatchHeader,
+        append: &Append,
         now: TimestampMs,
         settings: &Settings,
     ) -> Result<Verdict, Refusal> {
         let ProducerStamp { id: producer, epoch, base_sequence: given } = stamp;
-        let BatchHeader { record_count, transactional, .. } = *batch;
+        let BatchHeader { record_count, transactional, .. } = append.batch;
         if given.get().checked_add(u64::from(record_count)).is_none() {
             return Err(Refusal::Malformed { why: "more records than sequences" });
         }
         let Some(known) = self.get(producer) else {
-            if given != Sequence(0) {
+            if given != Sequence(0) && !append.any_sequence {
+                if append.batch.is_kafka() {
+                    // An earlier batch was rejected. On this error, Kafka clients retry both in order.
+                    return Err(Refusal::OutOfOrderSequence { producer, given, expected: Sequence(0) });
+                }
                 return Err(Refusal::ProducerStateExpired { producer, given });
             }
             return self.check_room(now, settings).map(|()| Verdict::Next);
@@ -105,7 +113,8 @@ impl Producers {
             return Err(Refusal::InvalidProducerEpoch { producer, given: epoch, current, transactional });
         }
         let expected = if epoch > known.epoch { Sequence(0) } else { known.next_sequence };
-        if given == expected {
+        // A producer that only a transaction marker has added has no sequence yet.
+        if given == expected || (append.any_sequence && known.batches.is_empty()) {
             return Ok(Verdict::Next);
         }
         let repeated =
@@ -133,7 +142,7 @@ impl Producers {
     pub(crate) fn record(
         &mut self,
         stamp: ProducerStamp,
-        batch: Remembered,
+        (batch, next): (Remembered, Sequence),
         held: bool,
         now: TimestampMs,
         settings: &Settings,
@@ -150,8 +159,7 @@ impl Producers {
                 Producer::new(stamp.epoch)
             }
         };
-        producer.next_sequence =
-            Sequence(batch.base_sequence.get().saturating_add(u64::from(batch.record_count)));
+        producer.next_sequence = next;
         producer.last_append = now;
         if producer.batches.len() >= PRODUCER_REMEMBERED_BATCHES {
             producer.batches.remove(0);
@@ -264,6 +272,12 @@ impl Producer {
         let batches = Vec::with_capacity(PRODUCER_REMEMBERED_BATCHES);
         Self { epoch, next_sequence: Sequence(0), last_append: 0, batches }
     }
+}
+
+/// The sequence that follows a batch that starts at `base`.
+pub fn next_sequence(base: Sequence, batch: &BatchHeader) -> Sequence {
+    let next = base.get().saturating_add(u64::from(batch.record_count));
+    Sequence(if batch.is_kafka() { next % KAFKA_SEQUENCES } else { next })
 }
 
 fn is_idle(last_append: TimestampMs, now: TimestampMs) -> bool {

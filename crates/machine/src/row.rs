@@ -40,6 +40,7 @@
 //! | 47 subject | name | settings, revision, highest version | by that subject's changes; never deleted |
 //! | 48 subject version | subject, 0, version | schema id, labels, time, whether it is soft-deleted | when registered or soft-deleted |
 //! | 49 schema | schema id | format, text, references, fingerprint | with its first version, until its last is removed |
+//! | 50 Kafka address | node id | advertised `host:port` | by `SetKafkaAddress`, until the listener is disabled or the node is removed |
 //! | 64 coordinator | | log time, counters, last epoch of groups that are gone | by every command |
 //! | 65 group | name | epoch, pause, since when it is empty | by that group's epochs |
 //! | 66 group member | group, 0, member | identity and subscription | when it joins, resubscribes, goes away |
@@ -56,6 +57,7 @@
 //! | 98 transaction's group | transactional id, 0, group | | when it joins, until it has its marker |
 //! | 99 settlement request | transactional id, 0, digest | queue group, number of settlements, whether it is confirmed | when registered or confirmed, until the decision |
 //! | 112 pending settlement | group, 0, offset | producer id, outcome, backoff after an abort, delivery time | by `Stage`, until its marker |
+//! | 113 highest timestamp | | highest record timestamp so far | by an append that raises it |
 
 use crate::encoding::{Field, Reader};
 use crate::outcome::Broken;
@@ -102,6 +104,7 @@ pub enum RowKind {
     Subject = 47,
     SubjectVersion = 48,
     Schema = 49,
+    KafkaAddress = 50,
     Coordinator = 64,
     Group = 65,
     GroupMember = 66,
@@ -118,10 +121,11 @@ pub enum RowKind {
     TransactionGroup = 98,
     SettlementRequest = 99,
     QueuePending = 112,
+    MaxTimestamp = 113,
 }
 
 impl RowKind {
-    const ALL: [Self; 52] = [
+    const ALL: [Self; 54] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -158,6 +162,7 @@ impl RowKind {
         Self::Subject,
         Self::SubjectVersion,
         Self::Schema,
+        Self::KafkaAddress,
         Self::Coordinator,
         Self::Group,
         Self::GroupMember,
@@ -174,6 +179,7 @@ impl RowKind {
         Self::TransactionGroup,
         Self::SettlementRequest,
         Self::QueuePending,
+        Self::MaxTimestamp,
     ];
 }
 

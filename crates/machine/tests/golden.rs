@@ -43,6 +43,8 @@ fn full_append() -> Append {
         message_ids: vec![(0, 1), (2, u128::MAX)],
         dedup_window_ms: Some(60_000),
         joins: None,
+        max_timestamp: None,
+        any_sequence: false,
     }
 }
 

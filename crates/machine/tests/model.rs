@@ -395,6 +395,8 @@ impl Pair {
             message_ids: ids.collect(),
             dedup_window_ms: window,
             joins: None,
+            max_timestamp: None,
+            any_sequence: false,
         }
     }
 

@@ -102,7 +102,9 @@ fn a_node_is_removed_only_without_a_vote_and_without_replicas() {
         assert_eq!(cluster.refusal(remove(3)), format!("node 3 still hosts {replicas} replicas"));
         cluster.report(shard, "1,2,4#1", "");
     }
+    cluster.apply_twice(C::SetKafkaAddress { node: NodeId(3), address: Some("n3:9092".to_owned()) });
     assert_eq!(cluster.apply_twice(remove(3)), O::NodeRetired { node: NodeId(3) });
+    assert!(cluster.controller().kafka_addresses().is_empty());
     let state = cluster.controller();
     assert_eq!((state.node_state(NodeId(3)), state.members()), (Some(Removed), nodes(&[1, 2, 4, 5])));
     assert_eq!(state.removals()[&NodeId(3)], state.version());

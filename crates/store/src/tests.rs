@@ -144,6 +144,7 @@ fn index_row(index: u64) -> IndexRow {
         term: Term(1),
         producer: None,
         transactional: false,
+        max_timestamp: index.is_multiple_of(2).then_some(index as i64 * 1000),
     }
 }
 

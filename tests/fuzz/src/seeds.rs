@@ -115,6 +115,8 @@ fn commands() -> Vec<Command> {
             message_ids: vec![(0, 99)],
             dedup_window_ms: Some(1000),
             joins: None,
+            max_timestamp: None,
+            any_sequence: false,
         })
     };
     let end = Marker { producer: ProducerId(7), epoch: ProducerEpoch(0), commit: true, now: 9 };

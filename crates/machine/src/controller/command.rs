@@ -150,6 +150,8 @@ pub enum Command {
     ConfigureSubject { subject: Option<SubjectName>, settings: Vec<SubjectSetting> },
     /// Soft-deletes versions, or permanently removes soft-deleted ones.
     DeleteVersions { subject: SubjectName, versions: BTreeSet<SchemaVersion>, permanent: bool },
+    /// Sets the advertised `host:port` of a node's Kafka listener, or removes it.
+    SetKafkaAddress { node: NodeId, address: Option<String> },
 }
 
 /// A node as an operator describes it.
@@ -199,6 +201,7 @@ mod kind {
     pub const REGISTER_SCHEMA: u8 = 60;
     pub const CONFIGURE_SUBJECT: u8 = 61;
     pub const DELETE_VERSIONS: u8 = 62;
+    pub const SET_KAFKA_ADDRESS: u8 = 63;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -233,6 +236,7 @@ impl Command {
             Self::Unpin { shard } => put!(out, kind::UNPIN, shard),
             Self::RebuildReplica { shard, replica } => put!(out, kind::REBUILD_REPLICA, shard, replica),
             Self::UpdateNode { node } => put!(out, kind::UPDATE_NODE, node),
+            Self::SetKafkaAddress { node, address } => put!(out, kind::SET_KAFKA_ADDRESS, node, address),
             Self::RetireNode { node } => put!(out, kind::RETIRE_NODE, node),
             Self::CreateTopic { name, config, labels, placement, now, request } => {
                 put!(out, kind::CREATE_TOPIC, name, config, labels, placement, now, request);
@@ -312,6 +316,7 @@ impl Command {
             kind::REGISTER_SCHEMA => Self::RegisterSchema(Box::new(Field::take(r)?)),
             kind::CONFIGURE_SUBJECT => take!(r, ConfigureSubject { subject, settings }),
             kind::DELETE_VERSIONS => take!(r, DeleteVersions { subject, versions, permanent }),
+            kind::SET_KAFKA_ADDRESS => take!(r, SetKafkaAddress { node, address }),
             _ => return Ok(None),
         }))
     }

@@ -123,6 +123,7 @@ impl Controller {
         };
         let replicas = self.shards_on(node).into_iter().filter(is_needed).count();
         let outcome = self.nodes.retire(node, replicas, changes)?;
+        self.kafka_addresses.remove(node, changes);
         self.node_states.update(node, changes, |record| {
             record.state = NodeState::Removed;
             record.removed_at = Some(at);

@@ -180,10 +180,15 @@ fn check_spec(spec: &NodeSpec) -> Result<(), Refusal> {
     check_id(spec.id)?;
     let rack = spec.rack.as_deref().map(|rack| ("rack", rack));
     for (field, text) in [("peer", &*spec.peer), ("client", &*spec.client)].into_iter().chain(rack) {
-        if text.is_empty() || text.len() > TEXT_MAX || !text.bytes().all(|b| b.is_ascii_graphic()) {
-            let shown: String = text.chars().take(TEXT_MAX).collect();
-            return Err(invalid(field, format!("{shown:?}"), "expected 1 to 255 visible ASCII characters"));
-        }
+        check_text(field, text)?;
+    }
+    Ok(())
+}
+
+pub(super) fn check_text(field: &'static str, text: &str) -> Result<(), Refusal> {
+    if text.is_empty() || text.len() > TEXT_MAX || !text.bytes().all(|b| b.is_ascii_graphic()) {
+        let shown: String = text.chars().take(TEXT_MAX).collect();
+        return Err(invalid(field, format!("{shown:?}"), "expected 1 to 255 visible ASCII characters"));
     }
     Ok(())
 }

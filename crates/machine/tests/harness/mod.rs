@@ -132,5 +132,7 @@ pub fn append(record_count: u32, append_time: i64) -> Append {
         message_ids: Vec::new(),
         dedup_window_ms: None,
         joins: None,
+        max_timestamp: None,
+        any_sequence: false,
     }
 }

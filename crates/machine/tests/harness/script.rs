@@ -184,6 +184,8 @@ fn append(words: &Words<'_>, time: i64) -> Append {
         message_ids: ids.map(|(record, id)| (record as u32, name_hash(id))).collect(),
         dedup_window_ms: words.number("window"),
         joins: words.text("joins").map(|id| TransactionalId::new(id).unwrap()),
+        max_timestamp: None,
+        any_sequence: false,
     }
 }
 

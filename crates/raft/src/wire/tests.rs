@@ -30,6 +30,8 @@ fn batch(body: &[u8]) -> Data {
         message_ids: Vec::new(),
         dedup_window_ms: None,
         joins: None,
+        max_timestamp: None,
+        any_sequence: false,
     };
     Data::new(Command::Append(append).encode(), Bytes::copy_from_slice(body))
 }

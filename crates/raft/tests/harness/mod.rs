@@ -315,6 +315,8 @@ fn command_of(producer: Option<ProducerStamp>, body: &[u8]) -> Command {
         message_ids: Vec::new(),
         dedup_window_ms: None,
         joins: None,
+        max_timestamp: None,
+        any_sequence: false,
     })
 }
 

@@ -30,11 +30,11 @@ prop_compose! {
     fn index_row()(
         base in any::<u64>(), index in any::<u64>(), count in any::<u32>(), body in any::<u32>(),
         time in any::<i64>(), term in any::<u64>(), producer in any::<Option<(u64, u64)>>(),
-        transactional in any::<bool>(),
+        transactional in any::<bool>(), max_timestamp in any::<Option<i64>>(),
     ) -> IndexRow {
         IndexRow {
             base_offset: Offset(base), log_index: LogIndex(index), record_count: count, body_bytes: body,
-            append_time: time, term: Term(term), transactional,
+            append_time: time, term: Term(term), transactional, max_timestamp,
             producer: producer.map(|(id, epoch)| (ProducerId(id), ProducerEpoch(epoch))),
         }
     }
@@ -197,6 +197,7 @@ fn every_flipped_bit_of_an_index_row_is_noticed() {
         term: Term(3),
         producer: Some((ProducerId(7), ProducerEpoch(1))),
         transactional: true,
+        max_timestamp: Some(1_600_000_000_000),
     };
     every_flip_is_noticed(index::encode(SHARD, &row), |v| index::decode(SHARD, Offset(5), &v).is_ok());
 }
