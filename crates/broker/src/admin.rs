@@ -9,6 +9,7 @@ pub(crate) mod controller;
 pub(crate) mod copies;
 mod error;
 mod join;
+pub(crate) mod kafka_address;
 pub(crate) mod load;
 pub(crate) mod log_time;
 mod mask;
@@ -100,6 +101,7 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<schemas::RegisterSchema>(),
     Handler::of::<schemas::UpdateSubject>(),
     Handler::of::<schemas::DeleteVersions>(),
+    Handler::of::<kafka_address::SetKafkaAddress>(),
 ];
 
 /// Topics, partitions and their leaders, as administrators ask about them and change them.
@@ -114,6 +116,8 @@ pub(crate) struct Admin {
     /// Written by the planner, and empty unless this node leads the controller.
     pub(crate) observed: parking_lot::Mutex<balancer::Observed>,
     pub(crate) registry: schemas::Registry,
+    /// The desired registration of this node. `None` until the server has reported it.
+    kafka_address: parking_lot::Mutex<Option<kafka_address::SetKafkaAddress>>,
 }
 
 impl Deref for Admin {
@@ -134,6 +138,7 @@ impl Admin {
             placement_decision: Mutex::default(),
             copies: copies::Copies::default(),
             observed: parking_lot::Mutex::default(),
+            kafka_address: parking_lot::Mutex::default(),
         }
     }
 

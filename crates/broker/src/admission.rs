@@ -51,7 +51,7 @@ pub struct Permit {
     bytes: usize,
     /// How long there was no room for it.
     pub(crate) waited: Duration,
-    _node: OwnedSemaphorePermit,
+    node: OwnedSemaphorePermit,
     metrics: Metrics,
 }
 
@@ -59,6 +59,16 @@ impl Permit {
     /// What was asked for.
     pub fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Moves up to `bytes` into a separate permit.
+    pub fn split(&mut self, bytes: usize) -> Self {
+        let bytes = bytes.min(self.bytes);
+        self.bytes -= bytes;
+        // A request above the node's limit holds only the limit.
+        let held = bytes.min(self.node.num_permits());
+        let node = self.node.split(held).expect("at most the held amount is split off");
+        Self { bytes, waited: self.waited, node, metrics: self.metrics.clone() }
     }
 }
 
@@ -118,8 +128,18 @@ impl Admission {
         let limit = self.limits.node_bytes;
         let node =
             self.take(&self.node, bytes, limit, "node_bytes", "produce bytes in flight of the node").await?;
+        Ok(self.permit(bytes, node))
+    }
+
+    /// Like [`Admission::admit`], but waits without a time limit.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Permit {
+        let node = self.node.clone().acquire_many_owned(clamp(bytes, self.limits.node_bytes)).await;
+        self.permit(bytes, node.expect("the semaphore is never closed"))
+    }
+
+    fn permit(&self, bytes: usize, node: OwnedSemaphorePermit) -> Permit {
         self.metrics.produce_in_flight_bytes.inc_by(bytes as i64);
-        Ok(Permit { bytes, waited: Duration::ZERO, _node: node, metrics: self.metrics.clone() })
+        Permit { bytes, waited: Duration::ZERO, node, metrics: self.metrics.clone() }
     }
 
     /// Waits a little for a place at a partition.
@@ -194,7 +214,7 @@ impl Admission {
         bound: &'static str,
         what: &'static str,
     ) -> Result<OwnedSemaphorePermit, Overloaded> {
-        let amount = u32::try_from((amount.max(1) as u64).min(limit)).unwrap_or(u32::MAX);
+        let amount = clamp(amount, limit);
         if let Ok(permit) = from.clone().try_acquire_many_owned(amount) {
             return Ok(permit);
         }
@@ -211,6 +231,11 @@ impl Admission {
     fn overloaded(&self, what: &'static str, limit: String) -> Overloaded {
         Overloaded { what, limit, retry_after: self.limits.retry }
     }
+}
+
+/// A request above the limit takes the whole limit, because it could never be admitted otherwise.
+fn clamp(amount: usize, limit: u64) -> u32 {
+    u32::try_from((amount.max(1) as u64).min(limit)).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ mod events;
 mod needs;
 mod relay;
 
-pub use api::{AnyGroup, Fetched, GroupList, GroupType, ListedGroup};
+pub use api::{AnyGroup, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup};
 
 use crate::admin::Admin;
 use crate::admission::Admission;

@@ -71,7 +71,9 @@ pub mod transactions;
 pub use crate::core::{NodeInfo, Registration, Serving};
 pub use access::Denied;
 pub use admin::partitions;
-pub use broker::{AnyGroup, Broker, Fetched, GroupList, GroupType, ListedGroup, Parts};
+pub use broker::{
+    AnyGroup, Broker, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup, Parts,
+};
 pub use config::Config;
 pub use context::{
     Context, ShownToken, Traced, current as current_call, sample_completed, traced, traced_now,

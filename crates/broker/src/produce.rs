@@ -7,17 +7,21 @@
 mod check;
 mod error;
 mod join;
+mod kafka;
 mod pending;
 mod request;
 mod schema;
+mod session;
 mod single;
 mod trace;
 
 pub use crate::admission::Permit;
 pub use error::Error;
+pub use kafka::KafkaRequest;
 pub use pending::Pending;
 pub use request::{Answer, RecordError, Request};
 pub use schema::InvalidRecords;
+pub use session::KafkaSession;
 pub use single::{NewRecord, Sent};
 pub use trace::ProduceTrace;
 
@@ -32,8 +36,9 @@ use crate::transactions::{Holder, LedPartition, TransactionCoordinator};
 use check::Checked;
 use flotilla_machine::Append;
 use flotilla_types::error::Describe;
+use flotilla_types::record::kafka::is_compressed;
 use flotilla_types::trace::Carried;
-use flotilla_types::{Compression, Monotonic, Operation, Resource, limits};
+use flotilla_types::{Compression, FeatureLevel, Monotonic, Operation, Resource, limits};
 use join::Prepared;
 use schema::Validator;
 use std::ops::Deref;
@@ -59,10 +64,7 @@ impl Deref for Writer {
 
 impl Writer {
     pub async fn admit(&self, bytes: usize) -> Result<Permit, Error> {
-        let limit = limits::largest_body(self.core.max_batch_bytes);
-        if bytes > limit {
-            return Err(Error::TooLargeForNode { bytes, limit });
-        }
+        self.check_node_limit(bytes)?;
         let begun = self.clock.monotonic();
         let mut permit = self.admission.admit(bytes).await.map_err(Error::from);
         match &mut permit {
@@ -72,25 +74,35 @@ impl Writer {
         permit
     }
 
-    pub async fn produce(
+    fn check_node_limit(&self, bytes: usize) -> Result<(), Error> {
+        let limit = limits::largest_body(self.core.max_batch_bytes);
+        if bytes > limit { Err(Error::TooLargeForNode { bytes, limit }) } else { Ok(()) }
+    }
+
+    pub async fn produce(self: &Arc<Self>, context: &Context, request: Request, permit: Permit) -> Pending {
+        self.submit(context, request, permit, false).await
+    }
+
+    /// For `any_sequence`, see [`Append::any_sequence`].
+    async fn submit(
         self: &Arc<Self>,
         context: &Context,
         mut request: Request,
         permit: Permit,
+        any_sequence: bool,
     ) -> Pending {
         self.metrics.produce_requests.inc();
         let begun = self.clock.monotonic();
         let mut trace =
             request.trace.take().unwrap_or_else(|| ProduceTrace::new(begun, Carried::Absent, None));
         trace.set_request(&request);
-        let pending = match self.propose(context, request, permit, begun, &mut trace).await {
-            Ok(pending) => pending,
-            Err(error) => {
-                metrics::count(&self.metrics.produce_errors, error.describe().reason);
-                Pending::refused(error)
-            }
-        };
-        pending.with_trace(trace)
+        let proposed = self.propose(context, request, permit, any_sequence, begun, &mut trace).await;
+        proposed.unwrap_or_else(|error| self.reject(error)).with_trace(trace)
+    }
+
+    fn reject(&self, error: Error) -> Pending {
+        metrics::count(&self.metrics.produce_errors, error.describe().reason);
+        Pending::refused(error)
     }
 
     async fn propose(
@@ -98,6 +110,7 @@ impl Writer {
         context: &Context,
         request: Request,
         permit: Permit,
+        any_sequence: bool,
         begun: Monotonic,
         trace: &mut ProduceTrace,
     ) -> Result<Pending, Error> {
@@ -108,6 +121,7 @@ impl Writer {
         let located = self.locate_soon(&routes, &request.topic, request.partition, request.topic_id).await?;
         let (topic, shard, term) = (located.topic, located.shard, located.leadership.term);
         check::before(&request, topic.resolved.max_batch_bytes)?;
+        self.check_node_limit(request.body.len())?;
         if self.disk.state() != DiskState::Normal {
             return Err(Error::DiskFull { free: self.disk.usage().free, limit: self.disk.soft_limit() });
         }
@@ -124,7 +138,8 @@ impl Writer {
         if left.is_zero() {
             return Err(Error::TooLate);
         }
-        let Checked { header, message_ids, creation, malformed, correlation_id, invalid } = checked;
+        let Checked { header, message_ids, creation, malformed, correlation_id, max_timestamp, invalid } =
+            checked;
         (0..malformed).for_each(|_| self.tracer.malformed());
         (trace.creation, trace.correlation_id) = (creation, correlation_id);
         let journey = self.start_sampling(trace, shard.id(), term, topic.resolved.trace_sample_ratio);
@@ -139,6 +154,8 @@ impl Writer {
             message_ids,
             dedup_window_ms: topic.resolved.dedup_window.map(|window| window.as_millis() as u64),
             joins: None,
+            max_timestamp: self.has_level(FeatureLevel::KAFKA).then_some(max_timestamp),
+            any_sequence,
         };
         // A retry of a batch that was stored under earlier rules gets its original result.
         if let Some(invalid) = invalid
@@ -191,9 +208,10 @@ impl Writer {
         hash_ids: bool,
         validator: Option<Validator>,
     ) -> Result<(Request, Checked), Error> {
-        let dear = request.header.compression != Compression::None
-            && request.body.len() >= self.config.check_inline_bytes.get();
-        if !dear && !validator.as_ref().is_some_and(Validator::checks_bodies) {
+        let compressed = request.header.compression != Compression::None
+            || (request.header.is_kafka() && is_compressed(&request.body));
+        let expensive = compressed && request.body.len() >= self.config.check_inline_bytes.get();
+        if !expensive && !validator.as_ref().is_some_and(Validator::checks_bodies) {
             let checked = check::check(&request, hash_ids, validator)?;
             return Ok((request, checked));
         }

@@ -88,6 +88,7 @@ impl Reconciler {
         self.remove_unwanted(&serving.host, &controller, &wanted).await;
         self.configure_led(&serving.host, &wanted);
         self.introduce_itself(&controller).await;
+        self.admin.register_kafka_address().await;
         self.metrics.shards.set(serving.host.shards().len() as i64);
     }
 

@@ -176,6 +176,17 @@ impl Node {
         self.broker.core.cluster_clock.accept_jump();
     }
 
+    /// Registers a Kafka address, and waits until the node accepts Kafka batches.
+    pub async fn enable_kafka(&self) {
+        self.broker.advertise_kafka(Some("127.0.0.1:7701".to_owned()));
+        let mut routes = self.broker.watch_routes();
+        let registered = routes.wait_for(|routes| !routes.kafka_addresses.is_empty());
+        tokio::time::timeout(Duration::from_secs(120), registered)
+            .await
+            .expect("the address is registered")
+            .unwrap();
+    }
+
     pub async fn topic(&self, name: &str, partition_count: u32, config: TopicSettings) -> TopicName {
         let create = CreateTopic { partition_count, config, ..create(name) };
         self.broker.create_topic(&context(), create).await.unwrap().name

@@ -89,6 +89,7 @@ mod access;
 mod browse;
 mod cluster;
 mod groups;
+mod kafka;
 mod monitor;
 mod node;
 mod queues;
@@ -100,4 +101,5 @@ mod traces;
 mod transactions;
 
 pub use groups::{AnyGroup, GroupList, GroupType, ListedGroup};
+pub use kafka::{CoordinatorKey, KafkaMetadata};
 pub use records::Fetched;

@@ -33,6 +33,11 @@ impl Core {
         })
     }
 
+    /// Whether commands of this level may be proposed.
+    pub(crate) fn has_level(&self, level: FeatureLevel) -> bool {
+        self.serving.as_ref().is_ok_and(|serving| serving.host.level() >= level)
+    }
+
     fn is_bootstrapping(&self) -> bool {
         let Some(shard) = self.shard(ShardId::CONTROLLER) else { return false };
         shard.read(|state| {

@@ -5,12 +5,15 @@
 
 use super::schema::{InvalidRecords, Validator};
 use super::{Error, Request};
+use flotilla_types::record::kafka;
 use flotilla_types::trace::{Carried, LINKS_MAX, TraceContext, correlation_of_batch};
-use flotilla_types::{BatchHeader, Compression, Mutant, compression, limits, planted, record};
+use flotilla_types::{BatchHeader, Compression, Mutant, TimestampMs, compression, limits, planted, record};
 use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 /// Keeps the hashes of bodies apart from those of message ids.
 const BATCH_ID_SEED: u64 = 1;
+/// Kafka's value for a missing timestamp.
+const NO_TIMESTAMP: TimestampMs = -1;
 
 /// What the check found out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +28,8 @@ pub(crate) struct Checked {
     pub malformed: u32,
     /// The correlation id that all records share.
     pub correlation_id: Option<String>,
+    /// See [`flotilla_machine::Append::max_timestamp`].
+    pub max_timestamp: TimestampMs,
     /// The records that failed the topic's schema check.
     pub invalid: Option<Box<InvalidRecords>>,
 }
@@ -36,6 +41,7 @@ struct Found {
     message_ids: Vec<(u32, u128)>,
     creation: Vec<TraceContext>,
     malformed: u32,
+    max_timestamp_delta: Option<i64>,
 }
 
 impl record::Visit<'_> for Found {
@@ -43,6 +49,10 @@ impl record::Visit<'_> for Found {
         if self.hash_ids {
             self.message_ids.push((index, xxh3_128(id)));
         }
+    }
+
+    fn timestamp_delta(&mut self, delta: i64) {
+        self.max_timestamp_delta = self.max_timestamp_delta.max(Some(delta));
     }
 
     fn traceparent(&mut self, _: u32, carried: Carried) {
@@ -66,7 +76,7 @@ pub(crate) fn before(request: &Request, max_batch_bytes: usize) -> Result<(), Er
     if header.record_count == 0 {
         return Err(Error::Header("record_count is 0, expected at least 1"));
     }
-    if header.record_count > limits::BATCH_MAX_RECORDS {
+    if header.record_count > limits::BATCH_MAX_RECORDS && !header.is_kafka() {
         return Err(Error::Body(record::WalkError::TooManyRecords));
     }
     if header.base_timestamp < 0 {
@@ -93,6 +103,9 @@ pub(crate) fn check(
         return Err(Error::Checksum { said: header.crc32c, found });
     }
     header.crc32c = found;
+    if header.is_kafka() {
+        return check_kafka(header, &request.body, validator);
+    }
     let mut found = Found { hash_ids, ..Found::default() };
     let mut scratch = Vec::new();
     let plain: &[u8] = if header.compression == Compression::None {
@@ -104,7 +117,7 @@ pub(crate) fn check(
     };
     record::walk(plain, header.record_count, &mut found)?;
     let invalid = validator.map_or(Ok(None), |validator| validator.validate(plain, header.schema_id))?;
-    let Found { mut message_ids, creation, malformed, .. } = found;
+    let Found { mut message_ids, creation, malformed, max_timestamp_delta, .. } = found;
     add_batch_id(&mut message_ids, header.record_count, &request.body);
     Ok(Checked {
         header,
@@ -112,6 +125,26 @@ pub(crate) fn check(
         creation,
         malformed,
         correlation_id: correlation_of_batch(plain),
+        max_timestamp: header.base_timestamp.saturating_add(max_timestamp_delta.unwrap_or(0)),
+        invalid,
+    })
+}
+
+/// The records are converted only for a schema check.
+fn check_kafka(header: BatchHeader, body: &[u8], validator: Option<Validator>) -> Result<Checked, Error> {
+    let mut found = Found::default();
+    let summary = kafka::walk(body, &mut found)?;
+    let invalid = match validator {
+        Some(validator) => validator.validate(&kafka::to_records(body)?, None)?,
+        None => None,
+    };
+    Ok(Checked {
+        header,
+        message_ids: Vec::new(),
+        creation: found.creation,
+        malformed: found.malformed,
+        correlation_id: summary.correlation_id,
+        max_timestamp: summary.max_timestamp.unwrap_or(NO_TIMESTAMP),
         invalid,
     })
 }

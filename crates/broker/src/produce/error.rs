@@ -8,7 +8,7 @@ use crate::routes::RouteError;
 use flotilla_machine::partitions::Refusal;
 use flotilla_types::compression::DecompressError;
 use flotilla_types::error::Describe;
-use flotilla_types::record::WalkError;
+use flotilla_types::record::{WalkError, kafka};
 use flotilla_types::{Failure, GroupId, LeaderHint, Mutant, PartitionId, Reason, TopicName, planted};
 use std::time::Duration;
 
@@ -60,6 +60,9 @@ pub enum Error {
     /// The body is not what the header says.
     #[error(transparent)]
     Body(#[from] WalkError),
+    /// A batch in Kafka's format is invalid.
+    #[error(transparent)]
+    Kafka(#[from] kafka::Error),
     /// Records failed the topic's schema check.
     #[error("{}", .0.failure.message)]
     Schema(Box<InvalidRecords>),
@@ -151,6 +154,7 @@ impl Error {
                     RecordError { index: known.record, failure: failure.with("offset", known.first_offset) }
                 })
                 .collect(),
+            Self::Kafka(error) => error.record_index().map(one).unwrap_or_default(),
             Self::Schema(invalid) => invalid.records.clone(),
             _ => Vec::new(),
         }
@@ -176,6 +180,7 @@ impl Describe for Error {
             Self::Compression(DecompressError::TooLarge { limit, .. }) => {
                 Failure::new(Reason::BatchTooLarge, message).with("limit", limit)
             }
+            Self::Kafka(error) => Failure::new(error.reason(), message),
             Self::Body(error) => body(error, message),
             Self::Schema(invalid) => invalid.failure.clone(),
             Self::Transaction(failure) => (**failure).clone(),

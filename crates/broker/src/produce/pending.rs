@@ -1,5 +1,6 @@
 //! An answer on its way. Dropping it stops the waiting, not the batch.
 
+use super::session::TrackedBatch;
 use super::{Answer, Error, ProduceTrace, Writer};
 use crate::admission::{PartitionPermit, Permit};
 use crate::transactions::lead::JoinTransaction;
@@ -22,6 +23,7 @@ pub struct Pending {
     state: State,
     trace: Option<Box<ProduceTrace>>,
     throttle_time: Duration,
+    tracked: Option<TrackedBatch>,
 }
 
 #[derive(Debug)]
@@ -54,7 +56,7 @@ impl std::fmt::Debug for InFlight {
 
 impl Pending {
     fn new(state: State) -> Self {
-        Self { state, trace: None, throttle_time: Duration::ZERO }
+        Self { state, trace: None, throttle_time: Duration::ZERO, tracked: None }
     }
 
     pub(super) fn refused(error: Error) -> Self {
@@ -71,6 +73,10 @@ impl Pending {
 
     pub(super) fn with_trace(self, trace: Box<ProduceTrace>) -> Self {
         Self { trace: Some(trace), ..self }
+    }
+
+    pub(super) fn with_tracked(self, tracked: Option<TrackedBatch>) -> Self {
+        Self { tracked, ..self }
     }
 
     pub(crate) fn with_throttle_time(self, throttle_time: Duration) -> Self {
@@ -222,6 +228,9 @@ impl Future for Pending {
                     let result = ready!(Pin::new(&mut **in_flight).poll(context));
                     let Some(querying) = in_flight.query_cause(&result) else {
                         in_flight.writer.note_answer(&result, in_flight.size);
+                        if let Some(tracked) = self.tracked.take().filter(|_| result.is_ok()) {
+                            tracked.acknowledge();
+                        }
                         return Poll::Ready(result);
                     };
                     self.state = querying;

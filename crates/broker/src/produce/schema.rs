@@ -6,7 +6,7 @@ use crate::schema_cache::SchemaCache;
 use flotilla_machine::controller::schemas::Schemas;
 use flotilla_schema::{Schema, ValueError, wire};
 use flotilla_types::record::{self, WalkError};
-use flotilla_types::{Failure, Reason, SchemaCheck, SchemaId, SchemaReason, SubjectName, TopicName};
+use flotilla_types::{Failure, Reason, SchemaCheck, SchemaId, SchemaReason, SubjectName, TopicName, limits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -82,6 +82,10 @@ impl Validator {
             detail_bytes +=
                 failure.message.len() + failure.metadata.iter().map(|(_, text)| text.len()).sum::<usize>();
             records.push(RecordError { index, failure });
+            // A Kafka batch has no limit on its record count.
+            if records.len() >= limits::BATCH_MAX_RECORDS as usize {
+                break;
+            }
         }
         let Some(RecordError { index, failure: first }) = records.first() else { return Ok(None) };
         // Not INVALID_RECORD, which older clients take as proof that no earlier attempt was stored.

@@ -29,6 +29,8 @@ pub struct ProduceTrace {
     pub(super) correlation_id: Option<String>,
     begun: Option<Begun>,
     journey: Option<Arc<Journey>>,
+    is_kafka: bool,
+    client_id: Option<Arc<str>>,
 }
 
 impl ProduceTrace {
@@ -48,6 +50,8 @@ impl ProduceTrace {
             correlation_id: None,
             begun: None,
             journey: None,
+            is_kafka: false,
+            client_id: None,
         })
     }
 
@@ -59,6 +63,18 @@ impl ProduceTrace {
     /// The trace context, if the batch is sampled.
     pub fn context(&self) -> Option<TraceContext> {
         self.begun.map(|begun| begun.place.context)
+    }
+
+    pub(super) fn set_kafka(
+        &mut self,
+        topic: &TopicName,
+        partition: PartitionId,
+        client_id: Option<Arc<str>>,
+    ) {
+        self.topic = Some(topic.clone());
+        self.partition = partition;
+        self.is_kafka = true;
+        self.client_id = client_id;
     }
 
     pub(super) fn set_request(&mut self, request: &Request) {
@@ -119,9 +135,10 @@ impl Writer {
         let mut span =
             Span::new(PRODUCE, SpanKind::Server, begun.place, self.tracer.times(trace.received, now))
                 .with("messaging.system", "flotilla")
-                .with("rpc.system", "grpc")
-                .with("rpc.service", "flotilla.v1.Log")
+                .with("rpc.system", if trace.is_kafka { "kafka" } else { "grpc" })
+                .with_some("rpc.service", (!trace.is_kafka).then_some("flotilla.v1.Log"))
                 .with("rpc.method", "Produce")
+                .with_some("messaging.client.id", trace.client_id.as_deref().map(str::to_owned))
                 .with("messaging.flotilla.node", self.info.id.get())
                 .with("messaging.flotilla.origin", begun.origin.name())
                 .with_some("messaging.destination.name", trace.topic.as_ref().map(ToString::to_string))
@@ -144,6 +161,7 @@ impl Writer {
         }
         span.state.clone_from(&trace.state);
         self.tracer.record(match outcome {
+            Ok(_) if trace.is_kafka => span,
             Ok(_) => span.with("rpc.grpc.status_code", 0u32),
             Err(failure) => span.failed(failure.reason.name(), failure.message.clone()),
         });

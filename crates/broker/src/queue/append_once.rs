@@ -15,7 +15,7 @@ use flotilla_machine::partitions::Refusal;
 use flotilla_machine::{Append, Command, Outcome};
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
-use flotilla_types::{BatchHeader, ShardId, TimestampMs, record};
+use flotilla_types::{BatchHeader, FeatureLevel, ShardId, TimestampMs, record};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -102,6 +102,7 @@ impl QueueManager {
         }
         let schema_id = records.first().and_then(|one| one.schema_id);
         let header = BatchHeader { base_timestamp, schema_id, ..BatchHeader::new(records.len() as u32) };
+        let max_timestamp = records.iter().map(|one| one.timestamp).max();
         let append = Append {
             append_time: self.clock.wall(),
             expected_offset: None,
@@ -110,6 +111,8 @@ impl QueueManager {
             message_ids: (0..).zip(records).filter(|_| remembers).map(|(n, one)| (n, one.id)).collect(),
             dedup_window_ms: remembers.then_some(REMEMBERED_MS),
             joins: None,
+            max_timestamp: max_timestamp.filter(|_| self.has_level(FeatureLevel::KAFKA)),
+            any_sequence: false,
         };
         let proposal = shard.propose(Command::Append(append), body.into());
         await_applied(proposal, self.config.forward_timeout).await

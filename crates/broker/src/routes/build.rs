@@ -46,6 +46,7 @@ impl Routes {
             cluster: controller.cluster_id(),
             controller: source.leaders.get(&ShardId::CONTROLLER).copied(),
             nodes,
+            kafka_addresses: controller.kafka_addresses().clone(),
             topics: topics.collect(),
             coordinators: controller
                 .coordinators()

@@ -23,6 +23,8 @@ pub struct Routes {
     pub controller: Option<(NodeId, Term)>,
     /// Every node of the cluster.
     pub nodes: Arc<BTreeMap<NodeId, Node>>,
+    /// The advertised `host:port` of each node that has a Kafka listener.
+    pub kafka_addresses: BTreeMap<NodeId, String>,
     /// Every topic.
     pub topics: BTreeMap<TopicName, Arc<TopicRoute>>,
     /// The coordinators, by number; empty until they are placed.

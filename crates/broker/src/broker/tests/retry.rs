@@ -171,6 +171,7 @@ async fn every_request_follows_its_retry_rule() {
     table.row(admin, controller::GetVersion, &CONTROLLER_READ).await;
     table.row(admin, sample::<controller::AllocateProducerIds>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<controller::RegisterNode>(), &CONTROLLER_WRITE).await;
+    table.row(admin, sample::<admin::kafka_address::SetKafkaAddress>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<controller::PreferLeader>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::access::Change>(), &CONTROLLER_WRITE).await;
     table.row(admin, sample::<admin::schemas::UpdateSubject>(), &CONTROLLER_WRITE).await;

@@ -165,6 +165,8 @@ impl Samples {
             store: of("00000000-0000-0000-0000-000000000007"),
         };
         self.add("RegisterNode", register, &done);
+        let set = admin::kafka_address::SetKafkaAddress { node: of(2), address: of("127.0.0.1:7702") };
+        self.add("SetKafkaAddress", set, &done);
         let ids = json!({"first": 3000, "count": 999});
         self.add("AllocateProducerIds", controller::AllocateProducerIds { count: 1000 }, ids);
         self.add("Version", GetVersion, &done);

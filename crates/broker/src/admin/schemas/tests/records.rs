@@ -145,3 +145,25 @@ async fn a_lagging_node_does_not_refuse_a_new_id() {
     };
     tokio::time::timeout(Duration::from_secs(120), retries).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn kafka_batches_are_checked_and_their_errors_are_bounded() {
+    let node = Node::start(config()).await;
+    node.enable_kafka().await;
+    register(&node.broker, object("s", "id", "integer")).await.unwrap();
+    let topic = node.topic("t", 1, requiring("s", Some(SchemaCheck::Body))).await;
+    for (values, invalid) in
+        [(vec!["{}", "\0\0\0\0\x01{}"], 0), (vec!["{}", "[]"], 1), (vec!["[]"; 10_001], 10_000)]
+    {
+        let request = produce::KafkaRequest {
+            topic: topic.clone(),
+            partition: flotilla_types::PartitionId(0),
+            records: flotilla_types::record::kafka::testing::batch(&values, 1, None),
+            timeout: std::time::Duration::from_secs(10),
+            client_id: None,
+        };
+        let (session, permit) = (produce::KafkaSession::default(), node.broker.admit_frame(1).await);
+        let result = node.broker.produce_kafka(&context(), &session, request, permit).await.await;
+        assert_eq!(result.err().map(|error| error.record_errors().len()), (invalid > 0).then_some(invalid));
+    }
+}
