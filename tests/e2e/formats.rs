@@ -90,10 +90,14 @@ async fn what_earlier_versions_have_written_opens_whole() {
         assert_eq!(format(data.path()), written.max(3), "the format waits for the feature level");
         run(&cluster, &words("cluster upgrade finalize"), "").succeeded();
         assert_eq!(format(data.path()), 3 + FeatureLevel::LATEST.get());
+        // Adds an index row of the latest format to a partition with older ones.
+        run(&cluster, &words("produce once -f %i,%v\\n"), "id-12,once 12\n").succeeded();
         // This version has written to it meanwhile.
         cluster.nodes[0].kill();
         cluster.start_all().await;
         assert_whole(&cluster, written);
+        let once = run(&cluster, &words("consume once --until-end -f %v\\n"), "").succeeded();
+        assert_eq!(once.out.lines().count(), 12, "{}", once.out);
         cluster.assert_healthy();
     }
 }
