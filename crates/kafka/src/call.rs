@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use kafka_protocol::protocol::Encodable;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// The longest time for which a connection is muted. The broker enforces the rest at the next request.
 const THROTTLE_MAX: Duration = Duration::from_secs(10);
@@ -30,6 +31,7 @@ pub(crate) struct Call<'a> {
     pub version: i16,
     pub client_id: &'a Arc<str>,
     pub frame_bytes: usize,
+    pub is_closing: &'a watch::Sender<bool>,
     /// The longest throttle time of the quotas that the request was charged to.
     pub throttle: Duration,
     /// The first error in the response.
@@ -56,6 +58,14 @@ impl Call<'_> {
         let code = error.code.code();
         self.error.get_or_insert(error);
         code
+    }
+
+    /// Completes when the client has disconnected or the listener drains. A handler that waits must then respond.
+    pub fn closing(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut is_closing = self.is_closing.subscribe();
+        async move {
+            is_closing.wait_for(|is_closing| *is_closing).await.ok();
+        }
     }
 
     pub fn throttle_ms(&self) -> i32 {

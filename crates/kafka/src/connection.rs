@@ -3,10 +3,11 @@
 //! Results are awaited separately from writing, so that a client that does not read holds no produce permits.
 
 use crate::api::Mode;
+use crate::budget::Reservation;
 use crate::call::{Call, Reply};
 use crate::connection_error::ConnectionError;
 use crate::errors::Error;
-use crate::frame::{self, Reservation};
+use crate::frame;
 use crate::metrics::{ApiLabel, ReasonLabel, RequestLabels};
 use crate::output::Output;
 use crate::request::{self, Header};
@@ -16,11 +17,13 @@ use flotilla_broker::exemplar::Exemplar;
 use flotilla_broker::produce::KafkaSession;
 use flotilla_broker::{Context, Traced, sample_completed, traced};
 use flotilla_types::{Monotonic, Span, SpanKind};
+use futures::FutureExt;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 
 /// The limit on the requests of a connection that have started and whose response has not been sent.
 const IN_FLIGHT_MAX: usize = 64;
@@ -34,7 +37,7 @@ struct InFlight<'a> {
     received: Monotonic,
     trace: Option<Arc<Traced>>,
     slot: SemaphorePermit<'a>,
-    reservation: Reservation<'a>,
+    reservation: Reservation,
 }
 
 /// A response that is ready to be sent.
@@ -49,6 +52,7 @@ struct Connection<'a> {
     context: Context,
     session: KafkaSession,
     slots: &'a Semaphore,
+    is_closing: watch::Sender<bool>,
 }
 
 impl Service {
@@ -61,15 +65,20 @@ impl Service {
         shutdown: impl Future<Output = ()> + Send,
     ) -> Result<(), ConnectionError> {
         let slots = Semaphore::new(IN_FLIGHT_MAX);
-        let connection =
-            Connection { service: self, context, session: KafkaSession::default(), slots: &slots };
+        let connection = Connection {
+            service: self,
+            context,
+            session: KafkaSession::default(),
+            slots: &slots,
+            is_closing: watch::Sender::new(false),
+        };
         let (reader, mut writer) = tokio::io::split(stream);
         let mut reader = BufReader::new(reader);
         let (started, in_flight) = mpsc::channel(IN_FLIGHT_MAX);
         let (completed, responses) = mpsc::channel(IN_FLIGHT_MAX);
         // When a stage ends, the earlier stages stop, and the later ones finish their queues.
         let (reading, completing, writing) = tokio::join!(
-            connection.read_requests(&mut reader, started, shutdown),
+            connection.read_requests(&mut reader, started, shutdown).inspect(|_| connection.end_waits()),
             connection.complete_requests(in_flight, completed),
             write_responses(&mut writer, responses),
         );
@@ -85,6 +94,10 @@ impl Service {
 }
 
 impl<'a> Connection<'a> {
+    fn end_waits(&self) {
+        self.is_closing.send_replace(true);
+    }
+
     async fn read_requests(
         &self,
         reader: &mut (impl AsyncBufRead + Unpin),
@@ -111,25 +124,35 @@ impl<'a> Connection<'a> {
                 next = next => next?,
             };
             let Some((frame, reservation)) = next else { return Ok(()) };
-            let request = self.start(frame, reservation).await?;
+            let interrupt = async {
+                tokio::select! {
+                    () = &mut shutdown => {}
+                    () = frame::disconnected(&mut *reader) => {}
+                }
+                self.end_waits();
+                std::future::pending().await
+            };
+            let request = tokio::select! {
+                biased;
+                request = self.start(frame, reservation) => request?,
+                never = interrupt => never,
+            };
             throttle = request.reply.throttle;
-            if started.send(request).await.is_err() {
+            if started.send(request).await.is_err() || *self.is_closing.borrow() {
                 return Ok(());
             }
         }
     }
 
-    async fn start(
-        &self,
-        frame: Bytes,
-        reservation: Reservation<'a>,
-    ) -> Result<InFlight<'a>, ConnectionError> {
+    async fn start(&self, frame: Bytes, reservation: Reservation) -> Result<InFlight<'a>, ConnectionError> {
         let Service { broker, clock, tracer, .. } = self.service;
         let (received, frame_bytes) = (clock.monotonic(), frame.len());
         let (header, handler) = request::decode(frame)?;
         let is_pipelined = header.api.mode == Mode::Pipelined;
         let slots = if is_pipelined { 1 } else { IN_FLIGHT_MAX as u32 };
-        let slot = self.slots.acquire_many(slots).await.expect("the semaphore is never closed");
+        let (slot, progress) = (self.slots.acquire_many(slots), AtomicUsize::new(0));
+        let slot = reservation.unless_slow(frame::STALL_TIMEOUT, &progress, slot).await?;
+        let slot = slot.expect("the semaphore is never closed");
         let throttle = if is_pipelined {
             broker.ready_to_produce(&self.context).await.then_some(Duration::ZERO)
         } else {
@@ -144,6 +167,7 @@ impl<'a> Connection<'a> {
             version: header.version,
             client_id: &header.client_id,
             frame_bytes,
+            is_closing: &self.is_closing,
             throttle,
             error: None,
         };
@@ -231,11 +255,7 @@ async fn write_responses(
         for response in &mut ready {
             response.header.frame_response(std::mem::take(&mut response.body), &mut output);
         }
-        let write = async {
-            writer.write_all_buf(&mut output).await?;
-            writer.flush().await
-        };
-        frame::transfer("receive its response", write).await?;
+        frame::write(writer, output).await?;
         ready.clear();
     }
     Ok(())

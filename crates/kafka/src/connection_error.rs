@@ -40,6 +40,11 @@ pub enum ConnectionError {
     /// The client was too slow to send a request or to receive a response.
     #[error("client did not {0} within {1:?}")]
     TimedOut(&'static str, Duration),
+    /// A slow client held memory that other connections needed.
+    #[error(
+        "client was too slow for a frame of {0} bytes while the node's Kafka buffers were full; use smaller requests and fetches"
+    )]
+    TooSlow(usize),
     /// The client's token or certificate is no longer valid.
     #[error("credentials have expired or were revoked")]
     Unauthenticated,
@@ -63,7 +68,7 @@ impl ConnectionError {
             Self::TooLarge { .. } => "too_large",
             Self::Malformed(_) => "malformed",
             Self::Unsupported { .. } => "unsupported",
-            Self::TimedOut(..) => "timeout",
+            Self::TimedOut(..) | Self::TooSlow(_) => "timeout",
             Self::Unauthenticated => "unauthenticated",
             Self::Unacknowledged(_) => "produce_failed",
             Self::Unavailable(_) => "unavailable",

@@ -1,74 +1,72 @@
-//! Reads length-prefixed frames within a node-wide memory budget.
+//! Reads and writes length-prefixed frames within a node-wide memory budget.
 
+use crate::budget::{Budget, Reservation};
 use crate::connection_error::ConnectionError;
-use bytes::{BufMut, Bytes, BytesMut};
-use prometheus_client::metrics::gauge::Gauge;
+use crate::output::Output;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::io::ErrorKind;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 /// The default of Kafka's `socket.request.max.bytes`.
 pub(crate) const FRAME_MAX_BYTES: usize = 100 << 20;
-const BUDGET_BYTES: usize = 256 << 20;
-/// Frames up to this size bypass the budget, so that producers cannot block metadata requests and fetches.
-const SMALL_FRAME_BYTES: usize = 16 << 10;
 /// The time in which a client must send a whole request or receive a whole response.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// A frame that stalls for this long loses its reservation, for which other connections may be waiting.
-const STALL_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The memory for the requests of all connections.
-pub(crate) struct Budget {
-    bytes: Semaphore,
-    reserved: Gauge,
-}
-
-/// One frame's share of the budget.
-pub(crate) struct Reservation<'a> {
-    _permit: Option<SemaphorePermit<'a>>,
-    reserved: &'a Gauge,
-    size: i64,
-}
-
-impl Drop for Reservation<'_> {
-    fn drop(&mut self) {
-        self.reserved.dec_by(self.size);
-    }
-}
-
-impl Budget {
-    pub fn new(reserved: Gauge) -> Self {
-        Self { bytes: Semaphore::new(BUDGET_BYTES), reserved }
-    }
-
-    async fn reserve(&self, size: usize) -> Reservation<'_> {
-        let permit =
-            if size > SMALL_FRAME_BYTES { self.bytes.acquire_many(size as u32).await.ok() } else { None };
-        self.reserved.inc_by(size as i64);
-        Reservation { _permit: permit, reserved: &self.reserved, size: size as i64 }
-    }
-}
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often the rate of a transfer is checked.
+const RATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the next frame without its prefix, or `None` if the client has closed the connection or is idle.
-pub(crate) async fn read<'a>(
+pub(crate) async fn read(
     stream: &mut (impl AsyncBufRead + Unpin),
-    budget: &'a Budget,
+    budget: &Budget,
     idle_timeout: Duration,
-) -> Result<Option<(Bytes, Reservation<'a>)>, ConnectionError> {
+) -> Result<Option<(Bytes, Reservation)>, ConnectionError> {
     let Ok(available) = timeout(idle_timeout, stream.fill_buf()).await else { return Ok(None) };
     if available?.is_empty() {
         return Ok(None);
     }
     let size = check_size(transfer("send its request", stream.read_u32()).await?)?;
     let reservation = budget.reserve(size).await;
-    let frame = transfer("send its request", read_body(stream, size)).await?;
+    let progress = AtomicUsize::new(0);
+    let body = transfer("send its request", read_body(stream, size, &progress));
+    let frame = reservation.unless_slow(RATE_INTERVAL, &progress, body).await??;
     Ok(Some((frame, reservation)))
 }
 
+/// Completes if the stream ends before another request arrives.
+pub(crate) async fn disconnected(stream: &mut (impl AsyncBufRead + Unpin)) {
+    if stream.fill_buf().await.is_ok_and(|available| !available.is_empty()) {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Sends complete response frames.
+pub(crate) async fn write(
+    stream: &mut (impl AsyncWrite + Unpin),
+    mut output: Output,
+) -> Result<(), ConnectionError> {
+    let (reservation, progress) = (output.reservation.take(), AtomicUsize::new(0));
+    let sent = transfer("receive its response", async {
+        while output.has_remaining() {
+            match stream.write_buf(&mut output).await? {
+                0 => return Err(std::io::Error::from(ErrorKind::WriteZero)),
+                written => progress.fetch_add(written, Ordering::Relaxed),
+            };
+        }
+        stream.flush().await
+    });
+    match reservation {
+        Some(reservation) => reservation.unless_slow(RATE_INTERVAL, &progress, sent).await?,
+        None => sent.await,
+    }
+}
+
 /// Limits the duration of a read or a write.
-pub(crate) async fn transfer<T, E: Into<ConnectionError>>(
+async fn transfer<T, E: Into<ConnectionError>>(
     action: &'static str,
     io: impl Future<Output = Result<T, E>>,
 ) -> Result<T, ConnectionError> {
@@ -76,13 +74,18 @@ pub(crate) async fn transfer<T, E: Into<ConnectionError>>(
     result.map_err(|_| ConnectionError::TimedOut(action, TRANSFER_TIMEOUT))?.map_err(Into::into)
 }
 
-async fn read_body(stream: &mut (impl AsyncBufRead + Unpin), size: usize) -> Result<Bytes, ConnectionError> {
+async fn read_body(
+    stream: &mut (impl AsyncBufRead + Unpin),
+    size: usize,
+    progress: &AtomicUsize,
+) -> Result<Bytes, ConnectionError> {
     let mut frame = BytesMut::with_capacity(size).limit(size);
     while frame.has_remaining_mut() {
         let read = timeout(STALL_TIMEOUT, stream.read_buf(&mut frame)).await;
-        if read.map_err(|_| ConnectionError::TimedOut("continue its request", STALL_TIMEOUT))?? == 0 {
-            return Err(ConnectionError::Io(ErrorKind::UnexpectedEof.into()));
-        }
+        match read.map_err(|_| ConnectionError::TimedOut("continue its request", STALL_TIMEOUT))?? {
+            0 => return Err(ConnectionError::Io(ErrorKind::UnexpectedEof.into())),
+            count => progress.fetch_add(count, Ordering::Relaxed),
+        };
     }
     Ok(frame.into_inner().freeze())
 }

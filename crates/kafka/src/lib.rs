@@ -12,6 +12,7 @@
 //! - A write with an unknown outcome never gets a code that means "not written" (`errors::tests`).
 
 mod api;
+mod budget;
 mod call;
 mod connection;
 mod connection_error;
@@ -26,6 +27,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 
+pub use budget::BUFFER_BYTES;
 pub use connection_error::ConnectionError;
 pub use metrics::Metrics;
 pub use request::validate_request;

@@ -20,6 +20,8 @@ flotilla_types::metrics! {
         with_series(ApiLabel { api: "ApiVersions" });
     request_buffer: Gauge =
         register_with_unit("request_buffer", "Memory reserved for Kafka requests in flight", Unit::Bytes);
+    response_buffer: Gauge =
+        register_with_unit("response_buffer", "Memory reserved for unsent Kafka fetch responses", Unit::Bytes);
     connection_errors: Family<ReasonLabel, Counter> =
         register("connection_errors", "Kafka connections closed because of an error, by reason"),
         with_series(ReasonLabel { reason: "io" });

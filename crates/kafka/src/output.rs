@@ -1,5 +1,6 @@
 //! A buffer of responses that shares record batches instead of copying them.
 
+use crate::budget::Reservation;
 use crate::connection_error::ConnectionError;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::protocol::Encodable;
@@ -19,6 +20,8 @@ pub(crate) struct Output {
     chunk_bytes: usize,
     /// The bytes after the chunks. Fields are appended here.
     pub tail: BytesMut,
+    /// The memory of fetched batches. A connection has at most one unsent fetch response.
+    pub reservation: Option<Reservation>,
 }
 
 impl Output {
@@ -41,6 +44,7 @@ impl Output {
     }
 
     pub fn append(&mut self, other: Self) {
+        self.reservation = self.reservation.take().or(other.reservation);
         for chunk in other.chunks {
             self.push(chunk);
         }

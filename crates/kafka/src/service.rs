@@ -1,6 +1,6 @@
 //! The state that all Kafka connections of a node share.
 
-use crate::frame::Budget;
+use crate::budget::Budget;
 use crate::ids::TopicIndex;
 use crate::metrics::Metrics;
 use flotilla_broker::Broker;
@@ -25,6 +25,7 @@ pub struct Service {
     pub(crate) tracer: Tracer,
     pub(crate) metrics: Metrics,
     pub(crate) budget: Budget,
+    pub(crate) fetch_budget: Budget,
     pub(crate) topics: TopicIndex,
 }
 
@@ -38,6 +39,7 @@ impl Service {
         metrics: Metrics,
     ) -> Self {
         let budget = Budget::new(metrics.request_buffer.clone());
-        Self { broker, options, clock, tracer, metrics, budget, topics: TopicIndex::default() }
+        let fetch_budget = Budget::new(metrics.response_buffer.clone());
+        Self { broker, options, clock, tracer, metrics, budget, fetch_budget, topics: TopicIndex::default() }
     }
 }

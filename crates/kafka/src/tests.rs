@@ -1,5 +1,6 @@
 //! In-process nodes, and a client that connects to them through duplex streams.
 
+mod budget;
 mod connection;
 mod metadata;
 mod records;

@@ -47,7 +47,7 @@ impl Protocol for Kafka {
         match Box::pin(self.service.serve(stream, context, connection.closing())).await {
             Ok(()) => {}
             Err(ConnectionError::Io(error)) => {
-                tracing::debug!(listener = "kafka", %remote, %error, "connection failed")
+                tracing::debug!(listener = "kafka", %remote, %error, "connection failed");
             }
             // The client does not receive the reason. Without the source port, repeated lines can be rate-limited.
             Err(error) => tracing::warn!(from = %remote.ip(), "closed a Kafka connection: {error}"),

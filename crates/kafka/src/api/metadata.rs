@@ -89,7 +89,7 @@ async fn metadata(call: &mut Call<'_>, request: &MetadataRequest) -> Result<Meta
         match topic {
             Ok(topic) => response.topics.push(describe_topic(call, request, &topic, &brokers)),
             Err(failure) => {
-                response.topics.push(failed(call, valid[index], Scope::Metadata.failure(failure)))
+                response.topics.push(failed(call, valid[index], Scope::Metadata.failure(failure)));
             }
         }
     }

@@ -1,7 +1,6 @@
 //! Ordering, backpressure, telemetry and the ways in which a connection ends.
 
 use super::*;
-use crate::frame::FRAME_MAX_BYTES;
 use crate::metrics::RequestLabels;
 use flotilla_broker::testing::Cluster;
 use flotilla_types::trace::{Origin, Value};
@@ -75,21 +74,22 @@ async fn invalid_input_closes_the_connection_after_earlier_responses() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_frames_wait_for_memory_while_small_ones_are_served() {
-    let (_node, mut client) = start().await;
-    let mut stalled = [client.another(), client.another(), client.another()];
-    for other in &mut stalled {
-        other.stream.write_u32(FRAME_MAX_BYTES as u32).await.unwrap();
+async fn a_long_poll_ends_on_disconnect_and_on_drain() {
+    let (node, first) = start().await;
+    for is_drain in [false, true] {
+        let mut client = first.another();
+        let id = client.send(12, &fetch_request(&[(0, 0)]).with_max_wait_ms(20_000)).await;
+        until(|| node.broker.metrics().fetch_waiting.get() == 1).await;
+        assert_eq!(client.service.metrics.response_buffer.get(), 0);
+        if is_drain {
+            client.shutdown.notify_one();
+        } else {
+            client.stream.shutdown().await.unwrap();
+        }
+        let response = tokio::time::timeout(Duration::from_secs(1), client.receive::<FetchRequest>(12, id));
+        assert_eq!(response.await.unwrap().responses[0].partitions[0].error_code, 0);
+        client.closed().await.unwrap();
     }
-    let reserved = client.service.metrics.request_buffer.clone();
-    until(|| reserved.get() > 0).await;
-    assert_eq!(client.produce(&produce_request(0, batch("a"))).await, (0, 0));
-    assert_eq!(reserved.get(), 2 * FRAME_MAX_BYTES as i64);
-    for mut other in stalled {
-        other.stream.shutdown().await.unwrap();
-        assert!(other.closed().await.is_err());
-    }
-    assert_eq!(reserved.get(), 0);
 }
 
 #[tokio::test(start_paused = true)]

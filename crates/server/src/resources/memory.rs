@@ -58,6 +58,11 @@ pub(super) fn fit(config: &mut Config, limit: u64) -> Vec<String> {
     if peers > 0 {
         settings.push(("peer.queue_bytes for all peers", config.peer.queue_bytes.0.saturating_mul(peers)));
     }
+    if !config.listen.kafka.is_empty() {
+        // Converted batches are cached in addition to the tail.
+        let bytes = flotilla_kafka::BUFFER_BYTES as u64 + config.broker.tail_bytes.0 / 4;
+        settings.push(("the buffers of listen.kafka", bytes));
+    }
     let total = settings.iter().fold(0, |total: u64, (_, bytes)| total.saturating_add(*bytes));
     if total > limit {
         let settings: Vec<String> =
@@ -112,6 +117,8 @@ mod tests {
         assert_eq!(fit(&mut config, 4 * GIB), [""; 0]);
         let warnings = fit(&mut config, 2 * GIB);
         assert!(warnings.len() == 1 && warnings[0].contains("limits.receive_bytes = 2GiB"), "{warnings:?}");
+        config.listen.kafka = "127.0.0.1:9092".into();
+        assert!(fit(&mut config, 2 * GIB)[0].contains("the buffers of listen.kafka = "));
         config.store.memory = ByteSize(200 * GIB);
         let warning = "store.memory = 200GiB does not fit the 24GiB available to this process: using 12GiB";
         assert_eq!(fit(&mut config, 24 * GIB), [warning]);
