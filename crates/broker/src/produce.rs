@@ -79,7 +79,14 @@ impl Writer {
         if bytes > limit { Err(Error::TooLargeForNode { bytes, limit }) } else { Ok(()) }
     }
 
-    pub async fn produce(self: &Arc<Self>, context: &Context, request: Request, permit: Permit) -> Pending {
+    pub async fn produce(
+        self: &Arc<Self>,
+        context: &Context,
+        mut request: Request,
+        permit: Permit,
+    ) -> Pending {
+        // One negative base timestamp marks a Kafka batch. From this API, it is rejected like the others.
+        request.header.base_timestamp = request.header.base_timestamp.max(-1);
         self.submit(context, request, permit, false).await
     }
 

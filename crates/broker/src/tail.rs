@@ -62,7 +62,7 @@ impl FetchedBatch {
 
     /// Whether reading its records requires decompression.
     pub(crate) fn is_compressed(&self) -> bool {
-        match self.header.format {
+        match self.header.format() {
             BatchFormat::Native => self.header.compression != Compression::None,
             BatchFormat::Kafka => kafka::is_compressed(&self.body),
         }

@@ -155,7 +155,6 @@ mod tests {
             transactional: false,
             compression: packed,
             schema_id: None,
-            format: flotilla_types::BatchFormat::Native,
             crc32c: 0,
         };
         fetched_to_wire(Offset(base), Term(3), &header.with_checksum(&body), body)

@@ -318,7 +318,6 @@ impl Pipeline {
             transactional: self.scope.is_some(),
             compression,
             schema_id: pending.schema_id,
-            format: flotilla_types::BatchFormat::Native,
             crc32c: 0,
         };
         let header = header.with_checksum(&body);

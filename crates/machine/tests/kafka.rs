@@ -7,7 +7,7 @@ use flotilla_machine::controller::Command as C;
 use flotilla_machine::partitions::{Marker, Settings};
 use flotilla_machine::{Append, Command, Kind, Malformed, Outcome, level};
 use flotilla_types::error::Describe;
-use flotilla_types::{BatchFormat, BatchHeader, FeatureLevel, NodeId, ProducerEpoch, ProducerId, Reason};
+use flotilla_types::{BatchHeader, FeatureLevel, NodeId, ProducerEpoch, ProducerId, Reason};
 use harness::cluster::Cluster;
 use harness::{Checked, append, batch};
 
@@ -21,7 +21,7 @@ type Expected = Result<u64, Reason>;
 type Step = (u64, u64, u32, Expected);
 
 fn kafka(epoch: u64, sequence: u64, count: u32) -> Append {
-    let batch = BatchHeader { format: BatchFormat::Kafka, ..batch(count, Some((7, epoch << 32, sequence))) };
+    let batch = batch(count, Some((7, epoch << 32, sequence))).with_kafka_format();
     Append { batch, max_timestamp: Some(1), any_sequence: true, ..append(count, 1) }
 }
 

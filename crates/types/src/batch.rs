@@ -32,13 +32,12 @@ impl Compression {
 
 /// The encoding of a batch's body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[repr(u8)]
 pub enum BatchFormat {
     /// A serialized `flotilla.v1.Records`. The gRPC API transfers only this format.
     #[default]
-    Native = 0,
+    Native,
     /// A Kafka batch, which contains its own codec and timestamps. See [`crate::record::kafka`].
-    Kafka = 1,
+    Kafka,
 }
 
 /// The producer of a batch, and the batch's position in that producer's sequence.
@@ -57,14 +56,12 @@ pub struct ProducerStamp {
 pub struct BatchHeader {
     /// Records in the body, at least 1.
     pub record_count: u32,
-    /// The producer's clock; record timestamps are relative to it. 0 = the append time.
+    /// The producer's clock; record timestamps are relative to it. 0 = the append time. Negative values are reserved.
     pub base_timestamp: TimestampMs,
     /// Present for idempotent and transactional producers.
     pub producer: Option<ProducerStamp>,
     /// Part of the producer's open transaction.
     pub transactional: bool,
-    /// How the body is encoded.
-    pub format: BatchFormat,
     /// How a native body is compressed.
     pub compression: Compression,
     /// The schema all records share.
@@ -91,16 +88,30 @@ impl BatchHeader {
             base_timestamp: 0,
             producer: None,
             transactional: false,
-            format: BatchFormat::Native,
             compression: Compression::None,
             schema_id: None,
             crc32c: 0,
         }
     }
 
+    /// The base timestamp that marks a Kafka batch, whose timestamps are in its body. A gRPC producer cannot use it,
+    /// because negative base timestamps are rejected.
+    const KAFKA_MARKER: TimestampMs = TimestampMs::MIN;
+
+    /// Marks the body as a Kafka batch. Call this before [`BatchHeader::with_checksum`].
+    #[must_use]
+    pub const fn with_kafka_format(self) -> Self {
+        Self { base_timestamp: Self::KAFKA_MARKER, compression: Compression::None, ..self }
+    }
+
+    /// How the body is encoded.
+    pub const fn format(&self) -> BatchFormat {
+        if self.is_kafka() { BatchFormat::Kafka } else { BatchFormat::Native }
+    }
+
     /// Whether the body is a Kafka batch.
     pub const fn is_kafka(&self) -> bool {
-        matches!(self.format, BatchFormat::Kafka)
+        self.base_timestamp == Self::KAFKA_MARKER
     }
 
     /// The CRC32C of this header's fields (except `crc32c`) and the body, as the gRPC API defines it.
@@ -114,8 +125,7 @@ impl BatchHeader {
             fields[12 + place * 8..20 + place * 8].copy_from_slice(&number.to_le_bytes());
         }
         fields[36] = u8::from(self.transactional);
-        // The native format is 0, so it does not affect the checksum that clients compute.
-        fields[37] = self.compression as u8 | ((self.format as u8) << 7);
+        fields[37] = self.compression as u8;
         fields[38..42].copy_from_slice(&self.schema_id.unwrap_or(-1).to_le_bytes());
         crc32c::crc32c_append(crc32c::crc32c(&fields), body)
     }
@@ -152,14 +162,14 @@ impl BatchHeader {
     const TRANSACTIONAL: u8 = 2;
     const HAS_SCHEMA: u8 = 4;
 
-    /// The encoding in a command and on disk: version, flags, compression, format, then count, timestamp, producer
+    /// The encoding in a command and on disk: version, flags, compression, 0, then count, timestamp, producer
     /// id, epoch, sequence, schema id and CRC, little-endian.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let flags = if self.producer.is_some() { Self::HAS_PRODUCER } else { 0 }
             | if self.transactional { Self::TRANSACTIONAL } else { 0 }
             | if self.schema_id.is_some() { Self::HAS_SCHEMA } else { 0 };
         let producer = self.producer.map_or([0; 3], |p| [p.id.0, p.epoch.0, p.base_sequence.0]);
-        out.extend_from_slice(&[Self::VERSION, flags, self.compression as u8, self.format as u8]);
+        out.extend_from_slice(&[Self::VERSION, flags, self.compression as u8, 0]);
         out.extend_from_slice(&self.record_count.to_le_bytes());
         out.extend_from_slice(&self.base_timestamp.to_le_bytes());
         producer.iter().for_each(|number| out.extend_from_slice(&number.to_le_bytes()));
@@ -172,8 +182,8 @@ impl BatchHeader {
         let bytes: &[u8; Self::ENCODED_LEN] = bytes.get(..Self::ENCODED_LEN)?.try_into().ok()?;
         let word = |at: usize| bytes[at..at + 8].try_into().map(u64::from_le_bytes).ok();
         let half = |at: usize| bytes[at..at + 4].try_into().map(u32::from_le_bytes).ok();
-        let [version, flags, compression, format, ..] = *bytes;
-        if version != Self::VERSION || flags > 7 {
+        let [version, flags, compression, zero, ..] = *bytes;
+        if version != Self::VERSION || zero != 0 || flags > 7 {
             return None;
         }
         let producer = ProducerStamp {
@@ -186,7 +196,6 @@ impl BatchHeader {
             base_timestamp: word(8)? as i64,
             producer: (flags & Self::HAS_PRODUCER != 0).then_some(producer),
             transactional: flags & Self::TRANSACTIONAL != 0,
-            format: *[BatchFormat::Native, BatchFormat::Kafka].get(usize::from(format))?,
             compression: Compression::from_number(compression)?,
             schema_id: if flags & Self::HAS_SCHEMA != 0 { Some(half(40)? as i32) } else { None },
             crc32c: half(44)?,
@@ -213,8 +222,8 @@ mod tests {
 
     #[test]
     fn headers_come_back_as_they_were() {
-        let kafka = BatchHeader { format: BatchFormat::Kafka, ..header() };
-        assert_ne!(kafka.checksum(b"body"), header().checksum(b"body"));
+        let kafka = header().with_kafka_format();
+        assert_eq!((kafka.format(), header().format()), (BatchFormat::Kafka, BatchFormat::Native));
         for header in [header(), kafka, BatchHeader { producer: None, schema_id: Some(-5), ..header() }] {
             let header = header.with_checksum(b"body");
             let mut bytes = Vec::new();

@@ -5,7 +5,7 @@ use super::source::ReadRequest;
 use super::{Error, FetchedBatch, Reader};
 use crate::tail::Converted;
 use flotilla_types::record::kafka;
-use flotilla_types::{BatchFormat, BatchHeader, Compression, ShardId};
+use flotilla_types::{BatchFormat, ShardId};
 use std::sync::Arc;
 
 impl Reader {
@@ -16,7 +16,7 @@ impl Reader {
         range: ReadRequest,
         format: BatchFormat,
     ) -> Result<Page, Error> {
-        if page.batches.iter().all(|batch| batch.header.format == format) {
+        if page.batches.iter().all(|batch| batch.header.format() == format) {
             return Ok(page);
         }
         let bytes: usize = page.batches.iter().map(FetchedBatch::weight).sum();
@@ -39,7 +39,7 @@ fn convert_page(
 ) -> Result<Page, Error> {
     let mut bytes = 0;
     for batch in std::mem::take(&mut page.batches) {
-        let pieces: Arc<[FetchedBatch]> = if batch.header.format == format {
+        let pieces: Arc<[FetchedBatch]> = if batch.header.format() == format {
             Arc::from([batch])
         } else {
             convert_cached(cache, range.shard, &batch)?
@@ -64,7 +64,7 @@ fn convert_cached(
     if let Some(pieces) = cache.get(shard, batch) {
         return Ok(pieces);
     }
-    let converted = match batch.header.format {
+    let converted = match batch.header.format() {
         BatchFormat::Native => to_kafka(batch),
         BatchFormat::Kafka => to_native(batch),
     };
@@ -88,6 +88,6 @@ fn to_kafka(batch: &FetchedBatch) -> Result<Arc<[FetchedBatch]>, Box<dyn std::er
     let mut plain = Vec::new();
     let base_timestamp = batch.decode(&mut plain)?;
     let body = kafka::from_native(&plain, base_timestamp, batch.last_offset_delta)?.into_boxed_slice();
-    let header = BatchHeader { format: BatchFormat::Kafka, compression: Compression::None, ..batch.header };
+    let header = batch.header.with_kafka_format();
     Ok(Arc::from([FetchedBatch { header: header.with_checksum(&body), body: body.into(), ..*batch }]))
 }

@@ -84,7 +84,7 @@ pub(super) fn contexts(
     from: Offset,
 ) -> Vec<(Offset, TraceContext, Option<String>)> {
     let mut plain = Vec::new();
-    let body: &[u8] = match (batch.header.format, batch.header.compression) {
+    let body: &[u8] = match (batch.header.format(), batch.header.compression) {
         _ if batch.body.len() > BODY_MAX_BYTES => &[],
         (BatchFormat::Native, Compression::None) => &batch.body,
         // A body that does not decode is rejected on produce.

@@ -58,7 +58,7 @@ fn fill_gap(response: &mut FetchedPartition, from: Offset, now: TimestampMs) {
         last_offset_delta: None,
         term,
         append_time: now,
-        header: BatchHeader { format: BatchFormat::Kafka, ..BatchHeader::new(1) }.with_checksum(&body),
+        header: BatchHeader::new(1).with_kafka_format().with_checksum(&body),
         body: body.into(),
     });
 }

@@ -176,7 +176,10 @@ async fn what_was_read_before_a_trim_is_handed_out() {
     let request = fetch_request(&[(&topic, 0, 0)]);
     let (reader, asked) = (&node.broker.reader, request.partitions[0].clone());
     let mut answer = empty(&asked);
-    let mut reading = reader.begin_reading(&asked, &mut answer).await.expect("it is led here");
+    let mut reading = reader
+        .begin_reading(&asked, &mut answer, flotilla_types::BatchFormat::Native)
+        .await
+        .expect("it is led here");
     let mut read_on = async |one_fits| {
         reader.read_on(&mut reading, &mut answer, &request, &mut None, 1 << 20, one_fits).await.unwrap()
     };

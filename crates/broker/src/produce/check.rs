@@ -12,8 +12,6 @@ use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 /// Keeps the hashes of bodies apart from those of message ids.
 const BATCH_ID_SEED: u64 = 1;
-/// Kafka's value for a missing timestamp.
-const NO_TIMESTAMP: TimestampMs = -1;
 
 /// What the check found out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,7 +77,7 @@ pub(crate) fn before(request: &Request, max_batch_bytes: usize) -> Result<(), Er
     if header.record_count > limits::BATCH_MAX_RECORDS && !header.is_kafka() {
         return Err(Error::Body(record::WalkError::TooManyRecords));
     }
-    if header.base_timestamp < 0 {
+    if header.base_timestamp < 0 && !header.is_kafka() {
         return Err(Error::Header("base_timestamp is negative"));
     }
     match (header.transactional, &request.transactional_id, header.producer) {
@@ -144,7 +142,7 @@ fn check_kafka(header: BatchHeader, body: &[u8], validator: Option<Validator>) -
         creation: found.creation,
         malformed: found.malformed,
         correlation_id: summary.correlation_id,
-        max_timestamp: summary.max_timestamp.unwrap_or(NO_TIMESTAMP),
+        max_timestamp: summary.max_timestamp.unwrap_or(kafka::NO_TIMESTAMP),
         invalid,
     })
 }

@@ -22,7 +22,7 @@ impl MaxTimestamp {
         previous_append_time: Option<TimestampMs>,
         changes: &mut ChangeSet,
     ) -> Option<TimestampMs> {
-        let is_relative = !append.batch.is_kafka() && append.batch.base_timestamp == 0;
+        let is_relative = append.batch.base_timestamp == 0;
         let of_batch = match append.max_timestamp {
             Some(delta) if is_relative => now.saturating_add(delta),
             Some(timestamp) => timestamp,

@@ -104,7 +104,6 @@ fn parts(wire: v1::RecordBatch) -> Result<(HeaderAndChecksum, Bytes), Invalid> {
         transactional: wire.transactional,
         compression,
         schema_id: wire.schema_id,
-        format: flotilla_types::BatchFormat::Native,
         crc32c: wire.crc32c.unwrap_or(0),
     };
     let body = match (wire.body, compression) {
@@ -160,7 +159,6 @@ mod tests {
             transactional: true,
             compression,
             schema_id: Some(4),
-            format: flotilla_types::BatchFormat::Native,
             crc32c: 0,
         };
         Batch { header: header.with_checksum(&body), body }

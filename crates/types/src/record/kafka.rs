@@ -18,7 +18,7 @@ pub use error::Error;
 pub use header::NO_TIMESTAMP;
 
 use super::Visit;
-use crate::batch::{Batch, BatchFormat, BatchHeader};
+use crate::batch::{Batch, BatchHeader};
 use crate::time::TimestampMs;
 use crate::trace::{CORRELATION_ID, Carried, TRACEPARENT, correlation_text};
 use bytes::Bytes;
@@ -50,10 +50,9 @@ pub fn parse(records: &Bytes) -> Result<Batch, Error> {
     }
     header.validate()?;
     let header = BatchHeader {
-        format: BatchFormat::Kafka,
         producer: header.producer(),
         transactional: header.is_transactional(),
-        ..BatchHeader::new(header.record_count as u32)
+        ..BatchHeader::new(header.record_count as u32).with_kafka_format()
     };
     Ok(Batch { header, body: records.slice(PREFIX_LEN..) })
 }

@@ -65,6 +65,14 @@ async fn leader(cluster: &Cluster) -> NodeId {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_grpc_api_cannot_append_a_kafka_batch() {
+    let node = start().await;
+    let request = Request::new(orders(), PartitionId(0), kafka::parse(&sequenced(0)).unwrap());
+    let result = node.produce(Request { has_checksum: false, ..request }).await;
+    assert_eq!(result.unwrap_err(), Error::Header("base_timestamp is negative"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn pipelined_batches_and_their_retries_get_the_same_offsets() {
     let node = start().await;
     for _connection in 0..2 {

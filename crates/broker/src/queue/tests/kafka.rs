@@ -93,7 +93,7 @@ async fn read_values(reader: Reader, node: &Node, spans: &Recorded) -> Vec<u8> {
                 broker.fetch(&context(), fetch::Request { sparse, filter, ..request }).await.unwrap();
             let mut values = Vec::new();
             for fetch::FetchedBatch { header, body, .. } in &fetched.partitions[0].batches {
-                assert!(header.format == BatchFormat::Native && header.verify(body));
+                assert!(header.format() == BatchFormat::Native && header.verify(body));
                 values.extend(record::places(body).unwrap().into_iter().flat_map(|at| value(&body[at])));
             }
             values

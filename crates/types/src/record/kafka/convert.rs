@@ -7,7 +7,7 @@ use super::build::Builder;
 use super::error::Error;
 use super::header::Header;
 use super::records::{RecordHeader, Records};
-use crate::batch::{Batch, BatchFormat, BatchHeader, ProducerStamp};
+use crate::batch::{Batch, BatchHeader, ProducerStamp};
 use crate::id::Sequence;
 use crate::limits;
 use crate::offset::Offset;
@@ -38,8 +38,7 @@ pub fn to_native(header: &BatchHeader, body: &[u8], append_time: TimestampMs) ->
     let mut batches = Vec::with_capacity(pieces.len());
     let mut producer = header.producer;
     for (record_count, piece) in pieces {
-        let header =
-            BatchHeader { format: BatchFormat::Native, record_count, base_timestamp, producer, ..*header };
+        let header = BatchHeader { record_count, base_timestamp, producer, ..*header };
         batches.push(Batch { header: header.with_checksum(&piece), body: piece.into_boxed_slice().into() });
         producer = producer.map(|stamp| ProducerStamp {
             base_sequence: Sequence(stamp.base_sequence.get() + u64::from(record_count)),
