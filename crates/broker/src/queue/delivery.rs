@@ -23,8 +23,10 @@ const RECLAIM_BATCH_MAX: usize = 1_000;
 pub(super) struct AcquireRequest {
     pub holder: Holder,
     pub records: usize,
-    /// The size limit of the response. The first record is delivered even if it is larger.
+    /// The size limit of the response.
     pub bytes: usize,
+    /// Whether the first record is delivered even if it exceeds `bytes`.
+    pub allow_oversized: bool,
     /// The worker holds no other record.
     pub is_idle: bool,
     /// The number of the worker's stream, which repeats the request automatically. `None` for a single pull.
@@ -96,7 +98,7 @@ impl QueueManager {
             queue.reach(*last).await?;
         }
         let (deliveries, sampled) =
-            self.deliveries(queue, &mut cache, (&picked.records, expires), request.bytes).await?;
+            self.deliveries(queue, &mut cache, (&picked.records, expires), request).await?;
         if deliveries.is_empty() {
             self.check_led(queue)?;
         } else {
@@ -150,13 +152,13 @@ impl QueueManager {
         (Acquire { holder, records, is_idle, is_stream: stream.is_some(), lease_until, options }, expires)
     }
 
-    /// Loads as many of the assigned records as fit in `max_bytes`, and lists the sampled ones.
+    /// Loads as many of the assigned records as fit in the response, and lists the sampled ones.
     async fn deliveries(
         &self,
         queue: &Arc<QueuePartition>,
         cache: &mut BatchCache,
         (records, lease_expires): (&[Assignment], TimestampMs),
-        max_bytes: usize,
+        request: &AcquireRequest,
     ) -> Result<(Vec<Delivery>, Vec<Sampled>), Error> {
         let mut deliveries = Vec::with_capacity(records.len());
         let mut sampled = Vec::new();
@@ -172,7 +174,7 @@ impl QueueManager {
                 queue.table.lock().settled(offset, now);
                 continue;
             };
-            if !deliveries.is_empty() && bytes + record.len() > max_bytes {
+            if bytes + record.len() > request.bytes && !(request.allow_oversized && deliveries.is_empty()) {
                 break;
             }
             bytes += record.len();

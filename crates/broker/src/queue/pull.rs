@@ -28,7 +28,7 @@ use std::time::Duration;
 pub(super) const RECORDS_MAX: usize = 1_000;
 /// The most bytes that a delivery adds to its record in a response: the topic name, the delivery id and numbers.
 const DELIVERY_OVERHEAD: usize = limits::NAME_MAX_LEN + 160;
-/// The size of the largest serialized record, with the tags and lengths of its fields and headers.
+/// The size of the largest record from a gRPC producer, with the tags and lengths of its fields and headers.
 const RECORD_ENCODED_MAX: usize = limits::RECORD_MAX_BYTES + 12 * limits::RECORD_MAX_HEADERS + 64;
 /// Workers that may wait on a node at once.
 const WAITING_MAX: i64 = 16_384;
@@ -207,8 +207,8 @@ impl QueueManager {
         let mut served = Vec::new();
         for shard in shards {
             let size: usize = taken.iter().map(|delivery| delivery.record.len()).sum();
-            // A partition delivers its first record whatever its size, so it is queried only if any record fits. No record
-            // is leased and then withheld, and the next request starts at another partition.
+            // Another partition is queried only if its first record is likely to fit. A larger one from a Kafka producer is
+            // left for a later request.
             if taken.len() >= records || (!taken.is_empty() && size + RECORD_ENCODED_MAX > bytes) {
                 break;
             }
@@ -221,7 +221,16 @@ impl QueueManager {
             };
             let (records, bytes, is_idle) = (records - taken.len(), bytes - size, taken.is_empty());
             let options = StreamOptions { side, ..StreamOptions::default() };
-            let request = AcquireRequest { holder, records, bytes, is_idle, stream: None, lease, options };
+            let request = AcquireRequest {
+                holder,
+                records,
+                bytes,
+                allow_oversized: taken.is_empty(),
+                is_idle,
+                stream: None,
+                lease,
+                options,
+            };
             match self.deliver(&queue, &request).await {
                 Ok(deliveries) => {
                     served.push(Arc::clone(&queue));

@@ -286,6 +286,7 @@ impl Receiver {
             holder: self.holder,
             records: room.records.min(RECORDS_MAX),
             bytes: room.bytes.min(record_budget(room.records)),
+            allow_oversized: true,
             is_idle: held == 0,
             stream: Some(self.number),
             lease: None,

@@ -29,12 +29,27 @@ async fn start() -> Node {
 
 /// Appends a Kafka batch to `orders`.
 pub(crate) async fn produce_kafka(node: &Node, body: &[u8]) {
+    produce_kafka_to(node, PartitionId(0), body).await;
+}
+
+pub(crate) async fn produce_kafka_to(node: &Node, partition: PartitionId, body: &[u8]) {
     while !node.broker.core.has_level(FeatureLevel::KAFKA) {
         sleep(Duration::from_millis(10)).await;
     }
-    let request =
-        produce::Request::new(topic(), PartitionId(0), kafka::parse(&testing::framed(body)).unwrap());
-    node.produce(produce::Request { has_checksum: false, ..request }).await.unwrap();
+    let records = testing::framed(body);
+    let permit = node.broker.admit_frame(records.len()).await.split(records.len());
+    let request = produce::KafkaRequest {
+        topic: topic(),
+        partition,
+        records,
+        timeout: Duration::ZERO,
+        client_id: None,
+    };
+    node.broker
+        .produce_kafka(&context(), &produce::KafkaSession::default(), request, permit)
+        .await
+        .await
+        .unwrap();
 }
 
 /// Makes later reads use the store.

@@ -3,14 +3,14 @@
 use super::dead_letters::{finish, reject_all, selection};
 use super::spans::{CONTEXT, Recorded, traced_node};
 use super::*;
-use crate::fetch::kafka::tests::{flush, produce_kafka};
+use crate::fetch::kafka::tests::{flush, produce_kafka, produce_kafka_to};
 use crate::testing::fetch_request;
 use crate::{browse, fetch};
 use flotilla_filter::Filter;
-use flotilla_types::BatchFormat;
 use flotilla_types::position::Point;
 use flotilla_types::record::kafka::{Builder, Codec, testing};
 use flotilla_types::trace::{CONVERSATION_ID, CORRELATION_ID, TRACEPARENT, Value};
+use flotilla_types::{BatchFormat, limits};
 
 const FILTER: &str = r#"key == "b""#;
 
@@ -79,6 +79,43 @@ async fn every_reader_returns_the_records_of_a_kafka_batch() {
                 expected.as_bytes(),
                 "{reader:?}, encoding {encoding}"
             );
+        }
+    }
+}
+
+/// A batch of one record whose value has `bytes` bytes. It compresses to less than the default batch size limit.
+fn large(bytes: usize) -> Vec<u8> {
+    let mut builder = Builder::new(1000);
+    builder.push(0, 0, None, Some(&vec![b'x'; bytes]), &[]);
+    testing::compressed(&builder.finish(), Codec::Snappy)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_largest_record_is_dead_lettered_and_replayed() {
+    const BYTES: usize = limits::KAFKA_RECORD_MAX_BYTES - 32;
+    for to in [ReplayTo::Group, ReplayTo::Topic] {
+        let node = Node::start(config()).await;
+        node.topic("orders", 1, TopicSettings::default()).await;
+        produce_kafka(&node, &large(BYTES)).await;
+        reject_all(&node).await;
+        assert_eq!(value(&until_letters(&node.broker, 1).await[0].record).len(), BYTES);
+        let run = node.broker.replay_dead_letters(&context(), selection("", &[]), to, None, false).await;
+        assert_eq!(finish(run).await, (1, 1, 0), "{to:?}");
+        assert_eq!(value(&take(&node.broker, 10).await[0].record).len(), BYTES, "{to:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_that_fills_a_response_is_returned_alone() {
+    let node = Node::start(config()).await;
+    node.topic("orders", 2, TopicSettings::default()).await;
+    // Pulls start at a random partition.
+    for _ in 0..8 {
+        produce_kafka_to(&node, PartitionId(0), &large(1)).await;
+        produce_kafka_to(&node, PartitionId(1), &large(limits::RESPONSE_MAX_BYTES)).await;
+        for _ in 0..2 {
+            let deliveries = take(&node.broker, 10).await;
+            assert_eq!((deliveries.len(), deliveries[0].delivery_count), (1, 1));
         }
     }
 }
