@@ -14,7 +14,7 @@ use crate::queue::partition::read_queue;
 use crate::queue::routing::PartitionLeader;
 use crate::routes::RouteError;
 use flotilla_machine::queue::{Cause, Policy};
-use flotilla_types::{GroupId, Offset, ShardId, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Offset, ShardId, TimestampMs, TopicName, limits};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -227,6 +227,9 @@ impl QueueManager {
                     };
                     if let Some(letter) = letter.filter(is_wanted) {
                         bytes += letter.record.len();
+                        if bytes > limits::RESPONSE_MAX_BYTES && !page.letters.is_empty() {
+                            return Ok(LetterPage { next: Some(offset), ..page });
+                        }
                         page.letters.push(letter);
                     }
                 }

@@ -120,6 +120,17 @@ async fn a_record_that_fills_a_response_is_returned_alone() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_dead_letter_that_fills_a_response_starts_a_new_page() {
+    let node = node_with(&["small"]).await;
+    reject_all(&node).await;
+    produce_kafka(&node, &large(limits::RESPONSE_MAX_BYTES)).await;
+    reject_all(&node).await;
+    let stored = async || letters(&node.broker, "").await.ok().filter(|page| page.total == 2);
+    let page = until("two dead letters", stored).await;
+    assert_eq!((page.letters.len(), page.next), (1, Some(Offset(1))));
+}
+
 async fn read_values(reader: Reader, node: &Node, spans: &Recorded) -> Vec<u8> {
     let broker = &node.broker;
     let request = fetch_request(&[(&topic(), 0, 0)]);
