@@ -92,6 +92,11 @@ fn filters() {
 }
 
 #[test]
+fn kafka_batches() {
+    over_corpus("kafka_batches");
+}
+
+#[test]
 fn kafka_requests() {
     over_corpus("kafka_requests");
 }
