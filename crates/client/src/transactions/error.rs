@@ -63,10 +63,12 @@ impl TransactionError {
 
 /// Whether nothing this producer can do would help.
 pub(crate) fn is_end(error: &Error) -> bool {
-    matches!(
-        error.reason(),
-        Some(Reason::ProducerFenced | Reason::UnsupportedVersion | Reason::Unauthenticated)
-    )
+    match error.reason() {
+        Some(Reason::ProducerFenced | Reason::Unauthenticated) => true,
+        // A new cluster reports a retriable `UNSUPPORTED_VERSION` until it has set its feature level.
+        Some(Reason::UnsupportedVersion) => error.action() != Action::Retry,
+        _ => false,
+    }
 }
 
 /// Whether this refusal of a commit proves that no earlier attempt has committed the transaction.
@@ -84,10 +86,8 @@ pub(super) fn rules_out_commit(error: &Error) -> bool {
 
 /// Whether the same call, repeated, may succeed.
 pub(crate) fn may_repeat(error: &Error) -> bool {
-    // A new cluster reports a retriable `UNSUPPORTED_VERSION` until it has set its feature level.
-    let is_transient = !is_end(error) || error.reason() == Some(Reason::UnsupportedVersion);
     error.is_outcome_unknown()
-        || (matches!(error.action(), Action::Retry | Action::RefreshMetadata) && is_transient)
+        || (matches!(error.action(), Action::Retry | Action::RefreshMetadata) && !is_end(error))
 }
 
 #[cfg(test)]
@@ -123,6 +123,8 @@ mod tests {
     fn a_missing_feature_level_is_retried_only_in_a_new_cluster() {
         let pending = Failure::new(Reason::UnsupportedVersion, "no level yet").action(Action::Retry);
         assert!(may_repeat(&Error::from_wire(to_wire(&pending))));
+        assert!(!is_end(&Error::from_wire(to_wire(&pending))));
+        assert!(is_end(&told(Reason::UnsupportedVersion)));
         assert!(!may_repeat(&told(Reason::UnsupportedVersion)));
     }
 
