@@ -7,10 +7,13 @@ use flotilla_client::{Admin, Class, Error, ProducerOptions};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::plural::{counted, counted_as};
 use flotilla_types::{NodeId, Reason, duration, limits};
+use futures::StreamExt;
 use std::time::Duration;
 
 /// Longest time that the requests for warnings may delay a command.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The number of requests that one check has in flight.
+const REQUESTS_MAX: usize = 32;
 
 pub(crate) fn warn(message: &str) {
     eprintln!("warning: {message}");
@@ -92,15 +95,8 @@ pub(crate) async fn of_topic(admin: &Admin, topic: &Topic, dry_run: bool) {
         return;
     }
     briefly("conflicts with queue groups", async {
-        // Any group may use it for dead letters.
-        for group in admin.queue_groups().await? {
-            let warnings = match admin.queue_warnings(&group.group_id).await {
-                Err(error) if is_transient(&error) => return Err(error),
-                result => result.unwrap_or_default(),
-            };
-            for warning in warnings.iter().filter(|warning| warning.topic == topic.topic) {
-                warn(&warning.message);
-            }
+        for warning in admin.topic_queue_warnings(&topic.topic).await? {
+            warn(&warning.message);
         }
         Ok(())
     })
@@ -139,9 +135,14 @@ fn without_queue_group(topic: &str, delay: Option<Duration>, retention: Option<D
 pub(crate) async fn of_trim(admin: &Admin, topic: &str) {
     briefly("unsettled records", async {
         let mut failed = None;
-        let groups = admin.queue_groups().await?;
-        for group in groups.iter().filter(|group| group.topics.iter().any(|name| name == topic)) {
-            let stats = admin.queue_stats(&group.group_id, Some(topic)).await?;
+        let mut groups = admin.queue_groups().await?;
+        groups.retain(|group| group.topics.iter().any(|name| name == topic));
+        let requests = groups
+            .into_iter()
+            .map(|group| async move { (admin.queue_stats(&group.group_id, Some(topic)).await, group) });
+        let mut responses = futures::stream::iter(requests).buffered(REQUESTS_MAX);
+        while let Some((stats, group)) = responses.next().await {
+            let stats = stats?;
             let unsettled: u64 = stats.iter().filter_map(|one| Some(one.depth.as_ref().ok()?.total())).sum();
             if unsettled > 0 {
                 let (group, unsettled) = (&group.group_id, counted(unsettled, "unsettled record"));

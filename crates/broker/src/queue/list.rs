@@ -4,6 +4,8 @@ use super::depth::Depth;
 use super::error::Error;
 use super::names::LETTERS_GROUP;
 use super::partition::read_queue;
+use super::policy::PolicyDto;
+use super::warnings::{Warning, warnings};
 use super::{QueueManager, stats};
 use crate::context::Context;
 use crate::core::of_queues;
@@ -11,14 +13,15 @@ use crate::forward::{Component, Wire, declare_request};
 use crate::groups::status::GroupStatus;
 use crate::groups::{Filter, GroupState, ListGroups};
 use flotilla_machine::partitions::Partition;
+use flotilla_machine::queue::Policy;
 use flotilla_raft::Shard;
-use flotilla_types::{GroupId, ShardId, TimestampMs, TopicName};
+use flotilla_types::{GroupId, Operation, Resource, ShardId, TimestampMs, TopicName};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A queue group in a list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ListedQueue {
     /// Its name.
     pub group: GroupId,
@@ -32,9 +35,19 @@ pub struct ListedQueue {
     /// The end of its pause, if it is paused in any partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_until: Option<TimestampMs>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) policy: Option<PolicyDto>,
+    /// The conflicts between its policy and the topics that the caller may describe.
+    #[serde(skip)]
+    pub warnings: Vec<Warning>,
 }
 
 impl ListedQueue {
+    /// The policy in one of its partitions. Older nodes do not report it, and `warnings` is then empty.
+    pub fn policy(&self) -> Option<Policy> {
+        self.policy.clone().map(Policy::from)
+    }
+
     /// The state that a consumer group would have.
     pub const fn state(&self) -> GroupState {
         if self.is_used { GroupState::Stable } else { GroupState::Empty }
@@ -42,7 +55,7 @@ impl ListedQueue {
 }
 
 /// A page of queue groups.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct QueuePage {
     /// By name.
     pub groups: Vec<ListedQueue>,
@@ -105,6 +118,12 @@ impl QueueManager {
                 group.lag = self.lag_of(context, &group).await?;
             }
             if filter.takes_lag(group.lag) {
+                if let Some(policy) = group.policy() {
+                    group.warnings = warnings(&routes, &group.group, &policy, &group.topics);
+                    group.warnings.retain(|warning| {
+                        self.may(context, Operation::Describe, &Resource::topic(warning.topic.as_str()))
+                    });
+                }
                 page.groups.push(group);
             }
         }
@@ -145,7 +164,15 @@ impl QueueManager {
         let (place, shard) = self.confirmed_place(id).await?;
         let listed = |group| {
             let topics = BTreeSet::from([place.topic.clone()]);
-            ListedQueue { group, topics, is_used: false, lag: None, paused_until: None }
+            ListedQueue {
+                group,
+                topics,
+                is_used: false,
+                lag: None,
+                paused_until: None,
+                policy: None,
+                warnings: Vec::new(),
+            }
         };
         Ok(visible_groups(&shard).into_iter().map(listed).collect())
     }
@@ -178,9 +205,13 @@ impl QueueManager {
         let (used, now) = (self.local.used(), self.clock.wall());
         let pauses = led.values().flat_map(|shard| of_queues(shard, |queue| queue.paused_until(now)));
         let pauses: BTreeMap<GroupId, TimestampMs> = pauses.collect();
+        let policies =
+            led.values().flat_map(|shard| of_queues(shard, |queue| Some(PolicyDto::from(queue.policy()))));
+        let mut policies: BTreeMap<GroupId, PolicyDto> = policies.collect();
         let listed = |(group, topics): (GroupId, BTreeSet<TopicName>)| {
             let (is_used, paused_until) = (used.contains(&group), pauses.get(&group).copied());
-            ListedQueue { group, topics, is_used, lag: None, paused_until }
+            let policy = policies.remove(&group);
+            ListedQueue { group, topics, is_used, lag: None, paused_until, policy, warnings: Vec::new() }
         };
         found.into_iter().map(listed).collect()
     }

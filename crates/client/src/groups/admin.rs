@@ -54,6 +54,10 @@ impl Admin {
     }
 
     async fn list_groups(&self, filter: &str, group_types: &[i32]) -> Result<Vec<Group>> {
+        Ok(self.list_wire_groups(filter, group_types).await?.into_iter().map(Group::from_wire).collect())
+    }
+
+    pub(crate) async fn list_wire_groups(&self, filter: &str, group_types: &[i32]) -> Result<Vec<v1::Group>> {
         let mut found = Vec::new();
         let mut page_token = String::new();
         loop {
@@ -68,7 +72,7 @@ impl Admin {
                 async move { groups(channel).list_groups(request).await }
             });
             let page = answer.await?;
-            found.extend(page.groups.into_iter().map(Group::from_wire));
+            found.extend(page.groups);
             page_token = page.next_page_token;
             if page_token.is_empty() {
                 return Ok(found);

@@ -4,6 +4,7 @@ use super::*;
 use crate::Config;
 use crate::admin::{Trim, UpdateTopic};
 use crate::core::{DropCause, ForcedTrim};
+use crate::groups::ListGroups;
 use crate::health::Status;
 use crate::metrics::{CauseLabel, GroupPartitionLabels};
 use crate::produce;
@@ -407,6 +408,8 @@ async fn settings_that_contradict_each_other_are_reported_with_the_group() {
         let node = node_keeping(source, policy).await;
         node.topic("dead", partitions, letters).await;
         let warnings = node.broker.get_queue_group(&context(), &group()).await.unwrap().unwrap().warnings;
+        let listed = node.broker.list_queue_groups(&context(), ListGroups::default()).await.unwrap();
+        assert_eq!(listed.groups[0].warnings, warnings);
         assert_eq!(warnings.len(), usize::from(expected.is_some()), "{warnings:?}");
         assert!(expected.is_none_or(|text| warnings[0].message.contains(text)), "{warnings:?}");
     }

@@ -154,6 +154,23 @@ impl Admin {
         Ok(warnings.map(|wire| QueueWarning { topic: wire.topic, message: wire.message }).collect())
     }
 
+    /// Returns the warnings about a topic from all queue groups that read it or use it for dead letters.
+    pub async fn topic_queue_warnings(&self, topic: &str) -> Result<Vec<QueueWarning>> {
+        let mut found = Vec::new();
+        for mut group in self.list_wire_groups("", &[v1::GroupType::Queue as i32]).await? {
+            // An older node lists a group without its policy and warnings.
+            if group.queue_policy.is_none() {
+                group = match self.get_queue_group(&group.group_id).await {
+                    Err(error) if error.reason() == Some(Reason::NotFound) => continue,
+                    result => result?,
+                };
+            }
+            let warnings = group.warnings.into_iter().filter(|wire| wire.topic == topic);
+            found.extend(warnings.map(|wire| QueueWarning { topic: wire.topic, message: wire.message }));
+        }
+        Ok(found)
+    }
+
     async fn get_queue_group(&self, group: &str) -> Result<v1::Group> {
         let request = v1::GetGroupRequest { group_id: group.to_owned() };
         let answer = anywhere(self.inner(), Repeat::Freely, |channel| {

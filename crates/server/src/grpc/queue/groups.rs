@@ -79,6 +79,12 @@ pub(in crate::grpc) fn listed_to_wire(group: ListedQueue) -> v1::Group {
         lag: group.lag.map(|lag| lag as i64),
         paused_until: group.paused_until.map(timestamp_to_wire),
         topics: group.topics.iter().map(ToString::to_string).collect(),
+        queue_policy: group.policy().as_ref().map(policy_to_wire),
+        warnings: group
+            .warnings
+            .iter()
+            .map(|of| v1::group::Warning { topic: of.topic.to_string(), message: of.message.clone() })
+            .collect(),
         ..v1::Group::default()
     }
 }
@@ -86,15 +92,9 @@ pub(in crate::grpc) fn listed_to_wire(group: ListedQueue) -> v1::Group {
 pub(in crate::grpc) fn group_to_wire(group: QueueGroup) -> v1::Group {
     v1::Group {
         positions: group.partitions.iter().map(position_to_wire).collect(),
-        queue_policy: Some(policy_to_wire(&group.policy)),
         filter: group.settings.filter.as_ref().map(filter_to_wire),
         max_rate: group.settings.max_rate.map(rate_to_wire),
         canary_percent: group.settings.canary.map(Share::percent),
-        warnings: group
-            .warnings
-            .iter()
-            .map(|of| v1::group::Warning { topic: of.topic.to_string(), message: of.message.clone() })
-            .collect(),
         ..listed_to_wire(ListedQueue::from(&group))
     }
 }

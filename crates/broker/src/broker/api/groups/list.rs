@@ -71,6 +71,8 @@ impl From<&QueueGroup> for ListedQueue {
             is_used: summaries().flatten().any(|summary| summary.depth.acquired > 0),
             lag: summaries().map(|summary| Some(summary?.depth.total())).sum(),
             paused_until: queue.paused_until(),
+            policy: Some((&queue.policy).into()),
+            warnings: queue.warnings.clone(),
         }
     }
 }
@@ -106,6 +108,8 @@ mod tests {
                     is_used: false,
                     lag: None,
                     paused_until: None,
+                    policy: None,
+                    warnings: Vec::new(),
                 }),
             }
         };
