@@ -3,7 +3,7 @@
 mod settings;
 
 use crate::args::{OutputArgument, pair, partition_count, replication_factor};
-use crate::confirm::{confirm, outdated};
+use crate::confirm::{confirm, confirm_unchanged, outdated};
 use crate::exit::{Failed, is_not_found};
 use crate::move_progress;
 use crate::output::{Column, Printer, Shape};
@@ -232,8 +232,11 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Create(arguments) => create(session, arguments).await,
         Command::Update(arguments) => update(session, arguments).await,
         Command::Delete { topic, yes, if_exists } => {
-            confirm(&format!("delete topic {topic} and all of its records"), yes)?;
-            match session.client().await?.admin().delete_topic(&topic).await {
+            let admin = session.client().await?.admin();
+            let action = format!("delete topic {topic} and all of its records");
+            let id = || async { admin.topic(&topic).await.map(|found| found.topic_id) };
+            confirm_unchanged(&action, yes, &format!("a new topic {topic} was created"), id).await?;
+            match admin.delete_topic(&topic).await {
                 Err(error) if if_exists && is_not_found(&error) => Ok(()),
                 ended => Ok(ended?),
             }

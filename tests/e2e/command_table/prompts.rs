@@ -1,13 +1,17 @@
 //! Commands whose data changes while they wait for confirmation.
 
 use super::shell::Fixture;
-use futures::future::join_all;
+use futures::StreamExt;
 
 /// Creates the topic `$ID` with one record and its dead letter. `reject N` adds a record and dead letter N.
-/// `$DIR/token` may purge dead letters, but not list them.
+/// `$DIR/token` may purge dead letters, but not list them. `begin` leaves a transaction open and prints its id.
 const SETUP: &str = "reject() {
     echo a | flotilla produce $ID; flotilla queue receive $ID -g $ID -n 1 --reject no
     until flotilla dead-letter show $ID $1 -g $ID; do sleep 0.05; done
+}
+begin() {
+    while echo a; do sleep 0.1; done | \"$CLI\" produce $ID --transactional-id $ID --transaction-timeout 15m >&2 &
+    until flotilla txn describe $ID | grep ONGOING >&2; do sleep 0.05; done; kill -9 $!; echo $ID
 }
 flotilla access grant $ID delete group:$ID; flotilla access grant $ID read topic:$ID; flotilla token create $ID >$DIR/token
 flotilla topic create $ID -p 1; reject 0
@@ -15,7 +19,7 @@ until flotilla dead-letter list $ID -g $ID --age '>1ms' | grep REJECTED; do slee
 const ONLY_NEW: &str = "flotilla dead-letter show $ID 1 -g $ID; ! flotilla dead-letter show $ID 0 -g $ID";
 
 /// The command, a change during its prompt, a part of its output, and a condition that holds afterwards.
-const CASES: [[&str; 4]; 8] = [
+const CASES: &[[&str; 4]] = &[
     ["dead-letter purge $ID -g $ID", "reject 1", "delete 1 dead letter", ONLY_NEW],
     ["dead-letter purge $ID -g $ID --age '>1ms'", "reject 1", "delete 1 dead letter", ONLY_NEW],
     ["dead-letter purge $ID -g $ID 0 1", "reject 1", "only 1 of the 2", ONLY_NEW],
@@ -49,20 +53,94 @@ const CASES: [[&str; 4]; 8] = [
         "deleted and recreated",
         "test $(flotilla consume $ID --until-end) = b",
     ],
+    ["topic delete $ID", "echo b | flotilla produce $ID", "delete topic", "! flotilla topic describe $ID"],
+    ["topic delete $ID", RECREATE, "a new topic", "flotilla topic describe $ID"],
+    [
+        "topic delete $ID.new --if-exists",
+        "flotilla topic create $ID.new",
+        "a new topic",
+        "flotilla topic describe $ID.new",
+    ],
+    [
+        "schema delete $(register int)",
+        "register long",
+        "changed during",
+        "flotilla schema delete $ID@2 --yes",
+    ],
+    [
+        "schema delete $(register int)@1",
+        "register long",
+        "version 1",
+        "flotilla schema delete $ID@1 --permanent --yes",
+    ],
+    ["group seek $(commit 0) --to end", "echo b | flotilla produce $ID", "skipping 1 record", "is_at 1"],
+    [
+        "group seek $(commit 0) --to end",
+        "echo b | flotilla produce $ID; commit 2",
+        "skipping 1 record",
+        "is_at 2",
+    ],
+    ["group seek $(commit 0) --to +5", "echo b | flotilla produce $ID", "skipping 1 record", "is_at 1"],
+    ["group seek $(commit 0) --to 5", "echo b | flotilla produce $ID", "skipping 1 record", "is_at 1"],
+    ["group seek $(commit 1) --to start", "true", "rewinding 1", "is_at 0"],
+    [
+        "group seek $ID.c --to group:$(commit 1 other)",
+        "commit 0 other",
+        "not counting 1 partition",
+        "is_at 1",
+    ],
+    ["group seek $(commit 1) --topic $ID --to start", RECREATE, "deleted or recreated", "! is_at 0"],
+    [
+        "group seek $ID --to end",
+        "echo b | flotilla produce $ID",
+        "records to skip changed",
+        "flotilla queue receive $ID -g $ID -n 1 --ack",
+    ],
+    ["group delete $(commit 0)", "true", "delete group", "! flotilla group describe $ID.c"],
+    ["group delete $(commit 0)", "flotilla group delete $ID.c --yes; commit 1", "changed during", "is_at 1"],
+    ["group delete-offsets $(commit 0) --topic $ID", "commit 1", "offsets changed", "is_at 1"],
+    [
+        "token revoke $(cat $DIR/token)",
+        "flotilla token create $ID >$DIR/new",
+        "revoke token",
+        "flotilla topic list --token-file $DIR/new; ! flotilla topic list --token-file $DIR/token",
+    ],
+    ["txn abort $(begin)", "true", "_ABORT", "flotilla txn describe $ID | grep _ABORT"],
 ];
+
+const RECREATE: &str = "flotilla topic delete $ID --yes; flotilla topic create $ID -p 1";
+/// `register TYPE` adds a schema version, and `commit OFFSET [SUFFIX]` moves a consumer group. Both print the name.
+const FUNCTIONS: &str = "register() { flotilla schema register $ID $1.avsc >&2; echo $ID; }
+commit() { flotilla group seek $ID.c$2 --topic $ID --to $1 --yes >&2; echo $ID.c$2; }
+is_at() { flotilla group seek $ID.c --to +0 --dry-run -o csv | grep ^$ID,0,$1,; }";
+/// These commands do not reach their prompt on a single node with a correct clock.
+const UNREACHABLE: [&str; 2] = ["cluster reset-time", "node remove"];
+
+#[test]
+fn every_prompt_has_a_case() {
+    let sections = include_str!("../../../docs/reference/cli.md").split("\n##");
+    let prompting = sections.filter(|section| section.contains("| `--yes` |"));
+    let headings = prompting.map(|section| section.lines().next().unwrap());
+    let commands = headings.map(|heading| heading.split_once("flotilla ").unwrap().1.trim_end_matches('`'));
+    let missing: Vec<_> = commands
+        .filter(|command| !CASES.iter().any(|[args, ..]| args.starts_with(&format!("{command} "))))
+        .collect();
+    assert_eq!(missing, UNREACHABLE);
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_does_only_what_was_confirmed() {
     let fixture = &Fixture::start().await;
-    join_all(CASES.map(|[args, change, output, condition]| async move {
+    let checks = CASES.iter().map(|&[args, change, output, condition]| async move {
         let script = format!(
             "{SETUP}
+            {FUNCTIONS}
             respond() {{ until grep -qs Continue $DIR/terminal; do sleep 0.05; done; ({change}) >&2; echo y; }}
             respond | script -qc \"'$CLI' {args}\" /dev/null | tee $DIR/terminal
             grep '{output}' $DIR/terminal
             {condition}"
         );
         fixture.flotilla("").script(&script).await;
-    }))
-    .await;
+    });
+    futures::stream::iter(checks).buffer_unordered(super::CONCURRENCY).collect::<()>().await;
 }

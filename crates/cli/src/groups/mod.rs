@@ -3,10 +3,11 @@
 pub(crate) mod lag;
 mod offsets_file;
 pub(crate) mod seek;
+mod seek_prompt;
 mod update;
 
 use crate::args::{OutputArgument, partition_number};
-use crate::confirm::confirm;
+use crate::confirm::confirm_unchanged;
 use crate::existence::require_topics;
 use crate::exit::{Failed, is_not_found};
 use crate::filter::{self, CountCondition};
@@ -210,8 +211,18 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Seek(arguments) => seek::run(session, &arguments).await,
         Command::Update(arguments) => update::run(session, &arguments).await,
         Command::Delete { group, force, yes, if_exists } => {
-            confirm(&format!("delete group {group} and all of its committed offsets or queue state"), yes)?;
-            match session.client().await?.admin().delete_group(&group, force).await {
+            let admin = session.client().await?.admin();
+            let action = format!("delete group {group} and all of its committed offsets or queue state");
+            // A group has no unique ID. With `--force` it may be active, so its offsets are expected to change.
+            let state = || async {
+                let Group { group_type, positions, .. } = admin.group(&group).await?;
+                let offsets = positions
+                    .into_iter()
+                    .map(|p| (p.topic, p.partition, p.committed_offset.filter(|_| !force)));
+                Ok((group_type, offsets.collect::<Vec<_>>()))
+            };
+            confirm_unchanged(&action, yes, &format!("group {group} changed"), state).await?;
+            match admin.delete_group(&group, force).await {
                 Err(error) if if_exists && is_not_found(&error) => Ok(()),
                 ended => Ok(ended?),
             }
@@ -219,9 +230,17 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::DeleteOffsets { group, topic, partitions, yes } => {
             let which: Vec<_> = partitions.iter().map(|partition| format!("{topic}/{partition}")).collect();
             let which = if which.is_empty() { format!("topic {topic}") } else { which.join(" ") };
-            confirm(&format!("delete the committed offsets of group {group} in {which}"), yes)?;
+            let action = format!("delete the committed offsets of group {group} in {which}");
             let partitions: Vec<_> = partitions.into_iter().map(PartitionId).collect();
             let admin = session.client().await?.admin();
+            let offsets = || async {
+                let mut positions = admin.group(&group).await?.positions;
+                positions.retain(|p| {
+                    p.topic == topic && (partitions.is_empty() || partitions.contains(&p.partition))
+                });
+                Ok(positions.into_iter().map(|p| (p.partition, p.committed_offset)).collect::<Vec<_>>())
+            };
+            confirm_unchanged(&action, yes, "the committed offsets changed", offsets).await?;
             let deleted = admin.delete_group_offsets(&group, &topic, &partitions).await.map_err(in_use)?;
             if session.shows_progress() {
                 eprintln!("deleted {}", counted(deleted, "offset"));

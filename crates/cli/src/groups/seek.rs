@@ -1,8 +1,9 @@
 //! `flotilla group seek`: moves committed offsets. Members that read meanwhile go on from the new place.
 
 use super::offsets_file;
+use super::seek_prompt::{confirm_seek, distance};
 use crate::args::OutputArgument;
-use crate::confirm::confirm;
+use crate::confirm::{confirm, will_prompt};
 use crate::exit::Failed;
 use crate::output::{Column, Shape};
 use crate::session::Session;
@@ -91,7 +92,7 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
     };
     let admin = session.client().await?.admin();
     let chosen = chosen(&admin, arguments).await?;
-    let to = match (destination, listed) {
+    let mut to = match (destination, listed) {
         (Destination::To(to), _) => to,
         (_, Some(mut listed)) => {
             if !chosen.is_empty() {
@@ -114,10 +115,12 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
         )));
     }
     if !arguments.dry_run {
-        confirm(
-            &format!("reset the offsets of group {} to {}", arguments.group, arguments.to),
-            arguments.yes,
-        )?;
+        let action = format!("reset the offsets of group {} to {}", arguments.group, arguments.to);
+        if will_prompt(arguments.yes) {
+            to = confirm_seek(&admin, &arguments.group, &chosen, to, &action).await?;
+        } else {
+            confirm(&action, arguments.yes)?;
+        }
     }
     let plan = admin.seek_group(&arguments.group, &chosen, &to, arguments.dry_run).await?;
     let mut rows: Vec<Value> = plan.moves.iter().map(move_row).collect();
@@ -132,13 +135,12 @@ pub async fn run(session: &Session, arguments: &Arguments) -> Result<(), Failed>
 }
 
 fn move_row(moved: &Move) -> Value {
-    let by = moved.from_offset.map(|from| i128::from(moved.to_offset.get()) - i128::from(from.get()));
     json!({
         "topic": moved.topic,
         "partition": moved.partition,
         "from_offset": moved.from_offset,
         "to_offset": moved.to_offset,
-        "moved_by": by.and_then(|by| i64::try_from(by).ok()),
+        "moved_by": distance(moved).and_then(|by| i64::try_from(by).ok()),
         "clamped_from": moved.clamped_from,
         "error": null,
     })

@@ -8,7 +8,7 @@ use super::files::{
 use super::registry::{VersionName, api_level, name_of, parse};
 use super::rows::{GLOBAL, SUBJECT, VERSION, subject_row, version_row};
 use crate::args::{OutputArgument, pair};
-use crate::confirm::confirm;
+use crate::confirm::confirm_unchanged;
 use crate::exit::{Failed, is_not_found};
 use crate::session::Session;
 use crate::warnings::{briefly, warn};
@@ -163,8 +163,16 @@ pub(super) async fn delete(session: &Session, arguments: DeleteArguments) -> Res
         (Deletion::Soft, "soft-delete")
     };
     let versions = version.map_or_else(|| "all versions".to_owned(), |version| format!("version {version}"));
-    confirm(&format!("{verb} {versions} of subject {subject}"), arguments.yes)?;
+    let action = format!("{verb} {versions} of subject {subject}");
     let admin = session.client().await?.admin();
+    let affected = || async {
+        let all = admin.schema_versions(subject.as_str(), true).await?;
+        let selected =
+            all.into_iter().filter(|schema| version.is_none_or(|version| version == schema.version));
+        Ok(selected.map(|schema| (schema.version, schema.schema_id, schema.deleted)).collect::<Vec<_>>())
+    };
+    confirm_unchanged(&action, arguments.yes, &format!("the versions of {subject} changed"), affected)
+        .await?;
     let result = match version {
         Some(version) => admin.delete_schema(subject.as_str(), version, deletion).await,
         None => admin.delete_subject(subject.as_str(), deletion).await.map(drop),
