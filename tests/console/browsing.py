@@ -71,7 +71,8 @@ def crawl(page: Page) -> Iterator[bool]:
             known = variants.setdefault(_kind(link), [])
             if link.startswith(origin) and link not in known and len(known) < VARIANTS_MAX:
                 known.append(link)
-                pending.append(link)
+                # A link with an epoch is valid only until its transaction ends, so it is visited next.
+                pending.insert(0 if "epoch=" in link else len(pending), link)
         yield url == variants[_kind(url)][0]
 
 

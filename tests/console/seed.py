@@ -4,6 +4,7 @@ import itertools
 import json
 import math
 import random
+import subprocess
 import threading
 import time
 from collections.abc import Callable
@@ -35,6 +36,7 @@ VALUES: dict[str, Callable[[int], object]] = {
     "page-views": lambda n: {"path": f"/products/{n * 37 % 900 + 100}", "load_ms": n * 17 % 400},
     "emails": lambda n: {"to": f"customer{n}@example.com", "template": "order-confirmation"},
 }
+TRANSACTIONS = {"refund-batch-eu": 340, "refund-batch-us": 25}
 KEYED = r"-f '%k %v\n'"
 
 
@@ -113,11 +115,23 @@ def _refunds(cluster: Deployment) -> None:
     cluster.cli("schema update refunds-value --compatibility backward-transitive")
     cluster.cli("topic create refunds -p 3 --schema-subject refunds-value")
     cluster.cli("group seek accounting --topic refunds --to 0 --yes")
-    for name, count in [("refund-batch-eu", 340), ("refund-batch-us", 25)]:
+    _open_transactions(cluster)
+
+
+def renew_transactions(cluster: Deployment) -> None:
+    """Replaces the open transactions, which expire after 15 minutes, the longest possible timeout."""
+    for name in TRANSACTIONS:
+        with suppress(subprocess.CalledProcessError):  # It has expired.
+            cluster.cli(f"txn abort {name} --yes")
+    _open_transactions(cluster)
+
+
+def _open_transactions(cluster: Deployment) -> None:
+    for name, count in TRANSACTIONS.items():
         producer = cluster.spawn(f"produce refunds {KEYED} --transactional-id {name} --transaction-timeout 15m")
         assert producer.stdin
         producer.stdin.write(_records("refunds", 0, count).encode())
-    wait_until(lambda: cluster.cli("txn list").count("ONGOING") == 2)
+    wait_until(lambda: cluster.cli("txn list --topic refunds").count("ONGOING") == len(TRANSACTIONS))
 
 
 def _stream_groups(cluster: Deployment) -> None:
