@@ -24,6 +24,7 @@ pub(crate) const SECTION: Section = Section {
     label: "Access",
     icon: ui::Icon::Access,
     key: 'a',
+    describes_cluster: false,
     routes: &[
         Route::get(page::ACLS, |request| Box::pin(page::for_administrator(request, acls::show))),
         Route::get(page::TOKENS, |request| Box::pin(page::for_administrator(request, tokens::show))),

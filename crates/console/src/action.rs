@@ -105,7 +105,7 @@ impl Render for Notice {
             @for warning in warnings { p { (ui::text(warning)) } }
             (ui::command(&self.command))
         };
-        html! { div role="status" { (ui::notice(tone, message, body)) } }
+        html! { div data-outcome role="status" { (ui::notice(tone, message, body)) } }
     }
 }
 
@@ -174,6 +174,8 @@ async fn run<A: Action>(action: &A, request: &Request) -> Result<Notice, Error> 
     }
     let entry = ActionEntry::start(&request.context, A::PATH, name);
     let result = action.run(request).await;
+    // A failed action may have been applied in part.
+    request.broker.invalidate_group_lags();
     entry.finish(result.as_ref().err());
     Ok(Notice { outcome: result?, issued: action.issued(), command: action.command() })
 }

@@ -16,6 +16,7 @@ pub(crate) const SECTION: Section = Section {
     label: "Catalog",
     icon: ui::Icon::Catalog,
     key: 'c',
+    describes_cluster: false,
     routes: &[
         Route::get(LIST, |request| Box::pin(list::show(request))),
         Route::get(export::PATH, |request| Box::pin(export::download(request))),

@@ -17,6 +17,7 @@ pub(crate) const SECTION: Section = Section {
     label: "Dead letters",
     icon: ui::Icon::DeadLetters,
     key: 'd',
+    describes_cluster: false,
     routes: &[
         Route::get(index::PATH, |request| Box::pin(index::show(request))),
         Route::get(group_page::DEAD_LETTERS, |request| Box::pin(list::show(request))),

@@ -105,7 +105,7 @@ pub(crate) async fn read_within<T, E: Describe>(
 ) -> Result<T, Error> {
     let Ok(result) = tokio::time::timeout(limit, call).await else {
         let message = format!("{responder} did not respond within {}", duration::format(limit));
-        return Err(Error::new(Reason::LeaderNotAvailable, message));
+        return Err(Error::new(Reason::RequestTimedOut, message));
     };
     result.map_err(|error| Error::of_read(&error))
 }
@@ -115,9 +115,17 @@ pub(crate) fn read_message(failure: &Failure) -> String {
     failure.message.replacen("outcome unknown: ", "", 1)
 }
 
+/// The value of the attribute `data-timeout`, which marks content that a reload may complete.
+pub(crate) fn timeout_marker(failure: &Failure) -> Option<&'static str> {
+    (failure.reason == Reason::RequestTimedOut).then_some("request")
+}
+
 impl Render for Error {
     fn render(&self) -> Markup {
-        let body = html! { p { (ui::text(&self.failure.message)) } p { (self.remedy()) } };
+        let body = html! {
+            p data-timeout=[timeout_marker(&self.failure)] { (ui::text(&self.failure.message)) }
+            p { (self.remedy()) }
+        };
         ui::notice(Tone::Danger, self.title(), body)
     }
 }

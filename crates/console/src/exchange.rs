@@ -32,8 +32,15 @@ impl Console {
     /// Serves a request. If it fails, the response has the [`Error`] as an extension.
     pub async fn respond(&self, head: &Parts, transport: impl Transport) -> HttpResponse {
         let cookies = Cookies::new(&head.headers, transport.is_tls());
-        let mut exchange =
-            Exchange { console: self, head, transport, cookies, url: Url::new(HOME), user: None };
+        let mut exchange = Exchange {
+            console: self,
+            head,
+            transport,
+            cookies,
+            url: Url::new(HOME),
+            user: None,
+            may_describe_cluster: false,
+        };
         let mut response = exchange.dispatch().await.unwrap_or_else(|error| exchange.fail(error));
         exchange.cookies.write(response.headers_mut());
         response
@@ -49,6 +56,7 @@ struct Exchange<'a, T> {
     url: Url,
     /// `None` until the request is authenticated.
     user: Option<Principal>,
+    may_describe_cluster: bool,
 }
 
 impl<T: Transport> Exchange<'_, T> {
@@ -176,7 +184,7 @@ impl<T: Transport> Exchange<'_, T> {
                 .then(|| Url::new(SIGN_IN).with("next", &self.url)),
             can_sign_out: has_session,
             is_read_only: self.is_read_only(),
-            navigation: &sections::navigation(),
+            navigation: &sections::navigation(self.may_describe_cluster),
             notice: self.take_notice().map(|notice| notice.render()).unwrap_or_default(),
         };
         let section = sections::entry_of(self.head.uri.path()).unwrap_or_default();

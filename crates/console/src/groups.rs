@@ -19,6 +19,7 @@ pub(crate) const SECTION: Section = Section {
     label: "Groups",
     icon: ui::Icon::Groups,
     key: 'g',
+    describes_cluster: false,
     routes: &[
         Route::get(group_page::LIST, |request| Box::pin(list::show(request))),
         Route::get(group_page::DETAIL, |request| Box::pin(detail::show(request))),

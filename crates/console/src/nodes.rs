@@ -18,6 +18,7 @@ pub(crate) const SECTION: Section = Section {
     label: "Nodes",
     icon: ui::Icon::Nodes,
     key: 'n',
+    describes_cluster: true,
     routes: &[
         Route::get(node_page::LIST, |request| Box::pin(list::show(request))),
         Route::get(node_page::DETAIL, |request| Box::pin(detail::show(request))),

@@ -22,6 +22,7 @@ pub(crate) const SECTION: Section = Section {
     label: "Overview",
     icon: ui::Icon::Overview,
     key: 'o',
+    describes_cluster: false,
     routes: &[
         Route::get(url::HOME, |request| Box::pin(show(request))),
         Route::form::<CancelMove>(),

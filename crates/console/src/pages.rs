@@ -1,7 +1,7 @@
 //! The pages that belong to no section: sign-in and errors.
 
 use crate::assets::{FAVICON, STYLESHEET};
-use crate::error::Error;
+use crate::error::{Error, timeout_marker};
 use crate::ui::{self, Page};
 use crate::url::{HOME, SIGN_IN, Url};
 use maud::{DOCTYPE, Markup, html};
@@ -24,7 +24,7 @@ pub(crate) fn sign_in(next: &Url, error: Option<&Error>, is_optional: bool) -> P
 
 pub(crate) fn error(error: &Error) -> Page {
     let details = html! {
-        p { (error.remedy()) }
+        p data-timeout=[timeout_marker(&error.failure)] { (error.remedy()) }
         p { (ui::tag(error.failure.reason.name())) }
         p { (ui::link_button("Go to the overview", HOME)) }
     };

@@ -17,7 +17,12 @@ pub(crate) fn incomplete(missing: &MissingNodes, consequence: &str) -> Markup {
         }
         (consequence)
     };
-    ui::notice(Tone::Warning, "Partial data", body)
+    let markers = html! {
+        @for (node, failure) in missing {
+            @if matches!(failure, NodeFailure::NoResponse) { span hidden data-timeout={ "node-" (node.get()) } {} }
+        }
+    };
+    ui::notice(Tone::Warning, "Partial data", html! { (body) (markers) })
 }
 
 pub(crate) fn count(value: u64, is_lower_bound: bool) -> Markup {

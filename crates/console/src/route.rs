@@ -16,6 +16,8 @@ pub(crate) struct Section {
     pub icon: Icon,
     /// Pressing `g` and then this key opens the section.
     pub key: char,
+    /// Whether the first route requires `describe` on the cluster. The navigation omits it for other users.
+    pub describes_cluster: bool,
     /// The navigation links to the first route.
     pub routes: &'static [Route],
 }

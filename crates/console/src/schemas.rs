@@ -18,6 +18,7 @@ pub(crate) const SECTION: Section = Section {
     label: "Schemas",
     icon: ui::Icon::Schemas,
     key: 's',
+    describes_cluster: false,
     routes: &[
         Route::get(subject_page::LIST, |request| Box::pin(ready(list::show(request)))),
         Route::get(subject_page::DETAIL, |request| Box::pin(ready(detail::show(request)))),

@@ -54,14 +54,14 @@ pub(crate) fn methods(path: &str) -> Vec<&'static str> {
     routes().filter(|route| route.path == path).map(Route::method).collect()
 }
 
-pub(crate) fn navigation() -> Vec<ui::Section> {
-    let entry = |&Section { label, icon, key, routes }: &Section| ui::Section {
+pub(crate) fn navigation(may_describe_cluster: bool) -> Vec<ui::Section> {
+    let entry = |&Section { label, icon, key, routes, .. }: &Section| ui::Section {
         label,
         path: routes[0].path,
         icon,
         key,
     };
-    SECTIONS.iter().map(entry).collect()
+    SECTIONS.iter().filter(|section| may_describe_cluster || !section.describes_cluster).map(entry).collect()
 }
 
 /// The path of the navigation entry that a page belongs to.

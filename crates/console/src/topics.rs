@@ -19,6 +19,7 @@ pub(crate) const SECTION: Section = Section {
     label: "Topics",
     icon: ui::Icon::Topics,
     key: 't',
+    describes_cluster: false,
     routes: &[
         Route::get(topic_page::LIST, |request| Box::pin(list::show(request))),
         Route::get(topic_page::RECORDS, |request| Box::pin(records::list::show(request))),

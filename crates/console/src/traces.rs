@@ -16,6 +16,7 @@ pub(crate) const SECTION: Section = Section {
     label: "Traces",
     icon: ui::Icon::Traces,
     key: 'r',
+    describes_cluster: true,
     routes: &[
         Route::get(trace_link::LIST, |request| Box::pin(list::show(request))),
         Route::get(trace_link::PATH, |request| Box::pin(detail::show(request))),

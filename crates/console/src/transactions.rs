@@ -19,6 +19,7 @@ pub(crate) const SECTION: Section = Section {
     label: "Transactions",
     icon: ui::Icon::Transactions,
     key: 'x',
+    describes_cluster: false,
     routes: &[
         Route::get(LIST, |request| Box::pin(list::show(request))),
         Route::get(DETAIL, |request| Box::pin(detail::show(request))),

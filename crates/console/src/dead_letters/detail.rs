@@ -2,7 +2,7 @@
 
 use super::selection::{self, LETTER, Selection};
 use super::{cause, index};
-use crate::error::Error;
+use crate::error::{Error, timeout_marker};
 use crate::group_page::DEAD_LETTERS;
 use crate::record_view::{self, ValueView};
 use crate::request::Request;
@@ -105,7 +105,11 @@ fn metadata(letter: &DeadLetter, record: Option<&Record>, error: Option<&Error>)
     let position = format!("{}/{}, offset {}", letter.topic, letter.partition, letter.offset);
     let url = topic_page::record_url(topic_page::RECORD, &letter.topic, letter.partition, letter.offset);
     let original = html! {
-        @if let Some(error) = error { (position) div.detail { (ui::text(&error.failure.message)) } } @else { a href=(url) { (position) } }
+        @if let Some(error) = error {
+            (position) div.detail data-timeout=[timeout_marker(&error.failure)] { (ui::text(&error.failure.message)) }
+        } @else {
+            a href=(url) { (position) }
+        }
     };
     let text = |value: &str| record_view::field(Some(value.as_bytes()));
     ui::properties(html! {

@@ -2,7 +2,7 @@
 
 use super::selection::{self, AGE, CAUSE, CORRELATION_ID, LETTER, REASON, Selection};
 use super::{cause, detail, index};
-use crate::error::Error;
+use crate::error::{Error, timeout_marker};
 use crate::group_page::{self, DEAD_LETTERS, GROUP};
 use crate::params::Params;
 use crate::record_view;
@@ -61,7 +61,7 @@ pub(super) async fn show(request: &Request) -> Result<Response, Error> {
         Ok(group) => group_page::queue_page(request, &group, DEAD_LETTERS, body),
         Err(error) => Page::new(id.as_str(), body)
             .crumb("Dead letters", index::PATH)
-            .summary(ui::text(&error.failure.message)),
+            .summary(html! { span data-timeout=[timeout_marker(&error.failure)] { (ui::text(&error.failure.message)) } }),
     };
     Ok(page.into())
 }

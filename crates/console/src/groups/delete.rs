@@ -71,7 +71,6 @@ impl Action for Delete {
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
         request.broker.delete_group(&request.context, self.group.clone(), self.force).await?;
-        request.broker.invalidate_group_lags();
         let message = format!("Deleted group {}", self.group);
         Ok(Outcome { message, warnings: Vec::new(), next: Url::new(group_page::LIST) })
     }

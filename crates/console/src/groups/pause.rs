@@ -112,6 +112,5 @@ async fn update(
 ) -> Result<Outcome, Error> {
     let update = UpdateGroup { group: group.clone(), fields: vec!["paused_until".to_owned()], paused_until };
     request.broker.update_group(&request.context, update).await?;
-    request.broker.invalidate_group_lags();
     Ok(Outcome { message, warnings: Vec::new(), next: group_page::url(DETAIL, group) })
 }

@@ -133,7 +133,6 @@ impl Action for Seek {
         } else {
             broker.seek_group(context, seek).await?
         };
-        broker.invalidate_group_lags();
         require_success(&seeked)?;
         let clamped = seeked.moves.iter().filter(|step| step.clamped_from.is_some()).count();
         let warning = (clamped > 0).then(|| {

@@ -153,6 +153,15 @@ impl Listing {
             Some(_) if query.is_search() => {
                 ui::empty("No matching records", "The whole selection was searched.")
             }
+            Some(_)
+                if !query.read_uncommitted
+                    && page.extents.values().any(|extent| !extent.selected.is_empty()) =>
+            {
+                ui::empty(
+                    "Only aborted records in this range",
+                    "Set the isolation to Uncommitted to include aborted transactions.",
+                )
+            }
             Some((start, end)) => ui::empty(
                 "No records in this range",
                 format!("The stored offsets are {start} to {}.", end.get() - 1),

@@ -1,7 +1,7 @@
 //! Explains why a page may lack records that the user expects.
 
 use super::selection::Selection;
-use crate::error::read_message;
+use crate::error::{read_message, timeout_marker};
 use crate::ui::{self, Tone};
 use flotilla_broker::browse::Page;
 use flotilla_types::plural::counted_as;
@@ -42,9 +42,10 @@ fn unavailable(page: &Page) -> Markup {
     }
     let title =
         counted_as(page.unavailable.len() as u64, "partition is unavailable", "partitions are unavailable");
+    let timeout = page.unavailable.iter().find_map(|missing| timeout_marker(&missing.failure));
     let body = html! {
         @for (cause, affected) in causes.iter().take(LISTED_MAX) {
-            p { "The records of " (partitions(affected)) " are missing: " (ui::text(cause)) }
+            p data-timeout=[timeout] { "The records of " (partitions(affected)) " are missing: " (ui::text(cause)) }
         }
     };
     ui::notice(Tone::Warning, &title, body)

@@ -10,9 +10,6 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 
 const REDIRECTS_MAX: usize = 4;
-/// Node 1 serves the console, so no test stops it.
-const TIMEOUTS: [&str; 2] = ["did not respond within", "Node 1 did not respond"];
-const RELOADS_MAX: usize = 40;
 
 #[derive(Clone)]
 pub(super) struct Browser {
@@ -42,18 +39,31 @@ impl Browser {
         copy
     }
 
-    /// Follows redirects. Reloads after a timeout on a busy machine, unless that would discard an action's notice.
+    /// Follows redirects, and reloads after a timeout.
     pub async fn get(&mut self, url: &str) -> Page {
-        let has_notice = self.cookies.keys().any(|name| name.starts_with("flotilla-notice"));
-        reload_until(
-            async || self.get_once(url).await,
-            |page| has_notice || !TIMEOUTS.iter().any(|text| page.body.contains(text)),
-        )
-        .await
+        let page = self.load(url).await;
+        self.follow(page).await
     }
 
-    async fn get_once(&mut self, url: &str) -> Page {
-        let page = self.send("GET", url, &[]).await;
+    /// Reloads after a timeout. An action's outcome is displayed only once, so it is appended to the reloaded page.
+    async fn load(&mut self, url: &str) -> Page {
+        let mut page = self.send("GET", url, &[]).await;
+        let outcome = page.outcome();
+        while page.has_timed_out() {
+            pause_after(&page).await;
+            page = self.send("GET", url, &[]).await;
+            page.body.push_str(&outcome);
+        }
+        page
+    }
+
+    /// Follows redirects. Submits again after a timeout if the audit log shows that the action has not run.
+    async fn post_form(&mut self, url: &str, fields: &[(&str, &str)]) -> Page {
+        let mut page = self.post(url, fields).await;
+        while page.has_timed_out() && self.tls.is_none() && !page.audit.contains("console action") {
+            pause_after(&page).await;
+            page = self.post(url, fields).await;
+        }
         self.follow(page).await
     }
 
@@ -77,8 +87,7 @@ impl Browser {
         let (action, hidden) = page.form();
         let hidden = hidden.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let fields: Vec<_> = hidden.chain(fields.iter().copied()).collect();
-        let page = self.post(&action, &fields).await;
-        self.follow(page).await
+        self.post_form(&action, &fields).await
     }
 
     /// Like [`Browser::submit`], but also submits the visible fields, with line breaks as CRLF like a real browser.
@@ -95,14 +104,13 @@ impl Browser {
             *value = value.replace("\r\n", "\n").replace(['\r', '\n'], "\r\n");
         }
         let fields: Vec<_> = values.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
-        let page = self.post(&page.form().0, &fields).await;
-        self.follow(page).await
+        self.post_form(&page.form().0, &fields).await
     }
 
     pub async fn follow(&mut self, mut page: Page) -> Page {
         for _ in 0..REDIRECTS_MAX {
             let Some(location) = page.header("location").map(str::to_owned) else { return page };
-            page = self.send("GET", &location, &[]).await;
+            page = self.load(&location).await;
         }
         panic!("too many redirects at {}", page.url);
     }
@@ -142,20 +150,24 @@ impl Browser {
     }
 }
 
-/// Loads a page until it meets the condition, because a timeout on a busy machine can cause a partial page.
+/// Loads a page until it meets the condition, for example until cached data has expired.
 pub(super) async fn reload_until(
     mut load: impl AsyncFnMut() -> Page,
     condition: impl Fn(&Page) -> bool,
 ) -> Page {
-    let mut page = load().await;
-    for _ in 0..RELOADS_MAX {
+    loop {
+        let page = load().await;
         if condition(&page) {
             return page;
         }
-        tokio::time::sleep(MAX_AGE).await;
-        page = load().await;
+        pause_after(&page).await;
     }
-    panic!("unexpected page {} with status {}: {}", page.url, page.status, page.text());
+}
+
+/// Prints the page, which explains the failure if the test runner ends a test that never stops waiting.
+async fn pause_after(page: &Page) {
+    println!("reloading {} after status {}: {}", page.url, page.status, page.text());
+    tokio::time::sleep(MAX_AGE).await;
 }
 
 pub(super) struct Page {
@@ -178,6 +190,24 @@ impl Page {
 
     pub fn shows(&self, part: &str) -> bool {
         self.status == 200 && self.text().contains(part)
+    }
+
+    /// Node 1 serves the console, so no test stops it.
+    fn has_timed_out(&self) -> bool {
+        self.attributes("data-timeout").iter().any(|source| source == "request" || source == "node-1")
+    }
+
+    /// The element with the outcome of an action, or an empty string.
+    fn outcome(&self) -> String {
+        let start = self.body.find("<div data-outcome").unwrap_or(self.body.len());
+        let mut element = String::new();
+        for part in self.body[start..].split_inclusive("</div>") {
+            element.push_str(part);
+            if element.matches("<div").count() == element.matches("</div>").count() {
+                break;
+            }
+        }
+        element
     }
 
     pub fn header(&self, name: &str) -> Option<&str> {

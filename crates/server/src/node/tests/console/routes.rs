@@ -97,6 +97,28 @@ async fn every_route_requires_its_acls_and_every_action_is_audited() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_navigation_has_exactly_the_sections_that_the_user_may_open() {
+    let sections = |mut page: Page| {
+        let (_, rest) = page.body.split_once("aria-label=\"Sections\"").unwrap();
+        let navigation = rest.split_once("</nav>").unwrap().0.to_owned();
+        page.body = navigation;
+        page.links()
+    };
+    let site = Site::start().await;
+    let all = sections(site.admin().await.get(flotilla_console::HOME).await);
+    let mut user = site.user("alice").await;
+    for (resource, hidden) in [("topic:orders", 2), ("cluster", 0)] {
+        site.grant("alice", ("describe", resource)).await;
+        let shown = sections(user.get(flotilla_console::HOME).await);
+        assert_eq!(shown.len() + hidden, all.len(), "{shown:?}");
+        for url in &all {
+            user.get(url).await.expect(if shown.contains(url) { 200 } else { 403 }, "");
+        }
+    }
+    site.stop().await;
+}
+
 async fn check_rights(site: &Site, row: &Row, principal: &str) {
     let (mut user, url) = (site.user(principal).await, row.url());
     let grant = async |acls: &[(&str, &str)]| {

@@ -87,5 +87,8 @@ async fn a_form_aborts_only_the_transaction_that_it_shows() {
     admin.submit(&form, &confirm).await.expect(200, "Aborted the transaction of copier");
     admin.until_shown(LIST, &["No open transactions"]).await;
     admin.until_shown("/console/topics/record?topic=orders&partition=0&offset=8", &["was aborted"]).await;
+    let trim = Trim { topic: orders(), partition: PartitionId(0), before: Some(Offset(8)) };
+    assert!(site.broker().trim(&site.context(), vec![trim]).await.unwrap().is_empty());
+    admin.until_shown("/console/topics/records?topic=orders&partition=0", &["Only aborted records"]).await;
     site.stop().await;
 }
