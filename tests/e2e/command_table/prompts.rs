@@ -65,7 +65,7 @@ const CASES: &[[&str; 4]] = &[
         "schema delete $(register int)",
         "register long",
         "changed during",
-        "flotilla schema delete $ID@2 --yes",
+        "flotilla schema list | grep -w $ID",
     ],
     [
         "schema delete $(register int)@1",
