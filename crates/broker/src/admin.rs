@@ -7,6 +7,7 @@ mod cancel;
 pub(crate) mod clocks;
 pub(crate) mod controller;
 pub(crate) mod copies;
+pub(crate) mod edit;
 mod error;
 mod join;
 pub(crate) mod kafka_address;
@@ -57,6 +58,7 @@ use controller::{
 };
 use flotilla_types::error::Describe;
 use flotilla_types::{LogIndex, Offset, Operation, ProducerEpoch, ProducerId, Resource, TopicId, TopicName};
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -74,6 +76,7 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<CreateTopicRequest>(),
     Handler::of::<UpdateTopicRequest>(),
+    Handler::of::<edit::UpdateTopicIf>(),
     Handler::of::<DeleteTopic>(),
     Handler::of::<TrimPartition>(),
     Handler::of::<AllocateProducerIds>(),
@@ -199,14 +202,23 @@ impl Admin {
     }
 
     pub async fn update_topic(&self, context: &Context, update: UpdateTopic) -> Result<Topic, Error> {
-        self.counted(self.try_update(context, update).await)
+        self.counted(self.try_update(context, update, None).await)
     }
 
-    async fn try_update(&self, context: &Context, update: UpdateTopic) -> Result<Topic, Error> {
+    async fn try_update(
+        &self,
+        context: &Context,
+        update: UpdateTopic,
+        expected_labels: Option<BTreeMap<String, String>>,
+    ) -> Result<Topic, Error> {
         validate::update(&self.core, &update)?;
         let had_subject =
             self.routes().topics.get(&update.name).is_some_and(|topic| topic.resolved.schema_subject);
-        let TopicResponse { topic, version } = self.call(UpdateTopicRequest::new(&update)).await?;
+        let request = UpdateTopicRequest::new(&update);
+        let TopicResponse { topic, version } = match expected_labels {
+            Some(labels) => self.call(edit::UpdateTopicIf { update: request, labels }).await?,
+            None => self.call(request).await?,
+        };
         if !update.validate_only {
             tracing::info!(topic = %topic.name, client = %context.client, "topic updated");
             if had_subject || topic.config.schema_subject.is_some() {
@@ -247,14 +259,23 @@ impl Admin {
     pub async fn trim(&self, context: &Context, trims: Vec<Trim>) -> Result<Vec<TrimFailed>, Error> {
         let mut failed = Vec::new();
         for trim in trims {
-            let (topic, partition) = (trim.topic.clone(), trim.partition);
-            match self.counted(self.trim_one(&trim).await) {
-                Ok(log_start) => tracing::info!(topic = %topic, partition = %partition, %log_start,
-                    client = %context.client, "log trimmed"),
-                Err(error) => failed.push(TrimFailed { topic, partition, failure: error.describe() }),
+            let trimmed = self.trim_partition(context, &trim).await;
+            if let Err(error) = trimmed {
+                failed.push(TrimFailed {
+                    topic: trim.topic,
+                    partition: trim.partition,
+                    failure: error.describe(),
+                });
             }
         }
         Ok(failed)
+    }
+
+    pub async fn trim_partition(&self, context: &Context, trim: &Trim) -> Result<Offset, Error> {
+        let log_start = self.counted(self.trim_one(trim).await)?;
+        tracing::info!(topic = %trim.topic, partition = %trim.partition, %log_start, client = %context.client,
+            "log trimmed");
+        Ok(log_start)
     }
 
     async fn trim_one(&self, trim: &Trim) -> Result<Offset, Error> {
@@ -342,7 +363,7 @@ impl Admin {
             })
         };
         let mut routes = self.watch_routes();
-        if tokio::time::timeout(wait, routes.wait_for(led)).await.is_err() {
+        if !wait.is_zero() && tokio::time::timeout(wait, routes.wait_for(led)).await.is_err() {
             tracing::warn!(topic = %name, "not all partitions have a leader yet");
         }
     }

@@ -7,7 +7,9 @@ mod events;
 mod needs;
 mod relay;
 
-pub use api::{AnyGroup, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup};
+pub use api::{
+    AnyGroup, CoordinatorKey, Fetched, GroupList, GroupType, KafkaMetadata, ListedGroup, TopicEdit,
+};
 
 use crate::admin::Admin;
 use crate::admission::Admission;

@@ -1,8 +1,16 @@
 //! The table of supported APIs. To add one, add a row, and a module with its `LAYOUT` and its [`Handler`].
 
+mod alter_configs;
 mod api_versions;
+mod create_partitions;
+mod create_topics;
+mod delete_records;
+mod delete_topics;
+mod describe_cluster;
+mod describe_configs;
 mod fetch;
 mod find_coordinator;
+mod incremental_alter_configs;
 mod init_producer_id;
 mod list_offsets;
 mod metadata;
@@ -41,6 +49,14 @@ pub(crate) static APIS: &[Api] = &[
     api!(ApiVersions, 0..=4, Serial, ApiVersionsRequest, api_versions),
     api!(InitProducerId, 0..=4, Serial, InitProducerIdRequest, init_producer_id),
     api!(OffsetForLeaderEpoch, 2..=4, Serial, OffsetForLeaderEpochRequest, offset_for_leader_epoch),
+    api!(CreateTopics, 2..=7, Serial, CreateTopicsRequest, create_topics),
+    api!(DeleteTopics, 1..=6, Serial, DeleteTopicsRequest, delete_topics),
+    api!(DeleteRecords, 0..=2, Serial, DeleteRecordsRequest, delete_records),
+    api!(DescribeConfigs, 1..=4, Serial, DescribeConfigsRequest, describe_configs),
+    api!(AlterConfigs, 0..=2, Serial, AlterConfigsRequest, alter_configs),
+    api!(CreatePartitions, 0..=3, Serial, CreatePartitionsRequest, create_partitions),
+    api!(IncrementalAlterConfigs, 0..=1, Serial, IncrementalAlterConfigsRequest, incremental_alter_configs),
+    api!(DescribeCluster, 0..=1, Serial, DescribeClusterRequest, describe_cluster),
 ];
 
 /// A supported API.

@@ -123,6 +123,11 @@ impl Error {
         self
     }
 
+    /// Changes the code to `to` if it is `from`.
+    pub fn replace(self, from: Code, to: Code) -> Self {
+        Self { code: if self.code == from { to } else { self.code }, ..self }
+    }
+
     /// The name of the code in Kafka's documentation, such as `OFFSET_OUT_OF_RANGE`.
     pub fn name(&self) -> String {
         let mut name = String::new();

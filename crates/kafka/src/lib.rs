@@ -11,9 +11,11 @@
 //! - Responses are sent in request order, and batches are proposed in request order (`tests::connection`).
 //! - A write with an unknown outcome never gets a code that means "not written" (`errors::tests`).
 
+mod admin;
 mod api;
 mod budget;
 mod call;
+mod configs;
 mod connection;
 mod connection_error;
 mod errors;

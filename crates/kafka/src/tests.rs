@@ -1,9 +1,12 @@
 //! In-process nodes, and a client that connects to them through duplex streams.
 
+mod admin;
 mod budget;
+mod configs;
 mod connection;
 mod metadata;
 mod records;
+mod topics;
 mod versions;
 
 use crate::{ConnectionError, Metrics, Options, Service};

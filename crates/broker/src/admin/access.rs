@@ -292,7 +292,7 @@ impl Admin {
     }
 
     /// Waits until the nodes have applied the controller's log up to `version`. Returns those that did not confirm it.
-    pub(super) async fn spread(&self, version: LogIndex) -> Vec<NodeId> {
+    pub(crate) async fn spread(&self, version: LogIndex) -> Vec<NodeId> {
         let nodes: Vec<(NodeId, bool)> =
             self.routes().nodes.iter().map(|(id, node)| (*id, node.online)).collect();
         let told = nodes.into_iter().map(|(node, is_online)| async move {

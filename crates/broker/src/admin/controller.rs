@@ -69,12 +69,7 @@ declare_request! {
     wire: Wire::new("UpdateTopic", "Topic"),
     leader: ControllerLeader = |_| ControllerLeader,
     retry: |request| if request.validate_only { Retry::Safe } else { Retry::InDoubt },
-    handle: |request, admin: &Admin| -> TopicResponse {
-        let UpdateTopicRequest { topic, id, fields, validate_only } = request;
-        let Topic { name, partition_count, replication_factor, config, labels, .. } = topic;
-        let update = UpdateTopic { name, id, fields, config, labels, partition_count, replication_factor, validate_only };
-        admin.update_here(&update).await
-    }
+    handle: |request, admin: &Admin| -> TopicResponse { admin.update_here(&request.into_update(), None).await }
 }
 
 impl UpdateTopicRequest {
@@ -82,6 +77,12 @@ impl UpdateTopicRequest {
         let mut topic = requested(&update.name, update.partition_count, &update.config, &update.labels);
         topic.replication_factor = update.new_replication_factor().unwrap_or(0);
         Self { topic, id: update.id, fields: update.fields.clone(), validate_only: update.validate_only }
+    }
+
+    pub fn into_update(self) -> UpdateTopic {
+        let Self { topic, id, fields, validate_only } = self;
+        let Topic { name, partition_count, replication_factor, config, labels, .. } = topic;
+        UpdateTopic { name, id, fields, config, labels, partition_count, replication_factor, validate_only }
     }
 }
 
@@ -218,7 +219,11 @@ impl Admin {
         Ok(TopicResponse { topic, version: self.version() })
     }
 
-    async fn update_here(&self, update: &UpdateTopic) -> Result<TopicResponse, Error> {
+    pub(super) async fn update_here(
+        &self,
+        update: &UpdateTopic,
+        expected_labels: Option<&BTreeMap<String, String>>,
+    ) -> Result<TopicResponse, Error> {
         let _decision = self.placement_decision.lock().await;
         let controller = self.confirmed_controller().await?;
         let (current, candidates) = look(&controller, |intent| {
@@ -227,6 +232,11 @@ impl Admin {
         let current =
             current.ok_or_else(|| Error::NotFound { what: "topic", name: update.name.to_string() })?;
         same(&update.name, current.id, update.id)?;
+        // After a lost response, the retry finds the labels that it sets.
+        if expected_labels.is_some_and(|expected| ![expected, &update.labels].contains(&&current.labels)) {
+            let message = format!("topic {} was changed concurrently; retry the request", update.name);
+            return Err(Error::remote(Failure::new(Reason::Overloaded, message)));
+        }
         mask::check(&update.fields)?;
         let (config, labels, count) = mask::merge(update, &current.config, &current.labels);
         config.check()?;

@@ -90,6 +90,7 @@ mod browse;
 mod cluster;
 mod groups;
 mod kafka;
+mod kafka_topics;
 mod monitor;
 mod node;
 mod queues;
@@ -102,4 +103,5 @@ mod transactions;
 
 pub use groups::{AnyGroup, GroupList, GroupType, ListedGroup};
 pub use kafka::{CoordinatorKey, KafkaMetadata};
+pub use kafka_topics::TopicEdit;
 pub use records::Fetched;

@@ -50,7 +50,9 @@ type Brokers = BTreeMap<NodeId, Endpoint>;
 #[async_trait]
 impl Handler for MetadataRequest {
     async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
-        match metadata(&mut call, &self).await {
+        // Version 0 has no null array, and requests all topics with an empty one.
+        let requested = self.topics.as_deref().filter(|topics| call.version > 0 || !topics.is_empty());
+        match metadata(&mut call, &self, requested).await {
             Ok(response) => call.respond(&response),
             // An empty response would mean that all topics were deleted.
             Err(denied) => {
@@ -61,10 +63,13 @@ impl Handler for MetadataRequest {
     }
 }
 
-async fn metadata(call: &mut Call<'_>, request: &MetadataRequest) -> Result<MetadataResponse, Denied> {
+/// Describes the cluster and the `requested` topics, by default all.
+pub(super) async fn metadata(
+    call: &mut Call<'_>,
+    request: &MetadataRequest,
+    requested: Option<&[MetadataRequestTopic]>,
+) -> Result<MetadataResponse, Denied> {
     let service = call.service;
-    // Version 0 has no null array, and requests all topics with an empty one.
-    let requested = request.topics.as_deref().filter(|topics| call.version > 0 || !topics.is_empty());
     let (mut names, mut valid, mut invalid) = (Vec::new(), Vec::new(), Vec::new());
     let mut seen = HashSet::new();
     for topic in requested.unwrap_or_default() {

@@ -146,6 +146,23 @@ async fn an_unknown_version_of_api_versions_gets_the_supported_ranges() {
         accepted.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
     assert_eq!(
         ranges,
-        [(0, 0, 11), (1, 4, 16), (2, 1, 7), (3, 0, 12), (10, 0, 4), (18, 0, 4), (22, 0, 4), (23, 2, 4)]
+        [
+            (0, 0, 11),
+            (1, 4, 16),
+            (2, 1, 7),
+            (3, 0, 12),
+            (10, 0, 4),
+            (18, 0, 4),
+            (22, 0, 4),
+            (23, 2, 4),
+            (19, 2, 7),
+            (20, 1, 6),
+            (21, 0, 2),
+            (32, 1, 4),
+            (33, 0, 2),
+            (37, 0, 3),
+            (44, 0, 1),
+            (60, 0, 1)
+        ]
     );
 }

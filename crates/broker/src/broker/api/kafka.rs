@@ -73,6 +73,7 @@ impl Broker {
         let is_missing = |name: &TopicName| !known.topics.contains_key(name) && permit(name).is_ok();
         let has_missing = requested.unwrap_or_default().iter().any(is_missing);
         let catch_up_error = if has_missing { self.admin.freshen().await.err() } else { None };
+        self.await_new_topics(context, requested.unwrap_or_default()).await;
         let routes = self.core.visible(context, &self.core.routes());
         let find = |name: &TopicName| -> Result<Arc<TopicRoute>, Failure> {
             permit(name).map_err(|denied| denied.describe())?;

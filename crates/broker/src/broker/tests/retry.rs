@@ -160,6 +160,8 @@ async fn every_request_follows_its_retry_rule() {
     for (validate_only, rule) in [(true, &CONTROLLER_READ), (false, &CONTROLLER_WRITE)] {
         table.row(admin, controller::CreateTopicRequest { validate_only, ..sample() }, rule).await;
         table.row(admin, controller::UpdateTopicRequest { validate_only, ..sample() }, rule).await;
+        let update = controller::UpdateTopicRequest { validate_only, ..sample() };
+        table.row(admin, admin::edit::UpdateTopicIf { update, ..sample() }, rule).await;
         table.row(admin, admin::schemas::RegisterSchema { validate_only, ..sample() }, rule).await;
         table.row(admin, admin::ChangeNodes { validate_only, ..sample() }, rule).await;
         table.row(admin, admin::MovePartition { validate_only, ..sample() }, rule).await;

@@ -153,7 +153,10 @@ impl Samples {
             fields: of(["labels"]),
             validate_only: true,
         };
+        let conditional =
+            admin::edit::UpdateTopicIf { update: update.clone(), labels: of(json!({"team": "a"})) };
         self.add("UpdateTopic", update, &changed);
+        self.add("UpdateTopicIf", conditional, &changed);
         self.add("DeleteTopic", controller::DeleteTopic { name: of("orders"), id: of(7) }, &done);
         let trim = controller::TrimPartition { shard: of(1024), before: of(9) };
         self.add("Trim", trim, json!({"log_start": 8}));

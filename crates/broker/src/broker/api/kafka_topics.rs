@@ -1,0 +1,120 @@
+//! Topic administration for the Kafka protocol. The audit log uses the names of the equivalent gRPC calls.
+
+use crate::admin::{self, Topic, Trim, UpdateTopic};
+use crate::broker::needs::topic;
+use crate::broker::{Broker, audit};
+use crate::config::Config;
+use crate::context::Context;
+use crate::routes::{Routes, TopicRoute};
+use flotilla_types::topic::{Entry, TopicSettings};
+use flotilla_types::{Offset, Operation, Resource, TopicName};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest delay of a metadata response for a new topic.
+const NEW_LEADERS_WAIT: Duration = Duration::from_secs(1);
+
+/// A change of a topic's settings and labels.
+#[derive(Clone, Debug, Default)]
+pub struct TopicEdit {
+    /// The settings to set or reset, in order. They must not include a subject, which requires another permission.
+    pub settings: Vec<Entry>,
+    /// All labels after the change.
+    pub labels: BTreeMap<String, String>,
+}
+
+impl Broker {
+    /// The `[broker]` settings of this node.
+    pub fn settings(&self) -> &Config {
+        &self.core.config
+    }
+
+    /// Like [`Broker::routes`], after catching up with the controller.
+    pub async fn current_routes(&self) -> Result<Arc<Routes>, admin::Error> {
+        self.admin.freshen().await?;
+        Ok(self.core.routes())
+    }
+
+    /// Waits for a limited time until all reachable nodes have the current metadata, and `topics` have leaders.
+    pub async fn await_propagation(&self, topics: &[TopicName]) {
+        let propagated = async {
+            if let Ok(routes) = self.current_routes().await {
+                self.admin.spread(routes.version).await;
+                self.await_topic_leaders(topics).await;
+            }
+        };
+        tokio::time::timeout(self.core.config.create_wait, propagated).await.ok();
+    }
+
+    /// Waits briefly for the leaders of topics that were just created. The node that created them may know these first.
+    pub(super) async fn await_new_topics(&self, context: &Context, names: &[TopicName]) {
+        let (routes, now) = (self.core.routes(), self.core.clock.wall());
+        let mut new = names.to_vec();
+        new.retain(|name| {
+            let age =
+                routes.topics.get(name).map(|topic| Duration::from_millis(now.abs_diff(topic.created_at)));
+            age.is_some_and(|age| age < self.core.config.create_wait)
+                && self.core.may(context, Operation::Describe, &Resource::topic(name.as_str()))
+        });
+        tokio::time::timeout(NEW_LEADERS_WAIT, self.await_topic_leaders(&new)).await.ok();
+    }
+
+    /// Waits without a time limit until each of the topics has all its leaders or is deleted.
+    async fn await_topic_leaders(&self, names: &[TopicName]) {
+        let is_ready = |routes: &Arc<Routes>| {
+            let mut topics = names.iter().filter_map(|name| routes.topics.get(name));
+            topics.all(|topic| topic.partitions.iter().all(|partition| partition.leader.is_some()))
+        };
+        self.core.watch_routes().wait_for(is_ready).await.ok();
+    }
+
+    /// Applies the change that `edit` computes from the current topic. If the labels change concurrently, `edit` is
+    /// called again. Its error is returned as an invalid argument.
+    pub async fn edit_topic(
+        &self,
+        context: &Context,
+        name: &TopicName,
+        validate_only: bool,
+        edit: &(dyn Fn(&TopicRoute) -> Result<TopicEdit, String> + Sync),
+    ) -> Result<Topic, admin::Error> {
+        let update = |current: &TopicRoute| -> Result<UpdateTopic, String> {
+            let TopicEdit { settings, labels } = edit(current)?;
+            let fields = settings.iter().map(|(setting, _)| setting.path).chain(["labels"]);
+            let config: TopicSettings = settings.iter().copied().collect();
+            assert!(config.schema_subject.is_none(), "an edit sets no subject");
+            Ok(UpdateTopic {
+                name: name.clone(),
+                id: Some(current.id),
+                fields: fields.map(str::to_owned).collect(),
+                config,
+                labels,
+                partition_count: 0,
+                replication_factor: 0,
+                validate_only,
+            })
+        };
+        let needs = [topic(Operation::Alter, name)];
+        let result = match self.core.permit(context, needs) {
+            Ok(()) => self.admin.counted(self.admin.edit_topic(context, name, &update).await),
+            Err(denied) => Err(denied.into()),
+        };
+        if let Some(entry) = audit::Entry::new(context, "update_topic", needs) {
+            entry.dry_run(validate_only).log(context, result.as_ref().err());
+        }
+        result
+    }
+
+    /// Like [`Broker::trim`], for one partition. Returns its log start.
+    pub async fn trim_partition(&self, context: &Context, trim: &Trim) -> Result<Offset, admin::Error> {
+        let needs = [topic(Operation::Delete, &trim.topic)];
+        let result = match self.core.permit(context, needs) {
+            Ok(()) => self.admin.trim_partition(context, trim).await,
+            Err(denied) => Err(denied.into()),
+        };
+        if let Some(entry) = audit::Entry::new(context, "trim", needs) {
+            entry.log(context, result.as_ref().err());
+        }
+        result
+    }
+}

@@ -1,0 +1,133 @@
+//! Shared rules of the topic and config APIs: duplicates, timeouts and error codes.
+
+use crate::call::Call;
+use crate::errors::{self, Code, Error};
+use crate::ids;
+use crate::service::Service;
+use flotilla_broker::Context;
+use flotilla_types::error::Describe;
+use flotilla_types::{Failure, Monotonic, Reason, TopicName};
+use kafka_protocol::protocol::StrBytes;
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::time::Duration;
+
+/// Applies to requests without a positive timeout.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The changes of one request. They run in sequence, so that each placement accounts for the previous ones. A change that
+/// has started is never cancelled, because its outcome belongs in the audit log.
+pub(crate) struct Changes<'a> {
+    service: &'a Service,
+    context: Context,
+    deadline: Monotonic,
+    is_applied: bool,
+    /// The topics that have new partitions.
+    grown: Vec<TopicName>,
+}
+
+impl<'a> Changes<'a> {
+    pub fn new(call: &Call<'a>, timeout_ms: i32) -> Self {
+        let now = call.service.clock.monotonic();
+        let timeout = if timeout_ms > 0 { ids::millis(timeout_ms) } else { DEFAULT_TIMEOUT };
+        // With an expired deadline, the broker does not wait for leaders. `finish` waits once for all topics.
+        let context = Context { deadline: Some(Monotonic(Duration::ZERO)), ..call.context.clone() };
+        Self {
+            service: call.service,
+            context,
+            deadline: now.plus(timeout),
+            is_applied: false,
+            grown: Vec::new(),
+        }
+    }
+
+    /// Returns the context for the next change, unless the request has timed out.
+    pub fn start(&self) -> Result<&Context, Error> {
+        if self.remaining().is_zero() {
+            let message = "the request timed out before this change was started; retry with a longer timeout";
+            return Err(failure(Failure::new(Reason::RequestTimedOut, message), Code::InvalidRequest));
+        }
+        Ok(&self.context)
+    }
+
+    /// Records a change of the metadata, and the topic to which it added partitions.
+    pub fn applied(&mut self, grown: Option<TopicName>) {
+        self.is_applied = true;
+        self.grown.extend(grown);
+    }
+
+    /// Waits until the changes are visible on all reachable nodes, because the client's next request may go to any of them.
+    pub async fn finish(self) {
+        if self.is_applied {
+            tokio::time::timeout(self.remaining(), self.service.broker.await_propagation(&self.grown))
+                .await
+                .ok();
+        }
+    }
+
+    fn remaining(&self) -> Duration {
+        self.deadline.since(self.service.clock.monotonic())
+    }
+}
+
+/// Returns the first item with each key, with an error if the key is repeated.
+pub(crate) fn unique<T, K: Eq + Hash>(items: &[T], key: impl Fn(&T) -> K) -> Vec<(&T, Result<(), Error>)> {
+    let mut counts = HashMap::<K, usize>::new();
+    for item in items {
+        *counts.entry(key(item)).or_default() += 1;
+    }
+    let duplicate =
+        || Error::new(Code::InvalidRequest, "duplicate resource in the request; list each one once");
+    let checked = items.iter().filter_map(|item| {
+        counts.remove(&key(item)).map(|count| (item, if count == 1 { Ok(()) } else { Err(duplicate()) }))
+    });
+    checked.collect()
+}
+
+/// Parses a name for the APIs that distinguish an invalid topic from an unknown one.
+pub(crate) fn topic_name(name: &str) -> Result<TopicName, Error> {
+    TopicName::new(name).map_err(|error| Error::new(Code::InvalidTopicException, error.to_string()))
+}
+
+pub(crate) fn manual_assignment() -> Error {
+    let message = "manual replica assignments are not supported; omit the assignment, and move partitions with the \
+                   flotilla CLI if necessary";
+    Error::new(Code::InvalidReplicaAssignment, message)
+}
+
+/// The `error_code` and `error_message` fields of a result.
+pub(crate) fn status(call: &mut Call<'_>, result: Result<(), Error>) -> (i16, Option<StrBytes>) {
+    let Err(error) = result else { return (0, None) };
+    let message = errors::message(&error.failure);
+    (call.report(error), Some(message))
+}
+
+/// Converts an error of the broker. `invalid` is the API's code for an invalid argument.
+pub(crate) fn error(error: &impl Describe, invalid: Code) -> Error {
+    failure(error.describe(), invalid)
+}
+
+fn failure(failure: Failure, invalid: Code) -> Error {
+    use Reason as R;
+    let code = match failure.reason {
+        _ if failure.outcome_unknown => Code::RequestTimedOut,
+        R::PermissionDenied | R::Unauthenticated => Code::TopicAuthorizationFailed,
+        R::NotFound | R::UnknownTopicOrPartition => Code::UnknownTopicOrPartition,
+        R::AlreadyExists => Code::TopicAlreadyExists,
+        R::InvalidArgument => invalid,
+        R::NotEnoughReplicas => Code::InvalidReplicationFactor,
+        R::QuotaExceeded => Code::PolicyViolation,
+        R::OffsetOutOfRange => Code::OffsetOutOfRange,
+        R::DiskFull | R::StorageFailure => Code::KafkaStorageError,
+        R::UnsupportedVersion => Code::UnsupportedVersion,
+        // A Kafka broker that cannot reach its controller also reports a timeout.
+        R::NotLeader
+        | R::LeaderNotAvailable
+        | R::NotCoordinator
+        | R::CoordinatorLoading
+        | R::Overloaded
+        | R::RequestTimedOut => Code::RequestTimedOut,
+        _ => Code::UnknownServerError,
+    };
+    Error { code, failure: Box::new(failure) }
+}

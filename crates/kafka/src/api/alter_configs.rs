@@ -1,0 +1,51 @@
+//! AlterConfigs: replaces all Kafka configs of topics.
+
+use crate::admin::{self, Changes};
+use crate::call::{Call, Handler, Reply};
+use crate::configs::{Alteration, SET};
+use crate::guard::Kind::{Fixed, Structs, Text};
+use crate::guard::{Field, field};
+use async_trait::async_trait;
+use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
+use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
+use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
+
+pub(super) const LAYOUT: &[Field] =
+    &[field("resources", Structs(RESOURCE)), field("validate_only", Fixed(1))];
+const RESOURCE: &[Field] =
+    &[field("resource_type", Fixed(1)), field("resource_name", Text), field("configs", Structs(CONFIG))];
+const CONFIG: &[Field] = &[field("name", Text), field("value", Text)];
+
+#[async_trait]
+impl Handler for AlterConfigsRequest {
+    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+        let mut changes = Changes::new(&call, 0);
+        let mut response = AlterConfigsResponse::default().with_throttle_time_ms(call.throttle_ms());
+        let resources = admin::unique(&self.resources, |resource| {
+            (resource.resource_type, resource.resource_name.clone())
+        });
+        for (resource, mut result) in resources {
+            if result.is_ok() {
+                result = alteration(resource, self.validate_only).apply(&call, &mut changes).await;
+            }
+            let mut altered = AlterConfigsResourceResponse::default()
+                .with_resource_type(resource.resource_type)
+                .with_resource_name(resource.resource_name.clone());
+            (altered.error_code, altered.error_message) = admin::status(&mut call, result);
+            response.responses.push(altered);
+        }
+        changes.finish().await;
+        call.respond(&response)
+    }
+}
+
+fn alteration(resource: &AlterConfigsResource, validate_only: bool) -> Alteration<'_> {
+    let configs = resource.configs.iter().map(|config| (config.name.as_str(), SET, config.value.as_deref()));
+    Alteration {
+        resource_type: resource.resource_type,
+        name: &resource.resource_name,
+        configs: configs.collect(),
+        is_incremental: false,
+        validate_only,
+    }
+}

@@ -1,0 +1,94 @@
+//! Kafka's topic and broker configs, and the resources that the config APIs address.
+
+pub(crate) mod broker;
+mod entry;
+mod native;
+mod rule;
+mod table;
+pub(crate) mod topic;
+
+pub(crate) use entry::Entry;
+
+use crate::admin::{self, Changes};
+use crate::call::Call;
+use crate::errors::{Code, Error};
+use flotilla_broker::routes::TopicRoute;
+use flotilla_types::{Operation, Resource};
+use std::collections::HashSet;
+use topic::Change;
+
+/// Values of the `resource_type` field.
+pub(crate) const TOPIC: i8 = 2;
+pub(crate) const BROKER: i8 = 4;
+/// The `config_operation` that sets a value.
+pub(crate) const SET: i8 = 0;
+
+/// One resource of an AlterConfigs or IncrementalAlterConfigs request.
+pub(crate) struct Alteration<'a> {
+    pub resource_type: i8,
+    pub name: &'a str,
+    /// Name, operation and value.
+    pub configs: Vec<(&'a str, i8, Option<&'a str>)>,
+    /// Whether the Kafka configs that are not listed keep their values.
+    pub is_incremental: bool,
+    pub validate_only: bool,
+}
+
+impl<'a> Alteration<'a> {
+    /// Applies all changes of the resource, or none.
+    pub async fn apply(&self, call: &Call<'_>, changes: &mut Changes<'_>) -> Result<(), Error> {
+        let parsed = self.parse()?;
+        match self.resource_type {
+            TOPIC => {}
+            BROKER => {
+                authorize_cluster(call, Operation::Alter)?;
+                let message = "broker configs are read-only; change the node's configuration file instead";
+                return Err(Error::new(Code::InvalidRequest, message));
+            }
+            other => return Err(unsupported_resource(other)),
+        }
+        let name = admin::topic_name(self.name)?;
+        let edit = |current: &TopicRoute| topic::edit(&current.labels, &parsed);
+        let edited = call.service.broker.edit_topic(changes.start()?, &name, self.validate_only, &edit).await;
+        edited.map_err(|error| admin::error(&error, Code::InvalidConfig))?;
+        if !self.validate_only {
+            changes.applied(None);
+        }
+        Ok(())
+    }
+
+    fn parse(&self) -> Result<Vec<(&'a str, Change<'a>)>, Error> {
+        let mut parsed = if self.is_incremental { Vec::new() } else { topic::reset_all() };
+        let mut seen = HashSet::new();
+        for &(name, operation, value) in &self.configs {
+            let invalid =
+                |problem: &str| Error::new(Code::InvalidRequest, format!("config {name:?} {problem}"));
+            if !seen.insert(name) {
+                return Err(invalid("is listed twice"));
+            }
+            let change = match (operation, value) {
+                (1, _) => Change::Delete,
+                (_, None) => return Err(invalid("has a null value")),
+                (SET, Some(value)) => Change::Set(value),
+                (2, Some(value)) => Change::Append(value),
+                (3, Some(value)) => Change::Subtract(value),
+                _ => return Err(invalid(&format!("has operation {operation}, expected 0 to 3"))),
+            };
+            parsed.push((name, change));
+        }
+        Ok(parsed)
+    }
+}
+
+pub(crate) fn authorize_cluster(call: &Call<'_>, operation: Operation) -> Result<(), Error> {
+    call.service.broker.authorize(&call.context, operation, Resource::CLUSTER).map_err(|denied| {
+        admin::error(&denied, Code::InvalidRequest)
+            .replace(Code::TopicAuthorizationFailed, Code::ClusterAuthorizationFailed)
+    })
+}
+
+pub(crate) fn unsupported_resource(resource_type: i8) -> Error {
+    let message =
+        format!("resource type {resource_type} is not supported; only topics and brokers have configs");
+    Error::new(Code::InvalidRequest, message)
+}

@@ -1,0 +1,113 @@
+//! Reads and changes a topic's Kafka configs.
+//!
+//! A config is stored in its topic setting. If there is none, or the setting cannot represent the exact value, it is stored
+//! in the label `kafka.NAME`. gRPC clients can change both, so a label counts only if it is valid and matches the setting.
+
+use super::entry::{Entry, Source};
+use super::native;
+use super::rule::{Type, items};
+use super::table::{CONFIGS, Config};
+use flotilla_broker::TopicEdit;
+use flotilla_types::topic::TopicSettings;
+use std::collections::{BTreeMap, HashSet};
+
+type Labels = BTreeMap<String, String>;
+
+/// A change of one config.
+#[derive(Clone, Copy)]
+pub(crate) enum Change<'a> {
+    Set(&'a str),
+    Delete,
+    Append(&'a str),
+    Subtract(&'a str),
+}
+
+/// Lists all configs, including those that have their default.
+pub(crate) fn describe(settings: &TopicSettings, labels: &Labels) -> Vec<Entry> {
+    let entries = CONFIGS.iter().map(|config| {
+        let value = explicit_value(config, settings, labels);
+        let own = value.clone().map(|value| (config.name, value, Source::Topic));
+        let inherited = config.broker.map(|name| (name, config.default.to_owned(), Source::Default));
+        Entry {
+            name: config.name,
+            source: if value.is_some() { Source::Topic } else { Source::Default },
+            value: value.unwrap_or_else(|| config.default.to_owned()),
+            value_type: config.rule.value_type(),
+            synonyms: own.into_iter().chain(inherited).collect(),
+            documentation: Some(config.documentation()),
+        }
+    });
+    entries.collect()
+}
+
+/// The changes that reset all Kafka configs. They do not affect other settings and labels.
+pub(crate) fn reset_all<'a>() -> Vec<(&'a str, Change<'a>)> {
+    CONFIGS.iter().map(|config| (config.name, Change::Delete)).collect()
+}
+
+/// Validates the changes, and applies them in order to a topic with these labels.
+pub(crate) fn edit(labels: &Labels, changes: &[(&str, Change<'_>)]) -> Result<TopicEdit, String> {
+    let mut edit = TopicEdit { settings: Vec::new(), labels: labels.clone() };
+    for &(name, change) in changes {
+        let config = Config::find(name)?;
+        let mut text = changed_value(config, &edit.labels, change)?;
+        if let Some(native) = config.native {
+            let value = text.as_deref().and_then(|text| native.value(text));
+            edit.settings.push((native.setting(), value));
+            if value.map(native::format) == text {
+                text = None;
+            }
+        }
+        match text {
+            Some(text) => edit.labels.insert(config.label(), text),
+            None => edit.labels.remove(&config.label()),
+        };
+    }
+    check_compaction_lag(&edit.labels)?;
+    Ok(edit)
+}
+
+fn label_value(config: &Config, labels: &Labels) -> Option<String> {
+    config.parse(labels.get(&config.label())?).ok()
+}
+
+fn explicit_value(config: &Config, settings: &TopicSettings, labels: &Labels) -> Option<String> {
+    let label = label_value(config, labels);
+    let Some(native) = config.native else { return label };
+    let value = settings.get(native.setting());
+    label.filter(|text| native.value(text) == value).or_else(|| value.map(native::format))
+}
+
+fn changed_value(config: &Config, labels: &Labels, change: Change<'_>) -> Result<Option<String>, String> {
+    let current = label_value(config, labels);
+    let current = items(current.as_deref().unwrap_or(config.default));
+    let list: Vec<&str> = match change {
+        Change::Delete => return Ok(None),
+        Change::Set(text) => return config.parse(text).map(Some),
+        _ if config.rule.value_type() != Type::List => {
+            return Err(format!(
+                "cannot append to or subtract from {}, which is not a list; use SET",
+                config.name
+            ));
+        }
+        Change::Append(added) => {
+            let mut seen = HashSet::new();
+            current.chain(items(added)).filter(|item| seen.insert(*item)).collect()
+        }
+        Change::Subtract(removed) => {
+            let removed: HashSet<&str> = items(removed).collect();
+            current.filter(|item| !removed.contains(item)).collect()
+        }
+    };
+    config.parse(&list.join(",")).map(Some)
+}
+
+fn check_compaction_lag(labels: &Labels) -> Result<(), String> {
+    let lag = |name: &str| label_value(Config::find(name).ok()?, labels)?.parse::<i64>().ok();
+    match (lag("min.compaction.lag.ms"), lag("max.compaction.lag.ms")) {
+        (Some(min), Some(max)) if min > max => {
+            Err(format!("min.compaction.lag.ms is {min}, expected at most max.compaction.lag.ms, {max}"))
+        }
+        _ => Ok(()),
+    }
+}
