@@ -28,6 +28,8 @@ func main() {
 		for _, offset := range client.produce(arguments[0], readRows) {
 			fmt.Println(offset)
 		}
+	case "admin":
+		client.(saramaDriver).admin(arguments[0])
 	case "consume":
 		client.consume(number(arguments[0]), number(arguments[1]))
 	case "offset":

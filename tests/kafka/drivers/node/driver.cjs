@@ -1,6 +1,6 @@
 // The driver of KafkaJS. tests/kafka/clients.py describes the commands.
 const { createInterface } = require("node:readline");
-const { CompressionTypes, Kafka, logLevel } = require("kafkajs");
+const { CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require("kafkajs");
 
 const BATCH_RECORDS = 50;
 const [bootstrap, topic, command, argument] = process.argv.slice(2);
@@ -46,4 +46,19 @@ async function offset(timestamp) {
   console.log(offsets.find(({ partition }) => partition === 0).offset);
 }
 
-({ produce, offset })[command](argument);
+async function admin(retention) {
+  const client = kafka.admin();
+  const resource = { type: ConfigResourceTypes.TOPIC, name: topic };
+  await client.connect();
+  await client.createTopics({ topics: [{ topic }] });
+  await client.createPartitions({ topicPartitions: [{ topic, count: 3 }] });
+  await client.alterConfigs({ resources: [{ ...resource, configEntries: [{ name: "retention.ms", value: retention }] }] });
+  await client.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: "-1" }] });
+  console.log((await client.fetchTopicMetadata({ topics: [topic] })).topics[0].partitions.length);
+  const { resources } = await client.describeConfigs({ resources: [resource], includeSynonyms: true });
+  for (const entry of resources[0].configEntries) if (!entry.isDefault) console.log(`${entry.configName}=${entry.configValue}`);
+  await client.deleteTopics({ topics: [topic] });
+  await client.disconnect();
+}
+
+({ produce, offset, admin })[command](argument);
