@@ -1,6 +1,7 @@
 //! In-process nodes, and a client that connects to them through duplex streams.
 
 mod admin;
+mod batches;
 mod budget;
 mod configs;
 mod connection;
