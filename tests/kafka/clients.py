@@ -2,7 +2,7 @@
 
 admin RETENTION_MS     creates and alters the topic, prints its partition count and configs, and deletes it (KafkaJS, sarama)
 produce CODEC          sends the rows on stdin idempotently as they arrive, and prints their offsets in input order
-consume OFFSET COUNT   prints COUNT rows, reading both partitions from OFFSET without a group
+consume OFFSET COUNT   prints COUNT committed rows, reading both partitions from OFFSET without a group
 offset TIMESTAMP       prints the offset of a time in partition 0; -2 is the start and -1 the end
 """
 

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -46,7 +46,7 @@ class AioKafka:
     @contextmanager
     def _consumer(self, runner: asyncio.Runner, offset: int) -> Iterator[Any]:
         async def start() -> Any:
-            consumer = AIOKafkaConsumer(bootstrap_servers=self.bootstrap)
+            consumer = AIOKafkaConsumer(bootstrap_servers=self.bootstrap, isolation_level="read_committed")
             await consumer.start()
             consumer.assign([TopicPartition(self.topic, partition) for partition in range(PARTITIONS)])
             for partition in consumer.assignment():
@@ -57,7 +57,9 @@ class AioKafka:
         try:
             yield consumer
         finally:
-            runner.run(consumer.stop())
+            # aiokafka leaks this error if it stops during the backoff after a failed fetch.
+            with suppress(asyncio.CancelledError):
+                runner.run(consumer.stop())
 
 
 if __name__ == "__main__":

@@ -23,7 +23,7 @@ class KafkaPython:
             return [future.get().offset for future in sent]
 
     def consume(self, offset: int, count: int) -> Iterator[Row]:
-        with closing(KafkaConsumer(bootstrap_servers=self.bootstrap)) as consumer:
+        with closing(KafkaConsumer(bootstrap_servers=self.bootstrap, isolation_level="read_committed")) as consumer:
             consumer.assign([TopicPartition(self.topic, partition) for partition in range(PARTITIONS)])
             for partition in consumer.assignment():
                 consumer.seek(partition, offset)

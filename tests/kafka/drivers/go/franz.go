@@ -45,7 +45,8 @@ func (d franzDriver) produce(codec string, rows iter.Seq[row]) (offsets []int64)
 
 func (d franzDriver) consume(offset, count int64) {
 	start := kgo.NewOffset().At(offset)
-	client := d.connect(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{d.topic: {0: start, 1: start}}))
+	client := d.connect(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{d.topic: {0: start, 1: start}}),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	defer client.Close()
 	for count > 0 {
 		fetches := client.PollFetches(context.Background())

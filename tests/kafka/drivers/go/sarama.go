@@ -45,7 +45,9 @@ func (d saramaDriver) produce(codec string, rows iter.Seq[row]) (offsets []int64
 }
 
 func (d saramaDriver) consume(offset, count int64) {
-	consumer := must(sarama.NewConsumer(d.brokers, nil))
+	config := sarama.NewConfig()
+	config.Consumer.IsolationLevel = sarama.ReadCommitted
+	consumer := must(sarama.NewConsumer(d.brokers, config))
 	first, second := must(consumer.ConsumePartition(d.topic, 0, offset)), must(consumer.ConsumePartition(d.topic, 1, offset))
 	for range count {
 		var message *sarama.ConsumerMessage
