@@ -26,7 +26,7 @@ data:
     client = "0.0.0.0:7401"
     peer = "0.0.0.0:7501"
     http = "0.0.0.0:7601"
-    # Every pod that can reach the client port has full access. Remove this once [tls] and [auth] are configured.
+    # Every pod that can reach the client or Kafka port has full access. Remove this once [tls] and [auth] are configured.
     insecure = true
 
     [limits]
@@ -50,6 +50,7 @@ spec:
     - { name: client, port: 7401 }
     - { name: peer, port: 7501 }
     - { name: http, port: 7601 }
+    - { name: kafka, port: 9092 }
 ---
 # Nodes trust each other's requests, so only they may reach the peer port. The network plugin must support
 # NetworkPolicy.
@@ -65,6 +66,7 @@ spec:
     - ports:
         - { port: 7401 }
         - { port: 7601 }
+        - { port: 9092 }
     - from:
         - podSelector: { matchLabels: { app: flotilla } }
       ports:
@@ -147,19 +149,21 @@ spec:
             - { name: FLOTILLA_JOIN, value: "flotilla.$(POD_NAMESPACE).svc:7501" }
             - { name: FLOTILLA_ADVERTISE__PEER, value: "$(POD_NAME).flotilla.$(POD_NAMESPACE).svc:7501" }
             - { name: FLOTILLA_ADVERTISE__CLIENT, value: "$(POD_NAME).flotilla.$(POD_NAMESPACE).svc:7401" }
+            - { name: FLOTILLA_LISTEN__KAFKA, value: "0.0.0.0:9092" }
             # A subdirectory of the volume, so that the node owns it regardless of what else the file system contains.
             - { name: FLOTILLA_DATA_DIR, value: /var/lib/flotilla/data }
           ports:
             - { name: client, containerPort: 7401 }
             - { name: peer, containerPort: 7501 }
             - { name: http, containerPort: 7601 }
+            - { name: kafka, containerPort: 9092 }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           resources:
-            requests: { cpu: "1", memory: 2Gi }
-            limits: { memory: 2Gi }
+            requests: { cpu: "1", memory: 3Gi }
+            limits: { memory: 3Gi }
           # Allows time to read a long log at startup.
           startupProbe:
             httpGet: { path: /healthz, port: http }

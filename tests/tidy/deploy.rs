@@ -226,6 +226,7 @@ fn the_server_accepts_the_configuration_of_every_compose_container() {
             .env_remove("FLOTILLA_BIN")
             .env("FLOTILLA_NODE_ID", node.to_string())
             .env("FLOTILLA_LISTEN__CLIENT", format!("0.0.0.0:740{node}"))
+            .env("FLOTILLA_LISTEN__KAFKA", format!("0.0.0.0:770{node}"))
             .current_dir(repository::root())
             .output()
             .expect("the server was built just now");

@@ -72,6 +72,7 @@ fn initial_and_added_pods_advertise_addresses_with_their_namespace() {
         assert_eq!(settings["join"], toml::Value::from(vec![format!("{service}:7501")]));
         assert_eq!(settings["advertise"]["peer"], toml::Value::from(format!("{pod}.{service}:7501")));
         assert_eq!(settings["advertise"]["client"], toml::Value::from(format!("{pod}.{service}:7401")));
+        assert_eq!(settings["listen"]["kafka"].as_str(), Some("0.0.0.0:9092"));
         assert_eq!(settings["limits"]["receive_bytes"].as_str(), Some("384MiB"));
     }
 }
