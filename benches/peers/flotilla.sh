@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Flotilla: three nodes on loopback, with default settings except for the free disk space thresholds.
-#   flotilla.sh install | start [tls] | stop | status | clean | pids
+#   flotilla.sh install | start [tls|kafka] | stop | status | clean | pids
 #   flotilla.sh topic NAME PARTS | drop NAME PARTS | leader NAME
 # An acknowledgement always means a majority has synced, so there is one mode.
 set -u
@@ -33,6 +33,7 @@ start() {
   local t; t=$(now_ms)
   "$CLUSTER" up 3 2>/dev/null || { "$CLUSTER" up; exit 1; }
   P_ -mode ready -secs 60 >/dev/null || exit 1
+  [ "${1:-}" != kafka ] || "$BIN/probe" -driver kafka -urls "$KAFKA_URLS" -mode ready -secs 60 >/dev/null || exit 1
   echo "flotilla ready in $(($(now_ms) - t)) ms (pids $(pids))"
 }
 stop() { "$CLUSTER" down; }
@@ -43,9 +44,10 @@ leader() { P_ -mode leader -topic "$1" | sed -n 's/.*"leader":\([0-9]*\).*/\1/p'
 # The words that scripts/bench uses, the same for every server.
 topic() { P_ -mode create -topic "$1" -parts "$2" >/dev/null; }
 drop() { P_ -mode drop -topic "$1" -parts "$2" >/dev/null; }
-urls() { echo "$URLS"; }
+KAFKA_URLS=127.0.0.1:$((FLOTILLA_PORT + 300)),127.0.0.1:$((FLOTILLA_PORT + 301)),127.0.0.1:$((FLOTILLA_PORT + 302))
+urls() { if [ "${1:-}" = kafka ]; then echo "$KAFKA_URLS"; else echo "$URLS"; fi; }
 version() { echo "Flotilla $(git -C "$ROOT" describe --always --dirty 2>/dev/null || echo '(unknown commit)')"; }
-victim() { local l; l=$(leader "$1"); echo "$l $(cat "$FLOTILLA_STATE/node-$l/pid") $URLS"; }
+victim() { local l; l=$(leader "$1"); echo "$l $(cat "$FLOTILLA_STATE/node-$l/pid") $(urls "${2:-}")"; }
 node() { "$CLUSTER" up 2>/dev/null; }
 c=${1:-help}; shift || true
 case $c in

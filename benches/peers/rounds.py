@@ -16,6 +16,7 @@ SERVERS = {
     "flotilla": ("flotilla.sh", "", "flotilla", "Flotilla", "synced on a majority before every acknowledgement"),
     "flotilla-rust": ("flotilla.sh", "", "flotilla", "Flotilla, Rust client", "the same, with `flotilla bench` as the load generator"),
     "flotilla-tls": ("flotilla.sh", "tls", "flotilla", "Flotilla, Rust client, TLS", "the same; with TLS between nodes too"),
+    "flotilla-kafka": ("flotilla.sh", "kafka", "kafka", "Flotilla, Kafka client", "the same, through the Kafka listener"),
     "kafka-fsync": ("kafka.sh", "fsync", "kafka", "Kafka, fsync per append",
                     "RF 3, min ISR 2, acks=all, `log.flush.interval.messages=1`: synced on all in-sync replicas"),
     "nats-always": ("nats.sh", "always", "nats", "NATS JetStream, sync always", "R3, file storage, `sync_interval: always`"),
@@ -77,6 +78,12 @@ TABLES = [
      [("f", "longest_ack_gap_ms", "Longest acknowledgement gap, ms"), ("g", "cpu_pct", "Idle CPU, % of a core"),
       ("g", "rss_mb", "Idle memory, MB")]),
 ]
+# Targets of the Kafka listener: title, baseline server, workloads with 1 and 12 partitions, minimum ratio.
+KAFKA_TARGETS = [
+    ("Produce, relative to Kafka without fsync", "kafka-default", ("a1", "a12"), 2),
+    ("Produce, relative to Flotilla's gRPC API", "flotilla", ("a1", "a12"), 0.85),
+    ("Catch-up read, relative to Kafka", "kafka-default", ("d1", "d12"), 1),
+]
 # letter: workers, records per second (0 = as many as they take)
 QUEUES: dict[str, tuple[int, int]] = {"h1": (1, 0), "h50": (50, 0), "i": (50, 1000)}
 # Who has work queues with an acknowledgement of each record. The probe's own driver for Flotilla has none.
@@ -110,7 +117,7 @@ def script(server, *words, check=True, within=300):
 
 
 def probe(server, *words, urls=None):
-    return [PROBE, "-driver", SERVERS[server][2], "-urls", urls or script(server, "urls"), *map(str, words)]
+    return [PROBE, "-driver", SERVERS[server][2], "-urls", urls or script(server, "urls", "MODE"), *map(str, words)]
 
 
 def measured(label, server, command, idle=0):
@@ -152,7 +159,7 @@ def queue_load(server: str, topic: str, work: str) -> list[str]:
 def bench(server: str, *words: object) -> list[str]:
     """A run of `flotilla bench`."""
     tls = ["--cafile", os.path.join(WORK, "data", "certs", "ca.crt")] if server == "flotilla-tls" else []
-    start = [os.path.join(WORK, "bin", "flotilla"), "--no-progress", "--endpoints", script(server, "urls"), *tls, "bench"]
+    start = [os.path.join(WORK, "bin", "flotilla"), "--no-progress", "--endpoints", script(server, "urls", "MODE"), *tls, "bench"]
     return [*start, *map(str, words), "-o", "jsonl"]
 
 
@@ -229,10 +236,10 @@ def one(server, work, round_, attempt):
     elif work == "f":
         script(server, "topic", tag, "1")
         time.sleep(1)
-        node, pid, urls = script(server, "victim", tag).split()
+        node, pid, urls = script(server, "victim", tag, "MODE").split()
         run = measured(label, server, load(server, "failover", tag, 1, max(L, 12), kill=f"kill -9 {pid}", urls=urls))
         script(server, "node", node, check=False)
-        listening(script(server, "urls"))
+        listening(script(server, "urls", "MODE"))
         time.sleep(5)
     else:
         mode = {"b": "rate", "c": "sync", "e": "e2e"}[work]
@@ -390,6 +397,11 @@ def page():
         p99 = [r["probe"]["p99_ms"] for r in rs if key == "p50_ms" and "p99_ms" in r["probe"]]
         return f(statistics.median(v)) + spread + (f" / {f(statistics.median(p99))}" if p99 else "") + mark
 
+    def kafka_ratio(baseline, work):
+        (ours, our_mark), (theirs, their_mark) = counted("flotilla-kafka", work), counted(baseline, work)
+        rate = lambda rs: statistics.median(r["probe"]["msg_per_s"] for r in rs)
+        return f"{rate(ours) / rate(theirs):.2f}{our_mark or their_mark}" if ours and theirs else "–"
+
     for heading, caption, columns in TABLES:
         columns = [c for c in columns if any(r["work"] == c[0] for r in runs)]
         if not columns:
@@ -398,6 +410,11 @@ def page():
                 "| --- |" + " ---: |" * len(columns)]
         out += [f"| {SERVERS[s][3]} | {' | '.join(figure(s, work, key) for work, key, _ in columns)} |"
                 for s in here if does(s, columns[0][0])]
+    if "flotilla-kafka" in here:
+        out += ["", "### Kafka listener", "", "Ratios of median throughput. The Kafka client is franz-go, with the same settings for both servers.", "",
+                "| Workload | 1 partition | 12 partitions | Target |", "| --- | ---: | ---: | ---: |"]
+        out += [f"| {title} | {' | '.join(kafka_ratio(baseline, work) for work in works)} | ≥ {target:.2f} |"
+                for title, baseline, works, target in KAFKA_TARGETS]
     out += ["", "### Resource usage", "", "Measured while producing to 12 partitions. CPU is in seconds per million records. Memory and writes are the per-node maximum.", "",
             "| Server | CPU, all nodes | CPU, client | Peak memory, MB | Bytes written per payload byte |", "| --- | ---: | ---: | ---: | ---: |"]
     for s in here:
