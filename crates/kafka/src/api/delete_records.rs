@@ -26,9 +26,15 @@ impl Handler for DeleteRecordsRequest {
         let mut response = DeleteRecordsResponse::default().with_throttle_time_ms(call.throttle_ms());
         for (name, partitions) in offsets(&self) {
             let mut topic = DeleteRecordsTopicResult::default().with_name(name);
+            // A denied topic gets one line in the audit log, regardless of its number of partitions.
+            let mut denied: Option<Error> = None;
             for (index, offset) in partitions {
                 let partition = DeleteRecordsPartitionResult::default().with_partition_index(index);
-                let result = trim(&call, &changes, &topic.name, index, offset).await;
+                let result = match denied {
+                    Some(error) => Err(error),
+                    None => trim(&call, &changes, &topic.name, index, offset).await,
+                };
+                denied = result.clone().err().filter(|error| error.code == Code::TopicAuthorizationFailed);
                 topic.partitions.push(match result {
                     Ok(log_start) => partition.with_low_watermark(log_start.get() as i64),
                     Err(error) => partition.with_low_watermark(-1).with_error_code(call.report(error)),

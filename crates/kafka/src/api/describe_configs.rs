@@ -7,7 +7,7 @@ use crate::errors::{Code, Error};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use async_trait::async_trait;
-use flotilla_broker::routes::{RouteError, Routes};
+use flotilla_broker::routes::RouteError;
 use flotilla_types::{Operation, Resource};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{
@@ -16,7 +16,6 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::HashSet;
-use std::sync::Arc;
 
 pub(super) const LAYOUT: &[Field] = &[
     field("resources", Structs(RESOURCE)),
@@ -37,8 +36,8 @@ impl Handler for DescribeConfigsRequest {
     async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
         let broker = &call.service.broker;
         let has_topics = self.resources.iter().any(|resource| resource.resource_type == configs::TOPIC);
-        let routes = if has_topics { broker.current_routes().await } else { Ok(broker.routes()) };
-        let routes = routes.map_err(|error| admin::error(&error, Code::InvalidRequest));
+        let stale = if has_topics { broker.current_routes().await.err() } else { None };
+        let stale = stale.map(|error| admin::error(&error, Code::InvalidRequest));
         let mut response = DescribeConfigsResponse::default().with_throttle_time_ms(call.throttle_ms());
         let mut seen = HashSet::new();
         for (index, resource) in self.resources.iter().enumerate() {
@@ -49,7 +48,7 @@ impl Handler for DescribeConfigsRequest {
                     Code::InvalidRequest,
                     format!("more than {REPEATS_MAX} duplicate resources"),
                 )),
-                configs::TOPIC => describe_topic(&call, &routes, name),
+                configs::TOPIC => describe_topic(&call, stale.as_ref(), name),
                 configs::BROKER => describe_broker(&call, name),
                 other => Err(configs::unsupported_resource(other)),
             };
@@ -64,18 +63,17 @@ impl Handler for DescribeConfigsRequest {
     }
 }
 
-fn describe_topic(
-    call: &Call<'_>,
-    routes: &Result<Arc<Routes>, Error>,
-    name: &str,
-) -> Result<Vec<Entry>, Error> {
+/// `stale` is the error of catching up with the controller. It fails only the topics that this node does not know.
+fn describe_topic(call: &Call<'_>, stale: Option<&Error>, name: &str) -> Result<Vec<Entry>, Error> {
     let name = admin::topic_name(name)?;
     let permitted =
         call.service.broker.authorize(&call.context, Operation::Describe, Resource::topic(name.as_str()));
     permitted.map_err(|denied| admin::error(&denied, Code::InvalidRequest))?;
-    match routes.as_ref().map_err(Error::clone)?.topics.get(&name) {
+    match call.service.broker.routes().topics.get(&name) {
         Some(topic) => Ok(configs::topic::describe(&topic.config, &topic.labels)),
-        None => Err(admin::error(&RouteError::UnknownTopic(name), Code::InvalidRequest)),
+        None => Err(stale
+            .cloned()
+            .unwrap_or_else(|| admin::error(&RouteError::UnknownTopic(name), Code::InvalidRequest))),
     }
 }
 

@@ -192,7 +192,8 @@ async fn an_isolated_node_times_out_and_starts_no_further_change() {
     let topics = client.call(7, &request).await.topics;
     assert_eq!((topics[0].error_code, topics[1].error_code), (7, 7));
     assert!(topics[1].error_message.as_ref().unwrap().contains("before this change was started"));
-    assert_eq!(client.call(4, &describe(2, TOPIC)).await.results[0].error_code, 7);
+    assert_eq!(client.call(4, &describe(2, TOPIC)).await.results[0].error_code, 0);
+    assert_eq!(client.call(4, &describe(2, "first")).await.results[0].error_code, 7);
 }
 
 #[tokio::test(start_paused = true)]
