@@ -35,8 +35,10 @@ impl FeatureLevel {
     pub const SETTLEMENTS: Self = Self(9);
     /// Partitions store Kafka batches and index record timestamps, and nodes register a Kafka address.
     pub const KAFKA: Self = Self(10);
+    /// Consumer groups can use Kafka's classic protocol, and their ids can contain any printable character.
+    pub const KAFKA_GROUPS: Self = Self(11);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::KAFKA;
+    pub const LATEST: Self = Self::KAFKA_GROUPS;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }
