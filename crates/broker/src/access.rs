@@ -62,6 +62,9 @@ pub enum Denied {
         "managing tokens and ACLs requires an administrator's token, even when authentication is not required"
     )]
     NoAdministrator,
+    /// The request has an id that older nodes cannot read.
+    #[error("{}", .0.message)]
+    UnsupportedId(Box<Failure>),
 }
 
 impl Denied {
@@ -74,7 +77,11 @@ impl Denied {
             Self::Expired(_) => Some("expired"),
             Self::Revoked(_) => Some("revoked"),
             Self::Provided { cause, .. } => Some(*cause),
-            Self::NoKeys | Self::NotReady | Self::NotAllowed { .. } | Self::NoAdministrator => None,
+            Self::NoKeys
+            | Self::NotReady
+            | Self::NotAllowed { .. }
+            | Self::NoAdministrator
+            | Self::UnsupportedId(_) => None,
         }
     }
 }
@@ -99,6 +106,7 @@ impl Describe for Denied {
                     .with("operation", operation)
                     .with("resource", resource)
             }
+            Self::UnsupportedId(failure) => (**failure).clone(),
             _ => Failure::new(Reason::PermissionDenied, message),
         }
     }

@@ -225,7 +225,7 @@ async fn what_cannot_be_is_an_error_that_names_it() {
     let refused = |group: &str, topics: &[&str]| {
         client.queue(group).topics(topics.iter().copied()).start().unwrap_err().message().to_owned()
     };
-    assert!(refused("a b", &[TOPIC]).starts_with("group id: "));
+    assert!(refused("a\nb", &[TOPIC]).starts_with("group id: "));
     assert!(refused("billing", &["a/b"]).starts_with("topic: "));
     assert_eq!(refused("billing", &[]), "no topics were given");
 

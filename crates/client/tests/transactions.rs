@@ -497,7 +497,7 @@ async fn what_can_never_work_is_fatal_at_once() {
     let mock = Mock::start(1, 2);
     let client = connect(&mock).await;
     let long = "x".repeat(10_000);
-    for id in ["", "a/b", long.as_str()] {
+    for id in ["", "a\nb", long.as_str()] {
         let error = client.transactional_producer(id).start().await.unwrap_err();
         assert!(error.is_fatal(), "{error}");
         assert_eq!(error.error().reason(), Some(Reason::InvalidArgument));

@@ -219,25 +219,26 @@ impl Command {
 
     /// Decodes exactly what [`Command::encode`] writes, in this build or an earlier one.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let mut reader = Reader::new(bytes);
-        let (version, kind) = (u8::take(&mut reader)?, u8::take(&mut reader)?);
+        Self::read(&mut Reader::new(bytes))
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let (version, kind) = (u8::take(reader)?, u8::take(reader)?);
         if version != VERSION {
             return Err(Malformed::Unknown { version, kind });
         }
         let command = match kind {
             kind::APPEND | kind::APPEND_JOINING | kind::APPEND_EXTENDED => {
-                Self::Append(Append::take(kind, &mut reader)?)
+                Self::Append(Append::take(kind, reader)?)
             }
-            kind::END_TRANSACTION => Self::EndTransaction(Field::take(&mut reader)?),
-            kind::TRIM => Self::Trim { log_start: Field::take(&mut reader)?, now: Field::take(&mut reader)? },
-            kind::DISCARD => {
-                Self::Discard { log_start: Field::take(&mut reader)?, now: Field::take(&mut reader)? }
-            }
-            kind::RESET_TIME => Self::ResetTime { now: Field::take(&mut reader)? },
-            kind::CHECKPOINT => Self::Checkpoint { now: Field::take(&mut reader)? },
-            kind::AUDIT => Self::Audit { at: Field::take(&mut reader)?, chain: Field::take(&mut reader)? },
-            kind::CONFIGURE => Self::Configure(Field::take(&mut reader)?),
-            _ => Self::take_of_a_shard(kind, &mut reader)?.ok_or(Malformed::Unknown { version, kind })?,
+            kind::END_TRANSACTION => Self::EndTransaction(Field::take(reader)?),
+            kind::TRIM => Self::Trim { log_start: Field::take(reader)?, now: Field::take(reader)? },
+            kind::DISCARD => Self::Discard { log_start: Field::take(reader)?, now: Field::take(reader)? },
+            kind::RESET_TIME => Self::ResetTime { now: Field::take(reader)? },
+            kind::CHECKPOINT => Self::Checkpoint { now: Field::take(reader)? },
+            kind::AUDIT => Self::Audit { at: Field::take(reader)?, chain: Field::take(reader)? },
+            kind::CONFIGURE => Self::Configure(Field::take(reader)?),
+            _ => Self::take_of_a_shard(kind, reader)?.ok_or(Malformed::Unknown { version, kind })?,
         };
         reader.end()?;
         Ok(command)

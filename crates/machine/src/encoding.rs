@@ -3,11 +3,14 @@
 //! One value has one encoding, and only that one is read back: flags are 0 or 1, maps are in key order.
 //! The hash chain relies on it, because it is taken over encoded commands.
 
+use bytes::Bytes;
 use flotilla_types::{
-    BatchHeader, ClusterId, LogId, LogIndex, NodeId, Offset, Operations, PartitionId, ProducerEpoch,
-    ProducerId, Quota, ResourcePattern, Sequence, ShardId, StoreId, Term, TokenHash, TopicId, TopicName,
+    BatchHeader, ClusterId, FeatureLevel, LogId, LogIndex, NodeId, Offset, Operations, PartitionId,
+    ProducerEpoch, ProducerId, Quota, ResourcePattern, Sequence, ShardId, StoreId, Term, TokenHash, TopicId,
+    TopicName,
 };
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Why bytes could not be read.
@@ -16,22 +19,26 @@ pub struct Bad(pub &'static str);
 
 /// The bytes still to read.
 #[derive(Debug)]
-pub struct Reader<'a>(&'a [u8]);
+pub struct Reader<'a> {
+    rest: &'a [u8],
+    /// The highest feature level of the ids that were read.
+    pub id_level: FeatureLevel,
+}
 
 impl<'a> Reader<'a> {
     pub fn new(bytes: &'a [u8]) -> Self {
-        Self(bytes)
+        Self { rest: bytes, id_level: FeatureLevel::BASE }
     }
 
     fn bytes(&mut self, len: usize) -> Result<&'a [u8], Bad> {
-        let (taken, rest) = self.0.split_at_checked(len).ok_or(Bad("truncated data"))?;
-        self.0 = rest;
+        let (taken, rest) = self.rest.split_at_checked(len).ok_or(Bad("truncated data"))?;
+        self.rest = rest;
         Ok(taken)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Bad> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or(Bad("truncated data"))?;
-        self.0 = rest;
+        let (taken, rest) = self.rest.split_first_chunk().ok_or(Bad("truncated data"))?;
+        self.rest = rest;
         Ok(*taken)
     }
 
@@ -39,16 +46,16 @@ impl<'a> Reader<'a> {
     /// invalid.
     fn len(&mut self) -> Result<usize, Bad> {
         let len = u32::take(self)? as usize;
-        if len <= self.0.len() { Ok(len) } else { Err(Bad("a length that exceeds the data")) }
+        if len <= self.rest.len() { Ok(len) } else { Err(Bad("a length that exceeds the data")) }
     }
 
     /// Consumes the next byte if it is `marker`, and returns whether it was.
     pub fn skip(&mut self, marker: u8) -> bool {
-        self.0.first() == Some(&marker) && self.bytes(1).is_ok()
+        self.rest.first() == Some(&marker) && self.bytes(1).is_ok()
     }
 
-    pub fn end(self) -> Result<(), Bad> {
-        if self.0.is_empty() { Ok(()) } else { Err(Bad("trailing bytes")) }
+    pub fn end(&self) -> Result<(), Bad> {
+        if self.rest.is_empty() { Ok(()) } else { Err(Bad("trailing bytes")) }
     }
 }
 
@@ -87,7 +94,7 @@ macro_rules! plain {
         }
     )*};
 }
-plain!(u8, u32, u64, i64, u128);
+plain!(u8, u32, u64, i32, i64, u128);
 
 macro_rules! wrapped {
     ($($name:path),*) => {$(
@@ -170,6 +177,28 @@ impl Field for String {
 
     fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
         take_text(reader).map(str::to_owned)
+    }
+}
+
+impl Field for Bytes {
+    fn put(&self, out: &mut Vec<u8>) {
+        (self.len() as u32).put(out);
+        out.extend_from_slice(self);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        let len = reader.len()?;
+        reader.bytes(len).map(Self::copy_from_slice)
+    }
+}
+
+impl<T: Field> Field for Arc<T> {
+    fn put(&self, out: &mut Vec<u8>) {
+        T::put(self, out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        T::take(reader).map(Self::new)
     }
 }
 
@@ -324,13 +353,25 @@ macro_rules! names {
                 self.as_str().to_owned().put(out);
             }
             fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
-                Self::new(&String::take(reader)?).map_err(|_| Bad("an invalid name"))
+                let id = Self::new(&String::take(reader)?).map_err(|_| Bad("an invalid name"))?;
+                reader.id_level = reader.id_level.max(id.level());
+                Ok(id)
             }
         }
     )*};
 }
 names!(flotilla_types::GroupId, flotilla_types::MemberId, flotilla_types::InstanceId);
-names!(flotilla_types::TransactionalId, flotilla_types::SubjectName);
+names!(flotilla_types::TransactionalId);
+
+impl Field for flotilla_types::SubjectName {
+    fn put(&self, out: &mut Vec<u8>) {
+        put_text(self.as_str(), out);
+    }
+
+    fn take(reader: &mut Reader<'_>) -> Result<Self, Bad> {
+        Self::new(&String::take(reader)?).map_err(|_| Bad("an invalid name"))
+    }
+}
 
 impl<T: Field + Ord> Field for std::collections::BTreeSet<T> {
     fn put(&self, out: &mut Vec<u8>) {

@@ -3,10 +3,11 @@
 //! A kind that is missing here has [`FeatureLevel::UNASSIGNED`], so it is refused in every test that uses it. The
 //! kinds of a released level never change: a new kind, or a new version of one, gets a new arm with a new level.
 
+use crate::command::Command;
 use crate::controller::topic_config;
 use crate::encoding::{Field, Reader};
 use crate::queue::settings_level_after;
-use flotilla_types::{ChangeSet, FeatureLevel, GroupId, TopicId, TopicName};
+use flotilla_types::{ChangeSet, FeatureLevel, GroupId, ResourcePattern, TopicId, TopicName};
 
 /// The level that a cluster must have before this encoded command may be proposed.
 pub fn of_command(header: &[u8]) -> FeatureLevel {
@@ -28,8 +29,20 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 60..=62, ..] => FeatureLevel::SCHEMAS,
         [1, 103..=104 | 122, ..] => FeatureLevel::SETTLEMENTS,
         [1, 10 | 63, ..] => FeatureLevel::KAFKA,
+        [1, 81, ..] => FeatureLevel::KAFKA_GROUPS,
+        [1, 111, ..] => FeatureLevel::KAFKA_GROUPS,
         _ => FeatureLevel::UNASSIGNED,
     }
+}
+
+/// Like [`of_command`], but includes the level of the ids in the command. That requires decoding it, which is skipped if
+/// the `current` level allows all ids.
+pub fn of_proposal(header: &[u8], current: FeatureLevel) -> FeatureLevel {
+    let mut reader = Reader::new(header);
+    if current < FeatureLevel::KAFKA_GROUPS {
+        Command::read(&mut reader).ok();
+    }
+    of_command(header).max(reader.id_level)
 }
 
 /// The level that a cluster must have before these rows may be written. Deletions need none.
@@ -54,20 +67,23 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(46..=49)) => FeatureLevel::SCHEMAS,
         ([1, ..], Some(99 | 112)) => FeatureLevel::SETTLEMENTS,
         ([1, ..], Some(50 | 113)) => FeatureLevel::KAFKA,
+        ([1, ..], Some(75..=79)) => FeatureLevel::KAFKA_GROUPS,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
 
 /// The level of an ACL for this resource.
 fn of_resource(text: &[u8]) -> FeatureLevel {
-    if text.starts_with(b"subject:") { FeatureLevel::SCHEMAS } else { FeatureLevel::BASE }
+    String::from_utf8_lossy(text)
+        .parse::<ResourcePattern>()
+        .map_or(FeatureLevel::BASE, |pattern| pattern.level())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Malformed;
     use crate::row::Row;
-    use crate::{Command, Malformed};
     use bytes::Bytes;
     use flotilla_types::StateWrite;
 

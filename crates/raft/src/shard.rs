@@ -108,7 +108,8 @@ impl Shard {
             caller.answer(Err(refusal));
             return proposal;
         }
-        if let Err(error) = self.links.require_level(flotilla_machine::level::of_command(&data.header)) {
+        let required = flotilla_machine::level::of_proposal(&data.header, self.links.level.current());
+        if let Err(error) = self.links.require_level(required) {
             caller.answer(Err(ProposeError::LevelTooLow(error)));
             return proposal;
         }

@@ -1,6 +1,8 @@
 //! ACLs: which operations are allowed on which resources.
 
 use crate::SubjectName;
+use crate::level::FeatureLevel;
+use crate::limits::NAME_MAX_LEN;
 use crate::name::{self, InvalidName};
 use std::fmt;
 use std::str::FromStr;
@@ -254,6 +256,15 @@ impl<'a> Resource<'a> {
     pub fn transactional_id(name: &'a str) -> Self {
         Self { kind: ResourceClass::TransactionalId, name, is_prefix: false }
     }
+
+    /// The feature level from which all nodes accept the group id or transactional id in this resource.
+    pub fn id_level(&self) -> FeatureLevel {
+        match self.kind {
+            _ if self.is_prefix && matches!(self.name, "" | "." | "..") => FeatureLevel::BASE,
+            ResourceClass::Group | ResourceClass::TransactionalId => name::id_level(self.name, NAME_MAX_LEN),
+            _ => FeatureLevel::BASE,
+        }
+    }
 }
 
 /// Formats the resource as a pattern that matches it.
@@ -298,6 +309,16 @@ impl ResourcePattern {
         let checked = match name.strip_suffix('*') {
             Some("") => Ok(()),
             prefix if kind == ResourceClass::Subject => SubjectName::new(prefix.unwrap_or(name)).map(drop),
+            prefix if matches!(kind, ResourceClass::Group | ResourceClass::TransactionalId) => {
+                let id = prefix.unwrap_or(name);
+                match name::check_id(id) {
+                    // It would be mistaken for a wildcard.
+                    Ok(()) if id.contains('*') => {
+                        Err(format!("name {id:?} has '*', expected a literal name"))
+                    }
+                    checked => checked.map_err(|error| error.to_string()),
+                }
+            }
             None => name::check(name).map_err(|error| error.to_string()),
             Some(prefix) => match name::check(prefix) {
                 Err(InvalidName::Reserved { .. }) => Ok(()),
@@ -330,6 +351,11 @@ impl ResourcePattern {
     pub fn resource(&self) -> Resource<'_> {
         let prefix = self.name.strip_suffix('*');
         Resource { kind: self.kind, name: prefix.unwrap_or(&self.name), is_prefix: prefix.is_some() }
+    }
+
+    /// The feature level that an ACL with this pattern requires.
+    pub fn level(&self) -> FeatureLevel {
+        if self.kind == ResourceClass::Subject { FeatureLevel::SCHEMAS } else { self.resource().id_level() }
     }
 
     /// Whether the pattern matches `resource`. A prefix matches only if every name with that prefix does.
@@ -408,6 +434,8 @@ mod tests {
             "topic:a/b",
             "topic:a*b",
             "topic:**",
+            "group:*-billing",
+            "group:a\nb",
             "subject:",
             "subject:a b*",
             "cluster:",

@@ -1,10 +1,13 @@
 //! The name and the label of a queue group's dead-letter topic.
 
 use crate::limits::NAME_MAX_LEN;
+use crate::name::is_plain;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Marks a dead-letter topic that the cluster created. Its value is the source topic.
 pub const LABEL: &str = "dead-letters-of";
+/// The group of a dead-letter topic, if the group's id is not a valid topic name.
+pub const GROUP_LABEL: &str = "dead-letters-group";
 
 /// The dead-letter topic for a source topic and a group. It is never the source topic itself, where the group would
 /// receive its own dead letters in an endless loop.
@@ -13,10 +16,17 @@ pub fn topic_name(configured: Option<&str>, topic: &str, group: &str) -> String 
         return name.to_owned();
     }
     let name = format!("{topic}.{group}.dlq");
-    if name.len() <= NAME_MAX_LEN {
+    let is_valid = name.chars().all(is_plain);
+    if is_valid && name.len() <= NAME_MAX_LEN {
         return name;
     }
-    // The hash keeps a truncated name unique. All releases must compute the same value.
-    let suffix = format!(".{:016x}.dlq", xxh3_64(name.as_bytes()));
-    name.chars().take(NAME_MAX_LEN - suffix.len()).chain(suffix.chars()).collect()
+    // The hash keeps an altered name unique. All releases must compute the same value.
+    let hash = xxh3_64(name.as_bytes());
+    // Without `.dlq` at the end, no group can choose an id that results in the same name.
+    let suffix = if is_valid { format!(".{hash:016x}.dlq") } else { format!(".{hash:016x}") };
+    name.chars()
+        .map(|c| if is_plain(c) { c } else { '_' })
+        .take(NAME_MAX_LEN - suffix.len())
+        .chain(suffix.chars())
+        .collect()
 }

@@ -1,15 +1,14 @@
 //! Names of consumer groups and their members, and the coordinator of a group.
 
 use crate::id::{ShardId, number};
-use crate::limits::MEMBER_ID_MAX_LEN;
 use crate::name::{self, InvalidName};
 use std::fmt;
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// A type for names that follow the common rule.
+/// Declares an id type. `$base_max` is its maximum length below feature level 11.
 macro_rules! named {
-    ($(#[$doc:meta])* $name:ident, $max:expr) => {
+    ($(#[$doc:meta])* $name:ident, $base_max:expr) => {
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]
         #[serde(try_from = "String", into = "String")]
@@ -18,8 +17,13 @@ macro_rules! named {
         impl $name {
             /// Validates the name and wraps it.
             pub fn new(name: &str) -> Result<Self, InvalidName> {
-                name::check_len(name, $max)?;
+                name::check_id(name)?;
                 Ok(Self(name.into()))
+            }
+
+            /// The feature level from which all nodes accept this id.
+            pub fn level(&self) -> $crate::level::FeatureLevel {
+                name::id_level(&self.0, $base_max)
             }
 
             /// The name.
@@ -58,13 +62,12 @@ macro_rules! named {
 pub(crate) use named;
 
 named! {
-    /// A group's name, 1 to 249 characters of `A-Z a-z 0-9 . _ -`.
+    /// A group's name, 1 to 249 bytes of UTF-8 without control characters.
     GroupId, crate::limits::NAME_MAX_LEN
 }
 named! {
-    /// A member's name, which its client chooses once: 1 to 128 characters of `A-Z a-z 0-9 . _ -`, commonly a
-    /// UUID.
-    MemberId, MEMBER_ID_MAX_LEN
+    /// A member's name, which its client chooses once, commonly a UUID. It follows the rules for group names.
+    MemberId, 128
 }
 named! {
     /// A static member's name, which survives restarts of its process. It follows the rules for group names.
@@ -128,8 +131,8 @@ mod tests {
     fn ten_kilobytes_are_no_name() {
         let long = "x".repeat(10_000);
         assert_eq!(GroupId::new(&long), Err(InvalidName::TooLong { len: 10_000, max: 249 }));
-        assert_eq!(MemberId::new(&long), Err(InvalidName::TooLong { len: 10_000, max: 128 }));
+        assert_eq!(MemberId::new(&long), Err(InvalidName::TooLong { len: 10_000, max: 249 }));
         assert!(MemberId::new("c0ffee00-0000-4000-8000-000000000001").is_ok());
-        assert!(InstanceId::new("a b").is_err() && MemberId::new("").is_err());
+        assert!(InstanceId::new("a\nb").is_err() && MemberId::new("").is_err());
     }
 }

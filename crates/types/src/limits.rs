@@ -43,7 +43,7 @@ pub const PRODUCER_REPEAT_MAX: Duration = Duration::from_secs(4 * 60);
 /// Maximum number of headers in a record.
 pub const RECORD_MAX_HEADERS: usize = 1_000;
 /// Maximum length of a group member's name, in bytes.
-pub const MEMBER_ID_MAX_LEN: usize = 128;
+pub const MEMBER_ID_MAX_LEN: usize = NAME_MAX_LEN;
 /// Maximum number of topics that a group member can subscribe to by name.
 pub const SUBSCRIPTION_MAX_TOPICS: usize = 1_000;
 /// Maximum length of a topic pattern, in bytes.

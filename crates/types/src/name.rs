@@ -1,6 +1,7 @@
-//! Names that users choose: topics, and groups ([`crate::group`]) by the same rule.
+//! The rules for names of topics, and for the ids of groups, members, instances and transactional producers.
 
-use crate::limits;
+use crate::level::FeatureLevel;
+use crate::{limits, text};
 use std::fmt;
 
 /// A topic's name: `[A-Za-z0-9._-]{1,249}`, and neither `.` nor `..`.
@@ -23,7 +24,7 @@ pub enum InvalidName {
         max: usize,
     },
     /// A character outside the set. The name is shown escaped.
-    #[error("name {name:?} has {character:?} at byte {at}, expected only A-Z a-z 0-9 . _ -")]
+    #[error("name {name:?} has {character:?} at byte {at}, expected {}", expected_instead_of(*.character))]
     Character {
         /// The name as given (at most 249 bytes).
         name: String,
@@ -40,22 +41,49 @@ pub enum InvalidName {
     },
 }
 
-/// Checks any name that users choose.
+fn expected_instead_of(character: char) -> &'static str {
+    if text::is_unsafe(character) { "no control characters" } else { "only A-Z a-z 0-9 . _ -" }
+}
+
+/// Checks a group, member, instance or transactional id. A valid id is safe to print, and has no zero byte, which
+/// separates the parts of a row key.
+pub fn check_id(id: &str) -> Result<(), InvalidName> {
+    if id.is_empty() {
+        return Err(InvalidName::Empty);
+    }
+    if id.len() > limits::NAME_MAX_LEN {
+        return Err(InvalidName::TooLong { len: id.len(), max: limits::NAME_MAX_LEN });
+    }
+    match id.char_indices().find(|(_, c)| text::is_unsafe(*c)) {
+        Some((at, character)) => Err(InvalidName::Character { name: id.to_owned(), character, at }),
+        None => Ok(()),
+    }
+}
+
+/// The feature level that an id requires. Older nodes apply the rule for topic names, with the limit `base_max`.
+pub(crate) fn id_level(id: &str, base_max: usize) -> FeatureLevel {
+    if check_len(id, base_max).is_ok() { FeatureLevel::BASE } else { FeatureLevel::KAFKA_GROUPS }
+}
+
+/// Whether a topic name may contain the character.
+pub(crate) fn is_plain(c: char) -> bool {
+    c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')
+}
+
+/// Checks a name by the rule for topic names.
 pub fn check(name: &str) -> Result<(), InvalidName> {
     check_len(name, limits::NAME_MAX_LEN)
 }
 
 /// The same for names with their own limit, in bytes.
-pub(crate) fn check_len(name: &str, max: usize) -> Result<(), InvalidName> {
+fn check_len(name: &str, max: usize) -> Result<(), InvalidName> {
     if name.is_empty() {
         return Err(InvalidName::Empty);
     }
     if name.len() > max {
         return Err(InvalidName::TooLong { len: name.len(), max });
     }
-    if let Some((at, character)) =
-        name.char_indices().find(|(_, c)| !(c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')))
-    {
+    if let Some((at, character)) = name.char_indices().find(|(_, c)| !is_plain(*c)) {
         return Err(InvalidName::Character { name: name.to_owned(), character, at });
     }
     if name == "." || name == ".." {
@@ -106,6 +134,13 @@ impl std::borrow::Borrow<str> for TopicName {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_characters_of_ids_are_part_of_the_disk_format() {
+        // Rejecting another character would make stored ids unreadable.
+        let rejected = ('\0'..=char::MAX).filter(|c| check_id(c.encode_utf8(&mut [0; 4])).is_err());
+        assert_eq!(rejected.count(), 79);
+    }
 
     #[test]
     fn names_follow_the_rule() {

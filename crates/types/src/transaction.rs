@@ -8,8 +8,8 @@ use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_64;
 
 named! {
-    /// The name of a transactional producer, which survives restarts: 1 to 249 characters of
-    /// `A-Z a-z 0-9 . _ -`. The producer that requested it last holds it.
+    /// The name of a transactional producer, which survives restarts: 1 to 249 bytes of UTF-8 without
+    /// control characters. The producer that requested it last holds it.
     TransactionalId, crate::limits::NAME_MAX_LEN
 }
 
@@ -39,7 +39,7 @@ mod tests {
     #[test]
     fn ids_follow_the_rule_of_names() {
         assert_eq!(TransactionalId::new("copier-7").unwrap().as_str(), "copier-7");
-        for bad in ["", "a b", "a/b", "..", &"x".repeat(250)] {
+        for bad in ["", "a\nb", "a\0b", &"x".repeat(250)] {
             assert!(TransactionalId::new(bad).is_err(), "{bad:?}");
         }
     }

@@ -146,9 +146,9 @@ impl TokenInfo {
 }
 
 impl Rule {
-    /// The id in the API: `topic:orders.*/billing`. A slash in the resource is escaped.
+    /// The id in the API: `topic:orders.*/billing`. Slashes and percent signs in the resource are escaped.
     pub fn id(&self) -> String {
-        format!("{}/{}", self.resource.to_string().replace('/', "%2F"), self.principal)
+        format!("{}/{}", self.resource.to_string().replace('%', "%25").replace('/', "%2F"), self.principal)
     }
 
     /// Reads an id. The operations are all there are.
@@ -157,7 +157,7 @@ impl Rule {
         let operations = Operation::ALL.into_iter().collect();
         Some(Self {
             principal: principal.to_owned(),
-            resource: resource.replace("%2F", "/").parse().ok()?,
+            resource: resource.replace("%2F", "/").replace("%25", "%").parse().ok()?,
             operations,
         })
     }
@@ -275,9 +275,9 @@ impl Admin {
     /// Has the controller make a change, and waits until the nodes know of it. Those that cannot be told are answered.
     async fn change_access(&self, change: Change) -> Result<(Changed, Vec<NodeId>), Error> {
         if let Change::Grant(rule) | Change::Revoke(rule) = &change
-            && rule.resource.class() == ResourceClass::Subject
+            && rule.resource.level() > FeatureLevel::BASE
         {
-            self.require_level(FeatureLevel::SCHEMAS).map_err(Error::remote)?;
+            self.require_level(rule.resource.level()).map_err(Error::remote)?;
         }
         let changed = self.counted(self.call(change).await)?;
         let unreached = self.spread(changed.version).await;

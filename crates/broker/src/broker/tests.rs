@@ -1,5 +1,6 @@
 //! Tests that cover every request between nodes, and every operation that a quota applies to.
 
+mod ids;
 mod kafka;
 mod quotas;
 mod retry;

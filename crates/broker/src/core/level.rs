@@ -1,6 +1,7 @@
 //! Checks the feature level that a call requires.
 
 use super::Core;
+use crate::access::Denied;
 use flotilla_types::error::Describe;
 use flotilla_types::{Action, Failure, FeatureLevel, Reason, ShardId};
 use std::time::Duration;
@@ -30,6 +31,23 @@ impl Core {
                 error.describe()
             };
             failure.action(Action::Retry).retry_after(BACKOFF)
+        })
+    }
+
+    /// Rejects a request with ids of these levels, if older nodes could receive them.
+    pub(crate) fn require_id_levels(
+        &self,
+        levels: impl IntoIterator<Item = FeatureLevel>,
+    ) -> Result<(), Denied> {
+        let Some(required) = levels.into_iter().max().filter(|level| *level > FeatureLevel::BASE) else {
+            return Ok(());
+        };
+        self.require_level(required).map_err(|mut failure| {
+            if failure.reason == Reason::UnsupportedVersion {
+                let rule = "cannot use an id that is not a valid topic name, or a member id above 128 bytes";
+                failure.message = format!("{rule}: {}", failure.message);
+            }
+            Denied::UnsupportedId(Box::new(failure))
         })
     }
 

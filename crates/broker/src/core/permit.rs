@@ -7,7 +7,7 @@ use crate::context::{Context, ShownToken};
 use crate::metrics::BoundLabel;
 use crate::quotas::Used;
 use crate::routes::Routes;
-use flotilla_types::{Failure, Operation, Principal, Reason, Resource, TokenHash, TokenId};
+use flotilla_types::{Failure, FeatureLevel, Operation, Principal, Reason, Resource, TokenHash, TokenId};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -34,16 +34,19 @@ impl Core {
         Ok(Principal::Named(token.principal.as_str().into()))
     }
 
-    /// Refuses a call unless its caller may do all of this.
+    /// Refuses a call unless its caller may do all of this, and all nodes accept the ids of the resources.
     pub fn permit<'a>(
         &self,
         context: &Context,
         needs: impl IntoIterator<Item = (Operation, Resource<'a>)>,
     ) -> Result<(), Denied> {
-        let missing =
-            needs.into_iter().find(|(operation, resource)| !self.may(context, *operation, resource));
+        let mut level = FeatureLevel::BASE;
+        let missing = needs.into_iter().find(|(operation, resource)| {
+            level = level.max(resource.id_level());
+            !self.may(context, *operation, resource)
+        });
         match missing {
-            None => Ok(()),
+            None => self.require_id_levels([level]),
             Some(_) if context.principal == Principal::Anonymous => {
                 Err(if self.requires_auth { Denied::NoToken } else { Denied::NoAdministrator })
             }

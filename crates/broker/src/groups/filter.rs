@@ -139,8 +139,9 @@ impl GroupCoordinator {
 fn unsupported(group: &GroupId, filter: &str) -> Error {
     let message = format!(
         "group {group} has the filter `{}`, but this client does not support filters; upgrade the client, or run \
-         `flotilla group update {group} --no-filter`",
-        abbreviate(filter)
+         `{}`",
+        abbreviate(filter),
+        flotilla_types::shell::command("group update", &[group.as_str()], &[("--no-filter", None)])
     );
     Error::remote(Failure::new(Reason::UnsupportedVersion, message).with("group_id", group))
 }
@@ -150,8 +151,9 @@ fn mismatch(group: &GroupId, current: Option<&str>, requested: &str) -> Error {
         current.map_or_else(|| "no filter".to_owned(), |text| format!("the filter `{}`", abbreviate(text)));
     let message = format!(
         "group {group} has {current}, but this member requests `{}`; join without a filter, use another group, or \
-         change the group's filter with `flotilla group update {group}`",
-        abbreviate(requested)
+         change the group's filter with `{}`",
+        abbreviate(requested),
+        flotilla_types::shell::command("group update", &[group.as_str()], &[])
     );
     Error::remote(
         Failure::new(Reason::InvalidArgument, message).with("field", "filter").with("group_id", group),

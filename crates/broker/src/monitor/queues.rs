@@ -139,9 +139,10 @@ impl Monitor {
 fn source_by_name(topic: &TopicRoute) -> Option<(GroupId, TopicName)> {
     let source = topic.labels.get(dead_letter::LABEL)?;
     let name = topic.name.as_str();
-    if name.len() >= limits::NAME_MAX_LEN {
-        return None;
-    }
-    let group = name.strip_prefix(source.as_str())?.strip_prefix('.')?.strip_suffix(".dlq")?;
+    let group = match topic.labels.get(dead_letter::GROUP_LABEL) {
+        Some(group) if dead_letter::topic_name(None, source, group) == name => group.as_str(),
+        _ if name.len() >= limits::NAME_MAX_LEN => return None,
+        _ => name.strip_prefix(source.as_str())?.strip_prefix('.')?.strip_suffix(".dlq")?,
+    };
     GroupId::new(group).ok().zip(TopicName::new(source).ok())
 }

@@ -83,7 +83,8 @@ pub enum Error {
     /// A group is too far behind.
     #[error(
         "group {group} has a backlog of {backlog} in {topic}/{partition}, and the topic's max_backlog is {limit}; let \
-         the group catch up (see `flotilla group explain {group}`), delete it if it is unused, or raise --max-backlog"
+         the group catch up (see `{}`), delete it if it is unused, or raise --max-backlog",
+        flotilla_types::shell::command("group explain", &[.group.as_str()], &[])
     )]
     Backlog {
         /// The topic.

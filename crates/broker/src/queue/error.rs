@@ -50,8 +50,9 @@ pub enum Error {
     /// A worker requested a filter that is not the group's.
     #[error(
         "queue group {group} has {}, but the worker requested `{requested}`; omit the filter to use the group's, or \
-         change it with `flotilla group update {group}`",
-        describe_filter(.current.as_deref())
+         change it with `{}`",
+        describe_filter(.current.as_deref()),
+        flotilla_types::shell::command("group update", &[.group.as_str()], &[])
     )]
     FilterMismatch {
         /// The group.

@@ -86,6 +86,7 @@ impl QueueManager {
         let routes = self.serving_routes()?;
         let filter: Filter = list.filter.parse()?;
         let (after, limit) = (list.after()?, list.size());
+        self.require_id_levels(after.as_ref().map(GroupId::level))?;
         let nodes = routes.nodes.keys().copied().filter(|node| self.is_online(*node));
         let asked =
             nodes.map(|node| self.send(node, ListQueues { after: after.clone(), limit, shard: None }));

@@ -4,7 +4,7 @@ use super::error::Error;
 use flotilla_machine::queue::Policy;
 use flotilla_types::{GroupId, PartitionId, TopicName, dead_letter};
 
-pub(super) use flotilla_types::dead_letter::LABEL;
+pub(super) use flotilla_types::dead_letter::{GROUP_LABEL, LABEL};
 
 /// The internal group that tracks a dead-letter topic. It has no workers: its unsettled records are the dead letters
 /// that have not been replayed or purged.
@@ -32,7 +32,7 @@ pub(super) fn letters_group() -> Result<GroupId, Error> {
 pub(crate) fn topic_of(policy: &Policy, topic: &TopicName, group: &GroupId) -> TopicName {
     let configured = policy.dead_letter_topic.as_ref().map(TopicName::as_str);
     let name = dead_letter::topic_name(configured, topic.as_str(), group.as_str());
-    TopicName::new(&name).expect("topics and groups have the same character set, and the length is limited")
+    TopicName::new(&name).expect("invalid characters are replaced, and the length is limited")
 }
 
 #[cfg(test)]

@@ -88,6 +88,7 @@ pub struct Receiver {
 impl QueueManager {
     pub async fn receive(self: &Arc<Self>, context: &Context, open: Open) -> Result<Receiver, Error> {
         check_group(&open.group)?;
+        self.require_id_levels(open.member.as_ref().map(flotilla_types::MemberId::level))?;
         self.check_side(open.options.side)?;
         let most = self.config.fetch_max_partitions as usize;
         if !(1..=most).contains(&open.partitions.len()) {

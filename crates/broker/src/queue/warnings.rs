@@ -48,7 +48,8 @@ pub(super) fn of_divergence(group: &GroupId, partitions: &[PartitionStats]) -> O
     let (PartitionStats { topic, partition, .. }, _) = digests.find(|(_, digest)| *digest != first)?;
     let message = format!(
         "group {group} has a different filter, rate limit or canary share in partition {topic}/{partition}; \
-         set it again with `flotilla group update {group}`"
+         set it again with `{}`",
+        flotilla_types::shell::command("group update", &[group.as_str()], &[])
     );
     Some(Warning { topic: topic.clone(), message })
 }

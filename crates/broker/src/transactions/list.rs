@@ -36,7 +36,7 @@ impl FromStr for Filter {
                 filter.topic = TopicName::new(name).ok();
                 filter.topic.is_some()
             } else if let Some(name) = word.strip_prefix("group=") {
-                filter.group = Some(name.to_owned());
+                filter.group = Some(name.replace("%20", " ").replace("%2C", ",").replace("%25", "%"));
                 true
             } else if let Some(age) = word.strip_prefix("age>") {
                 filter.older = flotilla_types::duration::parse(age).ok();
@@ -111,6 +111,7 @@ impl TransactionCoordinator {
                 Error::invalid("page_token", token, "expected the next_page_token of a previous response")
             })?),
         };
+        self.require_id_levels(after.as_ref().map(TransactionalId::level))?;
         let size = page_size(list.page_size);
         let coordinators: Vec<ShardId> = self.routes().coordinators.iter().map(|c| c.shard).collect();
         if coordinators.is_empty() {

@@ -46,7 +46,8 @@ pub(super) async fn run(session: &Session, arguments: &Arguments) -> Result<(), 
     let share = admin.queue_group_with_settings(group).await?.1.canary;
     if share.is_none() {
         warn(&format!(
-            "queue group {group} has no canary share; set one with `flotilla group update {group} --canary 5%`"
+            "queue group {group} has no canary share; set one with `{}`",
+            flotilla_types::shell::command("group update", &[group.as_str()], &[("--canary", Some("5%"))])
         ));
     }
     let (mut stable, mut canary) = (Vec::new(), Vec::new());

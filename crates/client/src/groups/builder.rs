@@ -131,10 +131,10 @@ impl GroupBuilder {
     /// Must be called inside a tokio runtime.
     pub fn start(self) -> Result<GroupConsumer> {
         let invalid = |what: &str, error: &dyn fmt::Display| Error::invalid(format!("{what}: {error}"));
-        name::check(&self.group).map_err(|error| invalid("group id", &error))?;
+        name::check_id(&self.group).map_err(|error| invalid("group id", &error))?;
         check(&self.subscription)?;
         if let Some(instance) = &self.options.instance_id {
-            name::check(instance).map_err(|error| invalid("instance id", &error))?;
+            name::check_id(instance).map_err(|error| invalid("instance id", &error))?;
         }
         let texts = [&self.options.assignor, &self.options.rack_id, &self.options.client_id];
         if let Some(text) = texts.into_iter().find(|text| text.len() > TEXT_MAX) {

@@ -99,7 +99,7 @@ impl QueueBuilder {
     ///
     /// Must be called inside a tokio runtime.
     pub fn start(self) -> Result<QueueConsumer> {
-        name::check(&self.group).map_err(|error| Error::invalid(format!("group id: {error}")))?;
+        name::check_id(&self.group).map_err(|error| Error::invalid(format!("group id: {error}")))?;
         let mut topics = Vec::with_capacity(self.topics.len());
         for topic in &self.topics {
             let topic = TopicName::new(topic).map_err(|error| Error::invalid(format!("topic: {error}")))?;

@@ -105,7 +105,7 @@ impl TransactionalBuilder {
     /// open transaction.
     pub async fn start(self) -> Result<TransactionalProducer, TransactionError> {
         let Self { client, transactional_id, options } = self;
-        name::check(&transactional_id)
+        name::check_id(&transactional_id)
             .map_err(|error| TransactionError::Fatal(Error::invalid(format!("transactional id: {error}"))))?;
         let options = options.bounded();
         let calls = Calls::new(Arc::clone(&client), options.call_timeout);

@@ -29,6 +29,8 @@ INVALID: list[tuple[str, dict[str, Any], str]] = [
     ("producer", {"schema_id": 0}, "1 to 2147483647"),
     ("producer", {"batch_bytes": 1}, "1024 to 8388608"),
     ("send", {"topic": "a b"}, "'a b'.*249"),
+    ("consumer", {"group": "a\nb"}, "without control characters"),
+    ("work", {"group": "é" * 125}, "249 bytes"),
     ("send", {"topic": "missing"}, "create it first"),
     ("send", {"value": {"a": 1}}, "json.dumps"),
     ("send", {"value": bytes(1 << 20), "key": "k"}, "1048577.*1048576"),

@@ -58,6 +58,11 @@ export const name = rule(
   "a name of 1 to 249 letters, digits, '.', '_' and '-'",
   (value) => typeof value === "string" && /^[\w.-]{1,249}$/.test(value),
 );
+const ID = /^[^\p{Cc}\p{Cs}\p{Bidi_Control}\u2028\u2029]+$/u;
+export const group = rule(
+  "a name of 1 to 249 bytes of UTF-8 without control characters",
+  (value) => typeof value === "string" && ID.test(value) && Buffer.byteLength(value) <= 249,
+);
 
 export function nullable(inner: Rule): Rule {
   return (name, value) => {

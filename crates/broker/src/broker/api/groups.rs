@@ -17,7 +17,7 @@ use crate::groups::{
 };
 use crate::queue::QueueGroup;
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, Operation, Reason, Resource};
+use flotilla_types::{GroupId, InstanceId, Operation, Reason, Resource};
 
 /// The description of a group of either type.
 #[derive(Clone, Debug, PartialEq)]
@@ -113,6 +113,8 @@ impl Broker {
                 self.core.permit(context, [(Operation::Read, Resource::topics(&prefix))])?;
             }
         }
+        self.core.require_id_levels([heartbeat.member.level()])?;
+        self.core.require_id_levels(heartbeat.instance.as_ref().map(InstanceId::level))?;
         let id = heartbeat.group.clone();
         let response = self.groups.heartbeat(context, heartbeat).await?;
         // The permission may have been revoked during a long poll.

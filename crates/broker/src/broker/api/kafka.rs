@@ -50,6 +50,11 @@ impl Broker {
         Err(Failure::new(Reason::LeaderNotAvailable, message))
     }
 
+    /// Whether the cluster has reached a feature level.
+    pub fn has_level(&self, level: FeatureLevel) -> bool {
+        self.core.has_level(level)
+    }
+
     /// Authorizes one item of a request.
     pub fn authorize(
         &self,

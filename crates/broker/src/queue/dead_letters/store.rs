@@ -13,7 +13,7 @@ use crate::queue::append_once::{AppendOnce, UniqueRecord};
 use crate::queue::batch::BatchCache;
 use crate::queue::error::Error;
 use crate::queue::manager::{Key, QueueManager};
-use crate::queue::names::{LABEL, letters_group, topic_of};
+use crate::queue::names::{GROUP_LABEL, LABEL, letters_group, topic_of};
 use crate::queue::partition::{QueuePartition, TopicPartition};
 use flotilla_machine::queue::{Policy, Record, Settlement};
 use flotilla_types::error::Describe;
@@ -119,13 +119,17 @@ impl QueueManager {
         }
         let routes = self.routes();
         let replicas = routes.topics.get(&queue.place.topic).and_then(|topic| topic.partitions.first());
+        let mut labels = BTreeMap::from([(LABEL.to_owned(), queue.place.topic.to_string())]);
+        if policy.dead_letter_topic.is_none() && flotilla_types::name::check(queue.group.as_str()).is_err() {
+            labels.insert(GROUP_LABEL.to_owned(), queue.group.to_string());
+        }
         let create = CreateTopic {
             name: name.clone(),
             partition_count: 1,
             replication_factor: replicas.map_or(0, |placed| placed.replicas.len() as u32),
             // Dead letters are kept until an operator replays or purges them.
             config: TopicSettings { retention: Some(Retention::Unlimited), ..TopicSettings::default() },
-            labels: BTreeMap::from([(LABEL.to_owned(), queue.place.topic.to_string())]),
+            labels,
             validate_only: false,
         };
         match self.admin.create_topic(&Context::internal(), create).await {

@@ -103,8 +103,15 @@ async fn a_transaction_lives_over_the_contract() {
     assert_eq!(tokio::time::timeout(Duration::from_secs(20), decided).await.unwrap(), 1);
     let second = v1::TransactionContext { producer_epoch: ended.producer_epoch, ..first.clone() };
     produce(&dev.channel, vec![batch(&second, 0, &["lost"])]).await;
-    let abort = v1::AbortTransactionRequest { transactional_id: "copier".to_owned() };
-    client.abort_transaction(abort.clone()).await.unwrap();
+    let abort = |id: &str, only: &v1::TransactionContext| v1::AbortTransactionRequest {
+        transactional_id: id.to_owned(),
+        transaction: Some(only.clone()),
+    };
+    for (request, text) in [(abort("", &first), "is not open"), (abort("copier", &second), "must be empty")] {
+        let status = client.abort_transaction(request).await.unwrap_err();
+        assert!(status.message().contains(text), "{status}");
+    }
+    client.abort_transaction(abort("", &second)).await.unwrap();
     let told = (Code::Aborted, "TRANSACTION_ABORTABLE", "ABORT_TRANSACTION");
     assert_told("an end after an operator's abort", client.end_transaction(end(&second, true)).await, told);
     dev.node.stop().await;
@@ -122,7 +129,7 @@ async fn what_transactions_refuse() {
     for (what, bad) in [
         ("1 ns", timeout(Duration::from_nanos(1))),
         ("10 years", timeout(Duration::from_secs(10 * 365 * 86400))),
-        ("a name with a slash", init("a/b")),
+        ("a name with a line break", init("a\nb")),
         ("a long name", init(&"x".repeat(10_000))),
         ("half a claim", v1::InitProducerRequest { producer_id: Some(1), ..init("a") }),
         ("a long request id", v1::InitProducerRequest { request_id: "x".repeat(129), ..init("a") }),
@@ -162,8 +169,8 @@ async fn what_transactions_refuse() {
     let missing = (Code::NotFound, "NOT_FOUND", "FAIL");
     let get = |id: &str| v1::GetTransactionRequest { transactional_id: id.to_owned() };
     assert_told("nobody's transaction", client.get_transaction(get("nobody")).await, missing);
-    assert_told("a bad name", client.get_transaction(get("a b")).await, INVALID);
-    let abort = |id: &str| v1::AbortTransactionRequest { transactional_id: id.to_owned() };
+    assert_told("a bad name", client.get_transaction(get("a\nb")).await, INVALID);
+    let abort = |id: &str| v1::AbortTransactionRequest { transactional_id: id.to_owned(), transaction: None };
     assert_told("nobody's abort", client.abort_transaction(abort("nobody")).await, missing);
     let idle = (Code::FailedPrecondition, "INVALID_TXN_STATE", "FAIL");
     assert_told("an abort of nothing", client.abort_transaction(abort("a")).await, idle);

@@ -11,6 +11,8 @@ from ._types import Position
 DAY = 86_400
 INT64_MAX = 2**63 - 1
 _NAME = re.compile(r"(?!\.\.?$)[A-Za-z0-9._-]{1,249}")
+_ID = re.compile(r"[^\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]+")
+_ID_MAX_BYTES = 249
 
 
 def invalid(what: str, value: object, expected: str) -> InvalidArgumentError:
@@ -84,6 +86,12 @@ def data(what: str, value: object) -> bytes:
 def name(what: str, value: str) -> str:
     if not _NAME.fullmatch(text(what, value)):
         raise invalid(what, value, "1 to 249 characters of A-Z a-z 0-9 . _ -, other than . and ..")
+    return value
+
+
+def group(value: str) -> str:
+    if not _ID.fullmatch(text("group", value)) or len(value.encode()) > _ID_MAX_BYTES:
+        raise invalid("group", value, f"1 to {_ID_MAX_BYTES} bytes of UTF-8 without control characters")
     return value
 
 

@@ -21,7 +21,7 @@ import { entriesOf, isSameOwnership, Member, type Membership } from "./member.js
 import { Poller } from "./poller.js";
 
 const RULES: check.Rules<ConsumerOptions> = {
-  group: check.name,
+  group: check.group,
   start: check.oneOf("earliest", "latest"),
   autoCommit: check.boolean,
   autoCommitIntervalMs: check.milliseconds(10, check.DAY_MS),

@@ -27,7 +27,7 @@ const ABORT_TIMEOUT_MS = 1000;
 const { ACK, REJECT, RELEASE, RETRY } = SettleRequest_Outcome;
 
 const RULES: check.Rules<WorkerOptions> = {
-  group: check.name,
+  group: check.group,
   // Calling a generator function does not run its body, so every job would be acknowledged unprocessed.
   handler: check.rule(
     "a function or an async function",

@@ -66,10 +66,10 @@ async fn what_heartbeats_refuse() {
     };
     let table: Vec<(&str, v1::HeartbeatRequest, Expected)> = vec![
         ("no group", with(join(), |r| r.group_id.clear()), INVALID),
-        ("group's name", with(join(), |r| r.group_id = "a/b".to_owned()), INVALID),
+        ("group's name", with(join(), |r| r.group_id = "a\nb".to_owned()), INVALID),
         ("10 kB group", with(join(), |r| r.group_id = long()), INVALID),
         ("no member", with(join(), |r| r.member_id.clear()), INVALID),
-        ("member's name", with(join(), |r| r.member_id = "a b".to_owned()), INVALID),
+        ("member's name", with(join(), |r| r.member_id = "a\nb".to_owned()), INVALID),
         ("10 kB member", with(join(), |r| r.member_id = long()), INVALID),
         ("10 kB instance", with(join(), |r| r.instance_id = Some(long())), INVALID),
         ("epoch below 0", beat(-1, 0), INVALID),
@@ -240,7 +240,7 @@ async fn what_other_calls_refuse() {
 
     for (what, group_id, expected) in [
         ("missing", "no".to_owned(), MISSING),
-        ("name", "a/b".to_owned(), INVALID),
+        ("name", "a\nb".to_owned(), INVALID),
         ("10 kB", long(), INVALID),
     ] {
         let get = v1::GetGroupRequest { group_id: group_id.clone() };
@@ -307,7 +307,7 @@ async fn what_other_calls_refuse() {
     for (what, filter, page_token, page_size) in [
         ("filter", "lag!=1".to_owned(), String::new(), 0),
         ("10 kB filter", long, String::new(), 0),
-        ("page token", String::new(), "a/b".to_owned(), 0),
+        ("page token", String::new(), "a\nb".to_owned(), 0),
         ("page size", String::new(), String::new(), -1),
     ] {
         let list = v1::ListGroupsRequest { page_size, page_token, filter, ..Default::default() };

@@ -30,7 +30,7 @@ class ConsumerCore(Poller):
 
     def __init__(self, session: Session, topics: str | Iterable[str], group: str, options: ConsumerOptions) -> None:
         _check.keywords(options, ConsumerOptions)
-        super().__init__(session, FetchSettings(options, _check.name("group", group)))
+        super().__init__(session, FetchSettings(options, _check.group(group)))
         self._topics = _check.topics(topics)
         self._start = options.get("start", "earliest")
         _check.choice("start", self._start, "earliest", "latest")

@@ -40,7 +40,7 @@ class Dispatcher:
         lease = options.get("lease")
         self._lease = None if lease is None else _check.seconds("lease", lease, 1, LEASE_MAX)
         self._template = ReceiveRequest.Open(
-            group_id=_check.name("group", group),
+            group_id=_check.group(group),
             member_id=str(uuid.uuid4()),
             canary=_check.flag("canary", options.get("canary", False)),
             confirms_start=True,
