@@ -4,18 +4,28 @@ mod alter_configs;
 mod api_versions;
 mod create_partitions;
 mod create_topics;
+mod delete_groups;
 mod delete_records;
 mod delete_topics;
 mod describe_cluster;
 mod describe_configs;
+mod describe_groups;
 mod fetch;
 mod find_coordinator;
+mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
+mod join_group;
+mod leave_group;
+mod list_groups;
 mod list_offsets;
 mod metadata;
+mod offset_commit;
+mod offset_delete;
+mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
+mod sync_group;
 
 pub(crate) use api_versions::UnsupportedApiVersions;
 
@@ -23,6 +33,7 @@ use crate::call::Handler;
 use crate::connection_error::ConnectionError;
 use crate::guard::Field;
 use bytes::Bytes;
+use flotilla_types::FeatureLevel;
 use kafka_protocol::messages::{self, ApiKey};
 use kafka_protocol::protocol::Decodable;
 use std::ops::RangeInclusive;
@@ -33,6 +44,7 @@ macro_rules! api {
             key: ApiKey::$key,
             name: stringify!($key),
             versions: $versions,
+            level: FeatureLevel::KAFKA,
             mode: Mode::$mode,
             layout: $module::LAYOUT,
             decode: decode::<messages::$request>,
@@ -46,6 +58,17 @@ pub(crate) static APIS: &[Api] = &[
     api!(ListOffsets, 1..=7, Serial, ListOffsetsRequest, list_offsets),
     api!(Metadata, 0..=12, Serial, MetadataRequest, metadata),
     api!(FindCoordinator, 0..=4, Serial, FindCoordinatorRequest, find_coordinator),
+    api!(OffsetCommit, 2..=9, Serial, OffsetCommitRequest, offset_commit).since(FeatureLevel::KAFKA_GROUPS),
+    api!(OffsetFetch, 1..=9, Serial, OffsetFetchRequest, offset_fetch).since(FeatureLevel::KAFKA_GROUPS),
+    api!(JoinGroup, 0..=9, LongPoll, JoinGroupRequest, join_group).since(FeatureLevel::KAFKA_GROUPS),
+    api!(Heartbeat, 0..=4, Serial, HeartbeatRequest, heartbeat).since(FeatureLevel::KAFKA_GROUPS),
+    api!(LeaveGroup, 0..=5, Serial, LeaveGroupRequest, leave_group).since(FeatureLevel::KAFKA_GROUPS),
+    api!(SyncGroup, 0..=5, LongPoll, SyncGroupRequest, sync_group).since(FeatureLevel::KAFKA_GROUPS),
+    api!(DescribeGroups, 0..=5, Serial, DescribeGroupsRequest, describe_groups)
+        .since(FeatureLevel::KAFKA_GROUPS),
+    api!(ListGroups, 0..=5, Serial, ListGroupsRequest, list_groups).since(FeatureLevel::KAFKA_GROUPS),
+    api!(DeleteGroups, 0..=2, Serial, DeleteGroupsRequest, delete_groups).since(FeatureLevel::KAFKA_GROUPS),
+    api!(OffsetDelete, 0..=0, Serial, OffsetDeleteRequest, offset_delete).since(FeatureLevel::KAFKA_GROUPS),
     api!(ApiVersions, 0..=4, Serial, ApiVersionsRequest, api_versions),
     api!(InitProducerId, 0..=4, Serial, InitProducerIdRequest, init_producer_id),
     api!(OffsetForLeaderEpoch, 2..=4, Serial, OffsetForLeaderEpochRequest, offset_for_leader_epoch),
@@ -64,6 +87,8 @@ pub(crate) struct Api {
     pub key: ApiKey,
     pub name: &'static str,
     pub versions: RangeInclusive<i16>,
+    /// The feature level from which the API is advertised and served.
+    pub level: FeatureLevel,
     pub mode: Mode,
     pub layout: &'static [Field],
     pub decode: fn(&mut Bytes, i16) -> Decoded,
@@ -83,6 +108,10 @@ pub(crate) enum Mode {
 pub(crate) type Decoded = Result<Box<dyn Handler>, ConnectionError>;
 
 impl Api {
+    const fn since(self, level: FeatureLevel) -> Self {
+        Self { level, ..self }
+    }
+
     /// Whether the version has compact lengths and tagged fields (KIP-482).
     pub fn is_flexible(&self, version: i16) -> bool {
         self.key.request_header_version(version) >= 2

@@ -148,6 +148,9 @@ impl<'a> Connection<'a> {
         let Service { broker, clock, tracer, .. } = self.service;
         let (received, frame_bytes) = (clock.monotonic(), frame.len());
         let (header, handler) = request::decode(frame)?;
+        if !broker.has_level(header.api.level) {
+            return Err(ConnectionError::LevelTooLow { api: header.api.name, level: header.api.level.get() });
+        }
         let is_pipelined = header.api.mode == Mode::Pipelined;
         let slots = if is_pipelined { 1 } else { IN_FLIGHT_MAX as u32 };
         let (slot, progress) = (self.slots.acquire_many(slots), AtomicUsize::new(0));

@@ -51,6 +51,16 @@ pub enum ConnectionError {
     /// A request without a response failed. Clients refresh their metadata when the connection closes.
     #[error("produce request with acks=0 failed: {0}")]
     Unacknowledged(String),
+    /// The API is not advertised at the cluster's feature level.
+    #[error(
+        "{api} requires feature level {level}; upgrade all nodes, then run `flotilla cluster upgrade finalize`"
+    )]
+    LevelTooLow {
+        /// The name of the API.
+        api: &'static str,
+        /// The level that it requires.
+        level: u32,
+    },
     /// This node has no metadata to respond with. Clients try another node when the connection closes.
     #[error("cannot serve metadata: {0}")]
     Unavailable(String),
@@ -67,7 +77,7 @@ impl ConnectionError {
             Self::WrongProtocol { .. } => "wrong_protocol",
             Self::TooLarge { .. } => "too_large",
             Self::Malformed(_) => "malformed",
-            Self::Unsupported { .. } => "unsupported",
+            Self::Unsupported { .. } | Self::LevelTooLow { .. } => "unsupported",
             Self::TimedOut(..) | Self::TooSlow(_) => "timeout",
             Self::Unauthenticated => "unauthenticated",
             Self::Unacknowledged(_) => "produce_failed",

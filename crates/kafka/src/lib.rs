@@ -20,6 +20,7 @@ mod connection;
 mod connection_error;
 mod errors;
 mod frame;
+mod groups;
 mod guard;
 mod ids;
 mod metrics;

@@ -5,6 +5,7 @@ mod batches;
 mod budget;
 mod configs;
 mod connection;
+mod groups;
 mod metadata;
 mod records;
 mod topics;

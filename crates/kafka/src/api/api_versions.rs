@@ -18,7 +18,7 @@ pub(crate) struct UnsupportedApiVersions(pub i16);
 #[async_trait]
 impl Handler for ApiVersionsRequest {
     async fn handle(self: Box<Self>, call: Call<'_>) -> Reply {
-        let response = supported().with_throttle_time_ms(call.throttle_ms());
+        let response = supported(&call).with_throttle_time_ms(call.throttle_ms());
         call.respond(&response)
     }
 }
@@ -28,11 +28,12 @@ impl Handler for UnsupportedApiVersions {
     async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
         let message = format!("version {} of ApiVersions is not supported", self.0);
         let code = call.report(Error::new(Code::UnsupportedVersion, message));
-        call.respond(&supported().with_error_code(code))
+        let response = supported(&call).with_error_code(code);
+        call.respond(&response)
     }
 }
 
-fn supported() -> ApiVersionsResponse {
+fn supported(call: &Call<'_>) -> ApiVersionsResponse {
     let advertise = |api: &Api| {
         // Older librdkafka disables compression unless Produce is advertised from version 0 (KAFKA-18659).
         let min = if api.key == ApiKey::Produce { 0 } else { *api.versions.start() };
@@ -41,5 +42,6 @@ fn supported() -> ApiVersionsResponse {
             .with_min_version(min)
             .with_max_version(*api.versions.end())
     };
-    ApiVersionsResponse::default().with_api_keys(APIS.iter().map(advertise).collect())
+    let enabled = APIS.iter().filter(|api| call.service.broker.has_level(api.level));
+    ApiVersionsResponse::default().with_api_keys(enabled.map(advertise).collect())
 }

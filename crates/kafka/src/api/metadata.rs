@@ -223,7 +223,7 @@ fn describe_partition(index: i32, route: &PartitionRoute, brokers: &Brokers) -> 
 }
 
 /// The bit field of the operations that the caller is allowed (KIP-430).
-fn authorized(call: &Call<'_>, resource: &Resource<'_>, operations: &[(u8, Operation)]) -> i32 {
+pub(super) fn authorized(call: &Call<'_>, resource: &Resource<'_>, operations: &[(u8, Operation)]) -> i32 {
     let allowed = operations
         .iter()
         .filter(|(_, operation)| call.service.broker.may(&call.context, *operation, resource));

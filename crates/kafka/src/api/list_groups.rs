@@ -1,0 +1,47 @@
+//! ListGroups: lists the groups that this node coordinates. Clients query every node.
+
+use crate::call::{Call, Handler, Reply};
+use crate::groups::text;
+use crate::guard::Kind::{Array, Text};
+use crate::guard::{Field, field};
+use async_trait::async_trait;
+use flotilla_broker::groups::classic::Listed;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
+use kafka_protocol::protocol::StrBytes;
+use std::collections::HashSet;
+
+pub(super) const LAYOUT: &[Field] =
+    &[field("states_filter", Array(&Text)).since(4), field("types_filter", Array(&Text)).since(5)];
+
+const GROUP_TYPE: &str = "classic";
+
+#[async_trait]
+impl Handler for ListGroupsRequest {
+    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+        let mut response = ListGroupsResponse::default().with_throttle_time_ms(call.throttle_ms());
+        match call.service.broker.list_kafka_groups(&call.context).await {
+            Ok(mut groups) => {
+                let (has_state, has_type) = (matcher(&self.states_filter), matcher(&self.types_filter));
+                groups.retain(|group| has_state(group.state.name()) && has_type(GROUP_TYPE));
+                response.groups = groups.into_iter().map(describe).collect();
+            }
+            Err(error) => response.error_code = call.report(error.into()),
+        }
+        call.respond(&response)
+    }
+}
+
+/// A filter ignores case, and an empty one matches everything.
+fn matcher(filter: &[StrBytes]) -> impl Fn(&str) -> bool {
+    let names: HashSet<String> = filter.iter().map(|name| name.trim().to_ascii_lowercase()).collect();
+    move |name: &str| names.is_empty() || names.contains(&name.to_ascii_lowercase())
+}
+
+fn describe(group: Listed) -> ListedGroup {
+    ListedGroup::default()
+        .with_group_id(GroupId(text(group.id)))
+        .with_protocol_type(text(group.protocol_type))
+        .with_group_state(text(group.state.name()))
+        .with_group_type(text(GROUP_TYPE))
+}
