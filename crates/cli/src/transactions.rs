@@ -8,8 +8,9 @@ use crate::filter::{self, DurationCondition};
 use crate::output::{Column, Shape, timestamp};
 use crate::session::Session;
 use clap::Subcommand;
-use flotilla_client::transactions::admin::{TransactionDetails, TransactionStatus};
-use flotilla_types::{TimestampMs, duration as durations};
+use flotilla_client::Error;
+use flotilla_client::transactions::admin::{TransactionDetails, TransactionState, TransactionStatus};
+use flotilla_types::{Reason, TimestampMs, duration as durations};
 use serde_json::{Value, json};
 
 /// `flotilla txn`.
@@ -44,6 +45,9 @@ pub enum Command {
     Abort {
         /// Transactional id
         transactional_id: String,
+        /// Abort only the transaction of this producer epoch [default: the one that is open when the command starts]
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+        epoch: Option<i64>,
         /// Do not prompt for confirmation
         #[arg(long)]
         yes: bool,
@@ -105,10 +109,22 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
         Command::Describe { transactional_id, .. } => {
             printer.one(row(&admin.transaction_with_details(&transactional_id).await?))
         }
-        Command::Abort { transactional_id, yes, .. } => {
-            confirm(&format!("abort the open transaction of {transactional_id}"), yes)?;
-            printer
-                .one(row(&(admin.abort_transaction(&transactional_id).await?, TransactionDetails::default())))
+        Command::Abort { transactional_id, epoch, yes, .. } => {
+            let aborted = if yes && epoch.is_none() {
+                admin.abort_transaction(&transactional_id).await?
+            } else {
+                let found = admin.transaction(&transactional_id).await?;
+                let epoch = epoch.unwrap_or(found.producer_epoch);
+                // Without this check, the abort could affect a transaction that starts during the prompt.
+                if (found.state, found.producer_epoch) != (TransactionState::Ongoing, epoch) {
+                    let message =
+                        format!("the transaction of {transactional_id} in epoch {epoch} is not open");
+                    return Err(Error::fatal(Reason::InvalidTxnState, message).into());
+                }
+                confirm(&format!("abort the open transaction of {transactional_id} in epoch {epoch}"), yes)?;
+                admin.abort_transaction_in_epoch(&transactional_id, found.producer_id, epoch).await?
+            };
+            printer.one(row(&(aborted, TransactionDetails::default())))
         }
     }
 }
@@ -135,7 +151,6 @@ fn row(status: &TransactionStatus, details: &TransactionDetails, now: TimestampM
 #[cfg(test)]
 mod tests {
     use super::*;
-    use flotilla_client::transactions::admin::TransactionState;
     use std::time::Duration;
 
     #[test]

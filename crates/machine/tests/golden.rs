@@ -620,3 +620,12 @@ fn check_loads(lines: &str) {
         assert_eq!(shard.rows(), rows);
     }
 }
+
+#[test]
+fn the_abort_of_an_epoch_has_a_stable_encoding() {
+    let (id, producer, epoch) = (TransactionalId::new("t").unwrap(), ProducerId(2), ProducerEpoch(3));
+    let command = Command::Transaction(transactions::Command::AbortEpoch { id, producer, epoch, now: 4 });
+    let mut bytes = vec![1, 111, 1, 0, 0, 0, b't'];
+    bytes.extend([2, 3, 4].into_iter().flat_map(u64::to_le_bytes));
+    assert_eq!(Command::decode(&bytes).unwrap(), command);
+}

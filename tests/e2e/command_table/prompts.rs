@@ -42,6 +42,12 @@ const CASES: &[[&str; 4]] = &[
         "flotilla dead-letter show $ID 0 -g $ID",
     ],
     [
+        "txn abort $(begin)",
+        "flotilla txn abort $ID --yes; begin",
+        "nothing was aborted",
+        "flotilla txn describe $ID | grep ONGOING",
+    ],
+    [
         "topic trim $ID --before end",
         "echo b | flotilla produce $ID",
         "before end",

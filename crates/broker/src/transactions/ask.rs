@@ -4,8 +4,9 @@ use super::lead::{AbortTransaction, EndTransaction, GetTransaction, Producer, ch
 use super::{Error, Holder, InitProducer, Transaction, TransactionCoordinator, TransactionState};
 use crate::context::Context;
 use crate::forward::{Component, RequestError};
+use flotilla_machine::transactions::Refusal;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, ProducerEpoch, ProducerId, Reason, TransactionalId};
+use flotilla_types::{FeatureLevel, ProducerEpoch, ProducerId, TransactionalId};
 
 impl TransactionCoordinator {
     pub async fn init_transactional(
@@ -44,26 +45,22 @@ impl TransactionCoordinator {
         &self,
         context: &Context,
         id: TransactionalId,
+        mut only: Option<(ProducerId, ProducerEpoch)>,
     ) -> Result<Transaction, Error> {
-        let aborted =
-            self.counted_transaction(self.call_for(context, AbortTransaction { id: id.clone() }).await)?;
+        // Below this level, the comparison and the abort are separate steps.
+        if !self.has_level(FeatureLevel::KAFKA_GROUPS)
+            && let Some((producer, epoch)) = only.take()
+        {
+            let found = self.get_transaction(context, id.clone()).await?;
+            if (found.state, found.producer, found.epoch) != (TransactionState::Ongoing, producer, epoch) {
+                return self
+                    .counted_transaction(Err(Error::remote(Refusal::NotOpen { id, epoch }.describe())));
+            }
+        }
+        let aborted = self
+            .counted_transaction(self.call_for(context, AbortTransaction { id: id.clone(), only }).await)?;
         tracing::warn!(%id, producer = %aborted.producer, client = %context.client, "transaction aborted by an operator");
         Ok(aborted)
-    }
-
-    /// Sends the producer's own abort, because the operator's command has no epoch.
-    pub async fn abort_transaction_epoch(&self, context: &Context, holder: Holder) -> Result<(), Error> {
-        let Holder { id, producer, epoch } = holder.clone();
-        let found = self.get_transaction(context, id.clone()).await?;
-        // The request would also end an epoch whose transaction has not started yet.
-        if (found.state, found.producer, found.epoch) != (TransactionState::Ongoing, producer, epoch) {
-            let message =
-                format!("the transaction of {id} in epoch {epoch} is not open; nothing was aborted");
-            return Err(Error::remote(Failure::new(Reason::InvalidTxnState, message)));
-        }
-        self.counted_transaction(self.call_for(context, EndTransaction { holder, commit: false }).await)?;
-        tracing::warn!(%id, %producer, client = %context.client, "transaction aborted by an operator");
-        Ok(())
     }
 
     pub(super) fn counted_transaction<T>(&self, answer: Result<T, Error>) -> Result<T, Error> {

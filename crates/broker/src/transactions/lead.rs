@@ -80,14 +80,23 @@ declare_request! {
 }
 
 declare_request! {
-    /// An operator's abort. It names no epoch, so a retry could abort the producer's next transaction.
-    struct AbortTransaction { id: TransactionalId }
+    /// An operator's abort. Without an epoch, a retry could abort the producer's next transaction.
+    struct AbortTransaction {
+        id: TransactionalId,
+        /// Set only from feature level 11 on, because older nodes ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        only: Option<(ProducerId, ProducerEpoch)>,
+    }
     wire: Wire::transaction("Abort", "Transaction"),
     leader: Coordinator = |request| Coordinator::of(&request.id),
     retry: |_| Retry::Never,
     handle: |request, transactions: &TransactionCoordinator| -> Transaction {
         let shard = transactions.transaction_coordinator(&request.id)?;
-        let command = Command::Abort { id: request.id.clone(), now: transactions.clock.wall() };
+        let (id, now) = (request.id.clone(), transactions.clock.wall());
+        let command = match request.only {
+            Some((producer, epoch)) => Command::AbortEpoch { id, producer, epoch, now },
+            None => Command::Abort { id, now },
+        };
         transactions.rule(&request.id, &shard, command).await?;
         transactions.shown(&shard, &request.id)
     }
@@ -337,7 +346,7 @@ pub(super) fn check_timeout(asked: Option<Duration>) -> Result<u32, Error> {
 /// As its span is named.
 const fn step(command: &Command) -> &'static str {
     match command {
-        Command::End { .. } | Command::Abort { .. } => "prepare",
+        Command::End { .. } | Command::Abort { .. } | Command::AbortEpoch { .. } => "prepare",
         Command::Settled { .. } => "complete",
         Command::Join { .. } | Command::RegisterSettlements(_) => "join transaction",
         Command::ConfirmSettlements { .. } => "confirm settlements",

@@ -210,7 +210,7 @@ async fn a_transaction_that_takes_too_long_is_aborted_and_its_producer_is_told()
     let page = ListTransactions { filter: "state=ONGOING topic=orders".to_owned(), ..Default::default() };
     let listed = cluster.broker(NodeId(1)).list_transactions(&context(), page).await.unwrap();
     assert_eq!(listed.transactions.iter().map(|t| t.id.clone()).collect::<Vec<_>>(), [id("slow")]);
-    cluster.broker(by).abort_transaction(&context(), id("slow")).await.unwrap();
+    cluster.broker(by).abort_transaction(&context(), id("slow"), None).await.unwrap();
     assert_eq!(reason(end(&cluster, by, &holder, true).await), Reason::TransactionAbortable);
     until_seen(&cluster, 0, 0, 2).await;
     let missing = cluster.broker(by).get_transaction(&context(), id("nobody")).await;
@@ -333,7 +333,7 @@ async fn an_operators_abort_is_not_retried_after_a_lost_response() {
     send(&cluster, request(&holder, 0, 0, &["a"])).await.unwrap();
     cluster.lose_next_answer();
     let failure =
-        cluster.broker(by).abort_transaction(&context(), id("copier")).await.unwrap_err().describe();
+        cluster.broker(by).abort_transaction(&context(), id("copier"), None).await.unwrap_err().describe();
     assert_eq!((failure.reason, failure.outcome_unknown), (Reason::RequestTimedOut, true));
     until_seen(&cluster, 0, 0, 1).await;
 }

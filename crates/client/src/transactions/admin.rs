@@ -5,9 +5,9 @@
 use super::wire::transactions;
 use crate::admin::Admin;
 use crate::call::{Repeat, anywhere};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use flotilla_proto::v1;
-use flotilla_types::{NodeId, PartitionId, TimestampMs};
+use flotilla_types::{NodeId, PartitionId, Reason, TimestampMs};
 use std::time::Duration;
 
 /// Items per page of a list; the lists here are gathered whole.
@@ -196,7 +196,45 @@ impl Admin {
     /// Aborts an open transaction and fences the producer's current epoch. Use it when the transaction of a
     /// crashed producer blocks read-committed consumers. Repeating the call has no further effect.
     pub async fn abort_transaction(&self, transactional_id: &str) -> Result<TransactionStatus> {
-        let request = v1::AbortTransactionRequest { transactional_id: transactional_id.to_owned() };
+        let request =
+            v1::AbortTransactionRequest { transactional_id: transactional_id.to_owned(), transaction: None };
+        self.send_abort(request).await
+    }
+
+    /// Like [`Self::abort_transaction`], but fails with `INVALID_TXN_STATE` unless the open transaction has this producer
+    /// and epoch. Below feature level 11, the comparison is not atomic with the abort.
+    pub async fn abort_transaction_in_epoch(
+        &self,
+        transactional_id: &str,
+        producer_id: i64,
+        producer_epoch: i64,
+    ) -> Result<TransactionStatus> {
+        let transaction = Some(v1::TransactionContext {
+            transactional_id: transactional_id.to_owned(),
+            producer_id,
+            producer_epoch,
+        });
+        match self
+            .send_abort(v1::AbortTransactionRequest { transactional_id: String::new(), transaction })
+            .await
+        {
+            // An older node sees only the empty ID.
+            Err(error) if error.reason() == Some(Reason::InvalidArgument) => {}
+            result => return result,
+        }
+        let found = self.transaction(transactional_id).await?;
+        if (found.state, found.producer_id, found.producer_epoch)
+            != (TransactionState::Ongoing, producer_id, producer_epoch)
+        {
+            let message = format!(
+                "the transaction of {transactional_id} in epoch {producer_epoch} is not open; nothing was aborted"
+            );
+            return Err(Error::fatal(Reason::InvalidTxnState, message));
+        }
+        self.abort_transaction(transactional_id).await
+    }
+
+    async fn send_abort(&self, request: v1::AbortTransactionRequest) -> Result<TransactionStatus> {
         // Not repeated once its outcome is unknown: its holder may have begun another one meanwhile.
         let answer = anywhere(self.inner(), Repeat::WhileNothingHappened, |channel| {
             let request = request.clone();

@@ -49,7 +49,8 @@ impl Action for Abort {
     }
 
     fn command(&self) -> String {
-        shell::command("txn abort", &[self.0.id.as_str()], &[])
+        let epoch = self.0.epoch.to_string();
+        shell::command("txn abort", &[self.0.id.as_str()], &[("--epoch", Some(epoch.as_str()))])
     }
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
@@ -70,12 +71,12 @@ impl Action for Abort {
                 @if !included.is_empty() { (ui::property("Commits for", view::group_links(request, &included))) }
                 (ui::property("Blocked groups", view::group_links(request, &view.blocked_groups(id))))
             }))
-            p { "This form aborts only this transaction. The command aborts the one that is open when it runs." }
         })
     }
 
     async fn run(&self, request: &Request) -> Result<Outcome, Error> {
-        let result = request.broker.abort_transaction_epoch(&request.context, self.0.clone()).await;
+        let Holder { id, producer, epoch } = self.0.clone();
+        let result = request.broker.abort_transaction(&request.context, id, Some((producer, epoch))).await;
         result.map_err(|error| with_remedy(error.into()))?;
         let message = format!("Aborted the transaction of {}", self.0.id);
         Ok(Outcome { message, warnings: Vec::new(), next: Self::back(&request.params) })
@@ -84,10 +85,7 @@ impl Action for Abort {
 
 fn with_remedy(error: Error) -> Error {
     match error.failure.reason {
-        Reason::InvalidTxnState
-        | Reason::InvalidProducerEpoch
-        | Reason::ProducerFenced
-        | Reason::TransactionTimedOut => {
+        Reason::InvalidTxnState => {
             error.with_remedy("It has already ended. Check the list of transactions for a newer one.")
         }
         _ => error,

@@ -46,6 +46,8 @@ pub enum Command {
     },
     /// An operator aborts the open transaction.
     Abort { id: TransactionalId, now: TimestampMs },
+    /// Like `Abort`, but only if the open transaction has this producer and epoch.
+    AbortEpoch { id: TransactionalId, producer: ProducerId, epoch: ProducerEpoch, now: TimestampMs },
     /// These partitions and groups have the marker of a transaction, or do not exist any more.
     Settled {
         id: TransactionalId,
@@ -99,6 +101,7 @@ mod kind {
     pub const END: u8 = 98;
     pub const TIME_OUT: u8 = 99;
     pub const ABORT: u8 = 100;
+    pub const ABORT_EPOCH: u8 = 111;
     pub const SETTLED: u8 = 101;
     pub const FORGET: u8 = 102;
     pub const REGISTER_SETTLEMENTS: u8 = 103;
@@ -131,6 +134,7 @@ impl Command {
             | Self::End { now, .. }
             | Self::TimeOut { now, .. }
             | Self::Abort { now, .. }
+            | Self::AbortEpoch { now, .. }
             | Self::Settled { now, .. }
             | Self::Forget { now, .. } => *now,
         }
@@ -148,6 +152,9 @@ impl Command {
             }
             Self::TimeOut { id, epoch, now } => put!(out, kind::TIME_OUT, id, epoch, now),
             Self::Abort { id, now } => put!(out, kind::ABORT, id, now),
+            Self::AbortEpoch { id, producer, epoch, now } => {
+                put!(out, kind::ABORT_EPOCH, id, producer, epoch, now);
+            }
             Self::Settled { id, epoch, partitions, groups, now } => {
                 put!(out, kind::SETTLED, id, epoch, partitions, groups, now);
             }
@@ -167,6 +174,7 @@ impl Command {
             kind::END => take!(r, End { id, producer, epoch, commit, now }),
             kind::TIME_OUT => take!(r, TimeOut { id, epoch, now }),
             kind::ABORT => take!(r, Abort { id, now }),
+            kind::ABORT_EPOCH => take!(r, AbortEpoch { id, producer, epoch, now }),
             kind::SETTLED => take!(r, Settled { id, epoch, partitions, groups, now }),
             kind::FORGET => take!(r, Forget { retention_ms, now }),
             kind::REGISTER_SETTLEMENTS => Self::RegisterSettlements(Box::new(Field::take(r)?)),

@@ -42,6 +42,9 @@ pub enum Refusal {
     /// The transaction was ended the other way (commit or abort), or there is none.
     #[error("transactional id {id} is {state}, which does not allow {what}", state = state.name())]
     WrongState { id: TransactionalId, state: State, what: &'static str },
+    /// An operator's abort specifies an epoch that has no open transaction.
+    #[error("the transaction of {id} in epoch {epoch} is not open; nothing was aborted")]
+    NotOpen { id: TransactionalId, epoch: ProducerEpoch },
     /// The transaction before still has markers to write.
     #[error("transactional id {id} is {state}, try again", state = state.name())]
     Concurrent { id: TransactionalId, state: State },
@@ -66,7 +69,7 @@ impl Describe for Refusal {
             Self::AbortedByOperator { .. } | Self::UnconfirmedSettlements { .. } => {
                 Reason::TransactionAbortable
             }
-            Self::WrongState { .. } => Reason::InvalidTxnState,
+            Self::WrongState { .. } | Self::NotOpen { .. } => Reason::InvalidTxnState,
             Self::Concurrent { .. } | Self::NoProducerId { .. } => Reason::ConcurrentTransactions,
             Self::Invalid { .. } => Reason::InvalidArgument,
             Self::LimitReached { .. } => Reason::QuotaExceeded,

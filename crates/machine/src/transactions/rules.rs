@@ -37,6 +37,13 @@ impl Transactions {
             }
             Command::TimeOut { id, epoch, now: _ } => Ok(self.time_out(step, id, *epoch)),
             Command::Abort { id, now: _ } => self.abort(step, id),
+            Command::AbortEpoch { id, producer, epoch, now: _ } => {
+                let found = self.all.get(id).map(|of| (of.head.state, of.head.producer, of.head.epoch));
+                if found.is_some_and(|found| found != (State::Ongoing, *producer, *epoch)) {
+                    return Err(Refusal::NotOpen { id: id.clone(), epoch: *epoch });
+                }
+                self.abort(step, id)
+            }
             Command::Settled { id, epoch, partitions, groups, now: _ } => {
                 Ok(self.settled(step, id, *epoch, partitions, groups))
             }

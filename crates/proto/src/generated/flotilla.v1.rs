@@ -8214,7 +8214,8 @@ pub struct Group {
     /// The topics that at least one member subscribes to.
     #[prost(string, repeated, tag = "15")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Conflicting settings of a queue group. Not set by ListGroups.
+    /// Conflicting settings of a queue group. ListGroups omits differences between partitions, and on
+    /// older nodes it sets neither this field nor `queue_policy`.
     #[prost(message, repeated, tag = "16")]
     pub warnings: ::prost::alloc::vec::Vec<group::Warning>,
     /// The group receives only the records that match. Responses contain it as an expression. With a
@@ -10923,8 +10924,14 @@ pub struct GetTransactionRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbortTransactionRequest {
+    /// Aborts whichever transaction is open. Must be empty if `transaction` is set.
     #[prost(string, tag = "1")]
     pub transactional_id: ::prost::alloc::string::String,
+    /// Aborts only the transaction of this producer and epoch, and fails with INVALID_TXN_STATE if it
+    /// is not open. Below feature level 11, the comparison is not atomic with the abort. Older nodes
+    /// return INVALID_ARGUMENT for the empty `transactional_id`.
+    #[prost(message, optional, tag = "2")]
+    pub transaction: ::core::option::Option<TransactionContext>,
 }
 /// Generated client implementations.
 pub mod transactions_client {

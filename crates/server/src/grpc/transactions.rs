@@ -119,9 +119,8 @@ impl Transactions for Api {
         &self,
         request: Request<v1::AbortTransactionRequest>,
     ) -> Result<Response<v1::Transaction>, Status> {
-        let (context, id) =
-            self.calls.accept("AbortTransaction", request, |wire| id(&wire.transactional_id))?;
-        let work = async { self.broker.abort_transaction(&context, id).await.map(to_wire) };
+        let (context, (id, only)) = self.calls.accept("AbortTransaction", request, abort)?;
+        let work = async { self.broker.abort_transaction(&context, id, only).await.map(to_wire) };
         self.calls.unary("AbortTransaction", &context, Changes::State, work).await
     }
 }
@@ -179,6 +178,19 @@ fn init(wire: v1::InitProducerRequest) -> Result<Init, Invalid> {
 /// The name of a transactional producer, which follows the rule of names.
 pub(super) fn id(name: &str) -> Result<TransactionalId, Invalid> {
     TransactionalId::new(name).map_err(|error| Invalid::new("transactional_id", error.to_string()))
+}
+
+fn abort(
+    wire: v1::AbortTransactionRequest,
+) -> Result<(TransactionalId, Option<(ProducerId, ProducerEpoch)>), Invalid> {
+    if wire.transaction.is_none() {
+        return Ok((id(&wire.transactional_id)?, None));
+    }
+    if !wire.transactional_id.is_empty() {
+        return Err(Invalid::new("transactional_id", "must be empty if transaction is set"));
+    }
+    let Holder { id, producer, epoch } = holder(wire.transaction)?;
+    Ok((id, Some((producer, epoch))))
 }
 
 fn holder(wire: Option<v1::TransactionContext>) -> Result<Holder, Invalid> {

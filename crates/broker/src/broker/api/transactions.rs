@@ -32,12 +32,10 @@ impl Broker {
     }
 
     administered_by! { transactions:
-        /// Aborts the open transaction, regardless of which producer holds the id.
-        abort_transaction(id: TransactionalId) -> Result<Transaction, Error>,
-            needs [transactional_id(Operation::Alter, &id)];
-        /// Aborts the transaction of one producer epoch, and never a later one.
-        abort_transaction_epoch(holder: Holder) -> Result<(), Error>,
-            needs [transactional_id(Operation::Alter, &holder.id)], about format!("epoch {}", holder.epoch);
+        /// Aborts the open transaction. With `only`, fails unless it has this producer and epoch.
+        abort_transaction(id: TransactionalId, only: Option<(ProducerId, ProducerEpoch)>) -> Result<Transaction, Error>,
+            needs [transactional_id(Operation::Alter, &id)],
+            about only.map_or_else(|| "any epoch".to_owned(), |(_, epoch)| format!("epoch {epoch}"));
     }
 
     listed_by! { transactions:

@@ -326,7 +326,7 @@ impl Samples {
         self.add("Transaction.ConfirmSettlements", confirm, ());
         self.add("Transaction.End", lead::EndTransaction { holder: of(holder()), commit: true }, &producer);
         self.add("Transaction.Get", lead::GetTransaction { id: of("t") }, transaction());
-        self.add("Transaction.Abort", lead::AbortTransaction { id: of("t") }, transaction());
+        self.add("Transaction.Abort", lead::AbortTransaction { id: of("t"), only: None }, transaction());
         let list = list::ListShard { coordinator: of(2), after: of("s"), limit: 10, filter: of("age>5m") };
         self.add("Transaction.List", list, json!({"transactions": [transaction()], "more": true}));
 

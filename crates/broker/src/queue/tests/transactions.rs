@@ -222,7 +222,7 @@ async fn every_kind_of_abort_counts_an_attempt_until_the_record_is_dead_lettered
             Reason::InvalidProducerEpoch => _ = end(broker, &holder, false).await.unwrap(),
             Reason::TransactionTimedOut => sleep(TIMEOUT).await,
             Reason::ProducerFenced => _ = init(broker, "t").await,
-            _ => _ = broker.abort_transaction(&context(), holder.id.clone()).await.unwrap(),
+            _ => _ = broker.abort_transaction(&context(), holder.id.clone(), None).await.unwrap(),
         }
         until_resolved(broker).await;
         assert_eq!(add(broker, &holder, acks(&held)).await, Err(cause));

@@ -62,7 +62,7 @@ async fn every_call_reports_why_its_transaction_ended() {
         send(&cluster, request(&holder, 0, 0, &["a"])).await.unwrap();
         match cause {
             Cause::Timeout => {}
-            Cause::Operator => drop(broker.abort_transaction(&context(), id(&name)).await.unwrap()),
+            Cause::Operator => drop(broker.abort_transaction(&context(), id(&name), None).await.unwrap()),
             Cause::Takeover => drop(hold(&cluster, NodeId(3), &name).await),
         }
         until_seen(&cluster, 0, 0, end_offset).await;

@@ -4,13 +4,26 @@ use super::*;
 use crate::forward::wire::encode_failure;
 use crate::monitor::{NODE_TIMEOUT, NodeFailure};
 use crate::testing::Script;
-use flotilla_types::Failure;
+use flotilla_types::{Failure, FeatureLevel, LevelRange};
 
 #[tokio::test(start_paused = true)]
 async fn an_abort_affects_only_its_epoch() {
-    let (cluster, by, context) = (start(1).await, NodeId(1), context());
+    for level in [FeatureLevel::KAFKA, FeatureLevel::KAFKA_GROUPS] {
+        abort_one_epoch(level).await;
+    }
+}
+
+async fn abort_one_epoch(level: FeatureLevel) {
+    let cluster = Cluster::start_builds(&[Some(LevelRange::up_to(level)); 3], |_| ()).await;
+    let (by, context) = (NodeId(1), context());
+    let topic = CreateTopic { partition_count: 1, replication_factor: 3, ..create("orders") };
+    cluster.broker(by).create_topic(&context, topic).await.unwrap();
+    while cluster.broker(NodeId(2)).core.require_level(level).is_err() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
     let abort = async |holder: &Holder| {
-        cluster.broker(NodeId(2)).abort_transaction_epoch(&context, holder.clone()).await
+        let only = Some((holder.producer, holder.epoch));
+        cluster.broker(NodeId(2)).abort_transaction(&context, holder.id.clone(), only).await
     };
     let first = hold(&cluster, by, "copier").await;
     assert_eq!(reason(abort(&first).await), Reason::InvalidTxnState);
@@ -21,8 +34,8 @@ async fn an_abort_affects_only_its_epoch() {
 
     abort(&second).await.unwrap();
     until_seen(&cluster, 0, 1, 2).await;
-    assert_eq!(reason(send(&cluster, request(&second, 0, 1, &["c"])).await), Reason::InvalidProducerEpoch);
-    assert_eq!(reason(end(&cluster, by, &second, true).await), Reason::InvalidTxnState);
+    assert_eq!(reason(send(&cluster, request(&second, 0, 1, &["c"])).await), Reason::TransactionAbortable);
+    assert_eq!(reason(end(&cluster, by, &second, true).await), Reason::TransactionAbortable);
     let third = end(&cluster, by, &second, false).await.unwrap();
     send(&cluster, request(&third, 0, 0, &["d"])).await.unwrap();
     end(&cluster, by, &third, true).await.unwrap();

@@ -84,7 +84,7 @@ async fn ten_thousand_open_transactions_on_one_coordinator() {
     assert_eq!(open, IDS);
     let ended = futures::stream::iter(ids).map(|name| {
         let broker = node.broker.clone();
-        async move { broker.abort_transaction(&context(), name).await.unwrap() }
+        async move { broker.abort_transaction(&context(), name, None).await.unwrap() }
     });
     assert_eq!(ended.buffer_unordered(AT_ONCE).count().await, IDS);
     let settled = async {

@@ -423,7 +423,7 @@ fn transactions() -> Vec<Row> {
     vec![
         row(
             "Transactions/AbortTransaction",
-            v1::AbortTransactionRequest { transactional_id: no() },
+            v1::AbortTransactionRequest { transactional_id: no(), transaction: None },
             &[("alter", "transactional_id:no")],
             Code::NotFound,
         ),

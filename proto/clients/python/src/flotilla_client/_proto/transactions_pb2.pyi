@@ -157,7 +157,9 @@ class GetTransactionRequest(_message.Message):
     def __init__(self, transactional_id: _Optional[str] = ...) -> None: ...
 
 class AbortTransactionRequest(_message.Message):
-    __slots__ = ("transactional_id",)
+    __slots__ = ("transactional_id", "transaction")
     TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTION_FIELD_NUMBER: _ClassVar[int]
     transactional_id: str
-    def __init__(self, transactional_id: _Optional[str] = ...) -> None: ...
+    transaction: TransactionContext
+    def __init__(self, transactional_id: _Optional[str] = ..., transaction: _Optional[_Union[TransactionContext, _Mapping]] = ...) -> None: ...

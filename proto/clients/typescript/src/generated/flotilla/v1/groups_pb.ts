@@ -602,7 +602,8 @@ export type Group = Message<"flotilla.v1.Group"> & {
   topics: string[];
 
   /**
-   * Conflicting settings of a queue group. Not set by ListGroups.
+   * Conflicting settings of a queue group. ListGroups omits differences between partitions, and on
+   * older nodes it sets neither this field nor `queue_policy`.
    *
    * @generated from field: repeated flotilla.v1.Group.Warning warnings = 16;
    */
