@@ -4,6 +4,8 @@ admin RETENTION_MS     creates and alters the topic, prints its partition count 
 produce CODEC          sends the rows on stdin idempotently as they arrive, and prints their offsets in input order
 consume OFFSET COUNT   prints COUNT committed rows, reading both partitions from OFFSET without a group
 offset TIMESTAMP       prints the offset of a time in partition 0; -2 is the start and -1 the end
+member NAME GROUP MODE consumes in a group and commits until stdin ends. MODE is eager, cooperative, or static with the
+                       instance id NAME. history.py describes the output. The session lasts 10 s, or 2 min if static
 """
 
 import os
@@ -18,7 +20,8 @@ from rows import CODECS
 
 INSTALLED = Path(os.environ["FLOTILLA_TEST_KAFKA_CLIENTS"])
 JAVA_VERSIONS = ("3.9.1", "4.3.1")
-FEATURES = frozenset({*CODECS, "consume"})
+# With "lost", a library distinguishes lost partitions from revoked ones.
+FEATURES = frozenset({*CODECS, "consume", "cooperative", "static", "lost"})
 
 
 @dataclass(frozen=True)
@@ -49,19 +52,19 @@ def java(version: str, main: str) -> Client:
     return Client(["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", f"{directory}:{directory}/*", main])
 
 
-def _python(module: str) -> Client:
-    return Client([sys.executable, "-B", "-m", f"drivers.{module}"])
+def _python(module: str, features: frozenset[str] = FEATURES) -> Client:
+    return Client([sys.executable, "-B", "-m", f"drivers.{module}"], features)
 
 
 CLIENTS = {
     "confluent-kafka": _python("confluent"),
     "kafka-python": _python("kafka_python"),
-    "aiokafka": _python("aio"),
+    "aiokafka": _python("aio", FEATURES - {"cooperative", "lost"}),
     # KafkaJS includes only gzip, and consumes only in a group.
     "kafkajs": Client(
         ["env", f"NODE_PATH={INSTALLED}/node_modules", "node", "drivers/node/driver.cjs"], frozenset({"none", "gzip"})
     ),
     "franz-go": Client([f"{INSTALLED}/go-driver", "franz-go"]),
-    "sarama": Client([f"{INSTALLED}/go-driver", "sarama"]),
+    "sarama": Client([f"{INSTALLED}/go-driver", "sarama"], FEATURES - {"lost"}),
     **{f"java-{version}": java(version, "Driver") for version in JAVA_VERSIONS},
 }

@@ -29,8 +29,11 @@ class Nodes(Cluster):
         return topic
 
     def kill_leader(self, topic: str) -> None:
+        self.control("kill", self.leader(topic))
+
+    def leader(self, topic: str) -> str:
         partitions = csv.DictReader(self.cli("cluster partitions -o csv").splitlines())
-        self.control("kill", next(row["leader_node_id"] for row in partitions if row["topic"] == topic))
+        return next(row["leader_node_id"] for row in partitions if row["topic"] == topic)
 
     def write(self, topic: str, rows: list[Row], codec: Literal["none", "lz4", "zstd"] = "lz4") -> None:
         with self._connect() as client:

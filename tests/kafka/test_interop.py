@@ -1,8 +1,12 @@
-"""The test of scripts/check: confluent-kafka and the gRPC client share a topic."""
+"""The test of scripts/check: confluent-kafka and the gRPC client share a topic and the offsets of a group."""
 
+import csv
+from contextlib import closing
 from itertools import islice
 
-from drivers.confluent import Confluent
+from confluent_kafka import Consumer
+
+from drivers.confluent import TIMEOUT_SECONDS, Confluent
 from nodes import Nodes
 from rows import CODECS, by_partition, sample
 
@@ -23,6 +27,14 @@ def test_each_api_reads_the_records_of_both(nodes: Nodes) -> None:
     reader = Confluent(nodes.bootstrap, topic, tls)
     assert by_partition(list(reader.consume(0, len(rows)))) == by_partition(rows)
     assert reader.offset(-1) == 80
+
+    settings = {"bootstrap.servers": nodes.bootstrap, "group.id": "eu/billing é", "auto.offset.reset": "earliest"}
+    with closing(Consumer(settings)) as member:
+        member.subscribe([topic])
+        assert [message.error() for message in member.consume(len(rows), TIMEOUT_SECONDS)] == [None] * len(rows)
+        member.commit(asynchronous=False)
+        lags = csv.DictReader(nodes.cli("group lag 'eu/billing é' -o csv").splitlines())
+        assert [(row["committed_offset"], row["member_id"]) for row in lags] == [("80", member.memberid())] * 2
 
     # The gRPC API has no null header values.
     rows[0] = rows[0]._replace(headers=[("null", b"")])

@@ -4,12 +4,14 @@ import sys
 from collections.abc import Callable, Iterable, Iterator
 from typing import Protocol
 
+from drivers.member import Member
 from rows import Row, parse
 
 
 class Driver(Protocol):
     def produce(self, codec: str, rows: Iterable[Row]) -> list[int]: ...
     def consume(self, offset: int, count: int) -> Iterator[Row]: ...
+    def member(self, member: Member) -> None: ...
     def offset(self, timestamp: int) -> int: ...
 
 
@@ -21,6 +23,8 @@ def main(create: Callable[[str, str], Driver]) -> None:
         case ["consume", offset, count]:
             for row in driver.consume(int(offset), int(count)):
                 print(row, flush=True)
+        case ["member", name, group, mode]:
+            driver.member(Member(name, group, mode))
         case ["offset", timestamp]:
             print(driver.offset(int(timestamp)))
         case unknown:

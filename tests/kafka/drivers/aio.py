@@ -6,9 +6,10 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
 
-from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener, TopicPartition
 
 from drivers import main
+from drivers.member import Member
 from rows import PARTITIONS, Row
 
 
@@ -34,6 +35,18 @@ class AioKafka:
             for _ in range(count):
                 r = runner.run(consumer.getone())
                 yield Row(r.partition, r.offset, r.timestamp, r.key, r.value, list(r.headers))
+
+    def member(self, member: Member) -> None:
+        async def run() -> None:
+            consumer = AIOKafkaConsumer(bootstrap_servers=self.bootstrap, **member.options)
+            consumer.subscribe([self.topic], listener=member.listener(ConsumerRebalanceListener))
+            async with consumer:
+                while member.is_running():
+                    for records in (await consumer.getmany(timeout_ms=100)).values():
+                        for r in records:
+                            member.report("record", r.partition, r.offset, r.value.decode())
+
+        asyncio.run(run())
 
     def offset(self, timestamp: int) -> int:
         partition = TopicPartition(self.topic, 0)

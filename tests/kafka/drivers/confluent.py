@@ -1,14 +1,15 @@
 """The driver of confluent-kafka."""
 
 from collections.abc import Iterable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from drivers import main
+from drivers.member import Member
 from rows import PARTITIONS, Row
 
 TIMEOUT_SECONDS = 120
@@ -51,6 +52,25 @@ class Confluent:
                 assert m is not None, "timed out"
                 assert m.error() is None, m.error()
                 yield Row(m.partition(), m.offset(), m.timestamp()[1], m.key(), m.value(), m.headers() or [])
+
+    def member(self, member: Member) -> None:
+        settings = {name.replace("_", "."): value for name, value in member.options.items()}
+        settings["partition.assignment.strategy"] = "cooperative-sticky" if member.mode == "cooperative" else "range"
+        with closing(Consumer(self._config({**settings, "enable.auto.offset.store": False}))) as consumer:
+            consumer.subscribe(
+                [self.topic],
+                on_assign=lambda _, partitions: member.changed("assigned", partitions),
+                on_revoke=lambda _, partitions: member.changed("revoked", partitions),
+                on_lost=lambda _, partitions: member.changed("lost", partitions),
+            )
+            while member.is_running():
+                m: Any = consumer.poll(0.1)
+                if m is not None:
+                    assert m.error() is None, m.error()
+                    member.report("record", m.partition(), m.offset(), m.value().decode())
+                    # This fails if the partition has just been lost.
+                    with suppress(KafkaException):
+                        consumer.store_offsets(m)
 
     def offset(self, timestamp: int) -> int:
         with closing(self._consumer()) as consumer:

@@ -5,9 +5,11 @@ from contextlib import closing
 from dataclasses import dataclass
 from itertools import islice
 
-from kafka import KafkaConsumer, KafkaProducer, TopicPartition
+from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer, TopicPartition
+from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
 
 from drivers import main
+from drivers.member import Member
 from rows import PARTITIONS, Row
 
 
@@ -29,6 +31,15 @@ class KafkaPython:
                 consumer.seek(partition, offset)
             for r in islice(consumer, count):
                 yield Row(r.partition, r.offset, r.timestamp, r.key, r.value, r.headers)
+
+    def member(self, member: Member) -> None:
+        strategy = {"partition_assignment_strategy": [CooperativeStickyAssignor]} if member.mode == "cooperative" else {}
+        with closing(KafkaConsumer(bootstrap_servers=self.bootstrap, **member.options, **strategy)) as consumer:
+            consumer.subscribe([self.topic], listener=member.listener(ConsumerRebalanceListener))
+            while member.is_running():
+                for records in consumer.poll(1000).values():
+                    for r in records:
+                        member.report("record", r.partition, r.offset, r.value.decode())
 
     def offset(self, timestamp: int) -> int:
         partition = TopicPartition(self.topic, 0)

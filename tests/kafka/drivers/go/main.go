@@ -12,6 +12,7 @@ import (
 type driver interface {
 	produce(codec string, rows iter.Seq[row]) []int64
 	consume(offset, count int64)
+	member(m membership)
 	offset(timestamp int64) int64
 }
 
@@ -32,6 +33,8 @@ func main() {
 		client.(saramaDriver).admin(arguments[0])
 	case "consume":
 		client.consume(number(arguments[0]), number(arguments[1]))
+	case "member":
+		client.member(membership{arguments[0], arguments[1], arguments[2]})
 	case "offset":
 		fmt.Println(client.offset(number(arguments[0])))
 	default:

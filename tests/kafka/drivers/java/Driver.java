@@ -22,6 +22,7 @@ public record Driver(String bootstrap, String topic) {
         switch (args[2]) {
             case "produce" -> driver.produce(args[3]);
             case "consume" -> driver.consume(Long.parseLong(args[3]), Integer.parseInt(args[4]));
+            case "member" -> new Member(args[3], args[4], args[5]).run(args[0], args[1]);
             case "offset" -> System.out.println(driver.offset(Long.parseLong(args[3])));
             default -> throw new IllegalArgumentException("unknown command " + args[2]);
         }

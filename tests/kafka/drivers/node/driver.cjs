@@ -1,9 +1,10 @@
 // The driver of KafkaJS. tests/kafka/clients.py describes the commands.
+const { once } = require("node:events");
 const { createInterface } = require("node:readline");
 const { CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require("kafkajs");
 
 const BATCH_RECORDS = 50;
-const [bootstrap, topic, command, argument] = process.argv.slice(2);
+const [bootstrap, topic, command, ...args] = process.argv.slice(2);
 const kafka = new Kafka({ brokers: bootstrap.split(","), logLevel: logLevel.NOTHING });
 
 const decode = (text) => (text === "-" ? null : Buffer.from(text.slice(1), "hex"));
@@ -38,6 +39,23 @@ async function produce(codec) {
   console.log(offsets.join("\n"));
 }
 
+async function member(name, groupId) {
+  const report = (...words) => console.log([name, ...words].join(" "));
+  const consumer = kafka.consumer({ groupId, sessionTimeout: 10000, heartbeatInterval: 500, maxWaitTimeInMs: 200 });
+  const owned = [];
+  consumer.on(consumer.events.REBALANCING, () => report("revoked", ...owned.splice(0)));
+  consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => {
+    report("lost", ...owned.splice(0, Infinity, ...(payload.memberAssignment[topic] ?? [])));
+    report("assigned", ...owned);
+  });
+  consumer.on(consumer.events.CRASH, ({ payload }) => console.error(payload));
+  await consumer.connect();
+  await consumer.subscribe({ topic, fromBeginning: true });
+  await consumer.run({ eachMessage: async ({ partition, message }) => report("record", partition, message.offset, message.value) });
+  await once(process.stdin.resume(), "end");
+  await consumer.disconnect();
+}
+
 async function offset(timestamp) {
   const admin = kafka.admin();
   await admin.connect();
@@ -61,4 +79,4 @@ async function admin(retention) {
   await client.disconnect();
 }
 
-({ produce, offset, admin })[command](argument);
+({ produce, member, offset, admin })[command](...args);

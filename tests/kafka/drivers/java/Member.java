@@ -1,0 +1,60 @@
+import java.time.Duration;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Scanner;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
+import org.apache.kafka.clients.consumer.ConsumerRebalanceListener;
+import org.apache.kafka.clients.consumer.CooperativeStickyAssignor;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.serialization.StringDeserializer;
+
+/** The member command of {@link Driver}. */
+record Member(String name, String group, String mode) implements ConsumerRebalanceListener {
+    void run(String bootstrap, String topic) {
+        var config = new HashMap<String, Object>(Map.of(
+                "bootstrap.servers", bootstrap, "group.id", group, "auto.offset.reset", "earliest",
+                "auto.commit.interval.ms", 200, "heartbeat.interval.ms", 500, "session.timeout.ms", 10_000));
+        if (mode.equals("static")) config.putAll(Map.of("group.instance.id", name, "session.timeout.ms", 120_000));
+        if (mode.equals("cooperative")) config.put("partition.assignment.strategy", CooperativeStickyAssignor.class.getName());
+        var endOfInput = CompletableFuture.runAsync(() -> new Scanner(System.in).hasNext());
+        try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of(topic), this);
+            while (!endOfInput.isDone()) {
+                var records = consumer.poll(Duration.ofMillis(100));
+                records.forEach(r -> report("record " + r.partition() + " " + r.offset() + " " + r.value()));
+                if (records.isEmpty()) continue;
+                consumer.commitAsync((offsets, error) -> {
+                    if (error == null) offsets.forEach((p, next) -> report("committed " + p.partition() + " " + next.offset()));
+                });
+            }
+        }
+    }
+
+    @Override
+    public void onPartitionsAssigned(Collection<TopicPartition> partitions) {
+        changed("assigned", partitions);
+    }
+
+    @Override
+    public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
+        changed("revoked", partitions);
+    }
+
+    @Override
+    public void onPartitionsLost(Collection<TopicPartition> partitions) {
+        changed("lost", partitions);
+    }
+
+    private void changed(String event, Collection<TopicPartition> partitions) {
+        report(event + partitions.stream().map(p -> " " + p.partition()).collect(Collectors.joining()));
+    }
+
+    private void report(String line) {
+        // Unlike println, this is a single write.
+        System.out.print(name + " " + line + "\n");
+    }
+}

@@ -1,0 +1,51 @@
+"""Faults of nodes and processes. Each lasts for a block."""
+
+import os
+import signal
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+
+from nodes import Nodes
+
+NODES = ("1", "2", "3")
+# Long enough for several sends, and shorter than an election timeout.
+STALL_SECONDS = 0.15
+# Longer than an election. Kafka clients notice a paused node only after their request timeout.
+PAUSE_SECONDS = 5
+
+
+@contextmanager
+def paused(pid: int) -> Iterator[None]:
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
+@contextmanager
+def kill_node(nodes: Nodes, node: str) -> Iterator[None]:
+    """The node's last entries wait in the sockets of its followers, so clients retry requests that have taken effect."""
+    try:
+        with ExitStack() as followers:
+            for other in set(NODES) - {node}:
+                followers.enter_context(paused(_pid(nodes, other)))
+            time.sleep(STALL_SECONDS)
+            nodes.control("kill", node)
+        yield
+    finally:
+        nodes.start()
+
+
+@contextmanager
+def pause_node(nodes: Nodes, node: str) -> Iterator[None]:
+    """The block runs when the node has resumed, and handles the requests that it received as a leader."""
+    with paused(_pid(nodes, node)):
+        time.sleep(PAUSE_SECONDS)
+    yield
+    nodes.start()
+
+
+def _pid(nodes: Nodes, node: str) -> int:
+    return int((nodes.directory / f"state/node-{node}/pid").read_text().split()[0])

@@ -1,0 +1,111 @@
+"""A consumer group of driver processes on a new topic, with its history."""
+
+import csv
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from clients import Client
+from history import History
+from nodes import Nodes
+from rows import FIRST_TIMESTAMP, PARTITIONS, Row
+
+WAIT_SECONDS = 110
+
+
+class Group:
+    def __init__(self, nodes: Nodes, client: Client, directory: Path) -> None:
+        self.nodes, self.client, self.topic = nodes, client, nodes.create_topic()
+        self.name = f"eu/billing +{self.topic}"
+        self.history = History(directory / "history.log", self.name, "lost" in client.features)
+        self.members: dict[int, subprocess.Popen[bytes]] = {}
+        self.sent: list[Row] = []
+
+    def join(self, name: int, mode: str = "eager") -> None:
+        command = [*self.client.command, self.nodes.bootstrap, self.topic, "member", str(name), self.name, mode]
+        with self.history.path.open("ab") as log:
+            self.members[name] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, cwd=Path(__file__).parent)
+        self.balance()
+
+    def leave(self, name: int) -> None:
+        self.members[name].communicate()
+        assert self.members[name].returncode == 0
+        self.kill(name)
+
+    def kill(self, name: int) -> None:
+        with self.members.pop(name) as process:
+            process.kill()
+        self.history.add("died", process=name)
+
+    def close(self) -> None:
+        for name in list(self.members):
+            self.kill(name)
+
+    def owners(self) -> dict[int, set[int]]:
+        """Returns the partitions of each member that has received an assignment."""
+        owners: dict[int, set[int]] = {}
+        for event in self.history.events("owned", "released", "died"):
+            if event["op"] == "owned":
+                owners.setdefault(event["process"], set()).update(event["partitions"])
+            elif event["op"] == "released":
+                owners.get(event["process"], set()).difference_update(event["partitions"])
+            else:
+                owners.pop(event["process"], None)
+        return owners
+
+    def balance(self) -> None:
+        def is_balanced() -> bool:
+            owners = self.owners()
+            sizes = [len(owned) for owned in owners.values()]
+            assigned = sorted(partition for owned in owners.values() for partition in owned)
+            return owners.keys() == self.members.keys() and assigned == list(range(PARTITIONS)) and max(sizes) - min(sizes) <= 1
+
+        self.wait("a balanced assignment", is_balanced)
+
+    def next_row(self) -> Row:
+        offset, partition = divmod(len(self.sent), PARTITIONS)
+        row = Row(partition, offset, FIRST_TIMESTAMP, None, b"%d" % len(self.sent), [])
+        self.history.send(row, "invoke")
+        self.sent.append(row)
+        return row
+
+    def process(self) -> None:
+        """Writes records through gRPC, and waits until the group has committed them."""
+        rows = [self.next_row() for _ in range(20)]
+        self.nodes.write(self.topic, rows)
+        for row in rows:
+            self.history.send(row, "ok")
+        self.catch_up(len(self.sent) // PARTITIONS)
+
+    def catch_up(self, offset: int) -> None:
+        self.wait(f"commits of offset {offset}", lambda: min(self.committed()) >= offset)
+
+    def committed(self) -> list[int]:
+        for partition in range(PARTITIONS):
+            self.history.add("committed", "invoke", partition=partition)
+        found = {int(row["partition"]): int(row["committed_offset"] or 0) for row in self.query("lag")}
+        offsets = [found.get(partition, 0) for partition in range(PARTITIONS)]
+        for partition, offset in enumerate(offsets):
+            self.history.add("committed", partition=partition, offset=offset)
+        return offsets
+
+    def coordinator(self) -> str:
+        return self.query("describe")[0]["coordinator_node_id"]
+
+    def query(self, command: str) -> list[dict[str, str]]:
+        return list(csv.DictReader(self.nodes.cli(f"group {command} '{self.name}' -o csv").splitlines()))
+
+    def wait(self, what: str, condition: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + WAIT_SECONDS
+        while not condition():
+            assert all(process.poll() is None for process in self.members.values()), "a member has exited"
+            assert time.monotonic() < deadline, f"timed out waiting for {what}; owners: {self.owners()}"
+            time.sleep(0.2)
+
+    def check(self) -> None:
+        for name in list(self.members):
+            self.leave(name)
+        stored = sum(int(row["end_offset"]) for row in self.query("lag"))
+        self.history.scan(self.nodes.read(self.topic, stored))
+        self.history.check()
