@@ -3,8 +3,9 @@
 use crate::call::Call;
 use crate::errors::{Code, Error, Scope};
 use flotilla_broker::groups::classic::{self, Identity};
+use flotilla_types::error::Describe;
 use flotilla_types::limits::NAME_MAX_LEN;
-use flotilla_types::{Failure, GroupId, InstanceId, Reason};
+use flotilla_types::{Action, Failure, GroupId, InstanceId, Reason};
 use kafka_protocol::protocol::StrBytes;
 
 /// The broker's result for each member or partition of a request, in request order.
@@ -63,11 +64,13 @@ pub(crate) async fn unless_closing<T>(
 impl From<classic::Error> for Error {
     fn from(error: classic::Error) -> Self {
         use classic::Error as E;
-        let message = error.to_string();
+        let mut failure = error.describe();
         // The steps of a rebalance get a reason that is not sampled as a failed request.
         let is_routine =
             matches!(error, E::RebalanceInProgress | E::MemberIdRequired(_) | E::UnstableOffsetCommit);
-        let reason = if is_routine { Reason::CoordinatorLoading } else { Reason::InvalidArgument };
+        if is_routine {
+            failure.reason = Reason::CoordinatorLoading;
+        }
         let code = match error {
             E::UnknownMemberId => Code::UnknownMemberId,
             E::IllegalGeneration => Code::IllegalGeneration,
@@ -85,9 +88,9 @@ impl From<classic::Error> for Error {
             E::UnstableOffsetCommit => Code::UnstableOffsetCommit,
             E::UnknownTopicOrPartition => Code::UnknownTopicOrPartition,
             E::TopicAuthorizationFailed => Code::TopicAuthorizationFailed,
-            E::Other(failure) => return coordinator_error(failure),
+            E::Other(_) => return coordinator_error(failure),
         };
-        Self { code, failure: Box::new(Failure::new(reason, message)) }
+        Self { code, failure: Box::new(failure) }
     }
 }
 
@@ -98,6 +101,8 @@ fn coordinator_error(failure: Failure) -> Error {
         Reason::NotCoordinator | Reason::NotLeader => Code::NotCoordinator,
         Reason::CoordinatorLoading | Reason::Overloaded => Code::CoordinatorLoadInProgress,
         Reason::InvalidArgument => Code::InvalidRequest,
+        // A limit on groups or offsets, which a retry would reach again.
+        Reason::QuotaExceeded if error.failure.action == Action::Fail => Code::PolicyViolation,
         _ => error.code,
     };
     Error { code, ..error }
@@ -130,5 +135,9 @@ mod tests {
             assert_eq!(without_loading(error).code.code(), in_heartbeat, "{reason:?}");
             assert_eq!(coordinator_error(Failure::new(reason, "").outcome_unknown()).code.code(), 15);
         }
+        assert_eq!(
+            coordinator_error(Failure::new(Reason::QuotaExceeded, "").action(Action::Fail)).code.code(),
+            44
+        );
     }
 }

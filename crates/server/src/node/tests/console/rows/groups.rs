@@ -1,7 +1,7 @@
 //! The routes of groups.
 
 use super::{Kind, Row, Section};
-use crate::node::tests::console::groups::prepare_with_member;
+use crate::node::tests::console::groups::prepare_with_ids;
 
 const GROUP: (&str, &str) = ("group", "billing");
 const DESCRIBE: (&str, &str) = ("describe", "group:billing");
@@ -9,7 +9,7 @@ const ALTER: (&str, &str) = ("alter", "group:billing");
 const TOPIC: (&str, &str) = ("describe", "topic:orders");
 
 pub(super) const SECTION: Section = Section {
-    prepare: |site| Box::pin(prepare_with_member(site, super::MARKUP)),
+    prepare: |site| Box::pin(prepare_with_ids(site, super::MARKUP)),
     rows: &[
         Row {
             path: "/console/groups",
