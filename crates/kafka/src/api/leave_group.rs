@@ -20,7 +20,7 @@ impl Handler for LeaveGroupRequest {
         let mut response = LeaveGroupResponse::default().with_throttle_time_ms(call.throttle_ms());
         match leave(&call, &self).await {
             Ok(mut results) if call.version < 3 => {
-                response.error_code = groups::code(&mut call, results.remove(0))
+                response.error_code = groups::code(&mut call, results.remove(0));
             }
             Ok(results) => {
                 let members = self.members.into_iter().zip(results).map(|(member, result)| {

@@ -46,9 +46,6 @@ pub(super) async fn prepare_with_member(site: &Site, text: &str) {
 /// Also adds a group and a member whose IDs contain `text` and the delimiters of URLs.
 pub(super) async fn prepare_with_ids(site: &Site, text: &str) {
     prepare_with_member(site, text).await;
-    while !site.broker().has_level(flotilla_types::FeatureLevel::KAFKA_GROUPS) {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
     let name = format!("../é +%2F&a=b#{text}");
     heartbeat(site, Heartbeat { group: id(&name), ..join(&name, text) }).await;
 }
