@@ -7,8 +7,11 @@
 //!
 //! Nothing here measures time: the leader does ([`Command::Expire`]). Nothing here looks up topics: the
 //! leader sends their metadata with the commands ([`TopicMetadata`]).
+//!
+//! Alternatively, all members of a group use Kafka's [`classic`] protocol.
 
 mod assign;
+pub mod classic;
 mod command;
 mod filter;
 mod group;
@@ -165,6 +168,7 @@ impl Groups {
     pub(crate) fn apply(&mut self, step: &mut Step<'_>, command: &Command) -> Result<Answer, Refusal> {
         match command {
             Command::Join(join) => self.join(step, join),
+            Command::Classic { group, request, now: _ } => self.apply_classic(step, group, request),
             Command::Resubscribe { group, member, epoch, subscription, metadata, now: _ } => {
                 self.resubscribe(step, (group, member, *epoch), subscription, metadata)
             }
@@ -226,6 +230,9 @@ impl Groups {
         id: &GroupId,
         paused_until: Option<TimestampMs>,
     ) -> Result<Answer, Refusal> {
+        if paused_until.is_some() {
+            self.check_no_classic_members(id, "pause")?;
+        }
         let group = self.all.get_mut(id).ok_or_else(|| Refusal::GroupUnknown { group: id.clone() })?;
         if group.head.paused_until != paused_until {
             group.head.paused_until = paused_until;
@@ -253,6 +260,7 @@ impl Groups {
         self.unsubscribed_rows(out);
         let filters = self.all.iter().filter_map(|(group, of)| Some((group, of.filter.as_ref()?)));
         out.extend(filters.map(|(group, filter)| row::row(RowKind::GroupFilter, &id(group), filter)));
+        self.classic_rows(out);
     }
 
     /// Rows come in key order: groups before their members, members before their partitions.
@@ -282,6 +290,11 @@ impl Groups {
                 let group = self.all.get_mut(&group_id(&row)?).ok_or_else(|| unknown("group"))?;
                 group.filter = Some(row.value()?);
             }
+            RowKind::ClassicGroup
+            | RowKind::ClassicMember
+            | RowKind::ClassicProgress
+            | RowKind::ClassicAssignment
+            | RowKind::ReservedMember => self.load_classic(&row)?,
             RowKind::GroupTransaction => self.pending.load_head(&row)?,
             RowKind::PendingOffset => self.pending.load_offset(&row)?,
             RowKind::UnsubscribedTopic => self.load_unsubscribed(&row)?,

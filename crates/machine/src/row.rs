@@ -52,6 +52,11 @@
 //! | 72 pending offset | group, 0, producer id, topic id, partition | offset commit, and the command that brought it | by each, until its marker |
 //! | 73 unsubscribed topic | group, 0, topic id | since when no member subscribes to it, though the group has offsets of it | when offsets are expired |
 //! | 74 group filter | name | the text of the filter | by `SetFilter` and `InitFilter`, until it is removed |
+//! | 75 classic group | name | state, generation, protocol, leader | by each phase of a rebalance |
+//! | 76 classic member | group, 0, member | instance id, client, timeouts, protocols | by a join that changes them |
+//! | 77 classic progress | group, 0, member | ticket of the waiting request, whether it has synced | by joins and syncs |
+//! | 78 classic assignment | group, 0, member | opaque bytes | by the leader's sync |
+//! | 79 reserved member | group, 0, member | session timeout | by a join without a member id, until the next join |
 //! | 96 transaction | transactional id | producer, epochs, state, times | by its changes |
 //! | 97 transaction's partition | transactional id, 0, shard | topic id, partition | when it joins, until it has its marker |
 //! | 98 transaction's group | transactional id, 0, group | | when it joins, until it has its marker |
@@ -116,6 +121,11 @@ pub enum RowKind {
     PendingOffset = 72,
     UnsubscribedTopic = 73,
     GroupFilter = 74,
+    ClassicGroup = 75,
+    ClassicMember = 76,
+    ClassicProgress = 77,
+    ClassicAssignment = 78,
+    ReservedMember = 79,
     Transaction = 96,
     TransactionPartition = 97,
     TransactionGroup = 98,
@@ -125,7 +135,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 54] = [
+    const ALL: [Self; 59] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -174,6 +184,11 @@ impl RowKind {
         Self::PendingOffset,
         Self::UnsubscribedTopic,
         Self::GroupFilter,
+        Self::ClassicGroup,
+        Self::ClassicMember,
+        Self::ClassicProgress,
+        Self::ClassicAssignment,
+        Self::ReservedMember,
         Self::Transaction,
         Self::TransactionPartition,
         Self::TransactionGroup,

@@ -3,6 +3,7 @@
 //!
 //! Topic metadata comes with the commands ([`TopicMetadata`]): applying one reads nothing but its own shard.
 
+use super::classic;
 use crate::encoding::{Bad, Field, Reader, fields};
 use flotilla_types::{
     GroupEpoch, GroupId, InstanceId, LogIndex, MemberId, Offset, PartitionId, ProducerEpoch, ProducerId,
@@ -151,6 +152,8 @@ pub enum Command {
         partitions: BTreeSet<PartitionId>,
         now: TimestampMs,
     },
+    /// A request of Kafka's classic group protocol.
+    Classic { group: GroupId, request: Box<classic::Request>, now: TimestampMs },
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -323,6 +326,7 @@ mod kind {
     pub const DELETE_OFFSETS: u8 = 78;
     pub const SET_FILTER: u8 = 79;
     pub const INIT_FILTER: u8 = 80;
+    pub const CLASSIC: u8 = 81;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -356,6 +360,7 @@ impl Command {
             | Self::Configure { now, .. }
             | Self::SetFilter { now, .. }
             | Self::InitFilter { now, .. }
+            | Self::Classic { now, .. }
             | Self::Delete { now, .. }
             | Self::TopicsChanged { now, .. }
             | Self::ExpireOffsets { now, .. }
@@ -415,6 +420,7 @@ impl Command {
                 put!(out, kind::SET_FILTER, group, filter, create, now);
             }
             Self::InitFilter { group, filter, now } => put!(out, kind::INIT_FILTER, group, filter, now),
+            Self::Classic { group, request, now } => put!(out, kind::CLASSIC, group, request, now),
             Self::Delete { group, force, now } => put!(out, kind::DELETE, group, force, now),
             Self::TopicsChanged { metadata, now } => put!(out, kind::TOPICS_CHANGED, metadata, now),
             Self::ExpireOffsets { retention_ms, now } => put!(out, kind::EXPIRE_OFFSETS, retention_ms, now),
@@ -448,6 +454,11 @@ impl Command {
             kind::EXPIRE_OFFSETS => take!(r, ExpireOffsets { retention_ms, now }),
             kind::EXPIRE_TOPICS => take!(r, ExpireTopics { retention_ms, now }),
             kind::DELETE_OFFSETS => take!(r, DeleteOffsets { group, topic, partitions, now }),
+            kind::CLASSIC => Self::Classic {
+                group: Field::take(r)?,
+                request: Box::new(Field::take(r)?),
+                now: Field::take(r)?,
+            },
             _ => return Ok(None),
         }))
     }

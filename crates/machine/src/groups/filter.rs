@@ -21,7 +21,7 @@ impl Groups {
     /// Whether the group is missing, or has no members, offsets or filter.
     pub fn is_unused(&self, id: &GroupId) -> bool {
         self.all.get(id).is_none_or(|group| {
-            group.members.is_empty()
+            group.member_count() == 0
                 && group.offsets.is_empty()
                 && group.filter.is_none()
                 && !self.is_pending(id)
@@ -50,7 +50,7 @@ impl Groups {
     ) -> Result<Answer, Refusal> {
         match self.all.get(id) {
             Some(group) if group.filter() == filter => return Ok(Answer::Configured),
-            Some(_) => {}
+            Some(_) => self.check_no_classic_members(id, "set a filter on")?,
             None if create && filter.is_some() => limits::check_groups(self.all.len())?,
             None => return Err(Refusal::GroupUnknown { group: id.clone() }),
         }

@@ -1,5 +1,6 @@
 //! A group: its members, the owners of partitions, and committed offsets.
 
+use super::classic::{Classic, State};
 use super::command::{Assignor, Subscription};
 use super::member::{Identity, Member, each};
 use super::outcome::{AssignedPartition, Assignment, GroupState, MemberState};
@@ -15,6 +16,8 @@ pub type TopicPartition = (TopicId, PartitionId);
 pub struct Group {
     pub(super) head: Head,
     pub(super) members: BTreeMap<MemberId, Member>,
+    /// `None` while `members` is not empty.
+    pub(super) classic: Option<Box<Classic>>,
     pub(super) offsets: BTreeMap<TopicPartition, Committed>,
     /// Topics with offsets that no member subscribes to, and since when, in log time.
     pub(super) unsubscribed: BTreeMap<TopicId, TimestampMs>,
@@ -70,6 +73,7 @@ impl Group {
         Self {
             head,
             members: BTreeMap::new(),
+            classic: None,
             offsets: BTreeMap::new(),
             unsubscribed: BTreeMap::new(),
             filter: None,
@@ -99,7 +103,13 @@ impl Group {
 
     /// `Stable` if every member owns its target. Walks all assignments.
     pub fn state(&self) -> GroupState {
-        if self.members.is_empty() {
+        if let Some(classic) = &self.classic {
+            match classic.state() {
+                State::Empty => GroupState::Empty,
+                State::PreparingRebalance | State::CompletingRebalance => GroupState::Reconciling,
+                State::Stable => GroupState::Stable,
+            }
+        } else if self.members.is_empty() {
             GroupState::Empty
         } else if self.members.values().all(|member| self.member_state(member) == MemberState::Stable) {
             GroupState::Stable
@@ -108,6 +118,7 @@ impl Group {
         }
     }
 
+    /// The members with server-side assignment. See also [`Group::classic`].
     pub fn members(&self) -> &BTreeMap<MemberId, Member> {
         &self.members
     }
@@ -213,6 +224,9 @@ impl Group {
 
     /// Builds the derived fields after loading; an error names a partition with two owners.
     pub(super) fn index(&mut self) -> Result<(), String> {
+        if let Some(classic) = &mut self.classic {
+            classic.measure();
+        }
         for (id, member) in &self.members {
             if let Some(instance) = &member.identity.instance
                 && let Some(other) = self.instances.insert(instance.clone(), id.clone())

@@ -17,6 +17,7 @@ pub(super) type Sender<'a> = (&'a GroupId, &'a MemberId, GroupEpoch);
 impl Groups {
     pub(super) fn join(&mut self, step: &mut Step<'_>, join: &Join) -> Result<Answer, Refusal> {
         limits::check_join(join)?;
+        self.check_server_assignment(&join.group)?;
         let existing = self.all.get(&join.group);
         if existing.is_none() {
             limits::check_groups(self.all.len())?;
@@ -33,6 +34,8 @@ impl Groups {
         let concerned = self.update_topics(step, &join.metadata, Some(&join.group));
         let mut touched = Touched::new(step.at);
         let mut group = self.all.remove(&join.group).unwrap_or_else(|| Group::after(*step.last_epoch));
+        super::classic::delete_rows(&join.group, &group, step.changes);
+        group.classic = None;
         let before = group.begin_epoch(&mut touched);
         let identity = Identity {
             joined: group.epoch(),

@@ -105,6 +105,7 @@ impl Groups {
     ) -> Result<Answer, Refusal> {
         limits::check_commits(offsets)?;
         offsets.iter().try_for_each(limits::check_commit)?;
+        self.check_no_classic_members(id, "reset the offsets of")?;
         // All offsets are stored, or none.
         let kept = self.all.get(id).map(|group| &group.offsets);
         let new: BTreeSet<TopicPartition> = offsets.iter().map(|o| (o.topic, o.partition)).collect();
@@ -173,7 +174,11 @@ impl Groups {
             for member in &members {
                 self.drop_member(id, &mut group, member, step, &mut touched);
             }
-            if !members.is_empty() {
+            super::classic::delete_rows(id, &group, step.changes);
+            if let Some(classic) = group.classic.take() {
+                touched.removed.extend(classic.members().keys().cloned());
+            }
+            if !touched.removed.is_empty() {
                 group.begin_epoch(&mut touched);
             }
             *step.last_epoch = group.epoch().max(*step.last_epoch);
@@ -202,6 +207,9 @@ impl Groups {
             offsets = offsets.saturating_add(group.offsets.len());
         }
         for id in &gone {
+            if let Some(group) = self.all.get(id) {
+                super::classic::delete_rows(id, group, step.changes);
+            }
             if let Some(group) = self.all.get_mut(id).filter(|group| group.filter.is_some()) {
                 // The filter does not expire: members that return would silently receive all records.
                 delete_offset_rows(step, id, group);
@@ -227,7 +235,7 @@ impl Groups {
     }
 
     fn check_empty(&self, id: &GroupId) -> Result<(), Refusal> {
-        let members = self.all.get(id).map_or(0, |group| group.members.len());
+        let members = self.all.get(id).map_or(0, Group::member_count);
         if members > 0 { Err(Refusal::NotEmpty { group: id.clone(), members }) } else { Ok(()) }
     }
 
@@ -238,7 +246,7 @@ impl Groups {
         }
         let first = GroupEpoch(step.last_epoch.get().saturating_add(1));
         let group = self.all.entry(id.clone()).or_insert_with(|| Group::after(first));
-        if group.members.is_empty() {
+        if group.member_count() == 0 {
             group.head.empty_since = Some(step.now);
             row::put(step.changes, RowKind::Group, id.as_str().as_bytes(), &group.head);
         }
@@ -246,7 +254,7 @@ impl Groups {
     }
 
     /// Stores offsets. One that a later call of the member has overtaken is skipped, and counts as stored.
-    fn store(
+    pub(super) fn store(
         &mut self,
         step: &mut Step<'_>,
         id: &GroupId,

@@ -1,5 +1,6 @@
 //! Answers to commands for groups, and what they changed for other members.
 
+use super::classic::Effects;
 use super::command::{Assignor, Overdue};
 use super::refusal::Refusal;
 use flotilla_types::{
@@ -20,6 +21,8 @@ pub struct Outcome {
 pub enum Answer {
     /// The member's assignment after `Join`, `Resubscribe` or `Acknowledge`.
     Member(Box<Assignment>),
+    /// The result of a classic join, sync, leave or timeout.
+    Classic(Box<Effects>),
     /// The client is not a member now, or is a static member that is away.
     Left,
     /// The timeout does not apply any more: nothing was done.

@@ -198,7 +198,7 @@ impl Groups {
             self.pending.drop_place(step.changes, id, place, |other| other.at < at);
             taken += 1;
         }
-        if taken > 0 && group.members.is_empty() {
+        if taken > 0 && group.member_count() == 0 {
             group.head.empty_since = Some(step.now);
             row::put(step.changes, RowKind::Group, id.as_str().as_bytes(), &group.head);
         }

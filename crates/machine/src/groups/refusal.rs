@@ -1,5 +1,6 @@
 //! Why a command for a group was refused.
 
+use super::classic;
 use flotilla_types::error::Describe;
 use flotilla_types::{
     Failure, GroupEpoch, GroupId, InstanceId, MemberId, PartitionId, ProducerEpoch, ProducerId, Reason,
@@ -79,6 +80,14 @@ pub enum Refusal {
     },
     #[error("{what} would exceed the limit of {limit}")]
     LimitReached { what: &'static str, limit: u64 },
+    #[error("{what} is {size}, limit {limit}")]
+    TooLarge { what: &'static str, size: usize, limit: usize },
+    #[error("cannot join group {group}: {why}")]
+    ProtocolMismatch { group: GroupId, why: &'static str },
+    #[error("cannot {operation} group {group} while it has Kafka members; stop them first")]
+    ClassicMembers { group: GroupId, operation: &'static str },
+    #[error(transparent)]
+    Classic(#[from] classic::Error),
 }
 
 impl Describe for Refusal {
@@ -91,16 +100,23 @@ impl Describe for Refusal {
             Self::InstanceHeld { .. } => Reason::UnreleasedInstanceId,
             Self::UnsupportedAssignor { .. } => Reason::UnsupportedAssignor,
             Self::GroupFull { .. } => Reason::GroupMaxSizeReached,
-            Self::NotEmpty { .. } | Self::Subscribed { .. } => Reason::NonEmptyGroup,
+            Self::NotEmpty { .. } | Self::Subscribed { .. } | Self::ClassicMembers { .. } => {
+                Reason::NonEmptyGroup
+            }
             Self::TransactionOver { .. } => Reason::InvalidProducerEpoch,
             Self::OlderTransactionOpen { .. } => Reason::ConcurrentTransactions,
             Self::OffsetsPending { .. } => Reason::UnstableOffsetCommit,
-            Self::Invalid { .. } => Reason::InvalidArgument,
+            Self::Invalid { .. } | Self::TooLarge { .. } => Reason::InvalidArgument,
+            Self::ProtocolMismatch { .. } => Reason::GroupTypeMismatch,
+            Self::Classic(error) => error.reason(),
             Self::LimitReached { .. } => Reason::QuotaExceeded,
         };
         let failure = Failure::new(reason, self.to_string());
         match self {
             Self::GroupUnknown { .. } => failure.with("resource", "group"),
+            Self::ProtocolMismatch { group, .. } | Self::ClassicMembers { group, .. } => {
+                failure.with("resource", "classic group").with("group_id", group)
+            }
             Self::Fenced { current, .. } => failure.with("current_epoch", current),
             Self::TransactionOver { current, .. } => failure.with("current_epoch", current),
             Self::Stale { assigned, .. } => failure.with("assignment_epoch", assigned),

@@ -30,6 +30,32 @@ enum Due {
     Forget(Vec<TopicPartition>),
 }
 
+/// The work of one command.
+#[derive(Default)]
+struct Batch {
+    due: Vec<(GroupId, TopicId, Due)>,
+    offsets: usize,
+    more: bool,
+}
+
+impl Batch {
+    fn of<'a>(all: impl Iterator<Item = (&'a GroupId, TopicId, Due)>) -> Self {
+        let mut due: Vec<(GroupId, TopicId, Due)> = Vec::new();
+        let (mut offsets, mut more) = (0usize, false);
+        for (id, topic, what) in all {
+            if due.len() >= TOPICS_AT_ONCE || offsets >= OFFSETS_AT_ONCE {
+                more = true;
+                break;
+            }
+            if let Due::Forget(places) = &what {
+                offsets = offsets.saturating_add(places.len());
+            }
+            due.push((id.clone(), topic, what));
+        }
+        Self { due, offsets, more }
+    }
+}
+
 /// All partitions of a topic.
 fn all_of(topic: TopicId) -> RangeInclusive<TopicPartition> {
     (topic, PartitionId(0))..=(topic, PartitionId(u32::MAX))
@@ -88,18 +114,47 @@ impl Groups {
     }
 
     pub(super) fn expire_topics(&mut self, step: &mut Step<'_>, retention_ms: u64) -> Answer {
-        let mut due: Vec<(GroupId, TopicId, Due)> = Vec::new();
-        let (mut offsets, mut more) = (0usize, false);
-        for (id, topic, what) in self.due_topics(step.now, retention_ms) {
-            if due.len() >= TOPICS_AT_ONCE || offsets >= OFFSETS_AT_ONCE {
-                more = true;
-                break;
-            }
-            if let Due::Forget(places) = &what {
-                offsets = offsets.saturating_add(places.len());
-            }
-            due.push((id.clone(), topic, what));
-        }
+        let batch = Batch::of(self.due_topics(step.now, retention_ms));
+        self.expire_batch(step, batch)
+    }
+
+    /// Like [`Groups::has_topics_to_expire`], for a classic group with these subscriptions.
+    pub fn has_topics_to_expire_in(
+        &self,
+        id: &GroupId,
+        subscribed: &BTreeSet<TopicId>,
+        now: TimestampMs,
+        retention_ms: u64,
+    ) -> bool {
+        !self.batch_of(id, subscribed, now, retention_ms).due.is_empty()
+    }
+
+    pub(super) fn expire_topics_of(
+        &mut self,
+        step: &mut Step<'_>,
+        id: &GroupId,
+        subscribed: &BTreeSet<TopicId>,
+        retention_ms: u64,
+    ) -> Answer {
+        let batch = self.batch_of(id, subscribed, step.now, retention_ms);
+        self.expire_batch(step, batch)
+    }
+
+    fn batch_of(
+        &self,
+        id: &GroupId,
+        subscribed: &BTreeSet<TopicId>,
+        now: TimestampMs,
+        retention_ms: u64,
+    ) -> Batch {
+        let Some(group) = self.all.get(id) else { return Batch::default() };
+        Batch::of(group.offset_topics().into_iter().filter_map(|topic| {
+            let due = self.due_topic((id, group), (topic, subscribed.contains(&topic)), now, retention_ms)?;
+            Some((id, topic, due))
+        }))
+    }
+
+    fn expire_batch(&mut self, step: &mut Step<'_>, Batch { due, offsets, more }: Batch) -> Answer {
         for (id, topic, what) in due {
             let Some(group) = self.all.get_mut(&id) else { continue };
             match what {

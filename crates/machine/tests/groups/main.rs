@@ -5,6 +5,7 @@
 mod harness;
 
 mod bounds;
+mod classic;
 mod clients;
 mod commits;
 mod model;

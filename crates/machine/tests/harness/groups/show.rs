@@ -22,6 +22,7 @@ pub fn outcome(groups: &Groups, outcome: &Outcome) -> String {
 fn answer(groups: &Groups, answer: &Answer) -> String {
     match answer {
         Answer::Member(told) => assignment(told),
+        Answer::Classic(effects) => format!("{effects:?}\n"),
         Answer::Left => "left\n".to_owned(),
         Answer::NotOverdue => "not overdue\n".to_owned(),
         Answer::Expired => "expired\n".to_owned(),
