@@ -7,6 +7,7 @@
 //! and sends topic metadata to the coordinators. An idle group costs only an entry in a set of deadlines.
 
 pub(crate) mod blockers;
+pub mod classic;
 pub(crate) mod commit;
 pub(crate) mod delete;
 pub(crate) mod describe;

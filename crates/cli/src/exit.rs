@@ -277,6 +277,9 @@ fn of_cause(reason: Reason, metadata: &BTreeMap<String, String>) -> Option<&'sta
         Reason::AlreadyExists if is_about("queue group") => {
             Some("use `flotilla queue update` to change an existing queue group")
         }
+        Reason::GroupTypeMismatch | Reason::NonEmptyGroup if is_about("classic group") => {
+            Some("`flotilla group describe GROUP --members` lists the members")
+        }
         Reason::GroupTypeMismatch => Some(
             "consumer groups and queue groups share one namespace; `flotilla group list` shows each group's type",
         ),

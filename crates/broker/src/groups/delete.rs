@@ -33,7 +33,7 @@ impl GroupCoordinator {
         Ok(())
     }
 
-    async fn delete_group_here(&self, group: GroupId, force: bool) -> Result<(), Error> {
+    pub(super) async fn delete_group_here(&self, group: GroupId, force: bool) -> Result<(), Error> {
         let shard = self.coordinator(&group)?;
         let command = Command::Delete { group: group.clone(), force, now: self.clock.wall() };
         match self.decide(&group, &shard, command).await?.answer {
@@ -49,7 +49,7 @@ impl GroupCoordinator {
         Ok(offsets)
     }
 
-    async fn delete_offsets_here(&self, delete: DeleteOffsets) -> Result<u32, Error> {
+    pub(super) async fn delete_offsets_here(&self, delete: DeleteOffsets) -> Result<u32, Error> {
         let DeleteOffsets { group, topic, partitions } = delete;
         let shard = self.coordinator(&group)?;
         let routes = self.routes();
@@ -61,6 +61,7 @@ impl GroupCoordinator {
             let found = routes.find(&topic, *partition, None);
             id = found.map_err(|error| Error::remote(error.describe()))?.0.id;
         }
+        self.check_classic_unsubscribed(&shard, &group, &topic).await?;
         let partitions = partitions.into_iter().collect();
         let now = self.clock.wall();
         let command = Command::DeleteOffsets { group: group.clone(), topic: id, partitions, now };

@@ -1,5 +1,6 @@
 //! A group as people see it: its members, and how far it is in each partition.
 
+use super::classic::view;
 use super::ends::{End, Want};
 use super::lead::look;
 use super::memory::MemberKey;
@@ -54,11 +55,13 @@ impl GroupCoordinator {
         let routes = self.routes();
         let looked = look(&shard, |groups| {
             let group = groups.get(id)?;
-            let members: Vec<Member> = group
+            let mut members: Vec<Member> = group
                 .members()
                 .iter()
                 .map(|(name, member)| self.member(groups, group, name, member))
                 .collect();
+            members
+                .extend(group.classic().map(|classic| view::members(classic, &routes)).unwrap_or_default());
             let stands = stands(groups, group, (&routes, &by_id(&routes)));
             let filter = group.filter().map(str::to_owned);
             Some((Group { filter, ..self.summary(groups, id, group) }, members, stands))
@@ -67,7 +70,12 @@ impl GroupCoordinator {
         for member in &mut members {
             let key = MemberKey { shard: shard.id(), group: id.clone(), member: member.id.clone() };
             let heard = self.local.memory.last_heard(&key);
-            member.last_heartbeat = heard.at;
+            member.last_heartbeat = heard.at.or_else(|| {
+                self.local
+                    .memory
+                    .classic(key.shard, |sessions| sessions.last_heartbeat(id, &key.member))
+                    .flatten()
+            });
             if !heard.peer.is_empty() {
                 member.peer = heard.peer;
             }
@@ -100,9 +108,9 @@ impl GroupCoordinator {
             id: id.clone(),
             state: state(group.state()),
             group_epoch: group.epoch().get(),
-            assignor: group.assignor().name().to_owned(),
+            assignor: group.classic().map_or_else(|| group.assignor().name().to_owned(), view::assignor),
             coordinator: self.info.id,
-            member_count: group.members().len() as u32,
+            member_count: group.member_count() as u32,
             members: Vec::new(),
             positions: Vec::new(),
             lag: None,
@@ -112,7 +120,13 @@ impl GroupCoordinator {
         }
     }
 
-    fn member(&self, groups: &Rules, group: &rules::Group, id: &MemberId, member: &rules::Member) -> Member {
+    pub(super) fn member(
+        &self,
+        groups: &Rules,
+        group: &rules::Group,
+        id: &MemberId,
+        member: &rules::Member,
+    ) -> Member {
         let named = |topic: &TopicId, partitions: &mut dyn Iterator<Item = PartitionId>| {
             let name = groups.topic_name(*topic).cloned();
             let named: Vec<_> = partitions.filter_map(|p| Some((name.clone()?, p))).collect();
@@ -209,15 +223,17 @@ pub(super) fn stands(
     for (topic, partition) in group.offsets().keys() {
         let Some(name) = ids.get(topic) else { continue };
         places.insert((*name, *partition));
-        if group.members().is_empty() && !topics.contains(*name) {
+        if group.member_count() == 0 && !topics.contains(*name) {
             topics.insert((*name).clone());
         }
     }
     for route in topics.iter().filter_map(|topic| routes.topics.get(topic)) {
         places.extend((0..route.partitions.len() as u32).map(|n| (&route.name, PartitionId(n))));
     }
+    let classic_owners = group.classic().map(view::owners).unwrap_or_default();
     let stand = |(topic, partition): (&TopicName, PartitionId)| {
         let route = routes.topics.get(topic)?;
+        let classic_owner = classic_owners.get(&(route.name.as_str(), partition)).copied();
         let placed = route.partitions.get(partition.get() as usize)?;
         Some(Stand {
             topic: topic.clone(),
@@ -226,7 +242,7 @@ pub(super) fn stands(
             shard: placed.shard,
             leader: placed.leader.map(|(node, _)| node),
             committed: group.offset(route.id, partition).map(|committed| committed.offset.get()),
-            owner: group.owner(route.id, partition).cloned(),
+            owner: group.owner(route.id, partition).or(classic_owner).cloned(),
         })
     };
     places.into_iter().filter_map(stand).collect()
@@ -234,6 +250,9 @@ pub(super) fn stands(
 
 /// What a group's members want, patterns resolved.
 pub(super) fn subscribed(groups: &Rules, group: &rules::Group) -> BTreeSet<TopicName> {
+    if let Some(classic) = group.classic() {
+        return view::topics(classic);
+    }
     // Most members have the same subscription, which counts once.
     let distinct: BTreeMap<_, _> = group
         .members()

@@ -1,6 +1,7 @@
 //! Why a group does not advance: what stands between each of its partitions and a member that reads it.
 
 use super::blockers::Blocker;
+use super::classic::{consumer, view};
 use super::describe::{Timed, by_id, stands, subscribed};
 use super::lead::look;
 use super::routing::Coordinator;
@@ -9,8 +10,8 @@ use crate::clock::approximately;
 use crate::context::Context;
 use crate::forward::{Component, Retry, Wire, declare_request};
 use crate::routes::Routes;
-use flotilla_machine::groups::{MemberState, PendingTransaction};
-use flotilla_types::{GroupId, MemberId, PartitionId, TimestampMs, TopicId, TopicName};
+use flotilla_machine::groups::{Member, PendingTransaction};
+use flotilla_types::{GroupId, MemberId, PartitionId, TimestampMs, TopicName};
 use std::collections::BTreeMap;
 
 /// Causes of findings.
@@ -98,7 +99,7 @@ impl GroupCoordinator {
             if let Some(until) = group.paused_until().filter(|until| *until > now) {
                 find(None, cause::PAUSED, format!("paused for another {}", approximately(until - now)), None);
             }
-            if group.members().is_empty() {
+            if group.member_count() == 0 {
                 find(None, cause::NO_MEMBERS, "the group has no members".to_owned(), group.empty_since());
             }
             for PendingTransaction { id, producer, epoch, touched_at } in groups.pendings(id) {
@@ -108,8 +109,17 @@ impl GroupCoordinator {
                 );
                 find(None, cause::OPEN_TRANSACTION, detail, Some(touched_at));
             }
+            if let Some(detail) = group.classic().and_then(view::blocker) {
+                find(None, cause::UNREVOKED, detail, None);
+            }
+            let is_opaque = group.classic().is_some_and(|classic| consumer::subscribed(classic).is_none());
             let topics = subscribed(groups, group);
             for topic in topics.iter().filter(|topic| !routes.topics.contains_key(*topic)) {
+                if group.has_classic_members() {
+                    let detail = format!("a member subscribes to {topic}, which does not exist");
+                    find(Some((topic, PartitionId(0))), cause::NO_TOPIC, detail, None);
+                    continue;
+                }
                 let mut members =
                     group.members().iter().filter(|(_, m)| m.subscription().topics.contains(topic));
                 // Else it is gone, and a pattern that matched it does not know yet.
@@ -128,7 +138,7 @@ impl GroupCoordinator {
                 if leader.is_none() {
                     find(at, cause::NO_LEADER, "it has no reachable leader".to_owned(), None);
                 }
-                if group.members().is_empty() {
+                if group.member_count() == 0 || is_opaque {
                     continue;
                 }
                 if !topics.contains(&stand.topic) {
@@ -148,16 +158,15 @@ impl GroupCoordinator {
                     find(at, cause::UNASSIGNED, detail, None);
                     continue;
                 };
-                let Some(member) = group.members().get(owner) else { continue };
-                let holds = |topic: TopicId| {
-                    member.revoking().get(&topic).is_some_and(|all| all.contains_key(&stand.partition))
-                };
-                if group.member_state(member) == MemberState::UnrevokedPartitions && holds(stand.topic_id) {
+                // `None` for a classic member.
+                let member = group.members().get(owner);
+                let revoking = member.and_then(|member| member.revoking().get(&stand.topic_id));
+                if revoking.is_some_and(|all| all.contains_key(&stand.partition)) {
                     let next = group.target_of(stand.topic_id, stand.partition);
                     let next = next.map_or_else(|| "no member".to_owned(), ToString::to_string);
                     let detail = format!("member {owner} has not revoked it yet; its next owner is {next}");
                     find(at, cause::UNREVOKED, detail, None);
-                } else if member.away() {
+                } else if member.is_some_and(Member::away) {
                     let detail = format!("member {owner} has left temporarily and is expected to rejoin");
                     find(at, cause::AWAY, detail, None);
                 } else {

@@ -10,7 +10,7 @@ mod hold;
 mod routing;
 mod step;
 
-use super::lead::look;
+use super::lead::{look, precheck};
 use super::memory::{LastSent, MemberKey, Timer};
 use super::watch::rebalance_timeout;
 use super::{Assigned, Assignment, Error, GroupCoordinator, Heartbeat, HeartbeatAnswer, Leave, Subscription};
@@ -90,6 +90,11 @@ impl GroupCoordinator {
         let subscription = self.subscription(wanted)?;
         let metadata = self.topic_metadata(&subscription)?;
         self.check_name(shard, &key.group, super::instead::OF_JOIN).await?;
+        if look(shard, |groups| groups.classic(&key.group).is_some())? {
+            // Checked early, because the next steps would fail with a less specific error.
+            Box::pin(self.confirm(&key.group, shard)).await?;
+            precheck(shard, |groups| groups.check_server_assignment(&key.group))?;
+        }
         Box::pin(self.check_join_filter(shard, &key.group, heartbeat.filter.as_ref())).await?;
         if heartbeat.start_at_end {
             Box::pin(self.store_end_offsets(shard, &key.group, &metadata)).await?;

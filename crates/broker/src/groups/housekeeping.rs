@@ -58,6 +58,9 @@ impl GroupCoordinator {
             if unsubscribed {
                 self.expire_all(&shard, Command::ExpireTopics { retention_ms, now }).await;
             }
+            for command in self.classic_expiry_commands(&shard, now, retention_ms) {
+                self.expire_all(&shard, command).await;
+            }
         }
     }
 
@@ -100,7 +103,7 @@ impl GroupCoordinator {
             let Some(shard) = self.led_coordinator(id) else { continue };
             let _ = look(&shard, |rules| {
                 for (name, group) in rules.iter() {
-                    members += group.members().len() as i64;
+                    members += group.member_count() as i64;
                     *states.entry(group.state().name()).or_default() += 1;
                     // Also without any offset: a group that has committed nothing lags by the whole log.
                     let looked_at = all.len() <= LAG_PARTITIONS_MAX;
@@ -108,7 +111,7 @@ impl GroupCoordinator {
                     measured.push(Measured {
                         group: name.clone(),
                         epoch: group.epoch().get(),
-                        size: group.members().len(),
+                        size: group.member_count(),
                         partitions: stands.len(),
                         positions: Vec::new(),
                         lag: looked_at.then(Total::default),

@@ -2,7 +2,7 @@
 
 use super::{Error, GroupCoordinator, Local};
 use crate::forward::RequestError;
-use flotilla_machine::groups::{Command, Groups as Rules, Outcome};
+use flotilla_machine::groups::{Command, Groups as Rules, Outcome, Refusal};
 use flotilla_machine::{Command as Entry, Outcome as Applied};
 use flotilla_raft::{ProposeError, Shard};
 use flotilla_types::error::Describe;
@@ -95,6 +95,11 @@ impl GroupCoordinator {
 pub(super) fn look<T>(shard: &Shard, look: impl FnOnce(&Rules) -> T) -> Result<T, Error> {
     let looked = shard.read(|state| state.coordinator().map(|coordinator| look(coordinator.groups())));
     looked.ok_or_else(|| Error::outcome_unknown(format!("shard {} is not a coordinator", shard.id())))
+}
+
+/// Checks a rule against the applied state, without a proposal.
+pub(super) fn precheck(shard: &Shard, rule: impl FnOnce(&Rules) -> Result<(), Refusal>) -> Result<(), Error> {
+    look(shard, rule)?.map_err(|refusal| Error::Rules(Box::new(refusal)))
 }
 
 impl Local {

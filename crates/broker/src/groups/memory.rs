@@ -8,8 +8,10 @@ mod seen;
 
 pub(crate) use seen::{CallId, Heard, LastSent};
 
+use super::classic::Sessions;
 use super::timers::Timers;
-use flotilla_machine::groups::{Change, Outcome};
+use flotilla_machine::groups::classic::Timeout;
+use flotilla_machine::groups::{Answer, Change, Outcome};
 use flotilla_types::{GroupId, MemberId, Monotonic, ShardId, Term, TimestampMs};
 use parking_lot::Mutex;
 use seen::Seen;
@@ -64,6 +66,7 @@ struct State {
 struct Led {
     term: Term,
     members: BTreeMap<MemberKey, Seen>,
+    classic: Sessions,
 }
 
 /// A change that this leader saw applied.
@@ -85,7 +88,7 @@ impl Memory {
     pub fn begin(&self, shard: ShardId, term: Term) {
         let mut state = self.0.lock();
         state.forget(shard);
-        state.led.insert(shard, Led { term, members: BTreeMap::new() });
+        state.led.insert(shard, Led { term, members: BTreeMap::new(), classic: Sessions::default() });
     }
 
     /// Leadership is over: held heartbeats end, as their channels close.
@@ -136,7 +139,24 @@ impl Memory {
 
     /// When something is due.
     pub fn next_due(&self) -> Option<Monotonic> {
-        self.0.lock().timers.next()
+        let state = self.0.lock();
+        state.led.values().filter_map(|led| led.classic.timers.next()).chain(state.timers.next()).min()
+    }
+
+    /// Accesses the sessions of a coordinator's classic groups. Returns `None` unless this node is the leader.
+    pub fn classic<T>(&self, shard: ShardId, access: impl FnOnce(&mut Sessions) -> T) -> Option<T> {
+        self.0.lock().led.get_mut(&shard).map(|led| access(&mut led.classic))
+    }
+
+    /// Removes and returns the expired timers of classic groups.
+    pub fn due_classic(&self, now: Monotonic) -> Vec<(ShardId, GroupId, Timeout)> {
+        let mut due = Vec::new();
+        for (shard, led) in &mut self.0.lock().led {
+            due.extend(
+                led.classic.timers.due(now).into_iter().map(|(group, timeout)| (*shard, group, timeout)),
+            );
+        }
+        due
     }
 
     /// Takes what is due.
@@ -289,7 +309,7 @@ impl Memory {
 
     /// A command was applied. Wakes the members that it concerns and keeps the changes for reports.
     pub fn applied(&self, shard: ShardId, outcome: &Outcome, at: Monotonic, wall: TimestampMs) -> bool {
-        if outcome.changes.is_empty() {
+        if outcome.changes.is_empty() && !matches!(outcome.answer, Ok(Answer::Classic(_))) {
             return false;
         }
         let mut state = self.0.lock();
@@ -309,7 +329,7 @@ impl Memory {
             }
             state.changes.push_back(Changed { shard, change: change.clone(), at, wall });
         }
-        true
+        led.classic.applied(outcome, at) || !outcome.changes.is_empty()
     }
 
     /// Takes the members whose assignment changed since the last time.

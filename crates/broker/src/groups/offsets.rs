@@ -38,7 +38,7 @@ impl GroupCoordinator {
         self.counted_group(response)
     }
 
-    async fn fetch_here(&self, fetch: FetchOffsets) -> Result<FetchedOffsets, Error> {
+    pub(super) async fn fetch_here(&self, fetch: FetchOffsets) -> Result<FetchedOffsets, Error> {
         let shard = self.coordinator(&fetch.group)?;
         self.settled(&fetch.group, &shard).await?;
         let routes = self.routes();

@@ -100,7 +100,7 @@ impl GroupCoordinator {
     /// How many are in a group now.
     fn members_of(&self, shard: ShardId, group: &GroupId) -> usize {
         let shard = self.shard(shard);
-        let count = shard.map(|shard| look(&shard, |groups| groups.get(group).map(|g| g.members().len())));
+        let count = shard.map(|shard| look(&shard, |groups| groups.get(group).map(|g| g.member_count())));
         count.and_then(Result::ok).flatten().unwrap_or(0)
     }
 
@@ -202,6 +202,9 @@ impl GroupCoordinator {
             let Some(shard) = self.led_coordinator(shard) else { continue };
             let waits_for = look(&shard, |groups| {
                 let found = groups.get(&group)?;
+                if let Some(classic) = found.classic() {
+                    return Some(list(&classic.blockers().cloned().collect()));
+                }
                 let unrevoked = |member| found.member_state(member) == MemberState::UnrevokedPartitions;
                 let members = found.members().iter().filter(|(_, member)| unrevoked(member));
                 Some(list(&members.map(|(id, _)| id.clone()).collect()))

@@ -4,7 +4,7 @@
 use super::commit::find;
 use super::describe::{Stand, by_id, stands};
 use super::ends::{End, Want};
-use super::lead::look;
+use super::lead::{look, precheck};
 use super::routing::Coordinator;
 use super::{
     Error, FetchOffsets, GroupCoordinator, Move, OffsetCommit, PartitionFailure, Seek, SeekTo, Seeked,
@@ -85,6 +85,7 @@ impl GroupCoordinator {
     async fn seek_here(&self, seek: Seek) -> Result<Seeked, Error> {
         let shard = self.coordinator(&seek.group)?;
         self.settled(&seek.group, &shard).await?;
+        precheck(&shard, |groups| groups.check_no_classic_members(&seek.group, "reset the offsets of"))?;
         if may_be_new(&seek.to) {
             self.check_name(&shard, &seek.group, super::instead::OF_SEEK).await?;
         }

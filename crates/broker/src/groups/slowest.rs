@@ -1,10 +1,11 @@
 //! Finds the consumer group of a coordinator that is furthest behind in each partition, for `max_backlog`.
 
+use super::classic::view;
 use super::lead::look;
 use super::peers::PARTITIONS_PER_REQUEST;
 use super::{Error, GroupCoordinator};
 use crate::forward::{Component, RequestError, Wire, declare_request};
-use crate::routes::PartitionRoute;
+use crate::routes::{PartitionRoute, Routes};
 use flotilla_machine::groups::{Groups, TopicPartition};
 use flotilla_types::{Failure, GroupId, Offset, PartitionId, Reason, ShardId};
 use serde::{Deserialize, Serialize};
@@ -51,21 +52,31 @@ impl GroupCoordinator {
             let message = format!("coordinator {} is led by another node", request.coordinator);
             Error::remote(Failure::new(Reason::NotCoordinator, message))
         })?;
-        look(&shard, |groups| slowest(groups, &request.partitions))
+        let routes = self.routes();
+        look(&shard, |groups| slowest(groups, &routes, &request.partitions))
     }
 }
 
-fn slowest(groups: &Groups, partitions: &BTreeSet<TopicPartition>) -> Vec<(TopicPartition, Slowest)> {
+fn slowest(
+    groups: &Groups,
+    routes: &Routes,
+    partitions: &BTreeSet<TopicPartition>,
+) -> Vec<(TopicPartition, Slowest)> {
     let topics: BTreeSet<_> = partitions.iter().map(|(topic, _)| *topic).collect();
     let mut lowest = BTreeMap::new();
     for (id, group) in groups.iter() {
+        let names = group.classic().map(view::topics).unwrap_or_default();
+        let classic_topics: BTreeSet<_> =
+            names.iter().filter_map(|name| Some(routes.topics.get(name)?.id)).collect();
         for topic in &topics {
             let all = (*topic, PartitionId(0))..=(*topic, PartitionId(u32::MAX));
             let committed =
                 group.offsets().range(all.clone()).map(|(key, committed)| (*key, committed.offset));
-            let uncommitted =
-                group.targets().range(all).filter(|(key, _)| !group.offsets().contains_key(key));
-            let positions = committed.chain(uncommitted.map(|(key, _)| (*key, Offset(0))));
+            let classic = classic_topics.contains(topic).then(|| partitions.range(all.clone()));
+            let subscribed =
+                group.targets().range(all).map(|(key, _)| key).chain(classic.into_iter().flatten());
+            let uncommitted = subscribed.filter(|key| !group.offsets().contains_key(*key));
+            let positions = committed.chain(uncommitted.map(|key| (*key, Offset(0))));
             for (key, offset) in positions.filter(|(key, _)| partitions.contains(key)) {
                 let entry = lowest.entry(key).or_insert((offset, id));
                 *entry = (*entry).min((offset, id));

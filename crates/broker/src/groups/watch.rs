@@ -34,6 +34,11 @@ impl GroupCoordinator {
                 let coordinator = self.clone();
                 self.background.spawn(async move { coordinator.expire(due).await });
             }
+            let due = self.local.memory.due_classic(self.clock.monotonic());
+            if !due.is_empty() {
+                let coordinator = self.clone();
+                self.background.spawn(async move { coordinator.expire_classic(due).await });
+            }
             let next = self.local.memory.next_due();
             let wait = next.map_or(LOOK_EVERY, |at| at.since(self.clock.monotonic()).min(LOOK_EVERY));
             tokio::select! {
@@ -76,6 +81,7 @@ impl GroupCoordinator {
         });
         let (members, unsettled) = members.unwrap_or_default();
         self.resume_rebalances(shard, unsettled);
+        self.start_classic_timers(shard);
         tracing::info!(shard = %shard.id(), %term, members = members.len(), "became group coordinator");
         for (key, unrevoked) in members {
             self.local.memory.expect(&key, now);

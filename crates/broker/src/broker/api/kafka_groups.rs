@@ -1,0 +1,160 @@
+//! The Kafka group APIs. Only the leader of a group's coordinator serves them.
+
+use crate::broker::Broker;
+use crate::broker::audit::Entry;
+use crate::broker::needs::group;
+use crate::context::Context;
+use crate::groups::OffsetCommit;
+use crate::groups::classic::{
+    Description, Error, FetchedOffset, Identity, Join, Joined, Listed, SyncGroup, Synced,
+};
+use flotilla_types::{Failure, FeatureLevel, GroupId, InstanceId, Operation, Reason, Resource};
+use std::collections::BTreeSet;
+
+impl Broker {
+    /// Joins a group, and waits for its next generation. The rebalance timeout bounds the wait.
+    pub async fn join_classic_group(&self, context: &Context, join: Join) -> Result<Joined, Error> {
+        let id = join.group.clone();
+        self.permit_kafka_group(context, Operation::Read, &id)?;
+        let joined = self.groups.join_classic(context, join).await?;
+        // The permission may have been revoked during the wait.
+        self.permit_kafka_group(context, Operation::Read, &id).map(|()| joined)
+    }
+
+    /// Waits for the member's assignment. The request of the group's leader contains all assignments.
+    pub async fn sync_classic_group(&self, context: &Context, sync: SyncGroup) -> Result<Synced, Error> {
+        let id = sync.group.clone();
+        self.permit_kafka_group(context, Operation::Read, &id)?;
+        let synced = self.groups.sync_classic(context, sync).await?;
+        self.permit_kafka_group(context, Operation::Read, &id).map(|()| synced)
+    }
+
+    /// Renews a member's session, also if the result is [`Error::RebalanceInProgress`].
+    pub async fn classic_heartbeat(
+        &self,
+        context: &Context,
+        id: &GroupId,
+        identity: &Identity,
+    ) -> Result<(), Error> {
+        self.permit_kafka_group(context, Operation::Read, id)?;
+        self.groups.classic_heartbeat(id, identity).await
+    }
+
+    /// Removes members by member id, by instance id, or by both. Returns a result for each, in request order.
+    pub async fn leave_classic_group(
+        &self,
+        context: &Context,
+        id: &GroupId,
+        members: Vec<(String, Option<InstanceId>)>,
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        self.permit_kafka_group(context, Operation::Read, id)?;
+        self.groups.leave_classic(id, members).await
+    }
+
+    /// Commits offsets, and returns a result for each, in request order. A negative offset deletes the stored one.
+    pub async fn commit_kafka_offsets(
+        &self,
+        context: &Context,
+        id: &GroupId,
+        identity: Identity,
+        offsets: Vec<OffsetCommit>,
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        self.permit_kafka_group(context, Operation::Read, id)?;
+        if offsets.iter().any(|offset| self.is_unknown_partition(&offset.topic, offset.partition)) {
+            // Without the controller, only the unknown partitions fail.
+            self.refresh_topics().await.ok();
+        }
+        self.groups.commit_kafka(context, id, identity, offsets).await
+    }
+
+    /// Reads committed offsets in request order, or all that the caller may describe if `partitions` is `None`.
+    pub async fn fetch_kafka_offsets(
+        &self,
+        context: &Context,
+        id: &GroupId,
+        partitions: Option<Vec<(String, i32)>>,
+        require_stable: bool,
+    ) -> Result<Vec<FetchedOffset>, Error> {
+        self.permit_kafka_group(context, Operation::Describe, id)?;
+        if partitions.iter().flatten().any(|(topic, partition)| self.is_unknown_partition(topic, *partition))
+        {
+            // Stale metadata would hide a committed offset, and the consumer would reset its position.
+            self.refresh_topics().await?;
+        }
+        self.groups.fetch_kafka(context, id, partitions, require_stable).await
+    }
+
+    /// Deletes offsets of topics that no member subscribes to. Returns a result for each, in request order.
+    pub async fn delete_kafka_offsets(
+        &self,
+        context: &Context,
+        id: &GroupId,
+        partitions: Vec<(String, i32)>,
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        let result = match self.permit_kafka_group(context, Operation::Delete, id) {
+            Ok(()) => self.groups.delete_kafka_offsets(context, id, &partitions).await,
+            Err(error) => Err(error),
+        };
+        let routes = self.core.routes();
+        let topics: BTreeSet<&str> = partitions.iter().map(|(topic, _)| topic.as_str()).collect();
+        let topics = topics.into_iter().filter(|topic| routes.topics.contains_key(*topic));
+        let needs = std::iter::once(group(Operation::Delete, id))
+            .chain(topics.map(|topic| (Operation::Read, Resource::topic(topic))));
+        if let Some(entry) = Entry::new(context, "delete_offsets", needs) {
+            let error = match &result {
+                Ok(results) if results.iter().any(Result::is_ok) => None,
+                Ok(results) => results.iter().find_map(|result| result.as_ref().err()),
+                Err(error) => Some(error),
+            };
+            entry.log(context, error);
+        }
+        result
+    }
+
+    /// Deletes an empty consumer group and its offsets.
+    pub async fn delete_kafka_group(&self, context: &Context, id: &GroupId) -> Result<(), Error> {
+        let result = match self.permit_kafka_group(context, Operation::Delete, id) {
+            Ok(()) => self.groups.delete_kafka_group(context, id).await,
+            Err(error) => Err(error),
+        };
+        if let Some(entry) = Entry::new(context, "delete_group", [group(Operation::Delete, id)]) {
+            entry.log(context, result.as_ref().err());
+        }
+        result
+    }
+
+    /// Describes a consumer group of either protocol. Returns `None` if it does not exist.
+    pub async fn describe_kafka_group(
+        &self,
+        context: &Context,
+        id: &GroupId,
+    ) -> Result<Option<Description>, Error> {
+        self.permit_kafka_group(context, Operation::Describe, id)?;
+        self.groups.describe_kafka(id).await
+    }
+
+    /// Lists the consumer groups that this node coordinates and that the caller may describe.
+    pub async fn list_kafka_groups(&self, context: &Context) -> Result<Vec<Listed>, Error> {
+        self.core.permit_list(context)?;
+        self.core.require_level(FeatureLevel::KAFKA_GROUPS).map_err(Error::Other)?;
+        let mut listed = self.groups.list_kafka().await?;
+        listed
+            .retain(|group| self.core.may(context, Operation::Describe, &Resource::group(group.id.as_str())));
+        Ok(listed)
+    }
+
+    fn permit_kafka_group(&self, context: &Context, operation: Operation, id: &GroupId) -> Result<(), Error> {
+        self.core.permit(context, [group(operation, id)])?;
+        self.core.require_level(FeatureLevel::KAFKA_GROUPS).map_err(Error::Other)
+    }
+
+    fn is_unknown_partition(&self, topic: &str, partition: i32) -> bool {
+        self.core.routes().topics.get(topic).is_none_or(|route| partition >= route.partitions.len() as i32)
+    }
+
+    async fn refresh_topics(&self) -> Result<(), Error> {
+        self.admin.freshen().await.map_err(|error| {
+            Error::Other(Failure::new(Reason::CoordinatorLoading, format!("cannot look up topics: {error}")))
+        })
+    }
+}

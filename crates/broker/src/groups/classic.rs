@@ -1,0 +1,23 @@
+//! Consumer groups for Kafka clients: the classic membership protocol, offsets and descriptions.
+//!
+//! Kafka clients connect to the coordinator's leader, so these requests are never forwarded. The rules are in
+//! [`flotilla_machine::groups::classic`]. The leader proposes requests, delivers responses and runs the timers.
+
+pub(super) mod consumer;
+mod describe;
+mod error;
+mod expiry;
+mod membership;
+mod offsets;
+mod request;
+mod sessions;
+pub(super) mod view;
+
+pub use error::Error;
+pub use flotilla_machine::groups::classic::{Identity, Joined, JoinedMember, State, Synced};
+pub use request::{DescribedMember, Description, FetchedOffset, Join, Listed, SyncGroup};
+
+pub(super) use sessions::Sessions;
+
+#[cfg(test)]
+mod tests;
