@@ -149,7 +149,7 @@ impl GroupCoordinator {
             let delete = DeleteOffsets { group: group.clone(), topic, partitions };
             match self.delete_offsets_here(delete).await.map_err(Error::from) {
                 Ok(offsets) => {
-                    tracing::info!(%group, topic = name, offsets, client = %context.client, "offsets deleted")
+                    tracing::info!(%group, topic = name, offsets, client = %context.client, "offsets deleted");
                 }
                 Err(error @ (Error::GroupSubscribedToTopic | Error::UnstableOffsetCommit)) => {
                     indexes.into_iter().for_each(|index| results[index] = Err(error.clone()));

@@ -59,7 +59,7 @@ impl Groups {
                 classic.members.insert(id, Member::new(row.value()?));
             }
             RowKind::ClassicProgress => {
-                classic.members.get_mut(&id).ok_or_else(orphan)?.progress = row.value()?
+                classic.members.get_mut(&id).ok_or_else(orphan)?.progress = row.value()?;
             }
             RowKind::ClassicAssignment => {
                 classic.members.get_mut(&id).ok_or_else(orphan)?.assignment = Arc::new(row.value()?);
