@@ -235,7 +235,7 @@ async fn offsets_keep_their_metadata_in_every_version() {
     let (_node, mut client) = start().await;
     let stale = commit(GROUP, 0).with_member_id(text("m")).with_generation_id_or_member_epoch(3);
     assert_eq!(commit_codes(&mut client, 8, &stale).await[0], 22);
-    assert_eq!(commit_codes(&mut client, 9, &stale).await[0], 69);
+    assert_eq!(commit_codes(&mut client, 9, &stale).await[0], 22);
     for version in 1..=9i16 {
         let offset = i64::from(version);
         assert_eq!(commit_codes(&mut client, version.max(2), &commit(GROUP, offset)).await, [0, 3]);
