@@ -101,6 +101,21 @@ async fn await_state(broker: &Broker, state: State) {
     panic!("the group did not become {state:?}");
 }
 
+/// Waits until all sessions have expired, and returns the committed offset. The leader may move in the meantime.
+async fn offset_after_expiry(cluster: &Cluster) -> Option<i64> {
+    for _ in 0..120 {
+        let broker = leader(cluster).await;
+        if let Ok(Some(found)) = broker.describe_kafka_group(&context(), &group()).await
+            && found.state == State::Empty
+            && let Ok(offset) = fetch(&broker, "orders").await
+        {
+            return offset;
+        }
+        sleep(SECOND).await;
+    }
+    panic!("the group did not become empty");
+}
+
 async fn sync_with(
     broker: &Broker,
     identity: Identity,

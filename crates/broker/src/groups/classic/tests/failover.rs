@@ -22,7 +22,7 @@ async fn a_new_leader_continues_the_generation_and_the_sessions() {
     let new = leader(&cluster).await;
     assert_eq!(heartbeat(&new, &member).await, Ok(()));
     assert_eq!((sync(&new, &member).await, fetch(&new, "orders").await), (Ok(assignment), Ok(Some(5))));
-    await_state(&new, State::Empty).await;
+    assert_eq!(offset_after_expiry(&cluster).await, Some(5));
 }
 
 #[tokio::test(start_paused = true)]

@@ -151,7 +151,15 @@ async fn run(seed: u64) {
     clients.shutdown().await;
     let broker = leader(&cluster).await;
     assert_eq!(fetch(&broker, "orders").await, Ok(Some(i64::from(generation))));
-    await_state(&broker, State::Empty).await;
+    // Leader balancing can move the coordinator while the sessions expire.
+    for _ in 0..120 {
+        let described = leader(&cluster).await.describe_kafka_group(&context(), &group()).await;
+        if matches!(described, Ok(Some(description)) if description.state == State::Empty) {
+            return;
+        }
+        sleep(SECOND).await;
+    }
+    panic!("the members did not expire");
 }
 
 /// `SEED` selects one run.
