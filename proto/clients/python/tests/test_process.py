@@ -13,6 +13,16 @@ WORKERS = {
     "blocking": "fc.connect().work('t', group='g', handler=lambda job: input('started\\n'))",
     "aio": "asyncio.run(fc.aio.connect().work('t', group='g', handler=lambda job: asyncio.to_thread(input, 'started\\n')))",
 }
+WAITS = {
+    "blocking worker": WORKERS["blocking"],
+    "aio worker": WORKERS["aio"],
+    "blocking reader": "next(iter(fc.connect().reader('t')))",
+    "aio reader": "async def main():\n    async for _ in fc.aio.connect().reader('t'): pass\nasyncio.run(main())",
+}
+SIGNALLING_THREAD = """
+import threading
+threading.Thread(target=lambda: signal.pthread_kill(threading.get_ident(), int(input()))).start()
+"""
 UNFLUSHED = {
     "blocking": "fc.connect().producer().send('t', 'v')",
     "aio": "asyncio.run(fc.aio.connect().producer().send('t', 'v'))",
@@ -52,6 +62,20 @@ def test_a_signal_releases_waiting_jobs_and_finishes_running_ones(node: FakeNode
         wait_for(lambda: node.outcomes(b"waiting"))
         child.communicate("\n")
     assert (child.returncode, node.outcomes(b"running"), node.outcomes(b"waiting")) == (status, ["ACK"], ["UNPROCESSED"])
+
+
+@pytest.mark.parametrize(
+    ("wait", "number", "status"),
+    [(wait, signal.SIGINT, -signal.SIGINT) for wait in WAITS] + [(f"{api} worker", signal.SIGTERM, 0) for api in WORKERS],
+)
+def test_a_signal_that_another_thread_receives_ends_a_wait(node: FakeNode, wait: str, number: int, status: int) -> None:
+    with start(SIGNALLING_THREAD + WAITS[wait]) as child:
+        try:
+            wait_for(lambda: node.requests["Open"] or node.requests["Fetch"])
+            child.communicate(f"{number:d}\n")
+        finally:
+            child.kill()
+    assert child.returncode == status
 
 
 @pytest.mark.parametrize("api", UNFLUSHED)

@@ -21,6 +21,9 @@ Condition = Callable[[], object]
 
 # How long asyncio code that never has to wait may run before it yields to other tasks.
 _TIME_SLICE = 0.005
+# Python runs a signal handler only when the main thread wakes. A signal does not wake it if another thread receives the
+# signal, or if it arrives just before the main thread blocks.
+_SIGNAL_CHECK_INTERVAL = 1
 
 
 class NotAwaitedError(TypeError):
@@ -126,9 +129,8 @@ class Blocking(Mode):
         signal.waiters[wake] = True
         try:
             if not condition():
-                # Python runs a signal handler only when the main thread wakes, and another thread may get the signal.
                 with suppress(queue.Empty):
-                    woken.get(timeout=min(timeout or 1, 1))
+                    woken.get(timeout=min(timeout or _SIGNAL_CHECK_INTERVAL, _SIGNAL_CHECK_INTERVAL))
         finally:
             signal.waiters.pop(wake, None)
 
@@ -136,6 +138,7 @@ class Blocking(Mode):
 class Async(Mode):
     def __init__(self) -> None:
         self._yield_at = 0.0
+        self._signal_checks = _SignalChecks()
 
     def caller(self) -> object:
         return asyncio.current_task()
@@ -165,11 +168,33 @@ class Async(Mode):
         signal.waiters[wake] = True
         try:
             if not condition():
-                await woken.wait()
+                await (self._signal_checks.during(woken) if thread == threading.main_thread().ident else woken.wait())
         finally:
             signal.waiters.pop(wake, None)
             if timer:
                 timer.cancel()
+
+
+class _SignalChecks:
+    """Wakes the main thread's event loop periodically, with one timer for all waits."""
+
+    def __init__(self) -> None:
+        self._waits = 0
+        self._scheduled_on: asyncio.AbstractEventLoop | None = None
+
+    async def during(self, event: asyncio.Event) -> None:
+        self._waits += 1
+        try:
+            if self._scheduled_on is not asyncio.get_running_loop():
+                self._schedule()
+            await event.wait()
+        finally:
+            self._waits -= 1
+
+    def _schedule(self) -> None:
+        self._scheduled_on = asyncio.get_running_loop() if self._waits else None
+        if self._scheduled_on:
+            self._scheduled_on.call_later(_SIGNAL_CHECK_INTERVAL, self._schedule)
 
 
 BLOCKING = Blocking()
