@@ -63,23 +63,25 @@ pub(crate) async fn unless_closing<T>(
 
 impl From<classic::Error> for Error {
     fn from(error: classic::Error) -> Self {
-        use classic::Error as E;
+        use classic::{Error as E, MembershipError as M};
         let mut failure = error.describe();
         // The steps of a rebalance get a reason that is not sampled as a failed request.
-        let is_routine =
-            matches!(error, E::RebalanceInProgress | E::MemberIdRequired(_) | E::UnstableOffsetCommit);
+        let is_routine = matches!(
+            error,
+            E::Membership(M::RebalanceInProgress) | E::MemberIdRequired(_) | E::UnstableOffsetCommit
+        );
         if is_routine {
             failure.reason = Reason::CoordinatorLoading;
         }
         let code = match error {
-            E::UnknownMemberId => Code::UnknownMemberId,
-            E::IllegalGeneration => Code::IllegalGeneration,
-            E::RebalanceInProgress => Code::RebalanceInProgress,
-            E::FencedInstanceId => Code::FencedInstanceId,
-            E::InconsistentGroupProtocol => Code::InconsistentGroupProtocol,
+            E::Membership(M::UnknownMemberId) => Code::UnknownMemberId,
+            E::Membership(M::IllegalGeneration) => Code::IllegalGeneration,
+            E::Membership(M::RebalanceInProgress) => Code::RebalanceInProgress,
+            E::Membership(M::FencedInstanceId) => Code::FencedInstanceId,
+            E::Membership(M::InconsistentGroupProtocol) => Code::InconsistentGroupProtocol,
             E::InvalidSessionTimeout => Code::InvalidSessionTimeout,
             E::MemberIdRequired(_) => Code::MemberIdRequired,
-            E::GroupMaxSizeReached => Code::GroupMaxSizeReached,
+            E::Membership(M::GroupMaxSizeReached) => Code::GroupMaxSizeReached,
             E::GroupIdNotFound => Code::GroupIdNotFound,
             E::NonEmptyGroup => Code::NonEmptyGroup,
             E::GroupSubscribedToTopic => Code::GroupSubscribedToTopic,

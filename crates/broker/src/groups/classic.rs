@@ -14,7 +14,9 @@ mod sessions;
 pub(super) mod view;
 
 pub use error::Error;
-pub use flotilla_machine::groups::classic::{Identity, Joined, JoinedMember, State, Synced};
+pub use flotilla_machine::groups::classic::{
+    Error as MembershipError, Identity, Joined, JoinedMember, State, Synced,
+};
 pub use request::{DescribedMember, Description, FetchedOffset, Join, Listed, SyncGroup};
 
 pub(super) use sessions::Sessions;

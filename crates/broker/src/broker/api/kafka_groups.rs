@@ -29,7 +29,7 @@ impl Broker {
         self.permit_kafka_group(context, Operation::Read, &id).map(|()| synced)
     }
 
-    /// Renews a member's session, also if the result is [`Error::RebalanceInProgress`].
+    /// Renews a member's session, also if it fails because the group is rebalancing.
     pub async fn classic_heartbeat(
         &self,
         context: &Context,

@@ -1,32 +1,23 @@
 //! Errors of the Kafka group APIs, which distinguish more cases than the gRPC API.
 
+use super::MembershipError;
 use crate::access::Denied;
 use crate::forward::RequestError;
 use crate::groups;
-use flotilla_machine::groups::{Refusal, classic};
+use flotilla_machine::groups::Refusal;
 use flotilla_types::error::Describe;
 use flotilla_types::{Failure, MemberId, Reason};
 
-/// Each variant except [`Error::Other`] is Kafka's error code of the same name.
+/// Each variant except [`Error::Membership`] and [`Error::Other`] is Kafka's error code of the same name.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum Error {
-    #[error("the group has no such member")]
-    UnknownMemberId,
-    #[error("the generation is not the group's current one")]
-    IllegalGeneration,
-    #[error("the group is rebalancing")]
-    RebalanceInProgress,
-    #[error("another member has taken over the instance id")]
-    FencedInstanceId,
-    #[error("the member's protocols are incompatible with the group")]
-    InconsistentGroupProtocol,
+    #[error(transparent)]
+    Membership(#[from] MembershipError),
     #[error("the session timeout must be between 6 seconds and 30 minutes")]
     InvalidSessionTimeout,
     #[error("join again with member id {0}")]
     MemberIdRequired(MemberId),
-    #[error("the group has the maximum number of members")]
-    GroupMaxSizeReached,
     #[error("the consumer group does not exist")]
     GroupIdNotFound,
     #[error("the group has members")]
@@ -51,19 +42,6 @@ impl Error {
     /// For an outcome that does not belong to the proposed command.
     pub(super) fn unexpected() -> Self {
         groups::Error::unexpected("a classic group request").into()
-    }
-}
-
-impl From<classic::Error> for Error {
-    fn from(error: classic::Error) -> Self {
-        match error {
-            classic::Error::UnknownMemberId => Self::UnknownMemberId,
-            classic::Error::IllegalGeneration => Self::IllegalGeneration,
-            classic::Error::RebalanceInProgress => Self::RebalanceInProgress,
-            classic::Error::FencedInstanceId => Self::FencedInstanceId,
-            classic::Error::InconsistentGroupProtocol => Self::InconsistentGroupProtocol,
-            classic::Error::GroupMaxSizeReached => Self::GroupMaxSizeReached,
-        }
     }
 }
 
@@ -100,12 +78,9 @@ impl From<Denied> for Error {
 impl Describe for Error {
     fn describe(&self) -> Failure {
         let reason = match self {
-            Self::UnknownMemberId | Self::MemberIdRequired(_) => Reason::UnknownMemberId,
-            Self::IllegalGeneration | Self::FencedInstanceId => Reason::FencedMemberEpoch,
-            Self::RebalanceInProgress => Reason::StaleMemberEpoch,
-            Self::InconsistentGroupProtocol => Reason::UnsupportedAssignor,
+            Self::Membership(error) => Refusal::Classic(*error).describe().reason,
+            Self::MemberIdRequired(_) => Reason::UnknownMemberId,
             Self::InvalidSessionTimeout | Self::OffsetMetadataTooLarge => Reason::InvalidArgument,
-            Self::GroupMaxSizeReached => Reason::GroupMaxSizeReached,
             Self::GroupIdNotFound => Reason::NotFound,
             Self::NonEmptyGroup | Self::GroupSubscribedToTopic => Reason::NonEmptyGroup,
             Self::InvalidCommitOffsetSize => Reason::QuotaExceeded,

@@ -1,5 +1,6 @@
 //! Joins, syncs, heartbeats and leaves. Only heartbeats are served without a log entry.
 
+use super::MembershipError::{InconsistentGroupProtocol, RebalanceInProgress, UnknownMemberId};
 use super::sessions::after;
 use super::{Error, Identity, Join, Joined, State, SyncGroup, Synced};
 use crate::context::Context;
@@ -41,7 +42,7 @@ impl GroupCoordinator {
         let result = self.try_join_classic(context, join).await;
         result.inspect_err(|error| log_rejection(context, &group, error)).map_err(|error| match error {
             Error::Other(failure) if failure.reason == Reason::GroupTypeMismatch => {
-                Error::InconsistentGroupProtocol
+                Error::Membership(InconsistentGroupProtocol)
             }
             other => other,
         })
@@ -67,7 +68,7 @@ impl GroupCoordinator {
         let session_timeout_ms = join.session_timeout_ms as u32;
         let request = Request::Join(rules::Join {
             ticket,
-            member: MemberId::new(&member).map_err(|_| Error::UnknownMemberId)?,
+            member: MemberId::new(&member).map_err(|_| UnknownMemberId)?,
             join_as,
             protocol_type: join.protocol_type,
             profile: Profile {
@@ -109,11 +110,11 @@ impl GroupCoordinator {
         // A deposed leader would keep a removed member consuming, or reject a member that joined elsewhere.
         self.confirm(group, &shard).await?;
         let state = look(&shard, |groups| -> Result<State, rules::Error> {
-            let classic = groups.classic(group).ok_or(rules::Error::UnknownMemberId)?;
+            let classic = groups.classic(group).ok_or(UnknownMemberId)?;
             classic.check(identity).map(|_| classic.state())
         })??;
         self.renew_session(&shard, group, &identity.member);
-        if state == State::PreparingRebalance { Err(Error::RebalanceInProgress) } else { Ok(()) }
+        if state == State::PreparingRebalance { Err(Error::Membership(RebalanceInProgress)) } else { Ok(()) }
     }
 
     pub async fn leave_classic(
@@ -125,7 +126,9 @@ impl GroupCoordinator {
         let count = members.len();
         let outcome = match self.propose_classic(&shard, group, Request::Leave(members)).await {
             // There is no such classic group.
-            Err(Error::UnknownMemberId) => return Ok(vec![Err(Error::UnknownMemberId); count]),
+            Err(Error::Membership(UnknownMemberId)) => {
+                return Ok(vec![Err(Error::Membership(UnknownMemberId)); count]);
+            }
             result => result?,
         };
         let Answer::Classic(effects) = outcome else { return Err(Error::unexpected()) };

@@ -5,6 +5,9 @@ mod members;
 mod offsets;
 mod random;
 
+use super::MembershipError::{
+    IllegalGeneration, InconsistentGroupProtocol, RebalanceInProgress, UnknownMemberId,
+};
 use super::{Error, Identity, Join, Joined, State, SyncGroup, consumer};
 use crate::admin::CreateTopic;
 use crate::broker::Broker;

@@ -36,7 +36,7 @@ async fn a_deposed_leader_serves_nothing_and_its_successor_completes_the_rebalan
     cluster.silence(old.core.node());
 
     let new = leader(&cluster).await;
-    assert_eq!(heartbeat(&new, &first).await, Err(Error::RebalanceInProgress));
+    assert_eq!(heartbeat(&new, &first).await, Err(Error::Membership(RebalanceInProgress)));
     let rejoined = join(&new, join_request(first.member.as_str())).await.unwrap();
     let retried = join(&new, join_request(second.as_str())).await.unwrap();
     assert_eq!((rejoined.generation, rejoined.members.len(), retried.generation), (2, 2, 2));

@@ -41,7 +41,7 @@ async fn heartbeats_syncs_and_commits_renew_the_session() {
     sleep(9 * SECOND).await;
     heartbeat(broker, &member).await.unwrap();
     sleep(11 * SECOND).await;
-    assert_eq!(heartbeat(broker, &member).await, Err(Error::UnknownMemberId));
+    assert_eq!(heartbeat(broker, &member).await, Err(Error::Membership(UnknownMemberId)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -52,13 +52,13 @@ async fn a_member_that_only_sends_heartbeats_is_removed_after_the_rebalance_time
             sleep(4 * SECOND).await;
             seconds += 4;
         }
-        assert_eq!(heartbeat(broker, member).await, Err(Error::UnknownMemberId));
+        assert_eq!(heartbeat(broker, member).await, Err(Error::Membership(UnknownMemberId)));
         seconds
     }
     let Node { broker, .. } = &start_node().await;
     let first = first_member(broker).await;
     let mut waiting = start_join(broker, "").await;
-    assert_eq!(lifetime(broker, &first, Err(Error::RebalanceInProgress)).await, 32);
+    assert_eq!(lifetime(broker, &first, Err(Error::Membership(RebalanceInProgress))).await, 32);
     // The second member has waited for longer than its session timeout. It never syncs.
     let second = waiting.join_next().await.unwrap().unwrap().unwrap();
     assert_eq!((second.generation, second.members.len()), (2, 1));
@@ -74,7 +74,7 @@ async fn a_reserved_member_id_is_valid_for_one_session() {
         let Err(Error::MemberIdRequired(id)) = result else { panic!("{result:?}") };
         sleep(Duration::from_secs(seconds)).await;
         let result = join(broker, join_request(id.as_str())).await.map(|joined| joined.member);
-        assert_eq!(result, if is_valid { Ok(id) } else { Err(Error::UnknownMemberId) });
+        assert_eq!(result, if is_valid { Ok(id) } else { Err(Error::Membership(UnknownMemberId)) });
     }
 }
 
@@ -84,16 +84,19 @@ async fn an_invalid_join_creates_no_group() {
     for (request, error) in [
         (Join { session_timeout_ms: 5_999, ..join_request("") }, Error::InvalidSessionTimeout),
         (Join { session_timeout_ms: 1_800_001, ..join_request("") }, Error::InvalidSessionTimeout),
-        (Join { protocol_type: String::new(), ..join_request("") }, Error::InconsistentGroupProtocol),
-        (Join { protocols: Vec::new(), ..join_request("") }, Error::InconsistentGroupProtocol),
-        (join_request("unknown"), Error::UnknownMemberId),
-        (join_request("\0"), Error::UnknownMemberId),
+        (
+            Join { protocol_type: String::new(), ..join_request("") },
+            Error::Membership(InconsistentGroupProtocol),
+        ),
+        (Join { protocols: Vec::new(), ..join_request("") }, Error::Membership(InconsistentGroupProtocol)),
+        (join_request("unknown"), Error::Membership(UnknownMemberId)),
+        (join_request("\0"), Error::Membership(UnknownMemberId)),
     ] {
         assert_eq!(join(broker, request).await, Err(error));
     }
     assert_eq!(broker.describe_kafka_group(&context(), &group()).await, Ok(None));
     let left = broker.leave_classic_group(&context(), &group(), vec![("unknown".to_owned(), None)]).await;
-    assert_eq!(left, Ok(vec![Err(Error::UnknownMemberId)]));
+    assert_eq!(left, Ok(vec![Err(Error::Membership(UnknownMemberId))]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,8 +129,11 @@ async fn protocols_do_not_mix_and_an_empty_group_keeps_its_offsets() {
 
     leave(broker, member.member.as_str()).await.unwrap();
     broker.heartbeat(&context(), grpc_join()).await.unwrap();
-    assert_eq!(join(broker, join_request("")).await, Err(Error::InconsistentGroupProtocol));
-    assert_eq!(commit(broker, no_member(), offset_commit("orders", 0, 1)).await, Err(Error::UnknownMemberId));
+    assert_eq!(join(broker, join_request("")).await, Err(Error::Membership(InconsistentGroupProtocol)));
+    assert_eq!(
+        commit(broker, no_member(), offset_commit("orders", 0, 1)).await,
+        Err(Error::Membership(UnknownMemberId))
+    );
     assert_eq!(fetch(broker, "orders").await, Ok(Some(0)));
     let described = broker.describe_kafka_group(&context(), &group()).await.unwrap().unwrap();
     let assigned = [0, 1].map(|partition| (TopicName::new("other").unwrap(), PartitionId(partition)));
@@ -136,7 +142,7 @@ async fn protocols_do_not_mix_and_an_empty_group_keeps_its_offsets() {
 
     broker.delete_group(&context(), group(), true).await.unwrap();
     broker.update_queue_group(&context(), queue(group())).await.unwrap();
-    assert_eq!(join(broker, join_request("")).await, Err(Error::InconsistentGroupProtocol));
+    assert_eq!(join(broker, join_request("")).await, Err(Error::Membership(InconsistentGroupProtocol)));
     assert_eq!(commit(broker, no_member(), offset_commit("orders", 0, 0)).await, Err(Error::GroupIdNotFound));
 }
 
@@ -186,6 +192,6 @@ async fn operators_see_members_owners_lag_and_blockers() {
 
     assert_eq!(broker.delete_kafka_group(&context(), &group()).await, Err(Error::NonEmptyGroup));
     broker.delete_group(&context(), group(), true).await.unwrap();
-    assert_eq!(waiting.join_next().await.unwrap().unwrap(), Err(Error::UnknownMemberId));
+    assert_eq!(waiting.join_next().await.unwrap().unwrap(), Err(Error::Membership(UnknownMemberId)));
     assert_eq!(broker.groups.local.memory.next_due(), None);
 }

@@ -49,7 +49,7 @@ impl Client {
             match result {
                 Ok(()) => {}
                 Err(Error::MemberIdRequired(id)) => self.identity.member = id.to_string(),
-                Err(Error::RebalanceInProgress | Error::IllegalGeneration) => self.must_join = true,
+                Err(Error::Membership(RebalanceInProgress | IllegalGeneration)) => self.must_join = true,
                 Err(Error::Other(_)) => node += 1,
                 Err(error) => panic!("live client {} was rejected: {error}", self.number),
             }
@@ -149,17 +149,7 @@ async fn run(seed: u64) {
     let generation = history.lock().generation;
     assert!(has_converged && generation > 1, "generation {generation}: {:?}", history.lock().stable);
     clients.shutdown().await;
-    let broker = leader(&cluster).await;
-    assert_eq!(fetch(&broker, "orders").await, Ok(Some(i64::from(generation))));
-    // Leader balancing can move the coordinator while the sessions expire.
-    for _ in 0..120 {
-        let described = leader(&cluster).await.describe_kafka_group(&context(), &group()).await;
-        if matches!(described, Ok(Some(description)) if description.state == State::Empty) {
-            return;
-        }
-        sleep(SECOND).await;
-    }
-    panic!("the members did not expire");
+    assert_eq!(offset_after_expiry(&cluster).await, Some(i64::from(generation)));
 }
 
 /// `SEED` selects one run.
