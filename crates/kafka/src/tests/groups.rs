@@ -202,6 +202,10 @@ async fn a_member_joins_and_leaves_in_every_version() {
             assert_eq!(client.call(version.min(4), &request).await.error_code, code);
         }
 
+        let stale =
+            commit(GROUP, 0).with_member_id(member.member_id.clone()).with_generation_id_or_member_epoch(99);
+        assert_eq!(commit_codes(&mut client, 9, &stale).await[0], 22);
+
         let groups = client.call(version, &describe(GROUP)).await.groups;
         assert_eq!(
             (groups.len(), groups[0].group_state.as_str(), groups[0].protocol_data.as_str()),
@@ -227,6 +231,7 @@ async fn a_member_joins_and_leaves_in_every_version() {
             assert_eq!(client.call(version.min(2), &delete(GROUP)).await.results[0].error_code, code);
         }
         assert_eq!(client.call(version, &describe(GROUP)).await.groups[0].group_state.as_str(), "Dead");
+        assert_eq!(commit_codes(&mut client, 9, &stale).await[0], 69);
     }
 }
 
@@ -235,7 +240,7 @@ async fn offsets_keep_their_metadata_in_every_version() {
     let (_node, mut client) = start().await;
     let stale = commit(GROUP, 0).with_member_id(text("m")).with_generation_id_or_member_epoch(3);
     assert_eq!(commit_codes(&mut client, 8, &stale).await[0], 22);
-    assert_eq!(commit_codes(&mut client, 9, &stale).await[0], 22);
+    assert_eq!(commit_codes(&mut client, 9, &stale).await[0], 69);
     for version in 1..=9i16 {
         let offset = i64::from(version);
         assert_eq!(commit_codes(&mut client, version.max(2), &commit(GROUP, offset)).await, [0, 3]);

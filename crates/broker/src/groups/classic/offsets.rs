@@ -1,6 +1,6 @@
 //! Kafka's requests to commit, fetch and delete offsets. Each partition is authorized separately.
 
-use super::{Error, FetchedOffset, Identity, consumer};
+use super::{Error, FetchedOffset, Identity, MembershipError, consumer};
 use crate::context::Context;
 use crate::groups::commit::find;
 use crate::groups::lead::{look, precheck};
@@ -71,7 +71,14 @@ impl GroupCoordinator {
                 Err(_) => commit.cleared.push((topic, partition)),
             }
         }
-        let outcome = self.propose_classic(shard, group, Request::Commit(commit)).await?;
+        let outcome = match self.propose_classic(shard, group, Request::Commit(commit)).await {
+            Err(Error::Membership(MembershipError::IllegalGeneration))
+                if look(shard, |groups| groups.get(group).is_none())? =>
+            {
+                return Err(Error::GroupIdNotFound);
+            }
+            result => result?,
+        };
         let Answer::Committed { refused } = outcome else { return Err(Error::unexpected()) };
         self.renew_session(shard, group, &identity.member);
         self.metrics.group_commits.inc_by((count - refused.len()) as u64);
