@@ -1,12 +1,12 @@
 //! The group APIs in every version, with their routing, authorization and feature level.
 
-use super::{Client, TOPIC, name, service, until};
+use super::{Client, TOPIC, batch, name, produce_request, service, until};
 use crate::groups::text;
 use bytes::Bytes;
 use flotilla_broker::Context;
-use flotilla_broker::admin::Rule;
+use flotilla_broker::admin::{Rule, Trim};
 use flotilla_broker::testing::{self, Cluster};
-use flotilla_types::{FeatureLevel, LevelRange, NodeId, Principal};
+use flotilla_types::{FeatureLevel, LevelRange, NodeId, Offset, PartitionId, Principal, TopicName};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::offset_commit_request::{
@@ -258,6 +258,24 @@ async fn offsets_keep_their_metadata_in_every_version() {
     let topics = client.call(0, &delete_offsets(GROUP)).await.topics;
     assert_eq!((topics[0].partitions[0].error_code, topics[1].partitions[0].error_code), (0, 3));
     assert_eq!(committed(&mut client, 9, GROUP, None).await, (0, Vec::new()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn negative_offsets_reset_a_group() {
+    let (node, mut client) = start().await;
+    for offset in 0..3 {
+        assert_eq!(client.produce(&produce_request(0, batch("a"))).await, (0, offset));
+    }
+    let trim =
+        Trim { topic: TopicName::new(TOPIC).unwrap(), partition: PartitionId(0), before: Some(Offset(1)) };
+    node.broker.trim_partition(&testing::context(), &trim).await.unwrap();
+    for (reset, expected, metadata) in [(-2, 1, "note"), (-1, -1, ""), (-3, -1, ""), (i64::MIN, -1, "")] {
+        for offset in [2, reset] {
+            assert_eq!(commit_codes(&mut client, 9, &commit(GROUP, offset)).await, [0, 3]);
+        }
+        let found = committed(&mut client, 9, GROUP, Some(vec![0])).await;
+        assert_eq!(found, (0, vec![(0, expected, -1, metadata.to_owned())]), "{reset}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -51,7 +51,8 @@ impl Broker {
         self.groups.leave_classic(id, members).await
     }
 
-    /// Commits offsets, and returns a result for each, in request order. A negative offset deletes the stored one.
+    /// Commits offsets, and returns a result for each, in request order. Offset -2 stores the partition's start offset,
+    /// and any other negative offset deletes the stored one.
     pub async fn commit_kafka_offsets(
         &self,
         context: &Context,

@@ -3,6 +3,7 @@
 use super::{Error, FetchedOffset, Identity, MembershipError, consumer};
 use crate::context::Context;
 use crate::groups::commit::find;
+use crate::groups::ends::Want;
 use crate::groups::lead::{look, precheck};
 use crate::groups::{
     self, DeleteOffsets, FetchOffsets, FetchedOffsets, GroupCoordinator, OffsetCommit, instead,
@@ -11,8 +12,11 @@ use flotilla_machine::groups::classic::{Commit, Request};
 use flotilla_machine::groups::{self as rules, Answer, Groups, Refusal, TopicPartition};
 use flotilla_raft::Shard;
 use flotilla_types::limits::{OFFSET_COMMITS_MAX, OFFSET_METADATA_MAX};
-use flotilla_types::{GroupId, Offset, Operation, PartitionId, Reason, Resource, Term, TopicName};
+use flotilla_types::{Failure, GroupId, Offset, Operation, PartitionId, Reason, Resource, Term, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The offset that KafkaJS commits to reset a group to the start of a partition.
+const EARLIEST_OFFSET: i64 = -2;
 
 impl GroupCoordinator {
     /// Unlike a gRPC commit, this accepts offsets beyond the end of a partition, as Kafka does.
@@ -36,6 +40,7 @@ impl GroupCoordinator {
                 Ok(key)
             }));
         }
+        self.resolve_earliest(&mut valid).await?;
         let mut rejected = BTreeSet::new();
         while !valid.is_empty() {
             let chunk = std::iter::from_fn(|| valid.pop_first()).take(OFFSET_COMMITS_MAX).collect();
@@ -44,6 +49,32 @@ impl GroupCoordinator {
         let outcome =
             |key| if rejected.contains(&key) { Err(Error::InvalidCommitOffsetSize) } else { Ok(()) };
         Ok(checked.into_iter().map(|result| result.and_then(outcome)).collect())
+    }
+
+    /// Replaces each [`EARLIEST_OFFSET`] with the start offset of its partition.
+    async fn resolve_earliest(
+        &self,
+        offsets: &mut BTreeMap<TopicPartition, OffsetCommit>,
+    ) -> Result<(), Error> {
+        let (mut queries, mut resets) = (Vec::new(), Vec::new());
+        for commit in offsets.values_mut().filter(|commit| commit.offset == EARLIEST_OFFSET) {
+            let target = find(&self.routes(), &commit.topic, commit.partition, None)
+                .map_err(|_| Error::UnknownTopicOrPartition)?;
+            queries.push((target.shard, target.leader, Want::Ends));
+            resets.push((target.shard, commit));
+        }
+        let ends = self.ends(queries).await;
+        for (shard, commit) in resets {
+            let Some(end) = ends.get(&shard) else {
+                let (topic, partition) = (&commit.topic, commit.partition);
+                let message = format!("cannot get the start offset from the leader of {topic}/{partition}");
+                // Clients retry a commit after this error, but not after a partition's leader error.
+                return Err(Error::Other(Failure::new(Reason::CoordinatorLoading, message)));
+            };
+            commit.offset = end.log_start as i64;
+            commit.leader_epoch = None;
+        }
+        Ok(())
     }
 
     /// Returns the partitions that exceed the group's limit.
