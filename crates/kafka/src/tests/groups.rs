@@ -279,6 +279,24 @@ async fn negative_offsets_reset_a_group() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn timeouts_of_zero_or_less_expire_nothing() {
+    let (_node, mut client) = start().await;
+    for ms in [0, -1, i32::MIN] {
+        println!("{ms} ms");
+        assert_eq!(client.call(3, &join(GROUP).with_session_timeout_ms(ms)).await.error_code, 26);
+        let retained = commit(GROUP, 7).with_retention_time_ms(i64::from(ms));
+        assert_eq!(commit_codes(&mut client, 4, &retained).await, [0, 3]);
+        let member = client.call(3, &join(GROUP).with_rebalance_timeout_ms(ms)).await;
+        // The member never syncs, so it is removed after the rebalance timeout: the 30 seconds of its session.
+        for code in [0, 25] {
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            assert_eq!(client.call(3, &heartbeat(GROUP, &member)).await.error_code, code);
+        }
+        assert_eq!(committed(&mut client, 9, GROUP, Some(vec![0])).await.1, [(0, 7, -1, "note".to_owned())]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_static_member_fences_its_predecessor() {
     let (_node, mut client) = start().await;
     let instance = Some(text("pod/1 +é"));

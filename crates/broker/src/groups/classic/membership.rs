@@ -66,6 +66,8 @@ impl GroupCoordinator {
             (join.member, JoinAs::Known)
         };
         let session_timeout_ms = join.session_timeout_ms as u32;
+        let rebalance_timeout_ms =
+            if join.rebalance_timeout_ms > 0 { join.rebalance_timeout_ms as u32 } else { session_timeout_ms };
         let request = Request::Join(rules::Join {
             ticket,
             member: MemberId::new(&member).map_err(|_| UnknownMemberId)?,
@@ -76,7 +78,7 @@ impl GroupCoordinator {
                 client_id: sanitize(&join.client_id, TEXT_MAX),
                 peer: sanitize(&context.client, TEXT_MAX),
                 session_timeout_ms,
-                rebalance_timeout_ms: u32::try_from(join.rebalance_timeout_ms).unwrap_or(session_timeout_ms),
+                rebalance_timeout_ms,
                 protocols: join.protocols,
             },
             can_skip_assignment: join.can_skip_assignment,

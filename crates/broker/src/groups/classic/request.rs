@@ -18,7 +18,7 @@ pub struct Join {
     pub client_id: String,
     /// From 6 seconds to 30 minutes.
     pub session_timeout_ms: i32,
-    /// If negative, the session timeout is used.
+    /// If 0 or negative, the session timeout is used.
     pub rebalance_timeout_ms: i32,
     /// For example, `consumer` or `connect`.
     pub protocol_type: String,
