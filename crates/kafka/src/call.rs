@@ -1,5 +1,6 @@
 //! The interface between a connection and the handler of an API.
 
+use crate::budget::Reservation;
 use crate::connection_error::ConnectionError;
 use crate::errors::Error;
 use crate::output::Output;
@@ -31,6 +32,8 @@ pub(crate) struct Call<'a> {
     pub version: i16,
     pub client_id: &'a Arc<str>,
     pub frame_bytes: usize,
+    /// The frame's share of the budget. It is held until the response is ready, unless the handler takes it.
+    pub reservation: &'a mut Option<Reservation>,
     pub is_closing: &'a watch::Sender<bool>,
     /// The longest throttle time of the quotas that the request was charged to.
     pub throttle: Duration,

@@ -37,7 +37,7 @@ struct InFlight<'a> {
     received: Monotonic,
     trace: Option<Arc<Traced>>,
     slot: SemaphorePermit<'a>,
-    reservation: Reservation,
+    reservation: Option<Reservation>,
 }
 
 /// A response that is ready to be sent.
@@ -163,6 +163,7 @@ impl<'a> Connection<'a> {
         };
         let throttle = throttle.ok_or(ConnectionError::Unauthenticated)?;
         let trace = if is_pipelined { None } else { tracer.begin(None, 0.0).map(Traced::new) };
+        let mut reservation = Some(reservation);
         let call = Call {
             service: self.service,
             session: &self.session,
@@ -170,6 +171,7 @@ impl<'a> Connection<'a> {
             version: header.version,
             client_id: &header.client_id,
             frame_bytes,
+            reservation: &mut reservation,
             is_closing: &self.is_closing,
             throttle,
             error: None,

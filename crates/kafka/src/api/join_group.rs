@@ -28,8 +28,8 @@ const PROTOCOL: &[Field] = &[field("name", Text), field("metadata", Blob)];
 impl Handler for JoinGroupRequest {
     async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
         let mut response = JoinGroupResponse::default().with_throttle_time_ms(call.throttle_ms());
-        response.member_id = self.member_id.clone();
-        match join(&call, &self, &mut response.member_id).await {
+        response.member_id = text(self.member_id.as_str());
+        match join(&mut call, *self, &mut response.member_id).await {
             Ok(joined) => {
                 response.generation_id = joined.generation;
                 response.protocol_type = Some(text(joined.protocol_type));
@@ -51,13 +51,14 @@ impl Handler for JoinGroupRequest {
 
 /// Sets `member_id` if the client must repeat the request with that id (KIP-394).
 async fn join(
-    call: &Call<'_>,
-    request: &JoinGroupRequest,
+    call: &mut Call<'_>,
+    request: JoinGroupRequest,
     member_id: &mut StrBytes,
 ) -> Result<Joined, Error> {
     let join = convert(call, request)?;
+    let reservation = call.reservation.take();
     let joined = async {
-        let result = call.service.broker.join_classic_group(&call.context, join).await;
+        let result = call.service.broker.join_classic_group(&call.context, join, reservation).await;
         if let Err(classic::Error::MemberIdRequired(id)) = &result {
             *member_id = text(id.as_str());
         }
@@ -66,8 +67,8 @@ async fn join(
     groups::unless_closing(call, joined).await
 }
 
-fn convert(call: &Call<'_>, request: &JoinGroupRequest) -> Result<Join, Error> {
-    // The metadata is copied, so that the coordinator does not keep the whole frame in memory.
+/// Copies every field, so that the frame is freed before the wait.
+fn convert(call: &Call<'_>, request: JoinGroupRequest) -> Result<Join, Error> {
     let protocols = request
         .protocols
         .iter()

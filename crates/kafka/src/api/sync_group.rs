@@ -25,7 +25,7 @@ const ASSIGNMENT: &[Field] = &[field("member_id", Text), field("assignment", Blo
 impl Handler for SyncGroupRequest {
     async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
         let mut response = SyncGroupResponse::default().with_throttle_time_ms(call.throttle_ms());
-        match sync(&call, &self).await {
+        match sync(&mut call, *self).await {
             Ok(synced) => {
                 response.protocol_type = Some(text(synced.protocol_type));
                 response.protocol_name = Some(text(synced.protocol));
@@ -37,7 +37,7 @@ impl Handler for SyncGroupRequest {
     }
 }
 
-async fn sync(call: &Call<'_>, request: &SyncGroupRequest) -> Result<Synced, Error> {
+async fn sync(call: &mut Call<'_>, request: SyncGroupRequest) -> Result<Synced, Error> {
     let group = groups::group_id(&request.group_id)?;
     let identity =
         groups::identity(&request.member_id, request.group_instance_id.as_deref(), request.generation_id)?;
@@ -52,5 +52,8 @@ async fn sync(call: &Call<'_>, request: &SyncGroupRequest) -> Result<Synced, Err
             .map(|entry| (entry.member_id.to_string(), Bytes::copy_from_slice(&entry.assignment)))
             .collect(),
     };
-    groups::unless_closing(call, call.service.broker.sync_classic_group(&call.context, sync)).await
+    // Every field was copied, so this frees the frame.
+    drop(request);
+    let synced = call.service.broker.sync_classic_group(&call.context, sync, call.reservation.take());
+    groups::unless_closing(call, synced).await
 }

@@ -335,6 +335,31 @@ async fn a_drain_ends_a_waiting_join() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn waiting_joins_and_syncs_hold_no_request_buffer() {
+    let (_node, mut first) = start().await;
+    let (mut second, reserved) = (first.another(), first.service.metrics.request_buffer.clone());
+    let large = Bytes::from(vec![1u8; 100_000]);
+    let leader = first.call(3, &join(GROUP)).await;
+
+    let mut request = join(GROUP);
+    request.protocols[0].metadata = large.clone();
+    let waiting = second.send(3, &request).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(reserved.get(), 0);
+    let leader = first.call(3, &join(GROUP).with_member_id(leader.member_id)).await;
+    assert!(leader.members.iter().any(|member| member.metadata == large));
+    let follower = second.receive::<JoinGroupRequest>(3, waiting).await;
+
+    let mut request = sync(GROUP, &follower);
+    request.assignments[0].assignment = large.clone();
+    let waiting = second.send(3, &request).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(reserved.get(), 0);
+    assert_eq!(first.call(3, &request.with_member_id(leader.member_id)).await.error_code, 0);
+    assert_eq!(second.receive::<SyncGroupRequest>(3, waiting).await.assignment, large);
+}
+
+#[tokio::test(start_paused = true)]
 async fn invalid_ids_and_other_coordinators_are_rejected() {
     let cluster = Cluster::start(3, |_| {}).await;
     let other = cluster.another(&flotilla_types::GroupId::new(GROUP).unwrap()).await;

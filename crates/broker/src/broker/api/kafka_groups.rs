@@ -13,19 +13,31 @@ use std::collections::BTreeSet;
 
 impl Broker {
     /// Joins a group, and waits for its next generation. The rebalance timeout bounds the wait.
-    pub async fn join_classic_group(&self, context: &Context, join: Join) -> Result<Joined, Error> {
+    /// `reservation` accounts for the memory of the request, and is dropped before the wait for other members.
+    pub async fn join_classic_group(
+        &self,
+        context: &Context,
+        join: Join,
+        reservation: impl Send,
+    ) -> Result<Joined, Error> {
         let id = join.group.clone();
         self.permit_kafka_group(context, Operation::Read, &id)?;
-        let joined = self.groups.join_classic(context, join).await?;
+        let joined = self.groups.join_classic(context, join, reservation).await?;
         // The permission may have been revoked during the wait.
         self.permit_kafka_group(context, Operation::Read, &id).map(|()| joined)
     }
 
     /// Waits for the member's assignment. The request of the group's leader contains all assignments.
-    pub async fn sync_classic_group(&self, context: &Context, sync: SyncGroup) -> Result<Synced, Error> {
+    /// `reservation` accounts for the memory of the request, and is dropped before the wait for other members.
+    pub async fn sync_classic_group(
+        &self,
+        context: &Context,
+        sync: SyncGroup,
+        reservation: impl Send,
+    ) -> Result<Synced, Error> {
         let id = sync.group.clone();
         self.permit_kafka_group(context, Operation::Read, &id)?;
-        let synced = self.groups.sync_classic(context, sync).await?;
+        let synced = self.groups.sync_classic(context, sync, reservation).await?;
         self.permit_kafka_group(context, Operation::Read, &id).map(|()| synced)
     }
 

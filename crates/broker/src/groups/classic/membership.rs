@@ -33,13 +33,19 @@ impl Drop for Waiting<'_> {
 }
 
 impl GroupCoordinator {
-    pub async fn join_classic(&self, context: &Context, join: Join) -> Result<Joined, Error> {
+    pub async fn join_classic(
+        &self,
+        context: &Context,
+        mut join: Join,
+        reservation: impl Send,
+    ) -> Result<Joined, Error> {
         let group = join.group.clone();
-        if let Some(reason) = join.reason.as_deref().filter(|reason| !reason.is_empty()) {
-            let reason = sanitize(reason, TEXT_MAX);
+        // The reason has no size limit, so it is not kept during the wait.
+        if let Some(reason) = join.reason.take().filter(|reason| !reason.is_empty()) {
+            let reason = sanitize(&reason, TEXT_MAX);
             tracing::debug!(%group, reason, client = %context.client, "Kafka member is joining");
         }
-        let result = self.try_join_classic(context, join).await;
+        let result = self.try_join_classic(context, join, reservation).await;
         result.inspect_err(|error| log_rejection(context, &group, error)).map_err(|error| match error {
             Error::Other(failure) if failure.reason == Reason::GroupTypeMismatch => {
                 Error::Membership(InconsistentGroupProtocol)
@@ -48,7 +54,12 @@ impl GroupCoordinator {
         })
     }
 
-    async fn try_join_classic(&self, context: &Context, join: Join) -> Result<Joined, Error> {
+    async fn try_join_classic(
+        &self,
+        context: &Context,
+        join: Join,
+        reservation: impl Send,
+    ) -> Result<Joined, Error> {
         if !SESSION_TIMEOUT_MS.contains(&join.session_timeout_ms) {
             return Err(Error::InvalidSessionTimeout);
         }
@@ -84,13 +95,18 @@ impl GroupCoordinator {
             can_skip_assignment: join.can_skip_assignment,
             members_max: self.config.groups.members_max,
         });
-        let response = self.await_response(&shard, &join.group, ticket, request).await?;
+        let response = self.await_response(&shard, &join.group, ticket, request, reservation).await?;
         let Response::Joined(joined) = response else { return Err(Error::unexpected()) };
         self.renew_session(&shard, &join.group, &member);
         Ok(joined)
     }
 
-    pub async fn sync_classic(&self, context: &Context, sync: SyncGroup) -> Result<Synced, Error> {
+    pub async fn sync_classic(
+        &self,
+        context: &Context,
+        sync: SyncGroup,
+        reservation: impl Send,
+    ) -> Result<Synced, Error> {
         let SyncGroup { group, identity, protocol_type, protocol, assignments } = sync;
         let shard = self.coordinator(&group)?;
         let (ticket, member) = (self.ticket(&shard), identity.member.clone());
@@ -100,7 +116,7 @@ impl GroupCoordinator {
             .collect();
         let request =
             Request::Sync(rules::SyncGroup { ticket, identity, protocol_type, protocol, assignments });
-        let response = self.await_response(&shard, &group, ticket, request).await;
+        let response = self.await_response(&shard, &group, ticket, request, reservation).await;
         let response = response.inspect_err(|error| log_rejection(context, &group, error))?;
         let Response::Synced(synced) = response else { return Err(Error::unexpected()) };
         self.renew_session(&shard, &group, &member);
@@ -156,6 +172,7 @@ impl GroupCoordinator {
         group: &GroupId,
         ticket: Ticket,
         request: Request,
+        reservation: impl Send,
     ) -> Result<Response, Error> {
         let (sender, receiver) = oneshot::channel();
         let waiting = Waiting { memory: &self.local.memory, shard: shard.id(), key: (group.clone(), ticket) };
@@ -164,6 +181,8 @@ impl GroupCoordinator {
         });
         registered.ok_or_else(|| self.elsewhere(group))?;
         self.propose_classic(shard, group, request).await?;
+        // What remains of the request is in the state machine, which has its own size limits.
+        drop(reservation);
         match receiver.await.map_err(|_| self.elsewhere(group))? {
             Response::MemberIdRequired(member) => Err(Error::MemberIdRequired(member)),
             Response::Failed(error) => Err(error.into()),

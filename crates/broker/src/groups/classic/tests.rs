@@ -83,7 +83,7 @@ fn no_member() -> Identity {
 }
 
 async fn join(broker: &Broker, request: Join) -> Result<Joined, Error> {
-    broker.join_classic_group(&context(), request).await
+    broker.join_classic_group(&context(), request, ()).await
 }
 
 /// Starts a join, and returns when the group is rebalancing.
@@ -125,7 +125,7 @@ async fn sync_with(
     assignments: Vec<(String, Bytes)>,
 ) -> Result<Bytes, Error> {
     let request = SyncGroup { group: group(), identity, protocol_type: None, protocol: None, assignments };
-    broker.sync_classic_group(&context(), request).await.map(|synced| synced.assignment)
+    broker.sync_classic_group(&context(), request, ()).await.map(|synced| synced.assignment)
 }
 
 /// A leader assigns one partition to each member.
@@ -177,8 +177,8 @@ async fn all_requests(
         broker.fetch_kafka_offsets(context, &id, None, false).await.err(),
         broker.describe_kafka_group(context, &id).await.err(),
         broker.delete_kafka_offsets(context, &id, Vec::new()).await.err(),
-        broker.join_classic_group(context, join_request("")).await.err(),
-        broker.sync_classic_group(context, sync).await.err(),
+        broker.join_classic_group(context, join_request(""), ()).await.err(),
+        broker.sync_classic_group(context, sync, ()).await.err(),
         broker.leave_classic_group(context, &id, Vec::new()).await.err(),
         broker
             .commit_kafka_offsets(context, &id, member.clone(), vec![offset_commit("orders", 0, 0)])
