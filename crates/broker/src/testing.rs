@@ -14,7 +14,7 @@ pub use start::Setup;
 use crate::admin::{CreateTopic, Rule};
 use crate::broker::Broker;
 use crate::fetch::{FetchPartition, FetchedPartition, Isolation};
-use crate::groups::OffsetCommit;
+use crate::groups::{Heartbeat, OffsetCommit};
 use crate::produce::{self, Answer, Pending};
 use crate::{BrokerObserver, Config, Context, Forward, ForwardError, Metrics, fetch};
 use bytes::Bytes;
@@ -24,8 +24,8 @@ use flotilla_types::random::Seeded;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::trace::{SpanSink, TraceContext, Tracer};
 use flotilla_types::{
-    BatchHeader, Clock, ClusterId, Compression, Monotonic, NodeId, Offset, PartitionId, Principal,
-    ProducerStamp, Quota, TimestampMs, TopicName, compression,
+    BatchHeader, Clock, ClusterId, Compression, GroupId, MemberId, Monotonic, NodeId, Offset, PartitionId,
+    Principal, ProducerStamp, Quota, TimestampMs, TopicName, compression,
 };
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
@@ -254,6 +254,25 @@ pub fn create(name: &str) -> CreateTopic {
 pub fn offset_commit(topic: &str, partition: i32, offset: i64) -> OffsetCommit {
     let (topic, metadata) = (topic.to_owned(), String::new());
     OffsetCommit { topic, partition, offset, leader_epoch: None, metadata, topic_id: None }
+}
+
+/// A heartbeat that only renews the session.
+pub fn group_heartbeat(group: GroupId, member: &str, member_epoch: u64) -> Heartbeat {
+    Heartbeat {
+        group,
+        member: MemberId::new(member).unwrap(),
+        member_epoch,
+        instance: None,
+        subscription: None,
+        owned: None,
+        leave: None,
+        max_wait: Duration::ZERO,
+        peer: "test".to_owned(),
+        call: None,
+        number: 0,
+        start_at_end: false,
+        filter: None,
+    }
 }
 
 pub fn fetch_request(of: &[(&TopicName, u32, u64)]) -> fetch::Request {

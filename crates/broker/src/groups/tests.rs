@@ -14,7 +14,7 @@ mod time;
 
 use super::*;
 use crate::admin::UpdateTopic;
-use crate::testing::{Node, batch, config, context, offset_commit as offset};
+use crate::testing::{Node, batch, config, context, group_heartbeat, offset_commit as offset};
 use flotilla_types::error::Describe;
 use flotilla_types::topic::TopicSettings;
 use flotilla_types::{GroupId, InstanceId, MemberId, Monotonic, PartitionId, Reason, TopicName};
@@ -34,21 +34,7 @@ fn member(id: &str) -> MemberId {
 
 /// A heartbeat that only renews the session.
 fn beat(id: &str, epoch: u64, wait: Duration) -> Heartbeat {
-    Heartbeat {
-        group: group(),
-        member: member(id),
-        member_epoch: epoch,
-        instance: None,
-        subscription: None,
-        owned: None,
-        leave: None,
-        max_wait: wait,
-        peer: "test".to_owned(),
-        call: None,
-        number: 0,
-        start_at_end: false,
-        filter: None,
-    }
+    Heartbeat { max_wait: wait, ..group_heartbeat(group(), id, epoch) }
 }
 
 fn to(topics: &[&str]) -> Subscription {

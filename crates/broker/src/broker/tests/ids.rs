@@ -4,13 +4,13 @@ use crate::admin::Rule;
 use crate::broker::Broker;
 use crate::groups::{CommitOffsets, Heartbeat, Holder, ListGroups, Subscription};
 use crate::queue::{Pull, Side};
-use crate::testing::{Cluster, administrator, create, offset_commit};
+use crate::testing::{Cluster, administrator, create, group_heartbeat, offset_commit};
 use crate::transactions::{InitProducer, ListTransactions, TransactionOffsets};
 use flotilla_machine::{Command, groups, level};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    FeatureLevel, GroupId, InstanceId, LevelRange, MemberId, NodeId, PartitionId, Reason, Resource,
-    TopicName, TransactionalId, dead_letter, shell,
+    FeatureLevel, GroupId, InstanceId, LevelRange, NodeId, PartitionId, Reason, Resource, TopicName,
+    TransactionalId, dead_letter, shell,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,19 +35,9 @@ fn rule(resource: &str) -> Rule {
 
 fn join(id: &str, member: &str, instance: Option<&str>) -> Heartbeat {
     Heartbeat {
-        group: group(id),
-        member: MemberId::new(member).unwrap(),
-        member_epoch: 0,
         instance: instance.map(|instance| InstanceId::new(instance).unwrap()),
         subscription: Some(Subscription { topics: vec![topic()], ..Subscription::default() }),
-        owned: None,
-        leave: None,
-        max_wait: Duration::ZERO,
-        peer: "test".to_owned(),
-        call: None,
-        number: 0,
-        start_at_end: false,
-        filter: None,
+        ..group_heartbeat(group(id), member, 0)
     }
 }
 

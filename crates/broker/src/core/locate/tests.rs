@@ -5,11 +5,11 @@ use crate::fetch::{self, Isolation};
 use crate::groups::{CommitOffsets, FetchOffsets, Heartbeat, Holder, ListGroups, Subscription};
 use crate::offsets::{self, Position, Query};
 use crate::queue::{ListLetters, Open, Outcome, Pull, Room, Settlement, StreamOptions};
-use crate::testing::{Cluster, batch, context, create, fetch_request, offset_commit};
+use crate::testing::{Cluster, batch, context, create, fetch_request, group_heartbeat, offset_commit};
 use crate::transactions::{InitProducer, ListTransactions, TransactionOffsets};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    Failure, GroupId, MemberId, NodeId, Offset, PartitionId, Reason, ShardId, TopicName, TransactionalId,
+    Failure, GroupId, NodeId, Offset, PartitionId, Reason, ShardId, TopicName, TransactionalId,
 };
 use std::cell::Cell;
 use std::time::Duration;
@@ -69,19 +69,9 @@ fn pull() -> Pull {
 fn heartbeat(name: &str, member_epoch: u64) -> Heartbeat {
     let subscription = Subscription { topics: vec![topic()], ..Subscription::default() };
     Heartbeat {
-        group: group(name),
-        member: MemberId::new("a").unwrap(),
-        member_epoch,
-        instance: None,
         subscription: (member_epoch == 0).then_some(subscription),
-        owned: None,
-        leave: None,
         max_wait: if member_epoch == 0 { Duration::ZERO } else { LONG_POLL },
-        peer: "test".to_owned(),
-        call: None,
-        number: 0,
-        start_at_end: false,
-        filter: None,
+        ..group_heartbeat(group(name), "a", member_epoch)
     }
 }
 

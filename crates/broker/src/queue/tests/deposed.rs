@@ -7,7 +7,7 @@ use crate::fetch::{self, Isolation};
 use crate::forward::Component;
 use crate::groups::ends::{GetEnds, Want};
 use crate::groups::{FetchOffsets, Heartbeat, ListGroups, Subscription};
-use crate::testing::{Cluster, create, fetch_request};
+use crate::testing::{Cluster, create, fetch_request, group_heartbeat};
 use flotilla_types::NodeId;
 
 /// A cluster in which one node led all shards and was then cut off.
@@ -31,21 +31,7 @@ fn idle() -> GroupId {
 
 fn heartbeat(member_epoch: u64) -> Heartbeat {
     let subscription = Subscription { topics: vec![topic()], ..Subscription::default() };
-    Heartbeat {
-        group: consumers(),
-        member: MemberId::new("a").unwrap(),
-        member_epoch,
-        instance: None,
-        subscription: Some(subscription),
-        owned: None,
-        leave: None,
-        max_wait: Duration::ZERO,
-        peer: "test".to_owned(),
-        call: None,
-        number: 0,
-        start_at_end: false,
-        filter: None,
-    }
+    Heartbeat { subscription: Some(subscription), ..group_heartbeat(consumers(), "a", member_epoch) }
 }
 
 fn shards(broker: &Broker) -> Vec<Arc<flotilla_raft::Shard>> {

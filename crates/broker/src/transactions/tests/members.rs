@@ -2,26 +2,12 @@
 
 use super::*;
 use crate::groups::{Heartbeat, Leave, Subscription};
-use crate::testing::{Node, config};
+use crate::testing::{Node, config, group_heartbeat};
 use flotilla_types::MemberId;
 use flotilla_types::topic::TopicSettings;
 
 fn beat(member: &str, epoch: u64) -> Heartbeat {
-    Heartbeat {
-        group: group(),
-        member: MemberId::new(member).unwrap(),
-        member_epoch: epoch,
-        instance: None,
-        subscription: None,
-        owned: None,
-        leave: None,
-        max_wait: Duration::ZERO,
-        peer: "test".to_owned(),
-        call: None,
-        number: 0,
-        start_at_end: false,
-        filter: None,
-    }
+    group_heartbeat(group(), member, epoch)
 }
 
 async fn join(node: &Node, member: &str) -> u64 {

@@ -4,27 +4,18 @@ use super::*;
 use crate::context::Context;
 use crate::groups::{GroupState, Heartbeat, MemberState, Seek, SeekTo, Subscription, cause};
 use crate::queue::UpdateQueue;
-use crate::testing::batch;
-use flotilla_types::{LevelRange, MemberId, Offset, Principal};
+use crate::testing::{batch, group_heartbeat};
+use flotilla_types::{LevelRange, Offset, Principal};
 
 fn grpc_join() -> Heartbeat {
     Heartbeat {
-        group: group(),
-        member: MemberId::new("grpc").unwrap(),
-        member_epoch: 0,
-        instance: None,
         subscription: Some(Subscription {
             topics: vec![TopicName::new("other").unwrap()],
             ..Subscription::default()
         }),
-        owned: None,
-        leave: None,
-        max_wait: Duration::ZERO,
         peer: "127.0.0.1:9".to_owned(),
-        call: None,
-        number: 0,
         start_at_end: true,
-        filter: None,
+        ..group_heartbeat(group(), "grpc", 0)
     }
 }
 
