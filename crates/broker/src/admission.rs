@@ -2,7 +2,7 @@
 //!
 //! A permit is taken before anything is queued and held until the outcome is known, also when the caller has
 //! stopped waiting. That is the whole of backpressure; there is no other buffer to fill. A request that finds
-//! no room waits a little, then is answered OVERLOADED with a pause.
+//! no room waits a little, then is answered OVERLOADED with a pause. A Kafka batch waits until its timeout instead.
 
 use crate::config::Config;
 use crate::metrics::Metrics;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 /// A limit is reached. Nothing was queued.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -84,6 +84,7 @@ pub(crate) struct Gate {
     bytes: Arc<Semaphore>,
     batches: Arc<Semaphore>,
     waiting: Mutex<Waiting>,
+    released: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -105,6 +106,7 @@ pub(crate) struct PartitionPermit {
 impl Drop for PartitionPermit {
     fn drop(&mut self) {
         self.gate.waiting.lock().since.remove(&self.number);
+        self.gate.released.notify_waiters();
         self.metrics.produce_in_flight_batches.dec();
     }
 }
@@ -133,8 +135,7 @@ impl Admission {
 
     /// Like [`Admission::admit`], but waits without a time limit.
     pub(crate) async fn reserve(&self, bytes: usize) -> Permit {
-        let node = self.node.clone().acquire_many_owned(clamp(bytes, self.limits.node_bytes)).await;
-        self.permit(bytes, node.expect("the semaphore is never closed"))
+        self.permit(bytes, acquire(&self.node, bytes, self.limits.node_bytes).await)
     }
 
     fn permit(&self, bytes: usize, node: OwnedSemaphorePermit) -> Permit {
@@ -150,7 +151,11 @@ impl Admission {
         now: Monotonic,
     ) -> Result<PartitionPermit, Overloaded> {
         let gate = self.gate(shard);
-        self.refuse_old(&gate, now)?;
+        if self.is_congested(&gate, now) {
+            self.metrics.shed("shard_age");
+            return Err(self
+                .overloaded("age of the partition's oldest batch", format!("{:?}", self.limits.shed_after)));
+        }
         let limit = self.limits.shard_bytes;
         let bytes = self
             .take(&gate.bytes, bytes, limit, "shard_bytes", "produce bytes in flight of the partition")
@@ -159,13 +164,43 @@ impl Admission {
         let batch = self
             .take(&gate.batches, 1, batches, "shard_batches", "batches in flight of the partition")
             .await?;
+        Ok(self.partition_permit(gate, bytes, batch, now))
+    }
+
+    /// Like [`Admission::enter`], but waits without a time limit.
+    pub(crate) async fn reserve_partition(
+        &self,
+        shard: ShardId,
+        bytes: usize,
+        now: impl Fn() -> Monotonic,
+    ) -> PartitionPermit {
+        let gate = self.gate(shard);
+        loop {
+            let released = gate.released.notified();
+            if !self.is_congested(&gate, now()) {
+                break;
+            }
+            released.await;
+        }
+        let bytes = acquire(&gate.bytes, bytes, self.limits.shard_bytes).await;
+        let batch = acquire(&gate.batches, 1, u64::from(self.limits.shard_batches)).await;
+        self.partition_permit(gate, bytes, batch, now())
+    }
+
+    fn partition_permit(
+        &self,
+        gate: Arc<Gate>,
+        bytes: OwnedSemaphorePermit,
+        batch: OwnedSemaphorePermit,
+        now: Monotonic,
+    ) -> PartitionPermit {
         let mut waiting = gate.waiting.lock();
         let number = waiting.next;
         waiting.next += 1;
         waiting.since.insert(number, now);
         drop(waiting);
         self.metrics.produce_in_flight_batches.inc();
-        Ok(PartitionPermit { gate, number, metrics: self.metrics.clone(), _bytes: bytes, _batch: batch })
+        PartitionPermit { gate, number, metrics: self.metrics.clone(), _bytes: bytes, _batch: batch }
     }
 
     /// Forgets a partition that left this node.
@@ -185,6 +220,7 @@ impl Admission {
                 bytes: Arc::new(Semaphore::new(self.limits.shard_bytes as usize)),
                 batches: Arc::new(Semaphore::new(self.limits.shard_batches as usize)),
                 waiting: Mutex::default(),
+                released: Notify::new(),
             })
         });
         gate.clone()
@@ -192,18 +228,13 @@ impl Admission {
 
     /// Age tells of overload before length does; but an old batch that is nearly alone tells of a slow disk
     /// or a lost peer, and refusing others would not help it.
-    fn refuse_old(&self, gate: &Gate, now: Monotonic) -> Result<(), Overloaded> {
+    fn is_congested(&self, gate: &Gate, now: Monotonic) -> bool {
         let queued = self.limits.shard_batches as usize - gate.batches.available_permits();
         let taken = self.limits.shard_bytes as usize - gate.bytes.available_permits();
         let crowded =
             queued * 8 >= self.limits.shard_batches as usize || taken * 4 >= self.limits.shard_bytes as usize;
-        let oldest = gate.waiting.lock().since.values().next().copied();
-        if crowded && oldest.is_some_and(|since| now.since(since) > self.limits.shed_after) {
-            self.metrics.shed("shard_age");
-            return Err(self
-                .overloaded("age of the partition's oldest batch", format!("{:?}", self.limits.shed_after)));
-        }
-        Ok(())
+        let is_old = |since: &Monotonic| now.since(*since) > self.limits.shed_after;
+        crowded && gate.waiting.lock().since.values().next().is_some_and(is_old)
     }
 
     async fn take(
@@ -231,6 +262,10 @@ impl Admission {
     fn overloaded(&self, what: &'static str, limit: String) -> Overloaded {
         Overloaded { what, limit, retry_after: self.limits.retry }
     }
+}
+
+async fn acquire(from: &Arc<Semaphore>, amount: usize, limit: u64) -> OwnedSemaphorePermit {
+    Arc::clone(from).acquire_many_owned(clamp(amount, limit)).await.expect("the semaphore is never closed")
 }
 
 /// A request above the limit takes the whole limit, because it could never be admitted otherwise.

@@ -22,6 +22,14 @@ pub struct Pool {
 #[error("the work pool's queue is full: {0} waiting")]
 pub struct PoolFull(pub usize);
 
+/// What happens to work that finds the queue full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WhenFull {
+    Reject,
+    /// Only for work that holds a produce permit, which bounds it.
+    Wait,
+}
+
 impl Pool {
     /// `threads` at once, `queue` waiting.
     pub(crate) fn threads(threads: usize, queue: usize, metrics: Metrics) -> Self {
@@ -49,9 +57,18 @@ impl Pool {
     }
 
     /// Runs `work` and waits for it. Work that was begun runs to its end even if the caller stops waiting.
-    #[expect(clippy::disallowed_methods, reason = "the pool itself: bounded by its places")]
     pub(crate) async fn run<T: Send + 'static>(
         &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, PoolFull> {
+        self.run_or(WhenFull::Reject, work).await
+    }
+
+    /// Like [`Pool::run`], with a choice of what happens if the queue is full.
+    #[expect(clippy::disallowed_methods, reason = "the pool itself: bounded by its places")]
+    pub(crate) async fn run_or<T: Send + 'static>(
+        &self,
+        when_full: WhenFull,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, PoolFull> {
         let Some(places) = &self.places else { return Ok(work()) };
@@ -59,7 +76,7 @@ impl Pool {
             Ok(place) => place,
             Err(_) => {
                 let waiting = Waiting::enter(&self.waiting, &self.metrics);
-                if waiting.before >= self.queue {
+                if waiting.before >= self.queue && when_full == WhenFull::Reject {
                     self.metrics.shed("pool");
                     return Err(PoolFull(waiting.before));
                 }
@@ -96,5 +113,21 @@ impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.count.fetch_sub(1, Ordering::Relaxed);
         self.metrics.pool_waiting.dec();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_full_queue_rejects_only_work_that_may_not_wait() {
+        let pool = Pool::threads(0, 0, Metrics::default());
+        assert_eq!(pool.run(|| 1).await, Err(PoolFull(0)));
+        let release = async {
+            pool.places.as_ref().unwrap().add_permits(1);
+        };
+        let (result, ()) = futures::future::join(pool.run_or(WhenFull::Wait, || 1), release).await;
+        assert_eq!(result, Ok(1));
     }
 }

@@ -32,6 +32,7 @@ use crate::context::Context;
 use crate::core::Core;
 use crate::disk::DiskState;
 use crate::metrics;
+use crate::pool::WhenFull;
 use crate::transactions::{Holder, LedPartition, TransactionCoordinator};
 use check::Checked;
 use flotilla_machine::Append;
@@ -133,7 +134,15 @@ impl Writer {
             return Err(Error::DiskFull { free: self.disk.usage().free, limit: self.disk.soft_limit() });
         }
         let timeout = self.timeout(context, request.timeout, begun)?;
-        let of_partition = self.admission.enter(shard.id(), request.body.len(), begun).await?;
+        let of_partition = if request.header.is_kafka() {
+            // The batches that are pipelined behind a rejected one would overtake its retry.
+            let reserved =
+                self.admission.reserve_partition(shard.id(), request.body.len(), || self.clock.monotonic());
+            let left = timeout.saturating_sub(self.clock.monotonic().since(begun));
+            tokio::time::timeout(left, reserved).await.map_err(|_| Error::TooLate)?
+        } else {
+            self.admission.enter(shard.id(), request.body.len(), begun).await?
+        };
         let hash_ids = topic.resolved.dedup_window.is_some();
         let (request, checked) = if topic.resolved.schema_subject {
             Box::pin(self.check_with_schema(request, hash_ids)).await?
@@ -222,8 +231,9 @@ impl Writer {
             let checked = check::check(&request, hash_ids, validator)?;
             return Ok((request, checked));
         }
+        let when_full = if request.header.is_kafka() { WhenFull::Wait } else { WhenFull::Reject };
         let work = move || check::check(&request, hash_ids, validator).map(|checked| (request, checked));
-        self.pool.run(work).await.map_err(|full| Overloaded {
+        self.pool.run_or(when_full, work).await.map_err(|full| Overloaded {
             what: "work pool",
             limit: full.0.to_string(),
             retry_after: self.config.overloaded_retry,

@@ -10,13 +10,15 @@ use crate::output::Output;
 use async_trait::async_trait;
 use bytes::Bytes;
 use flotilla_broker::Broker;
-use flotilla_broker::produce::{KafkaRequest, Pending, Permit};
+use flotilla_broker::produce::{self, Answer, KafkaRequest, Pending, Permit, ProduceTrace};
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
-use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 pub(super) const LAYOUT: &[Field] = &[
     field("transactional_id", Text),
@@ -29,30 +31,56 @@ const PARTITION: &[Field] = &[field("index", Fixed(4)), field("records", Blob)];
 
 /// The limit on `record_errors` in one response.
 const RECORD_ERRORS_MAX: usize = 1000;
+/// The timeout of a batch whose request has used up its own. The broker would replace zero with its default.
+const TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
-/// A partition's index and its batch.
-type Proposal = (i32, Result<Pending, Error>);
+/// A batch whose outcome is not in the response yet.
+struct Proposal {
+    /// The position of its topic in the request.
+    topic: usize,
+    partition: i32,
+    result: Result<Pending, Error>,
+}
 
 #[async_trait]
 impl Handler for ProduceRequest {
     async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
-        let mut permit = call.service.broker.admit_frame(call.frame_bytes).await;
-        let mut topics = Vec::with_capacity(self.topic_data.len());
-        for topic in &self.topic_data {
-            let mut proposals = Vec::with_capacity(topic.partition_data.len());
-            for data in &topic.partition_data {
-                proposals.push((data.index, propose(&mut call, &self, &topic.name, data, &mut permit).await));
-            }
-            topics.push((topic.name.clone(), proposals));
-        }
-        let builder = ResponseBuilder {
-            broker: Arc::clone(&call.service.broker),
+        let service = call.service;
+        let mut permit = service.broker.admit_frame(call.frame_bytes).await;
+        // As in Kafka, the request's timeout does not apply with acks=0.
+        let timeout = if self.acks != 0 && self.timeout_ms > 0 {
+            ids::millis(self.timeout_ms)
+        } else {
+            service.broker.settings().produce_timeout
+        };
+        let deadline = service.clock.monotonic().plus(timeout);
+        let mut builder = ResponseBuilder {
+            broker: Arc::clone(&service.broker),
             version: call.version,
-            response: ProduceResponse::default().with_throttle_time_ms(call.throttle_ms()),
+            proposals: VecDeque::new(),
+            response: ProduceResponse::default(),
             error: None,
             record_errors_left: RECORD_ERRORS_MAX,
         };
-        call.respond_later(builder.complete(topics, self.acks))
+        for (position, topic) in self.topic_data.iter().enumerate() {
+            builder.response.responses.push(TopicProduceResponse::default().with_name(topic.name.clone()));
+            for data in &topic.partition_data {
+                let left = deadline.since(service.clock.monotonic()).max(TIMEOUT_MIN).min(timeout);
+                // Earlier batches must release their permits while this one waits, or requests could deadlock.
+                let collect = async {
+                    builder.collect_outcomes().await;
+                    std::future::pending().await
+                };
+                let result = tokio::select! {
+                    biased;
+                    result = propose(&mut call, &self, &topic.name, data, &mut permit, left) => result,
+                    never = collect => never,
+                };
+                builder.proposals.push_back(Proposal { topic: position, partition: data.index, result });
+            }
+        }
+        builder.response.throttle_time_ms = call.throttle_ms();
+        call.respond_later(builder.complete(self.acks))
     }
 }
 
@@ -62,6 +90,7 @@ async fn propose(
     topic: &str,
     data: &PartitionProduceData,
     permit: &mut Permit,
+    timeout: Duration,
 ) -> Result<Pending, Error> {
     if !(-1..=1).contains(&request.acks) {
         return Err(Error::new(
@@ -76,7 +105,7 @@ async fn propose(
         records = Bytes::copy_from_slice(&records);
     }
     let permit = permit.split(records.len());
-    let (timeout, client_id) = (ids::millis(request.timeout_ms), Some(Arc::clone(call.client_id)));
+    let client_id = Some(Arc::clone(call.client_id));
     let batch = KafkaRequest { topic, partition, records, timeout, client_id };
     let pending = call.service.broker.produce_kafka(&call.context, call.session, batch, permit).await;
     call.throttle = call.throttle.max(pending.throttle_time());
@@ -87,24 +116,35 @@ async fn propose(
 struct ResponseBuilder {
     broker: Arc<Broker>,
     version: i16,
+    proposals: VecDeque<Proposal>,
     response: ProduceResponse,
     error: Option<Error>,
     record_errors_left: usize,
 }
 
 impl ResponseBuilder {
-    async fn complete(mut self, topics: Vec<(TopicName, Vec<Proposal>)>, acks: i16) -> Response {
-        for (name, proposals) in topics {
-            let mut topic = TopicProduceResponse::default().with_name(name);
-            for (index, proposal) in proposals {
-                let partition = match proposal {
-                    Ok(pending) => self.outcome(pending).await,
-                    Err(error) => self.failed(error),
-                };
-                topic.partition_responses.push(partition.with_index(index));
-            }
-            self.response.responses.push(topic);
+    /// Moves the outcomes of all proposals into the response. It is safe to cancel.
+    async fn collect_outcomes(&mut self) {
+        while let Some(proposal) = self.proposals.front_mut() {
+            let (topic, index) = (proposal.topic, proposal.partition);
+            let partition = match &mut proposal.result {
+                Ok(pending) => {
+                    let outcome = (&mut *pending).await;
+                    let trace = pending.take_trace();
+                    self.outcome(outcome, trace.as_deref())
+                }
+                Err(error) => {
+                    let error = error.clone();
+                    self.failed(error)
+                }
+            };
+            self.proposals.pop_front();
+            self.response.responses[topic].partition_responses.push(partition.with_index(index));
         }
+    }
+
+    async fn complete(mut self, acks: i16) -> Response {
+        self.collect_outcomes().await;
         let body = match (acks, &self.error) {
             (0, None) => Ok(None),
             (0, Some(error)) => Err(ConnectionError::Unacknowledged(error.failure.message.clone())),
@@ -113,11 +153,14 @@ impl ResponseBuilder {
         Response { body, error: self.error }
     }
 
-    async fn outcome(&mut self, mut pending: Pending) -> PartitionProduceResponse {
-        let trace = pending.take_trace();
-        let outcome = pending.await.map_err(|error| (Scope::Produce.error(&error), error.record_errors()));
+    fn outcome(
+        &mut self,
+        outcome: Result<Answer, produce::Error>,
+        trace: Option<&ProduceTrace>,
+    ) -> PartitionProduceResponse {
+        let outcome = outcome.map_err(|error| (Scope::Produce.error(&error), error.record_errors()));
         if let Some(trace) = trace {
-            self.broker.record_produce_span(&trace, outcome.as_ref().map_err(|(error, _)| &*error.failure));
+            self.broker.record_produce_span(trace, outcome.as_ref().map_err(|(error, _)| &*error.failure));
         }
         match outcome {
             Ok(appended) => PartitionProduceResponse::default()

@@ -141,7 +141,8 @@ impl Broker {
         permit
     }
 
-    /// Like [`Broker::produce`], for a batch in Kafka's format.
+    /// Like [`Broker::produce`], for a batch in Kafka's format. Waits for a busy partition until the request's timeout.
+    /// Meanwhile, the caller must poll its earlier batches, which hold their permits until then.
     pub async fn produce_kafka(
         &self,
         context: &Context,

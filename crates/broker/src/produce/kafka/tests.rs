@@ -105,6 +105,30 @@ async fn a_batch_cannot_overtake_one_that_was_rejected_before_the_topic_existed(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_batch_waits_for_a_busy_partition_until_its_timeout() {
+    let node = start().await;
+    let (core, records) = (&node.broker.core, testing::batch(&["v"], 1, None));
+    let shard = core.routes().topics[&orders()].partitions[0].shard;
+    let table = [("bytes", 1, 16 << 20, 0), ("batches", 1024, 1, 0), ("age", 128, 1, 1)];
+    for (expected, (limit, batches, bytes, age)) in (0..).zip(table) {
+        let mut held = Vec::new();
+        for _ in 0..batches {
+            held.push(core.admission.enter(shard, bytes, core.clock.monotonic()).await.unwrap());
+        }
+        tokio::time::sleep(Duration::from_secs(age)).await;
+        let release = async move {
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            drop(held);
+        };
+        let (sent, ()) = tokio::join!(send(&node.broker, records.clone()), release);
+        assert_eq!(sent, Ok(expected), "{limit}");
+    }
+    let _held = core.admission.enter(shard, 16 << 20, core.clock.monotonic()).await.unwrap();
+    assert_eq!(send(&node.broker, records).await, Err(Reason::RequestTimedOut));
+    assert_eq!(core.admission.in_flight(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn batches_are_validated_before_they_are_appended() {
     let (node, valid) = (start().await, testing::batch(&["v"], 1, None));
     let with_bits = |at: usize, bits: u8| {
