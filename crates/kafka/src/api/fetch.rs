@@ -68,7 +68,9 @@ impl Handler for FetchRequest {
                 FetchResponse::default().with_throttle_time_ms(call.throttle_ms()).with_error_code(code);
             return call.respond(&response);
         }
-        let (results, reservation) = read_within_budget(&mut call, &self).await;
+        let (results, reservation) = read_within_budget(&call, &self).await;
+        let throttle = call.service.broker.charge_fetch(&call.context, results.iter().flatten());
+        call.throttle = call.throttle.max(throttle);
         let mut body = response::encode(&mut call, &self.topics, results);
         if let Ok(output) = &mut body {
             output.reservation = Some(reservation);
@@ -79,7 +81,7 @@ impl Handler for FetchRequest {
 
 /// Memory is reserved after the read, so that idle long polls hold none. If none is free, the records are dropped and
 /// read again when it is.
-async fn read_within_budget(call: &mut Call<'_>, request: &FetchRequest) -> (Results, Reservation) {
+async fn read_within_budget(call: &Call<'_>, request: &FetchRequest) -> (Results, Reservation) {
     let (service, closing) = (call.service, call.closing());
     let budget = &service.fetch_budget;
     let max_bytes = size(request.max_bytes).min(budget.available() / BUDGET_SHARES + 1);
@@ -103,10 +105,11 @@ async fn read_within_budget(call: &mut Call<'_>, request: &FetchRequest) -> (Res
     }
 }
 
-async fn read(call: &mut Call<'_>, request: &FetchRequest, max_bytes: usize, may_wait: bool) -> Results {
+async fn read(call: &Call<'_>, request: &FetchRequest, max_bytes: usize, may_wait: bool) -> Results {
     let service = call.service;
     let isolation = ids::isolation(request.isolation_level);
-    let (mut partitions, mut checks) = (Vec::new(), Vec::new());
+    let count: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
+    let (mut partitions, mut checks) = (Vec::with_capacity(count), Vec::with_capacity(count));
     for topic in &request.topics {
         let resolved = if call.version >= 13 {
             service.topics.find(&service.broker.routes(), topic.topic_id).map(|(name, id)| (name, Some(id)))
@@ -130,8 +133,7 @@ async fn read(call: &mut Call<'_>, request: &FetchRequest, max_bytes: usize, may
         filter: None,
     };
     let fetched = service.broker.fetch_kafka(&call.context, request).await;
-    call.throttle = call.throttle.max(fetched.throttle_time);
-    Scope::Read.merge(checks, fetched.partitions, |partition| partition.error.take())
+    Scope::Read.merge(checks, fetched, |partition| partition.error.take())
 }
 
 fn batch_bytes(results: &[Result<FetchedPartition, Error>]) -> usize {

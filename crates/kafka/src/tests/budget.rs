@@ -1,4 +1,4 @@
-//! Slow clients cannot keep memory from others.
+//! Requests wait for memory, and slow clients cannot keep it from others.
 
 use super::*;
 use crate::budget::BUDGET_BYTES;
@@ -51,4 +51,48 @@ async fn a_producer_that_reads_no_responses_holds_no_broker_permits() {
     while timeout(Duration::from_secs(5), client.send(9, &request)).await.is_ok() {}
     assert!(client.correlation_id > 64);
     assert_eq!(node.broker.metrics().produce_in_flight_batches.get(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pipelined_batches_wait_for_their_partition_in_order() {
+    for acks in [0, -1] {
+        let (_node, mut client) =
+            start_with(Config { produce_in_flight_shard_batches: 1, ..testing::config() }).await;
+        for [first, second] in [["a", "b"], ["c", "d"]] {
+            // The second batch needs the permit of the first.
+            let mut request = produce_request(0, batch(first)).with_acks(acks);
+            request.topic_data.extend(produce_request(0, batch(second)).topic_data);
+            client.send(9, &request).await;
+        }
+        if acks != 0 {
+            for id in 1..=2 {
+                let topics = client.receive::<ProduceRequest>(9, id).await.responses;
+                assert_eq!(topics[1].partition_responses[0].base_offset, i64::from(2 * id - 1));
+            }
+        }
+        assert_eq!(values(&client.fetch(&fetch_request(&[(0, 0)])).await[0]), ["a", "b", "c", "d"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_that_waits_for_memory_is_charged_once() {
+    let (node, mut producer) = start().await;
+    let value = "a".repeat(60_000);
+    producer.produce(&produce_request(0, batch(&value))).await;
+    let reader = node.reader_ahead_by(Duration::ZERO).await;
+    let quota = flotilla_types::Quota { fetch_bytes: 10_000, ..Default::default() };
+    node.broker.set_quota(&testing::administrator(), "billing".to_owned(), quota).await.unwrap();
+    let mut others = Vec::new();
+    for _ in 0..(BUDGET_BYTES >> 20) {
+        others.push(producer.service.fetch_budget.reserve(1 << 20).await);
+    }
+    let mut client = Client::connect(Arc::clone(&producer.service), reader);
+    let id = client.send(12, &fetch_request(&[(0, 0)])).await;
+    until(|| node.broker.metrics().fetch_requests.get() == 1).await;
+    drop(others);
+    let response = client.receive::<FetchRequest>(12, id).await;
+    assert_eq!(node.broker.metrics().fetch_requests.get(), 2);
+    assert_eq!(values(&response.responses[0].partitions[0]), [value]);
+    // Six seconds of the quota, less the burst of one second.
+    assert_eq!(response.throttle_time_ms / 1000, 5);
 }

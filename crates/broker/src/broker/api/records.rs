@@ -79,15 +79,16 @@ impl Broker {
         let partitions = self.reader.fetch(context, request).await?;
         // The permission may have been revoked during a long poll.
         self.core.permit(context, partitions.iter().map(|of| topic(Operation::Read, &of.topic)))?;
-        Ok(self.charge_fetch(context, partitions))
+        let throttle_time = self.charge_fetch(context, &partitions);
+        Ok(Fetched { partitions, throttle_time })
     }
 
     /// Like [`Self::fetch`], but returns Kafka batches, takes any number of partitions, and reports every error per
     /// partition. A control batch follows a gap at the end of a partition's batches. Ignores `sparse` and `filter`.
-    pub async fn fetch_kafka(&self, context: &Context, request: fetch::Request) -> Fetched {
+    /// Charges no quota: pass the partitions that are sent to [`Self::charge_fetch`].
+    pub async fn fetch_kafka(&self, context: &Context, request: fetch::Request) -> Vec<FetchedPartition> {
         let denial = |name: &TopicName| self.topic_denial(context, Operation::Read, name);
-        let partitions = self.reader.fetch_kafka(context, request, denial).await;
-        self.charge_fetch(context, partitions)
+        self.reader.fetch_kafka(context, request, denial).await
     }
 
     /// Looks up offsets by record timestamp or leader epoch, or at either end. Results and errors are in query order.
@@ -105,12 +106,18 @@ impl Broker {
         self.core.permit(context, [topic(operation, name)]).err().map(|denied| denied.describe())
     }
 
-    fn charge_fetch(&self, context: &Context, partitions: Vec<FetchedPartition>) -> Fetched {
-        let batches = partitions.iter().flat_map(|partition| &partition.batches);
-        let returned: usize = batches.map(|batch| batch.body.len()).sum();
-        let bytes = returned.max(partitions.iter().map(|partition| partition.scanned_bytes).sum()) as u64;
-        let throttle_time = self.core.charge(&context.principal, Used::Fetched, bytes);
-        Fetched { partitions, throttle_time }
+    /// Charges a response to the caller's fetch quota, and returns the throttle time.
+    pub fn charge_fetch<'a>(
+        &self,
+        context: &Context,
+        partitions: impl IntoIterator<Item = &'a FetchedPartition>,
+    ) -> Duration {
+        let (mut returned, mut scanned) = (0usize, 0usize);
+        for partition in partitions {
+            returned += partition.batches.iter().map(|batch| batch.body.len()).sum::<usize>();
+            scanned += partition.scanned_bytes;
+        }
+        self.core.charge(&context.principal, Used::Fetched, returned.max(scanned) as u64)
     }
 
     handled_by! { reader:

@@ -74,7 +74,7 @@ fn from(offset: u64) -> Request {
 }
 
 async fn fetch(node: &Node, request: Request) -> FetchedPartition {
-    node.broker.fetch_kafka(&context(), request).await.partitions.remove(0)
+    node.broker.fetch_kafka(&context(), request).await.remove(0)
 }
 
 /// The offsets that a Kafka consumer delivers, and its position afterwards.
@@ -137,7 +137,7 @@ async fn errors_affect_only_their_partition() {
     assert_eq!(consume(&responses[2]), (vec![8, 9, 10, 11], 12));
 
     let stranger = Context { principal: Principal::Named("stranger".into()), ..context() };
-    let denied = node.broker.fetch_kafka(&stranger, from(0)).await.partitions.remove(0);
+    let denied = node.broker.fetch_kafka(&stranger, from(0)).await.remove(0);
     assert!(denied.error.is_some() && denied.batches.is_empty());
 }
 
