@@ -96,7 +96,9 @@ pub(crate) fn manual_assignment() -> Error {
 }
 
 /// The `error_code` and `error_message` fields of a result.
-pub(crate) fn status(call: &mut Call<'_>, result: Result<(), Error>) -> (i16, Option<StrBytes>) {
+pub(crate) type Status = (i16, Option<StrBytes>);
+
+pub(crate) fn status(call: &mut Call<'_>, result: Result<(), Error>) -> Status {
     let Err(error) = result else { return (0, None) };
     let message = errors::message(&error.failure);
     (call.report(error), Some(message))

@@ -9,11 +9,12 @@ pub(crate) mod topic;
 
 pub(crate) use entry::Entry;
 
-use crate::admin::{self, Changes};
+use crate::admin::{self, Changes, Status};
 use crate::call::Call;
 use crate::errors::{Code, Error};
 use flotilla_broker::routes::TopicRoute;
 use flotilla_types::{Operation, Resource};
+use kafka_protocol::protocol::StrBytes;
 use std::collections::HashSet;
 use topic::Change;
 
@@ -26,7 +27,7 @@ pub(crate) const SET: i8 = 0;
 /// One resource of an AlterConfigs or IncrementalAlterConfigs request.
 pub(crate) struct Alteration<'a> {
     pub resource_type: i8,
-    pub name: &'a str,
+    pub name: &'a StrBytes,
     /// Name, operation and value.
     pub configs: Vec<(&'a str, i8, Option<&'a str>)>,
     /// Whether the Kafka configs that are not listed keep their values.
@@ -36,7 +37,7 @@ pub(crate) struct Alteration<'a> {
 
 impl<'a> Alteration<'a> {
     /// Applies all changes of the resource, or none.
-    pub async fn apply(&self, call: &Call<'_>, changes: &mut Changes<'_>) -> Result<(), Error> {
+    async fn apply(&self, call: &Call<'_>, changes: &mut Changes<'_>) -> Result<(), Error> {
         let parsed = self.parse()?;
         match self.resource_type {
             TOPIC => {}
@@ -78,6 +79,23 @@ impl<'a> Alteration<'a> {
         }
         Ok(parsed)
     }
+}
+
+/// Applies the alterations of a request, and returns the status of each distinct resource.
+pub(crate) async fn alter<'a>(
+    call: &mut Call<'_>,
+    alterations: &'a [Alteration<'a>],
+) -> Vec<(&'a Alteration<'a>, Status)> {
+    let (mut changes, mut statuses) = (Changes::new(call, 0), Vec::new());
+    let distinct = admin::unique(alterations, |resource| (resource.resource_type, resource.name.clone()));
+    for (alteration, mut result) in distinct {
+        if result.is_ok() {
+            result = alteration.apply(call, &mut changes).await;
+        }
+        statuses.push((alteration, admin::status(call, result)));
+    }
+    changes.finish().await;
+    statuses
 }
 
 pub(crate) fn authorize_cluster(call: &Call<'_>, operation: Operation) -> Result<(), Error> {

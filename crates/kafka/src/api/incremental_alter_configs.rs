@@ -1,8 +1,7 @@
 //! IncrementalAlterConfigs: changes individual configs of topics.
 
-use crate::admin::{self, Changes};
 use crate::call::{Call, Handler, Reply};
-use crate::configs::Alteration;
+use crate::configs::{self, Alteration};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use async_trait::async_trait;
@@ -19,23 +18,17 @@ const CONFIG: &[Field] = &[field("name", Text), field("config_operation", Fixed(
 #[async_trait]
 impl Handler for IncrementalAlterConfigsRequest {
     async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
-        let mut changes = Changes::new(&call, 0);
+        let alterations: Vec<_> =
+            self.resources.iter().map(|resource| alteration(resource, self.validate_only)).collect();
         let mut response =
             IncrementalAlterConfigsResponse::default().with_throttle_time_ms(call.throttle_ms());
-        let resources = admin::unique(&self.resources, |resource| {
-            (resource.resource_type, resource.resource_name.clone())
-        });
-        for (resource, mut result) in resources {
-            if result.is_ok() {
-                result = alteration(resource, self.validate_only).apply(&call, &mut changes).await;
-            }
+        for (resource, status) in configs::alter(&mut call, &alterations).await {
             let mut altered = AlterConfigsResourceResponse::default()
                 .with_resource_type(resource.resource_type)
-                .with_resource_name(resource.resource_name.clone());
-            (altered.error_code, altered.error_message) = admin::status(&mut call, result);
+                .with_resource_name(resource.name.clone());
+            (altered.error_code, altered.error_message) = status;
             response.responses.push(altered);
         }
-        changes.finish().await;
         call.respond(&response)
     }
 }
