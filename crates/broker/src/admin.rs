@@ -2,6 +2,7 @@
 //! leader decides.
 
 pub(crate) mod access;
+pub(crate) mod assigned;
 pub(crate) mod balancer;
 mod cancel;
 pub(crate) mod clocks;
@@ -53,12 +54,13 @@ use crate::forward::{Component, Handler, RequestError};
 use crate::metrics;
 use crate::routes::{Routes, TopicRoute};
 use controller::{
-    AllocateProducerIds, CreateTopicRequest, DeleteTopic, GetVersion, TopicResponse, TrimPartition,
-    UpdateTopicRequest,
+    AllocateProducerIds, Constraint, CreateTopicRequest, DeleteTopic, GetVersion, TopicResponse,
+    TrimPartition, UpdateTopicRequest,
 };
 use flotilla_types::error::Describe;
-use flotilla_types::{LogIndex, Offset, Operation, ProducerEpoch, ProducerId, Resource, TopicId, TopicName};
-use std::collections::BTreeMap;
+use flotilla_types::{
+    LogIndex, NodeId, Offset, Operation, ProducerEpoch, ProducerId, Resource, TopicId, TopicName,
+};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -77,6 +79,8 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<CreateTopicRequest>(),
     Handler::of::<UpdateTopicRequest>(),
     Handler::of::<edit::UpdateTopicIf>(),
+    Handler::of::<assigned::CreateTopicOn>(),
+    Handler::of::<assigned::UpdateTopicOn>(),
     Handler::of::<DeleteTopic>(),
     Handler::of::<TrimPartition>(),
     Handler::of::<AllocateProducerIds>(),
@@ -145,15 +149,31 @@ impl Admin {
         }
     }
 
-    pub async fn create_topic(&self, context: &Context, create: CreateTopic) -> Result<Topic, Error> {
-        self.counted(self.try_create(context, create).await)
+    pub async fn create_topic(
+        &self,
+        context: &Context,
+        create: CreateTopic,
+        assignment: Option<&[Vec<NodeId>]>,
+    ) -> Result<Topic, Error> {
+        self.counted(self.try_create(context, create, assignment).await)
     }
 
-    async fn try_create(&self, context: &Context, create: CreateTopic) -> Result<Topic, Error> {
+    async fn try_create(
+        &self,
+        context: &Context,
+        create: CreateTopic,
+        assignment: Option<&[Vec<NodeId>]>,
+    ) -> Result<Topic, Error> {
         validate::create(&self.core, &create)?;
         // The same for every try of this call, so that a lost answer cannot turn into ALREADY_EXISTS.
         let request = (u128::from(self.random.bits()) << 64) | u128::from(self.random.bits()) | 1;
-        let TopicResponse { topic, version } = self.call(CreateTopicRequest::new(&create, request)).await?;
+        let request = CreateTopicRequest::new(&create, request);
+        let TopicResponse { topic, version } = match assignment {
+            Some(nodes) => {
+                self.call(assigned::CreateTopicOn { create: request, assignment: nodes.to_vec() }).await?
+            }
+            None => self.call(request).await?,
+        };
         if !create.validate_only {
             tracing::info!(topic = %topic.name, id = %topic.id.to_wire(), partitions = topic.partition_count,
                 replicas = topic.replication_factor, client = %context.client, "topic created");
@@ -201,22 +221,33 @@ impl Admin {
         Ok(TopicPage { topics, next_page_token: last.unwrap_or_default() })
     }
 
-    pub async fn update_topic(&self, context: &Context, update: UpdateTopic) -> Result<Topic, Error> {
-        self.counted(self.try_update(context, update, None).await)
+    pub async fn update_topic(
+        &self,
+        context: &Context,
+        update: UpdateTopic,
+        assignment: Option<&[Vec<NodeId>]>,
+    ) -> Result<Topic, Error> {
+        let constraint = assignment.map(Constraint::Assignment);
+        self.counted(self.try_update(context, update, constraint).await)
     }
 
     async fn try_update(
         &self,
         context: &Context,
         update: UpdateTopic,
-        expected_labels: Option<BTreeMap<String, String>>,
+        constraint: Option<Constraint<'_>>,
     ) -> Result<Topic, Error> {
         validate::update(&self.core, &update)?;
         let had_subject =
             self.routes().topics.get(&update.name).is_some_and(|topic| topic.resolved.schema_subject);
         let request = UpdateTopicRequest::new(&update);
-        let TopicResponse { topic, version } = match expected_labels {
-            Some(labels) => self.call(edit::UpdateTopicIf { update: request, labels }).await?,
+        let TopicResponse { topic, version } = match constraint {
+            Some(Constraint::Labels(labels)) => {
+                self.call(edit::UpdateTopicIf { update: request, labels: labels.clone() }).await?
+            }
+            Some(Constraint::Assignment(nodes)) => {
+                self.call(assigned::UpdateTopicOn { update: request, assignment: nodes.to_vec() }).await?
+            }
             None => self.call(request).await?,
         };
         if !update.validate_only {

@@ -6,7 +6,9 @@ use crate::ids;
 use crate::service::Service;
 use flotilla_broker::Context;
 use flotilla_types::error::Describe;
-use flotilla_types::{Failure, Monotonic, Reason, TopicName};
+use flotilla_types::limits::REPLICATION_MAX;
+use flotilla_types::{Failure, Monotonic, NodeId, Reason, TopicName};
+use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -89,10 +91,18 @@ pub(crate) fn topic_name(name: &str) -> Result<TopicName, Error> {
     TopicName::new(name).map_err(|error| Error::new(Code::InvalidTopicException, error.to_string()))
 }
 
-pub(crate) fn manual_assignment() -> Error {
-    let message = "manual replica assignments are not supported; omit the assignment, and move partitions with the \
-                   flotilla CLI if necessary";
-    Error::new(Code::InvalidReplicaAssignment, message)
+/// Parses one partition of a manual replica assignment. The controller checks the nodes.
+pub(crate) fn replicas(brokers: &[BrokerId]) -> Result<Vec<NodeId>, Error> {
+    let invalid = |message: String| Error::new(Code::InvalidReplicaAssignment, message);
+    let count = brokers.len();
+    if !(1..=REPLICATION_MAX as usize).contains(&count) {
+        return Err(invalid(format!("a partition has {count} replicas, expected 1 to {REPLICATION_MAX}")));
+    }
+    let nodes = brokers.iter().map(|broker| match broker.0 {
+        id @ 1.. => Ok(NodeId(id as u32)),
+        id => Err(invalid(format!("broker id is {id}, expected at least 1"))),
+    });
+    nodes.collect()
 }
 
 /// The `error_code` and `error_message` fields of a result.
@@ -111,11 +121,14 @@ pub(crate) fn error(error: &impl Describe, invalid: Code) -> Error {
 
 fn failure(failure: Failure, invalid: Code) -> Error {
     use Reason as R;
+    let is_assignment =
+        failure.metadata.iter().any(|(key, value)| *key == "field" && value.starts_with("assignment"));
     let code = match failure.reason {
         _ if failure.outcome_unknown => Code::RequestTimedOut,
         R::PermissionDenied | R::Unauthenticated => Code::TopicAuthorizationFailed,
         R::NotFound | R::UnknownTopicOrPartition => Code::UnknownTopicOrPartition,
         R::AlreadyExists => Code::TopicAlreadyExists,
+        R::InvalidArgument if is_assignment => Code::InvalidReplicaAssignment,
         R::InvalidArgument => invalid,
         R::NotEnoughReplicas => Code::InvalidReplicationFactor,
         R::QuotaExceeded => Code::PolicyViolation,

@@ -46,13 +46,22 @@ pub(crate) struct ProducerIds {
     pub count: u32,
 }
 
+/// A requirement of a topic update that the controller's leader checks.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Constraint<'a> {
+    /// The topic still has these labels.
+    Labels(&'a BTreeMap<String, String>),
+    /// The new partitions are placed on these nodes.
+    Assignment(&'a [Vec<NodeId>]),
+}
+
 declare_request! {
     struct CreateTopicRequest { topic: Topic, validate_only: bool, request: u128 }
     wire: Wire::new("CreateTopic", "Topic"),
     leader: ControllerLeader = |_| ControllerLeader,
     retry: |request| if request.validate_only { Retry::Safe } else { Retry::InDoubt },
     handle: |request, admin: &Admin| -> TopicResponse {
-        admin.create_here(request.topic, request.validate_only, request.request).await
+        admin.create_here(request, None).await
     }
 }
 
@@ -171,12 +180,12 @@ declare_request! {
 }
 
 impl Admin {
-    async fn create_here(
+    pub(super) async fn create_here(
         &self,
-        wanted: Topic,
-        validate_only: bool,
-        request: u128,
+        create: CreateTopicRequest,
+        assignment: Option<&[Vec<NodeId>]>,
     ) -> Result<TopicResponse, Error> {
+        let CreateTopicRequest { topic: wanted, validate_only, request } = create;
         let controller = self.confirmed_controller().await?;
         if self.disk.state() != DiskState::Normal {
             return Err(Error::DiskFull(self.info.id.get()));
@@ -194,7 +203,10 @@ impl Admin {
             0 => self.config.default_replication.min(candidates.len() as u32).max(1),
             asked => asked,
         };
-        let placement = place(&candidates, partition_count, replication)?;
+        let placement = match assignment {
+            Some(nodes) => validate::assignment(nodes, &candidates, partition_count, replication)?,
+            None => place(&candidates, partition_count, replication)?,
+        };
         let now = self.clock.wall();
         let mut topic = Topic { partition_count, replication_factor: replication, created_at: now, ..wanted };
         if !validate_only {
@@ -222,7 +234,7 @@ impl Admin {
     pub(super) async fn update_here(
         &self,
         update: &UpdateTopic,
-        expected_labels: Option<&BTreeMap<String, String>>,
+        constraint: Option<Constraint<'_>>,
     ) -> Result<TopicResponse, Error> {
         let _decision = self.placement_decision.lock().await;
         let controller = self.confirmed_controller().await?;
@@ -233,7 +245,9 @@ impl Admin {
             current.ok_or_else(|| Error::NotFound { what: "topic", name: update.name.to_string() })?;
         same(&update.name, current.id, update.id)?;
         // After a lost response, the retry finds the labels that it sets.
-        if expected_labels.is_some_and(|expected| ![expected, &update.labels].contains(&&current.labels)) {
+        if let Some(Constraint::Labels(expected)) = constraint
+            && ![expected, &update.labels].contains(&&current.labels)
+        {
             let message = format!("topic {} was changed concurrently; retry the request", update.name);
             return Err(Error::remote(Failure::new(Reason::Overloaded, message)));
         }
@@ -252,7 +266,17 @@ impl Admin {
         };
         let replicas =
             factor.unwrap_or(current.partitions.first().map_or(1, |placed| placed.replicas.len() as u32));
-        let placement = place(&candidates, after - before, replicas)?;
+        // After a lost response, the retry finds the partitions that it adds.
+        let ends_with = |nodes: &[Vec<NodeId>]| {
+            let mut pairs = current.partitions.iter().rev().zip(nodes.iter().rev());
+            pairs.all(|(placed, nodes)| placed.nodes().eq(nodes.iter().copied()))
+        };
+        let placement = match constraint {
+            Some(Constraint::Assignment(nodes)) if after > before || !ends_with(nodes) => {
+                validate::assignment(nodes, &candidates, after - before, replicas)?
+            }
+            _ => place(&candidates, after - before, replicas)?,
+        };
         if !update.validate_only {
             if config != current.config || labels != current.labels {
                 let (config, labels) = (config.clone(), labels.clone());

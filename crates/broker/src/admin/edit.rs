@@ -1,6 +1,6 @@
 //! Updates of a topic that depend on its current labels. A compare-and-set prevents lost updates.
 
-use super::controller::{TopicResponse, UpdateTopicRequest};
+use super::controller::{Constraint, TopicResponse, UpdateTopicRequest};
 use super::routing::ControllerLeader;
 use super::{Admin, Error, Topic, UpdateTopic, find};
 use crate::context::Context;
@@ -22,7 +22,7 @@ declare_request! {
     retry: |request| if request.update.validate_only { Retry::Safe } else { Retry::InDoubt },
     handle: |request, admin: &Admin| -> TopicResponse {
         let UpdateTopicIf { update, labels } = request;
-        admin.update_here(&update.into_update(), Some(&labels)).await
+        admin.update_here(&update.into_update(), Some(Constraint::Labels(&labels))).await
     }
 }
 
@@ -41,7 +41,7 @@ impl Admin {
             let routes = self.routes();
             let current = find(&routes, name)?;
             let update = edit(current).map_err(Error::Refused)?;
-            match self.try_update(context, update, Some(current.labels.clone())).await {
+            match self.try_update(context, update, Some(Constraint::Labels(&current.labels))).await {
                 Err(error) if attempts < ATTEMPTS_MAX && is_conflict(&error) => {}
                 result => return result,
             }

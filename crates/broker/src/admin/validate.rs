@@ -1,11 +1,12 @@
-//! What can be refused without asking the controller.
+//! Validates admin requests before anything is proposed.
 
+use super::placement::Candidate;
 use super::{CreateTopic, Error, UpdateTopic, mask};
 use crate::core::Core;
 use crate::forward::RequestError;
 use flotilla_machine::controller::{LABEL_VALUE_MAX, LABELS_MAX};
 use flotilla_types::topic::{Entry, TopicSettings, Value, required_level};
-use flotilla_types::{FeatureLevel, limits, name};
+use flotilla_types::{FeatureLevel, NodeId, limits, name};
 use std::collections::BTreeMap;
 
 pub(crate) fn create(core: &Core, create: &CreateTopic) -> Result<(), Error> {
@@ -100,4 +101,33 @@ fn part(field: &'static str, text: &str) -> Result<(), Error> {
             Err(Error::invalid(field, text, error.to_string()))
         }
     }
+}
+
+/// Checks a manual replica assignment, and returns it as the placement.
+pub(super) fn assignment(
+    assignment: &[Vec<NodeId>],
+    candidates: &[Candidate],
+    partitions: u32,
+    replication: u32,
+) -> Result<Vec<Vec<NodeId>>, Error> {
+    if assignment.len() != partitions as usize {
+        let expected = format!("expected {partitions}, one for each new partition");
+        return Err(Error::invalid("assignment.length", assignment.len(), expected));
+    }
+    for nodes in assignment {
+        let active = || candidates.iter().filter(|candidate| nodes.contains(&candidate.node));
+        let expected = if nodes.len() != replication as usize {
+            format!("expected as many nodes as the replication factor, {replication}")
+        } else if active().count() != nodes.len() {
+            let ids: Vec<_> = candidates.iter().map(|candidate| candidate.node.get()).collect();
+            format!("expected different nodes out of the active ones, {ids:?}")
+        } else if active().filter(|candidate| candidate.is_online).count() * 2 <= nodes.len() {
+            "expected a majority of the nodes to be online".to_owned()
+        } else {
+            continue;
+        };
+        let ids: Vec<_> = nodes.iter().map(|node| node.get()).collect();
+        return Err(Error::invalid("assignment", ids, expected));
+    }
+    Ok(assignment.to_vec())
 }

@@ -8,7 +8,7 @@ use crate::context::Context;
 use crate::forward::RequestError;
 use crate::groups::ListGroups;
 use flotilla_types::error::Describe;
-use flotilla_types::{GroupId, TopicName};
+use flotilla_types::{GroupId, NodeId, TopicName};
 use std::time::Duration;
 
 /// How long the check waits for a partition's leader, and the interval between its attempts.
@@ -17,11 +17,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl QueueManager {
     /// Updates a topic, unless that would break the order of a queue group.
-    pub async fn update_topic(&self, context: &Context, update: UpdateTopic) -> Result<Topic, admin::Error> {
+    pub async fn update_topic(
+        &self,
+        context: &Context,
+        update: UpdateTopic,
+        assignment: Option<&[Vec<NodeId>]>,
+    ) -> Result<Topic, admin::Error> {
         if let Some(after) = update.new_partition_count() {
             self.check_key_order(&update.name, after).await?;
         }
-        self.admin.update_topic(context, update).await
+        self.admin.update_topic(context, update, assignment).await
     }
 
     async fn check_key_order(&self, topic: &TopicName, after: u32) -> Result<(), admin::Error> {

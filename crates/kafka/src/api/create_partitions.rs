@@ -45,9 +45,11 @@ async fn grow(
     validate_only: bool,
 ) -> Result<(), Error> {
     let (broker, context, name) = (&call.service.broker, changes.start()?, ids::topic(&topic.name)?);
-    if topic.assignments.as_ref().is_some_and(|assignments| !assignments.is_empty()) {
-        return Err(admin::manual_assignment());
+    let mut nodes = Vec::new();
+    for partition in topic.assignments.iter().flatten() {
+        nodes.push(admin::replicas(&partition.broker_ids)?);
     }
+    let assignment = (!nodes.is_empty()).then_some(nodes.as_slice());
     // Unlike Kafka, the broker accepts the current count. An unauthorized request continues, so that its denial is audited.
     if broker.may(context, Operation::Alter, &Resource::topic(name.as_str())) {
         let routes =
@@ -71,7 +73,7 @@ async fn grow(
         replication_factor: 0,
         validate_only,
     };
-    let updated = broker.update_topic(context, update).await;
+    let updated = broker.update_topic_on(context, update, assignment).await;
     let updated = updated.map_err(|error| admin::error(&error, Code::InvalidPartitions))?;
     if !validate_only {
         changes.applied(Some(updated.name));

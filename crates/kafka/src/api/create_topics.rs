@@ -9,6 +9,7 @@ use crate::guard::{Field, field};
 use crate::ids;
 use async_trait::async_trait;
 use flotilla_broker::admin::{CreateTopic, Topic};
+use flotilla_types::NodeId;
 use flotilla_types::limits::{REPLICATION_MAX, TOPIC_MAX_PARTITIONS};
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -55,7 +56,11 @@ impl Handler for CreateTopicsRequest {
 
 fn check_size(call: &Call<'_>, topics: &[CreatableTopic]) -> Result<(), Error> {
     let default = u64::from(call.service.broker.settings().default_partitions);
-    let total: u64 = topics.iter().map(|topic| u64::try_from(topic.num_partitions).unwrap_or(default)).sum();
+    let partitions = |topic: &CreatableTopic| match topic.assignments.len() {
+        0 => u64::try_from(topic.num_partitions).unwrap_or(default),
+        assigned => assigned as u64,
+    };
+    let total: u64 = topics.iter().map(partitions).sum();
     if total > REQUEST_MAX_PARTITIONS {
         let message =
             format!("the request has {total} partitions, expected at most {REQUEST_MAX_PARTITIONS}");
@@ -70,8 +75,12 @@ async fn create(
     requested: &CreatableTopic,
     validate_only: bool,
 ) -> Result<Topic, Error> {
-    let create = parse(requested, validate_only)?;
-    let created = call.service.broker.create_topic(changes.start()?, create).await;
+    let assignment = parse_assignment(requested)?;
+    let mut create = parse(requested, validate_only)?;
+    if let Some(nodes) = &assignment {
+        (create.partition_count, create.replication_factor) = (nodes.len() as u32, nodes[0].len() as u32);
+    }
+    let created = call.service.broker.create_topic_on(changes.start()?, create, assignment.as_deref()).await;
     let topic = created.map_err(|error| admin::error(&error, Code::InvalidConfig))?;
     if !validate_only {
         changes.applied(Some(topic.name.clone()));
@@ -81,9 +90,6 @@ async fn create(
 
 fn parse(requested: &CreatableTopic, validate_only: bool) -> Result<CreateTopic, Error> {
     let name = admin::topic_name(&requested.name)?;
-    if !requested.assignments.is_empty() {
-        return Err(admin::manual_assignment());
-    }
     let mut configs = Vec::new();
     for config in &requested.configs {
         let name = config.name.as_str();
@@ -98,6 +104,29 @@ fn parse(requested: &CreatableTopic, validate_only: bool) -> Result<CreateTopic,
         .map_err(|why| Error::new(Code::InvalidPartitions, why))?;
     let config = edit.settings.into_iter().collect();
     Ok(CreateTopic { name, partition_count, replication_factor, config, labels: edit.labels, validate_only })
+}
+
+/// Returns the nodes of each partition, if the topic has a manual assignment.
+fn parse_assignment(requested: &CreatableTopic) -> Result<Option<Vec<Vec<NodeId>>>, Error> {
+    if requested.assignments.is_empty() {
+        return Ok(None);
+    }
+    if (requested.num_partitions, requested.replication_factor) != (-1, -1) {
+        let message = "with a manual assignment, the partition count and the replication factor must be -1";
+        return Err(Error::new(Code::InvalidRequest, message));
+    }
+    let mut partitions: Vec<_> = requested.assignments.iter().collect();
+    partitions.sort_by_key(|partition| partition.partition_index);
+    let mut nodes = Vec::new();
+    for (expected, partition) in (0i32..).zip(partitions) {
+        let index = partition.partition_index;
+        if index != expected {
+            let message = format!("assigned partition is {index}, expected {expected}; number them from 0");
+            return Err(Error::new(Code::InvalidReplicaAssignment, message));
+        }
+        nodes.push(admin::replicas(&partition.broker_ids)?);
+    }
+    Ok(Some(nodes))
 }
 
 /// The default is -1 in Kafka, and 0 in the broker.

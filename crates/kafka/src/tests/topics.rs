@@ -4,6 +4,9 @@ use super::admin::{create, delete, delete_id, grow, trim};
 use super::{Client, TOPIC, batch, fetch_request, metadata_request, produce_request, service, start};
 use flotilla_broker::testing::{self, Cluster};
 use flotilla_types::topic::TopicSettings;
+use kafka_protocol::messages::BrokerId;
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsAssignment;
+use kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment;
 use std::time::Duration;
 
 #[tokio::test(start_paused = true)]
@@ -71,6 +74,39 @@ async fn invalid_counts_and_assignments_are_rejected() {
     let mut request = grow(TOPIC, 4);
     request.topics[0].assignments = Some(vec![Default::default()]);
     assert_eq!(client.call(3, &request).await.results[0].error_code, 39);
+}
+
+#[tokio::test(start_paused = true)]
+async fn manual_assignments_are_validated_and_applied_through_any_node() {
+    let cluster = Cluster::start(3, |_| {}).await;
+    let services = futures::future::join_all(cluster.brokers().map(service)).await;
+    let brokers = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
+    for (service, topic) in services.into_iter().zip(["a", "b", "c"]) {
+        let mut client = Client::connect(service, testing::context());
+        let invalid = [vec![], vec![1], vec![1, 1], vec![1, 4], vec![1, -1], vec![1, 2, 3], vec![1; 8]];
+        let rows = invalid.clone().map(|ids| (-1, 1, ids, 39));
+        let others = [(-1, 0, 39), (-1, 2, 39), (2, 1, 42), (-1, 1, 0)]
+            .map(|(count, index, code)| (count, index, vec![3, 2], code));
+        for (count, index, ids, code) in rows.into_iter().chain(others) {
+            let mut request = create(topic, &[]);
+            request.topics[0].num_partitions = count;
+            for (index, ids) in [(index, brokers(&ids)), (0, brokers(&[3, 1]))] {
+                let partition = CreatableReplicaAssignment::default().with_partition_index(index);
+                request.topics[0].assignments.push(partition.with_broker_ids(ids));
+            }
+            assert_eq!(client.call(7, &request).await.topics[0].error_code, code, "{index} {ids:?}");
+        }
+        let rows = invalid.map(|ids| (3, ids, 39));
+        for (count, ids, code) in rows.into_iter().chain([(4, vec![2, 3], 39), (3, vec![2, 3], 0)]) {
+            let mut request = grow(topic, count);
+            request.topics[0].assignments =
+                Some(vec![CreatePartitionsAssignment::default().with_broker_ids(brokers(&ids))]);
+            assert_eq!(client.call(3, &request).await.results[0].error_code, code, "{count} {ids:?}");
+        }
+        let partitions = client.call(12, &metadata_request(&[topic])).await.topics.remove(0).partitions;
+        let placed: Vec<_> = partitions.into_iter().map(|partition| partition.replica_nodes).collect();
+        assert_eq!(placed, [brokers(&[3, 1]), brokers(&[3, 2]), brokers(&[2, 3])]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

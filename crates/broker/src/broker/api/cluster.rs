@@ -69,15 +69,35 @@ impl Broker {
 
     /// Creates a topic, and waits for a limited time until its partitions have leaders and accept records.
     pub async fn create_topic(&self, context: &Context, create: CreateTopic) -> Result<Topic, admin::Error> {
+        self.create_topic_on(context, create, None).await
+    }
+
+    /// Like [`Broker::create_topic`]. `assignment` names the nodes of each new partition, preferred leader first.
+    pub async fn create_topic_on(
+        &self,
+        context: &Context,
+        create: CreateTopic,
+        assignment: Option<&[Vec<NodeId>]>,
+    ) -> Result<Topic, admin::Error> {
         let needs = self.needs_of_topic(context, Operation::Create, &create.name, &create.config);
-        audited!(self, admin, create_topic(context, create),
+        audited!(self, admin, create_topic(context, create, assignment),
             needs needs.iter().copied(), dry_run create.validate_only)
     }
 
     /// Changes settings, labels or the number of partitions.
     pub async fn update_topic(&self, context: &Context, update: UpdateTopic) -> Result<Topic, admin::Error> {
+        self.update_topic_on(context, update, None).await
+    }
+
+    /// Like [`Broker::update_topic`]. `assignment` names the nodes of each new partition, preferred leader first.
+    pub async fn update_topic_on(
+        &self,
+        context: &Context,
+        update: UpdateTopic,
+        assignment: Option<&[Vec<NodeId>]>,
+    ) -> Result<Topic, admin::Error> {
         let needs = self.needs_of_topic(context, Operation::Alter, &update.name, &update.config);
-        audited!(self, queues, update_topic(context, update),
+        audited!(self, queues, update_topic(context, update, assignment),
             needs needs.iter().copied(), dry_run update.validate_only)
     }
 

@@ -162,6 +162,10 @@ async fn every_request_follows_its_retry_rule() {
         table.row(admin, controller::UpdateTopicRequest { validate_only, ..sample() }, rule).await;
         let update = controller::UpdateTopicRequest { validate_only, ..sample() };
         table.row(admin, admin::edit::UpdateTopicIf { update, ..sample() }, rule).await;
+        let create = controller::CreateTopicRequest { validate_only, ..sample() };
+        table.row(admin, admin::assigned::CreateTopicOn { create, ..sample() }, rule).await;
+        let update = controller::UpdateTopicRequest { validate_only, ..sample() };
+        table.row(admin, admin::assigned::UpdateTopicOn { update, ..sample() }, rule).await;
         table.row(admin, admin::schemas::RegisterSchema { validate_only, ..sample() }, rule).await;
         table.row(admin, admin::ChangeNodes { validate_only, ..sample() }, rule).await;
         table.row(admin, admin::MovePartition { validate_only, ..sample() }, rule).await;

@@ -146,6 +146,8 @@ impl Samples {
         let changed = json!({"topic": topic(), "version": 41});
         let create =
             controller::CreateTopicRequest { topic: of(topic()), validate_only: true, request: u128::MAX };
+        let assigned = admin::assigned::CreateTopicOn { create: create.clone(), assignment: of([[2, 1]]) };
+        self.add("CreateTopicOn", assigned, &changed);
         self.add("CreateTopic", create, &changed);
         let update = controller::UpdateTopicRequest {
             topic: of(topic()),
@@ -155,6 +157,8 @@ impl Samples {
         };
         let conditional =
             admin::edit::UpdateTopicIf { update: update.clone(), labels: of(json!({"team": "a"})) };
+        let assigned = admin::assigned::UpdateTopicOn { update: update.clone(), assignment: of([[2, 1]]) };
+        self.add("UpdateTopicOn", assigned, &changed);
         self.add("UpdateTopic", update, &changed);
         self.add("UpdateTopicIf", conditional, &changed);
         self.add("DeleteTopic", controller::DeleteTopic { name: of("orders"), id: of(7) }, &done);

@@ -132,7 +132,7 @@ impl QueueManager {
             labels,
             validate_only: false,
         };
-        match self.admin.create_topic(&Context::internal(), create).await {
+        match self.admin.create_topic(&Context::internal(), create, None).await {
             Ok(_) => {}
             Err(error) if error.describe().reason == Reason::AlreadyExists => {}
             Err(error) => return Err(error.into()),
