@@ -9,13 +9,15 @@ member NAME GROUP MODE consumes in a group and commits until stdin ends. MODE is
 """
 
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
+from credentials import Credentials
 from rows import CODECS
 
 INSTALLED = Path(os.environ["FLOTILLA_TEST_KAFKA_CLIENTS"])
@@ -29,22 +31,44 @@ class Client:
     command: list[str]
     features: frozenset[str] = FEATURES
 
+    def using(self, credentials: Credentials) -> "Client":
+        return replace(self, command=["env", *credentials.variables, *self.command])
+
     @contextmanager
     def start(self, *arguments: object) -> Iterator[subprocess.Popen[str]]:
         """Runs the driver, which must exit successfully after the block."""
-        command = [*self.command, *map(str, arguments)]
-        with subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, cwd=Path(__file__).parent
-        ) as process:
-            try:
-                yield process
-                assert process.wait() == 0, command
-            finally:
-                process.kill()
+        with self.spawn(*arguments) as process:
+            yield process
+            assert process.wait() == 0, process.args
 
     def run(self, *arguments: object, stdin: str = "") -> list[str]:
         with self.start(*arguments) as process:
             return process.communicate(stdin)[0].splitlines()
+
+    def expect_error(self, pattern: str, *arguments: object, stdin: str | None = None) -> None:
+        """Runs the driver until it reports a matching error. Some libraries then exit, and others retry forever."""
+        with self.spawn(*arguments, stderr=subprocess.PIPE) as process:
+            assert process.stdin and process.stderr
+            if stdin is not None:
+                process.stdin.write(stdin)
+                process.stdin.close()
+            for line in process.stderr:
+                sys.stderr.write(line)
+                if re.search(pattern, line, re.IGNORECASE):
+                    return
+        raise AssertionError(f"the driver exited without an error that matches {pattern}")
+
+    @contextmanager
+    def spawn(self, *arguments: object, stderr: int | None = None) -> Iterator[subprocess.Popen[str]]:
+        """Runs the driver, and kills it after the block."""
+        command = [*self.command, *map(str, arguments)]
+        with subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, text=True, cwd=Path(__file__).parent
+        ) as process:
+            try:
+                yield process
+            finally:
+                process.kill()
 
 
 def java(version: str, main: str) -> Client:

@@ -1,15 +1,23 @@
-"""All tests share one cluster."""
+"""The tests of a module share one cluster."""
 
 from collections.abc import Iterator
 
 import pytest
 
-from nodes import Nodes
+from nodes import Nodes, SecuredNodes
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
-    cluster = Nodes(tmp_path_factory.mktemp("kafka"))
+    yield from _run(Nodes(tmp_path_factory.mktemp("kafka")))
+
+
+@pytest.fixture(scope="module")
+def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    yield from _run(SecuredNodes(tmp_path_factory.mktemp("kafka")))
+
+
+def _run(cluster: Nodes) -> Iterator[Nodes]:
     try:
         cluster.start()
         yield cluster

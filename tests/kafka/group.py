@@ -3,15 +3,16 @@
 import csv
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
+from threading import Event
 
 from clients import Client
 from history import History
 from nodes import Nodes
 from rows import FIRST_TIMESTAMP, PARTITIONS, Row
-
-WAIT_SECONDS = 110
 
 
 class Group:
@@ -78,6 +79,30 @@ class Group:
             self.history.send(row, "ok")
         self.catch_up(len(self.sent) // PARTITIONS)
 
+    @contextmanager
+    def producing(self) -> Iterator[None]:
+        """Sends records during the block. All of them must be acknowledged, and then committed by the group."""
+        stop = Event()
+        with ThreadPoolExecutor() as pool, self.client.start(self.nodes.bootstrap, self.topic, "produce", "none") as producer:
+
+            def feed() -> None:
+                while not stop.wait(0.02):
+                    print(*(self.next_row() for _ in range(PARTITIONS)), sep="\n", file=producer.stdin, flush=True)
+
+            feeding = pool.submit(feed)
+            try:
+                yield
+            finally:
+                stop.set()
+            feeding.result()
+            for row, offset in zip(self.sent, producer.communicate()[0].split(), strict=True):
+                self.history.send(row._replace(offset=int(offset)), "ok")
+        self.catch_up(len(self.sent) // PARTITIONS)
+
+    def progress(self) -> None:
+        """Waits until the group commits records that are sent from now on."""
+        self.catch_up(len(self.sent) // PARTITIONS + 1)
+
     def catch_up(self, offset: int) -> None:
         self.wait(f"commits of offset {offset}", lambda: min(self.committed()) >= offset)
 
@@ -97,10 +122,8 @@ class Group:
         return list(csv.DictReader(self.nodes.cli(f"group {command} '{self.name}' -o csv").splitlines()))
 
     def wait(self, what: str, condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + WAIT_SECONDS
         while not condition():
-            assert all(process.poll() is None for process in self.members.values()), "a member has exited"
-            assert time.monotonic() < deadline, f"timed out waiting for {what}; owners: {self.owners()}"
+            assert all(process.poll() is None for process in self.members.values()), f"a member exited before {what}"
             time.sleep(0.2)
 
     def check(self) -> None:

@@ -50,4 +50,10 @@ class Nodes(Cluster):
             return [Row(r.partition, r.offset, r.timestamp_ms, r.key, r.value, list(r.headers)) for r in islice(reader, count)]
 
     def _connect(self) -> flotilla_client.Client:
-        return flotilla_client.connect(self.variables["FLOTILLA_ENDPOINTS"], cafile=self.variables["FLOTILLA_CAFILE"])
+        endpoints, cafile, token = (self.variables[f"FLOTILLA_{name}"] for name in ("ENDPOINTS", "CAFILE", "TOKEN"))
+        return flotilla_client.connect(endpoints, cafile=cafile, token=token)
+
+
+class SecuredNodes(Nodes):
+    tls_require = "tls"
+    auth_mode = "required"

@@ -4,6 +4,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator
 from typing import Protocol
 
+from credentials import Credentials
 from drivers.member import Member
 from rows import Row, parse
 
@@ -15,8 +16,8 @@ class Driver(Protocol):
     def offset(self, timestamp: int) -> int: ...
 
 
-def main(create: Callable[[str, str], Driver]) -> None:
-    driver = create(sys.argv[1], sys.argv[2])
+def main(create: Callable[[str, str, Credentials], Driver]) -> None:
+    driver = create(sys.argv[1], sys.argv[2], Credentials.from_environment())
     match sys.argv[3:]:
         case ["produce", codec]:
             print(*driver.produce(codec, map(parse, sys.stdin)), sep="\n")

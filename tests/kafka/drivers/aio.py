@@ -7,9 +7,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener, TopicPartition
+from aiokafka.abc import AbstractTokenProvider
 
+from credentials import Credentials
 from drivers import main
 from drivers.member import Member
+from drivers.security import python_options
 from rows import PARTITIONS, Row
 
 
@@ -17,11 +20,12 @@ from rows import PARTITIONS, Row
 class AioKafka:
     bootstrap: str
     topic: str
+    credentials: Credentials
 
     def produce(self, codec: str, rows: Iterable[Row]) -> list[int]:
         async def send() -> list[int]:
             options = {"enable_idempotence": True, "compression_type": None if codec == "none" else codec}
-            async with AIOKafkaProducer(bootstrap_servers=self.bootstrap, **options) as producer:
+            async with AIOKafkaProducer(**self._connection(), **options) as producer:
                 sent, unsent = [], iter(rows)
                 # Reading stdin must not block the event loop.
                 while r := await asyncio.to_thread(lambda: next(unsent, None)):
@@ -38,7 +42,7 @@ class AioKafka:
 
     def member(self, member: Member) -> None:
         async def run() -> None:
-            consumer = AIOKafkaConsumer(bootstrap_servers=self.bootstrap, **member.options)
+            consumer = AIOKafkaConsumer(**self._connection(), **member.options)
             consumer.subscribe([self.topic], listener=member.listener(ConsumerRebalanceListener))
             async with consumer:
                 while member.is_running():
@@ -59,7 +63,7 @@ class AioKafka:
     @contextmanager
     def _consumer(self, runner: asyncio.Runner, offset: int) -> Iterator[Any]:
         async def start() -> Any:
-            consumer = AIOKafkaConsumer(bootstrap_servers=self.bootstrap, isolation_level="read_committed")
+            consumer = AIOKafkaConsumer(**self._connection(), isolation_level="read_committed")
             await consumer.start()
             consumer.assign([TopicPartition(self.topic, partition) for partition in range(PARTITIONS)])
             for partition in consumer.assignment():
@@ -73,6 +77,10 @@ class AioKafka:
             # aiokafka leaks this error if it stops during the backoff after a failed fetch.
             with suppress(asyncio.CancelledError):
                 runner.run(consumer.stop())
+
+    def _connection(self) -> dict[str, Any]:
+        provider = type("Provider", (AbstractTokenProvider,), {"token": lambda _: asyncio.sleep(0, self.credentials.token)})
+        return {"bootstrap_servers": self.bootstrap, **python_options(self.credentials, provider())}
 
 
 if __name__ == "__main__":

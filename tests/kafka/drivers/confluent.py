@@ -8,8 +8,10 @@ from typing import Any
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
+from credentials import Credentials
 from drivers import main
 from drivers.member import Member
+from drivers.security import librdkafka_settings
 from rows import PARTITIONS, Row
 
 TIMEOUT_SECONDS = 120
@@ -19,6 +21,7 @@ TIMEOUT_SECONDS = 120
 class Confluent:
     bootstrap: str
     topic: str
+    credentials: Credentials
     settings: dict[str, Any] = field(default_factory=dict)
 
     def produce(self, codec: str, rows: Iterable[Row]) -> list[int]:
@@ -28,7 +31,7 @@ class Confluent:
             assert error is None, error
             offsets[number] = message.offset()
 
-        producer = Producer(self._config({"enable.idempotence": True, "compression.type": codec}))
+        producer = Producer(self.config({"enable.idempotence": True, "compression.type": codec}))
         # Without a connection, librdkafka delays its request for a producer id.
         producer.list_topics(self.topic, TIMEOUT_SECONDS)
         for number, row in enumerate(rows):
@@ -56,7 +59,7 @@ class Confluent:
     def member(self, member: Member) -> None:
         settings = {name.replace("_", "."): value for name, value in member.options.items()}
         settings["partition.assignment.strategy"] = "cooperative-sticky" if member.mode == "cooperative" else "range"
-        with closing(Consumer(self._config({**settings, "enable.auto.offset.store": False}))) as consumer:
+        with closing(Consumer(self.config({**settings, "enable.auto.offset.store": False}))) as consumer:
             consumer.subscribe(
                 [self.topic],
                 on_assign=lambda _, partitions: member.changed("assigned", partitions),
@@ -78,10 +81,10 @@ class Confluent:
 
     def _consumer(self) -> Consumer:
         # The library requires a group id even if the consumer never joins.
-        return Consumer(self._config({"group.id": "unused", "enable.auto.commit": False, "check.crcs": True}))
+        return Consumer(self.config({"group.id": "unused", "enable.auto.commit": False, "check.crcs": True}))
 
-    def _config(self, settings: dict[str, Any]) -> dict[str, Any]:
-        return {"bootstrap.servers": self.bootstrap, **settings, **self.settings}
+    def config(self, settings: dict[str, Any]) -> dict[str, Any]:
+        return {"bootstrap.servers": self.bootstrap, **librdkafka_settings(self.credentials), **settings, **self.settings}
 
 
 if __name__ == "__main__":

@@ -4,12 +4,16 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import islice
+from typing import Any
 
 from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
+from kafka.net.sasl.oauth import AbstractTokenProvider
 
+from credentials import Credentials
 from drivers import main
 from drivers.member import Member
+from drivers.security import python_options
 from rows import PARTITIONS, Row
 
 
@@ -17,15 +21,16 @@ from rows import PARTITIONS, Row
 class KafkaPython:
     bootstrap: str
     topic: str
+    credentials: Credentials
 
     def produce(self, codec: str, rows: Iterable[Row]) -> list[int]:
         options = {"enable_idempotence": True, "compression_type": None if codec == "none" else codec}
-        with closing(KafkaProducer(bootstrap_servers=self.bootstrap, **options)) as producer:
+        with closing(KafkaProducer(**self._connection(), **options)) as producer:
             sent = [producer.send(self.topic, r.value, r.key, r.headers, r.partition, r.timestamp) for r in rows]
             return [future.get().offset for future in sent]
 
     def consume(self, offset: int, count: int) -> Iterator[Row]:
-        with closing(KafkaConsumer(bootstrap_servers=self.bootstrap, isolation_level="read_committed")) as consumer:
+        with closing(KafkaConsumer(**self._connection(), isolation_level="read_committed")) as consumer:
             consumer.assign([TopicPartition(self.topic, partition) for partition in range(PARTITIONS)])
             for partition in consumer.assignment():
                 consumer.seek(partition, offset)
@@ -34,7 +39,7 @@ class KafkaPython:
 
     def member(self, member: Member) -> None:
         strategy = {"partition_assignment_strategy": [CooperativeStickyAssignor]} if member.mode == "cooperative" else {}
-        with closing(KafkaConsumer(bootstrap_servers=self.bootstrap, **member.options, **strategy)) as consumer:
+        with closing(KafkaConsumer(**self._connection(), **member.options, **strategy)) as consumer:
             consumer.subscribe([self.topic], listener=member.listener(ConsumerRebalanceListener))
             while member.is_running():
                 for records in consumer.poll(1000).values():
@@ -43,11 +48,15 @@ class KafkaPython:
 
     def offset(self, timestamp: int) -> int:
         partition = TopicPartition(self.topic, 0)
-        with closing(KafkaConsumer(bootstrap_servers=self.bootstrap)) as consumer:
+        with closing(KafkaConsumer(**self._connection())) as consumer:
             if timestamp >= 0:
                 return int(consumer.offsets_for_times({partition: timestamp})[partition].offset)
             query = consumer.end_offsets if timestamp == -1 else consumer.beginning_offsets
             return int(query([partition])[partition])
+
+    def _connection(self) -> dict[str, Any]:
+        provider = type("Provider", (AbstractTokenProvider,), {"token": lambda _: self.credentials.token})
+        return {"bootstrap_servers": self.bootstrap, **python_options(self.credentials, provider())}
 
 
 if __name__ == "__main__":

@@ -21,6 +21,7 @@ var franzCodecs = map[string]kgo.CompressionCodec{
 }
 
 func (d franzDriver) connect(options ...kgo.Opt) *kgo.Client {
+	options = append(options, franzSecurity()...)
 	return must(kgo.NewClient(append(options, kgo.SeedBrokers(d.brokers...))...))
 }
 

@@ -81,7 +81,7 @@ func (d franzDriver) member(m membership) {
 }
 
 func (d saramaDriver) member(m membership) {
-	config := sarama.NewConfig()
+	config := saramaConfig()
 	config.Version = sarama.V3_6_0_0
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
 	config.Consumer.Offsets.AutoCommit.Interval = commitInterval

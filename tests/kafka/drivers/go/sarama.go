@@ -12,7 +12,7 @@ const saramaBatchRecords = 50
 type saramaDriver target
 
 func (d saramaDriver) produce(codec string, rows iter.Seq[row]) (offsets []int64) {
-	config := sarama.NewConfig()
+	config := saramaConfig()
 	config.Net.MaxOpenRequests = 1
 	config.Producer.Idempotent = true
 	config.Producer.RequiredAcks = sarama.WaitForAll
@@ -45,7 +45,7 @@ func (d saramaDriver) produce(codec string, rows iter.Seq[row]) (offsets []int64
 }
 
 func (d saramaDriver) consume(offset, count int64) {
-	config := sarama.NewConfig()
+	config := saramaConfig()
 	config.Consumer.IsolationLevel = sarama.ReadCommitted
 	consumer := must(sarama.NewConsumer(d.brokers, config))
 	first, second := must(consumer.ConsumePartition(d.topic, 0, offset)), must(consumer.ConsumePartition(d.topic, 1, offset))
@@ -64,7 +64,7 @@ func (d saramaDriver) consume(offset, count int64) {
 }
 
 func (d saramaDriver) offset(timestamp int64) int64 {
-	client := must(sarama.NewClient(d.brokers, nil))
+	client := must(sarama.NewClient(d.brokers, saramaConfig()))
 	defer client.Close()
 	return must(client.GetOffset(d.topic, 0, timestamp))
 }

@@ -7,7 +7,7 @@ import (
 )
 
 func (d saramaDriver) admin(retention string) {
-	admin := must(sarama.NewClusterAdmin(d.brokers, sarama.NewConfig()))
+	admin := must(sarama.NewClusterAdmin(d.brokers, saramaConfig()))
 	defer admin.Close()
 	check(admin.CreateTopic(d.topic, &sarama.TopicDetail{NumPartitions: 1, ReplicationFactor: 3}, false))
 	check(admin.CreatePartitions(d.topic, 3, nil, false))

@@ -30,7 +30,7 @@ public record Driver(String bootstrap, String topic) {
 
     private void produce(String codec) throws Exception {
         Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "compression.type", codec);
-        try (var producer = new KafkaProducer<>(config, new ByteArraySerializer(), new ByteArraySerializer())) {
+        try (var producer = new KafkaProducer<>(Security.addTo(config), new ByteArraySerializer(), new ByteArraySerializer())) {
             var sent = new ArrayList<Future<RecordMetadata>>();
             new BufferedReader(new InputStreamReader(System.in)).lines().forEach(line -> sent.add(producer.send(parse(line))));
             for (var future : sent) System.out.println(future.get().offset());
@@ -60,7 +60,7 @@ public record Driver(String bootstrap, String topic) {
 
     private KafkaConsumer<byte[], byte[]> consumer() {
         Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "auto.offset.reset", "none", "isolation.level", "read_committed");
-        return new KafkaConsumer<>(config, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+        return new KafkaConsumer<>(Security.addTo(config), new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 
     private ProducerRecord<byte[], byte[]> parse(String line) {

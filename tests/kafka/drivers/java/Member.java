@@ -21,7 +21,7 @@ record Member(String name, String group, String mode) implements ConsumerRebalan
         if (mode.equals("static")) config.putAll(Map.of("group.instance.id", name, "session.timeout.ms", 120_000));
         if (mode.equals("cooperative")) config.put("partition.assignment.strategy", CooperativeStickyAssignor.class.getName());
         var endOfInput = CompletableFuture.runAsync(() -> new Scanner(System.in).hasNext());
-        try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
+        try (var consumer = new KafkaConsumer<>(Security.addTo(config), new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(topic), this);
             while (!endOfInput.isDone()) {
                 var records = consumer.poll(Duration.ofMillis(100));

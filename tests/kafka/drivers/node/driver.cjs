@@ -1,11 +1,21 @@
 // The driver of KafkaJS. tests/kafka/clients.py describes the commands.
 const { once } = require("node:events");
+const { readFileSync } = require("node:fs");
 const { createInterface } = require("node:readline");
 const { CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require("kafkajs");
 
 const BATCH_RECORDS = 50;
 const [bootstrap, topic, command, ...args] = process.argv.slice(2);
-const kafka = new Kafka({ brokers: bootstrap.split(","), logLevel: logLevel.NOTHING });
+const { DRIVER_CA: ca, DRIVER_IDENTITY: identity, DRIVER_MECHANISM: mechanism, DRIVER_TOKEN: token } = process.env;
+const pem = identity && readFileSync(identity);
+const kafka = new Kafka({
+  brokers: bootstrap.split(","),
+  logLevel: logLevel.NOTHING,
+  // The default of one second includes the TLS handshake.
+  connectionTimeout: 10000,
+  ssl: ca && { ca: readFileSync(ca), cert: pem, key: pem },
+  sasl: mechanism && { mechanism, username: "ignored", password: token, oauthBearerProvider: async () => ({ value: token }) },
+});
 
 const decode = (text) => (text === "-" ? null : Buffer.from(text.slice(1), "hex"));
 
