@@ -12,6 +12,17 @@ use flotilla_types::{
 };
 use std::time::Duration;
 
+/// The token that a protocol has extracted.
+#[derive(Clone, Copy)]
+pub enum Bearer<'a> {
+    /// The client sent no token.
+    Absent,
+    /// A token of the cluster or of the OpenID provider, not yet validated.
+    Token(&'a str),
+    /// The client sent credentials from which no single token can be extracted.
+    Malformed,
+}
+
 /// Why a call is refused. It is decided before anything is said about what the call names.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Denied {

@@ -25,6 +25,8 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
+mod sasl_authenticate;
+mod sasl_handshake;
 mod sync_group;
 
 pub(crate) use api_versions::UnsupportedApiVersions;
@@ -70,6 +72,8 @@ pub(crate) static APIS: &[Api] = &[
     api!(DeleteGroups, 0..=2, Serial, DeleteGroupsRequest, delete_groups).since(FeatureLevel::KAFKA_GROUPS),
     api!(OffsetDelete, 0..=0, Serial, OffsetDeleteRequest, offset_delete).since(FeatureLevel::KAFKA_GROUPS),
     api!(ApiVersions, 0..=4, Serial, ApiVersionsRequest, api_versions),
+    api!(SaslHandshake, 0..=1, Serial, SaslHandshakeRequest, sasl_handshake),
+    api!(SaslAuthenticate, 0..=2, Serial, SaslAuthenticateRequest, sasl_authenticate),
     api!(InitProducerId, 0..=4, Serial, InitProducerIdRequest, init_producer_id),
     api!(OffsetForLeaderEpoch, 2..=4, Serial, OffsetForLeaderEpochRequest, offset_for_leader_epoch),
     api!(CreateTopics, 2..=7, Serial, CreateTopicsRequest, create_topics),
@@ -110,6 +114,10 @@ pub(crate) type Decoded = Result<Box<dyn Handler>, ConnectionError>;
 impl Api {
     const fn since(self, level: FeatureLevel) -> Self {
         Self { level, ..self }
+    }
+
+    pub fn is_sasl(&self) -> bool {
+        matches!(self.key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)
     }
 
     /// Whether the version has compact lengths and tagged fields (KIP-482).

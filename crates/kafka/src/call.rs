@@ -1,5 +1,6 @@
 //! The interface between a connection and the handler of an API.
 
+use crate::authentication::Authentication;
 use crate::budget::Reservation;
 use crate::connection_error::ConnectionError;
 use crate::errors::Error;
@@ -27,6 +28,7 @@ pub(crate) trait Handler: Send {
 /// The environment of one request.
 pub(crate) struct Call<'a> {
     pub service: &'a Service,
+    pub authentication: &'a Authentication<'a>,
     pub session: &'a KafkaSession,
     pub context: Context,
     pub version: i16,

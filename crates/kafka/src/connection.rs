@@ -2,7 +2,9 @@
 //!
 //! Results are awaited separately from writing, so that a client that does not read holds no produce permits.
 
-use crate::api::Mode;
+use crate::api::{Api, Mode};
+use crate::authentication::Authentication;
+use crate::authenticator::Authenticator;
 use crate::budget::Reservation;
 use crate::call::{Call, Reply};
 use crate::connection_error::ConnectionError;
@@ -49,7 +51,7 @@ struct Completed<'a> {
 
 struct Connection<'a> {
     service: &'a Service,
-    context: Context,
+    authentication: Authentication<'a>,
     session: KafkaSession,
     slots: &'a Semaphore,
     is_closing: watch::Sender<bool>,
@@ -61,13 +63,13 @@ impl Service {
     pub async fn serve(
         &self,
         stream: impl AsyncRead + AsyncWrite + Send,
-        context: Context,
+        authenticator: impl Authenticator,
         shutdown: impl Future<Output = ()> + Send,
     ) -> Result<(), ConnectionError> {
         let slots = Semaphore::new(IN_FLIGHT_MAX);
         let connection = Connection {
             service: self,
-            context,
+            authentication: Authentication::new(&self.broker, &authenticator),
             session: KafkaSession::default(),
             slots: &slots,
             is_closing: watch::Sender::new(false),
@@ -106,27 +108,33 @@ impl<'a> Connection<'a> {
     ) -> Result<(), ConnectionError> {
         let service = self.service;
         let mut shutdown = pin!(shutdown);
-        let mut revoked = pin!(service.broker.token_ended(&self.context));
+        let login_timeout = self.authentication.pending_login().unwrap_or_default();
+        let mut login_deadline = pin!(tokio::time::sleep(login_timeout));
         let mut throttle = Duration::ZERO;
         loop {
+            let needs_login = self.authentication.pending_login().is_some();
             let next = async {
                 // KIP-219: the response reports the throttle time, and the connection is muted for that long.
                 if !throttle.is_zero() {
                     tokio::time::sleep(throttle).await;
                 }
-                frame::read(&mut *reader, &service.budget, service.options.idle_timeout).await
+                frame::read(&mut *reader, &service.budget, service.options.idle_timeout, needs_login).await
             };
             let next = tokio::select! {
                 biased;
                 () = &mut shutdown => None,
                 () = started.closed() => None,
-                () = &mut revoked => return Err(ConnectionError::Unauthenticated),
+                () = self.authentication.ended() => return Err(ConnectionError::Unauthenticated),
+                () = &mut login_deadline, if needs_login => {
+                    return Err(ConnectionError::TimedOut("authenticate", login_timeout));
+                }
                 next = next => next?,
             };
             let Some((frame, reservation)) = next else { return Ok(()) };
             let interrupt = async {
                 tokio::select! {
                     () = &mut shutdown => {}
+                    () = self.authentication.ended() => {}
                     () = frame::disconnected(&mut *reader) => {}
                 }
                 self.end_waits();
@@ -138,7 +146,9 @@ impl<'a> Connection<'a> {
                 never = interrupt => never,
             };
             throttle = request.reply.throttle;
-            if started.send(request).await.is_err() || *self.is_closing.borrow() {
+            let is_queued = started.send(request).await.is_ok();
+            self.authentication.check()?;
+            if !is_queued || *self.is_closing.borrow() {
                 return Ok(());
             }
         }
@@ -147,7 +157,12 @@ impl<'a> Connection<'a> {
     async fn start(&self, frame: Bytes, reservation: Reservation) -> Result<InFlight<'a>, ConnectionError> {
         let Service { broker, clock, tracer, .. } = self.service;
         let (received, frame_bytes) = (clock.monotonic(), frame.len());
-        let (header, handler) = request::decode(frame)?;
+        let (header, handler) = if self.authentication.expects_raw() {
+            request::raw_sasl(frame)
+        } else {
+            request::decode(frame)?
+        };
+        let context = self.authentication.admit(header.api).await?;
         if !broker.has_level(header.api.level) {
             return Err(ConnectionError::LevelTooLow { api: header.api.name, level: header.api.level.get() });
         }
@@ -156,18 +171,18 @@ impl<'a> Connection<'a> {
         let (slot, progress) = (self.slots.acquire_many(slots), AtomicUsize::new(0));
         let slot = reservation.unless_slow(frame::STALL_TIMEOUT, &progress, slot).await?;
         let slot = slot.expect("the semaphore is never closed");
-        let throttle = if is_pipelined {
-            broker.ready_to_produce(&self.context).await.then_some(Duration::ZERO)
-        } else {
-            broker.admit_request(&self.context.principal, || Ok(())).await.ok()
-        };
+        // A throttled client must not hold memory that other principals need.
+        let throttle = self.await_quota(header.api, &context);
+        let throttle = reservation.unless_slow(frame::STALL_TIMEOUT, &progress, throttle).await?;
         let throttle = throttle.ok_or(ConnectionError::Unauthenticated)?;
+        self.authentication.check()?;
         let trace = if is_pipelined { None } else { tracer.begin(None, 0.0).map(Traced::new) };
         let mut reservation = Some(reservation);
         let call = Call {
             service: self.service,
+            authentication: &self.authentication,
             session: &self.session,
-            context: Context { trace: trace.clone(), ..self.context.clone() },
+            context: Context { trace: trace.clone(), ..context },
             version: header.version,
             client_id: &header.client_id,
             frame_bytes,
@@ -177,7 +192,30 @@ impl<'a> Connection<'a> {
             error: None,
         };
         let reply = traced(trace.clone(), handler.handle(call)).await;
+        if header.api.mode == Mode::LongPoll {
+            self.authentication.check()?;
+        }
         Ok(InFlight { header, reply, received, trace, slot, reservation })
+    }
+
+    /// Waits while the principal exceeds its quota. Returns the throttle time, or `None` if its credentials end first.
+    async fn await_quota(&self, api: &Api, context: &Context) -> Option<Duration> {
+        let broker = &self.service.broker;
+        let admitted = async {
+            if api.is_sasl() {
+                // These responses have no throttle time.
+                Some(Duration::ZERO)
+            } else if api.mode == Mode::Pipelined {
+                broker.ready_to_produce(context).await.then_some(Duration::ZERO)
+            } else {
+                broker.admit_request(&context.principal, || Ok(())).await.ok()
+            }
+        };
+        tokio::select! {
+            biased;
+            throttle = admitted => throttle,
+            () = broker.token_ended(context) => None,
+        }
     }
 
     async fn complete_requests(
@@ -224,7 +262,7 @@ impl<'a> Connection<'a> {
         let labels = RequestLabels { api, error: error.map_or_else(|| "NONE".to_owned(), Error::name) };
         metrics.requests.get_or_create(&labels).inc();
         if let Some(failure) = failure {
-            tracing::debug!(api, client = %self.context.client, client_id = %header.client_id, "{}: {}", labels.error, failure.message);
+            tracing::debug!(api, client = %self.authentication.context().client, client_id = %header.client_id, "{}: {}", labels.error, failure.message);
         }
         let Some(trace) = trace else { return };
         let mut span = Span::new(

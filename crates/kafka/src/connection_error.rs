@@ -48,6 +48,12 @@ pub enum ConnectionError {
     /// The client's token or certificate is no longer valid.
     #[error("credentials have expired or were revoked")]
     Unauthenticated,
+    /// The client sent a request of this API without the required authentication, or during a SASL exchange.
+    #[error("received {0} before authentication; configure SASL with a token, or a client certificate")]
+    LoginRequired(&'static str),
+    /// The SASL exchange failed.
+    #[error("SASL authentication failed: {0}")]
+    LoginFailed(String),
     /// A request without a response failed. Clients refresh their metadata when the connection closes.
     #[error("produce request with acks=0 failed: {0}")]
     Unacknowledged(String),
@@ -61,8 +67,8 @@ pub enum ConnectionError {
         /// The level that it requires.
         level: u32,
     },
-    /// This node has no metadata to respond with. Clients try another node when the connection closes.
-    #[error("cannot serve metadata: {0}")]
+    /// This node lacks the metadata or the keys to respond. Clients try another node when the connection closes.
+    #[error("cannot serve the request: {0}")]
     Unavailable(String),
     /// A bug in the encoding or decoding of a message.
     #[error("internal error in the Kafka codec: {0}")]
@@ -79,7 +85,7 @@ impl ConnectionError {
             Self::Malformed(_) => "malformed",
             Self::Unsupported { .. } | Self::LevelTooLow { .. } => "unsupported",
             Self::TimedOut(..) | Self::TooSlow(_) => "timeout",
-            Self::Unauthenticated => "unauthenticated",
+            Self::Unauthenticated | Self::LoginRequired(_) | Self::LoginFailed(_) => "unauthenticated",
             Self::Unacknowledged(_) => "produce_failed",
             Self::Unavailable(_) => "unavailable",
             Self::Internal(_) => "internal",

@@ -12,6 +12,8 @@ use tokio::time::timeout;
 
 /// The default of Kafka's `socket.request.max.bytes`.
 pub(crate) const FRAME_MAX_BYTES: usize = 100 << 20;
+/// The limit for a client that has yet to authenticate.
+pub(crate) const LOGIN_FRAME_MAX_BYTES: usize = 64 << 10;
 /// The time in which a client must send a whole request or receive a whole response.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 /// A frame that stalls for this long loses its reservation, for which other connections may be waiting.
@@ -24,12 +26,17 @@ pub(crate) async fn read(
     stream: &mut (impl AsyncBufRead + Unpin),
     budget: &Budget,
     idle_timeout: Duration,
+    needs_login: bool,
 ) -> Result<Option<(Bytes, Reservation)>, ConnectionError> {
     let Ok(available) = timeout(idle_timeout, stream.fill_buf()).await else { return Ok(None) };
     if available?.is_empty() {
         return Ok(None);
     }
     let size = check_size(transfer("send its request", stream.read_u32()).await?)?;
+    if needs_login && size > LOGIN_FRAME_MAX_BYTES {
+        let unit = "bytes before authentication";
+        return Err(ConnectionError::TooLarge { size, unit, limit: LOGIN_FRAME_MAX_BYTES });
+    }
     let reservation = budget.reserve(size).await;
     let progress = AtomicUsize::new(0);
     let body = transfer("send its request", read_body(stream, size, &progress));
@@ -98,7 +105,7 @@ fn check_size(prefix: u32) -> Result<usize, ConnectionError> {
     }
     let (protocol, remedy) = match &prefix.to_be_bytes() {
         [0x16, 0x03, ..] => {
-            ("TLS", "set security.protocol=PLAINTEXT in the client, or enable TLS on this node")
+            ("TLS", "set security.protocol=PLAINTEXT or SASL_PLAINTEXT, or enable TLS on this node")
         }
         b"PRI " => ("gRPC", "connect gRPC clients to the address in listen.client"),
         b"GET " | b"HEAD" | b"POST" | b"PUT " | b"DELE" | b"OPTI" | b"PATC" | b"CONN" => {

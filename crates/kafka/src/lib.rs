@@ -8,11 +8,14 @@
 //! # Invariants
 //!
 //! - No length in a request causes an allocation before it is checked against the frame (`tests::versions`).
+//! - Only ApiVersions and the SASL APIs are served before the [`Authenticator`] has accepted a client (`tests::access`).
 //! - Responses are sent in request order, and batches are proposed in request order (`tests::connection`).
 //! - A write with an unknown outcome never gets a code that means "not written" (`errors::tests`).
 
 mod admin;
 mod api;
+mod authentication;
+mod authenticator;
 mod budget;
 mod call;
 mod configs;
@@ -26,10 +29,12 @@ mod ids;
 mod metrics;
 mod output;
 mod request;
+mod sasl;
 mod service;
 #[cfg(test)]
 mod tests;
 
+pub use authenticator::Authenticator;
 pub use budget::BUFFER_BYTES;
 pub use connection_error::ConnectionError;
 pub use metrics::Metrics;

@@ -6,7 +6,7 @@ use crate::connection_error::ConnectionError;
 use crate::guard::Guard;
 use crate::output::Output;
 use bytes::{Buf, BufMut, Bytes};
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{ApiKey, SaslAuthenticateRequest};
 use std::sync::Arc;
 
 /// The size of the API key, the version and the correlation id.
@@ -19,16 +19,21 @@ pub(crate) struct Header {
     pub api: &'static Api,
     pub version: i16,
     pub client_id: Arc<str>,
-    correlation_id: i32,
+    /// `None` for a raw SASL message, whose response has no header either.
+    correlation_id: Option<i32>,
 }
 
 impl Header {
     /// Appends the response frame with this body.
     pub fn frame_response(&self, body: Output, output: &mut Output) {
-        let tag_bytes = usize::from(self.api.key.response_header_version(self.version) >= 1);
-        output.tail.put_u32((size_of::<i32>() + tag_bytes + body.remaining()) as u32);
-        output.tail.put_i32(self.correlation_id);
-        output.tail.put_bytes(0, tag_bytes);
+        if let Some(correlation_id) = self.correlation_id {
+            let tag_bytes = usize::from(self.api.key.response_header_version(self.version) >= 1);
+            output.tail.put_u32((size_of::<i32>() + tag_bytes + body.remaining()) as u32);
+            output.tail.put_i32(correlation_id);
+            output.tail.put_bytes(0, tag_bytes);
+        } else {
+            output.tail.put_u32(body.remaining() as u32);
+        }
         output.append(body);
     }
 }
@@ -38,11 +43,19 @@ pub fn validate_request(frame: Bytes) -> Result<(), ConnectionError> {
     decode(frame).map(|_| ())
 }
 
+/// Wraps a SASL message that has no Kafka header.
+pub(crate) fn raw_sasl(message: Bytes) -> (Header, Box<dyn Handler>) {
+    let api =
+        api::APIS.iter().find(|api| api.key == ApiKey::SaslAuthenticate).expect("the table has this API");
+    let header = Header { api, version: 0, client_id: Arc::default(), correlation_id: None };
+    (header, Box::new(SaslAuthenticateRequest::default().with_auth_bytes(message)))
+}
+
 pub(crate) fn decode(mut frame: Bytes) -> Result<(Header, Box<dyn Handler>), ConnectionError> {
     if frame.len() < FIXED_HEADER_BYTES {
         return Err(ConnectionError::Malformed(format!("{} bytes are too few for a header", frame.len())));
     }
-    let (key, version, correlation_id) = (frame.get_i16(), frame.get_i16(), frame.get_i32());
+    let (key, version, correlation_id) = (frame.get_i16(), frame.get_i16(), Some(frame.get_i32()));
     let api = match api::APIS.iter().find(|api| api.key as i16 == key) {
         Some(api) if api.versions.contains(&version) => api,
         Some(api) if api.key == ApiKey::ApiVersions => {

@@ -1,5 +1,6 @@
 //! In-process nodes, and a client that connects to them through duplex streams.
 
+mod access;
 mod admin;
 mod batches;
 mod budget;
@@ -8,10 +9,11 @@ mod connection;
 mod groups;
 mod metadata;
 mod records;
+mod sasl;
 mod topics;
 mod versions;
 
-use crate::{ConnectionError, Metrics, Options, Service};
+use crate::{Authenticator, ConnectionError, Metrics, Options, Service};
 use bytes::{BufMut, Bytes};
 use flotilla_broker::testing::{self, Node, TestClock};
 use flotilla_broker::{Broker, Config, Context};
@@ -72,7 +74,7 @@ struct Client {
 }
 
 impl Client {
-    fn connect(service: impl Into<Arc<Service>>, context: Context) -> Self {
+    fn connect(service: impl Into<Arc<Service>>, authenticator: impl Authenticator + 'static) -> Self {
         let (stream, accepted) = tokio::io::duplex(3000);
         let mut client = Self {
             service: service.into(),
@@ -82,7 +84,7 @@ impl Client {
             correlation_id: 0,
         };
         let (service, shutdown) = (Arc::clone(&client.service), Arc::clone(&client.shutdown));
-        client.served.spawn(async move { service.serve(accepted, context, shutdown.notified()).await });
+        client.served.spawn(async move { service.serve(accepted, authenticator, shutdown.notified()).await });
         client
     }
 
@@ -104,14 +106,7 @@ impl Client {
     /// Returns the correlation id.
     async fn send<R: Request>(&mut self, version: i16, request: &R) -> i32 {
         self.correlation_id += 1;
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_correlation_id(self.correlation_id)
-            .with_client_id(Some("billing".into()));
-        let mut frame = Vec::<u8>::new();
-        header.encode(&mut frame, R::header_version(version)).unwrap();
-        request.encode(&mut frame, version).unwrap();
+        let frame = encode_request(version, self.correlation_id, request);
         self.write_frame(&frame).await;
         self.correlation_id
     }
@@ -146,6 +141,18 @@ impl Client {
         assert_eq!(self.stream.read_to_end(&mut Vec::new()).await.unwrap(), 0);
         self.served.join_next().await.unwrap().unwrap()
     }
+}
+
+fn encode_request<R: Request>(version: i16, correlation_id: i32, request: &R) -> Vec<u8> {
+    let header = RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(version)
+        .with_correlation_id(correlation_id)
+        .with_client_id(Some("billing".into()));
+    let mut frame = Vec::<u8>::new();
+    header.encode(&mut frame, R::header_version(version)).unwrap();
+    request.encode(&mut frame, version).unwrap();
+    frame
 }
 
 fn name(name: &'static str) -> TopicName {

@@ -12,6 +12,7 @@ mod settings;
 
 pub use admin_tokens::{AdminTokens, hash};
 pub use caller::{Caller, Refused};
+pub use flotilla_broker::access::Bearer;
 pub use openid::Provider;
 pub use settings::warnings;
 
@@ -33,17 +34,6 @@ pub struct Credentials<'a> {
     pub bearer: Bearer<'a>,
     /// The remote end of the connection, with its certificate.
     pub client: &'a Client,
-}
-
-/// The token that a protocol has extracted.
-#[derive(Clone, Copy)]
-pub enum Bearer<'a> {
-    /// The client sent no token.
-    Absent,
-    /// A token of the cluster or of the OpenID provider, not yet validated.
-    Token(&'a str),
-    /// The client sent credentials from which no single token can be extracted.
-    Malformed,
 }
 
 /// Authenticates clients.

@@ -155,7 +155,7 @@ pub struct Limits {
     /// Maximum number of open connections to `listen.kafka`. Default 4096.
     pub kafka_connections: u32,
     /// How long a new connection may take to send the HTTP/2 preface. Default 5s, against clients that
-    /// open connections and say nothing.
+    /// open connections and say nothing. Also limits the SASL login of a Kafka client.
     #[serde(with = "flotilla_types::duration")]
     pub handshake_timeout: Duration,
     /// A connection without a call for this long is closed. Default 10m.

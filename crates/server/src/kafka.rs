@@ -1,10 +1,12 @@
 //! Passes the connections of the Kafka port to [`flotilla_kafka`].
 
-use crate::listener::{Connection, Protocol};
-use flotilla_broker::{Broker, Context};
+use crate::auth::{Authenticator, Bearer, Caller, Credentials};
+use crate::listener::{Client, Connection, Protocol};
+use flotilla_broker::{Broker, Context, Denied};
 use flotilla_kafka::{ConnectionError, Service};
 use flotilla_tls::{Stream, TlsError};
 use flotilla_types::Principal;
+use futures::future::BoxFuture;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +19,16 @@ const READY_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Kafka {
     pub broker: Arc<Broker>,
     pub service: Service,
+    /// `None` if authentication is off.
+    pub authenticator: Option<Authenticator>,
+    /// The time in which a client that needs a token must complete SASL.
+    pub login_timeout: Duration,
+}
+
+/// Passes the credentials of one connection to [`crate::auth`].
+struct ClientAuthenticator<'a> {
+    kafka: &'a Kafka,
+    client: &'a Client,
 }
 
 impl Protocol for Kafka {
@@ -35,18 +47,11 @@ impl Protocol for Kafka {
 
     async fn serve(&self, stream: Stream, connection: Connection) {
         let remote = connection.client.address;
-        // The configuration check rejects this port if authentication is required.
-        let context = Context {
-            principal: Principal::Anonymous,
-            token: None,
-            deadline: None,
-            client: remote.to_string().into(),
-            carried: None,
-            trace: None,
-        };
-        match Box::pin(self.service.serve(stream, context, connection.closing())).await {
+        let authenticator = ClientAuthenticator { kafka: self, client: &connection.client };
+        match Box::pin(self.service.serve(stream, authenticator, connection.closing())).await {
             Ok(()) => {}
-            Err(ConnectionError::Io(error)) => {
+            // Sessions of idle clients expire routinely.
+            Err(error @ (ConnectionError::Io(_) | ConnectionError::Unauthenticated)) => {
                 tracing::debug!(listener = "kafka", %remote, %error, "connection failed");
             }
             // The client does not receive the reason. Without the source port, repeated lines can be rate-limited.
@@ -61,5 +66,45 @@ impl Protocol for Kafka {
             error.message
         );
         stream.shutdown().await.ok();
+    }
+}
+
+impl flotilla_kafka::Authenticator for ClientAuthenticator<'_> {
+    fn initial_context(&self) -> Context {
+        Context {
+            principal: Principal::Anonymous,
+            token: None,
+            deadline: None,
+            client: self.client.address.to_string().into(),
+            carried: None,
+            trace: None,
+        }
+    }
+
+    fn login_timeout(&self) -> Option<Duration> {
+        let without_token = Credentials { bearer: Bearer::Absent, client: self.client };
+        self.kafka
+            .authenticator
+            .as_ref()?
+            .revalidate(without_token)
+            .is_err()
+            .then_some(self.kafka.login_timeout)
+    }
+
+    fn authenticate<'a>(
+        &'a self,
+        bearer: Bearer<'a>,
+        api: &'a str,
+    ) -> BoxFuture<'a, Result<Context, Denied>> {
+        Box::pin(async move {
+            let Some(authenticator) = &self.kafka.authenticator else { return Ok(self.initial_context()) };
+            if matches!(bearer, Bearer::Token(_)) || self.client.certificate.is_some() {
+                // Otherwise, a node that has just started would close the connection for lack of current ACLs.
+                self.kafka.broker.await_access().await;
+            }
+            let (credentials, call) = (Credentials { bearer, client: self.client }, format!("kafka/{api}"));
+            let Caller { principal, token } = authenticator.authenticate(credentials, &call).await?;
+            Ok(Context { principal, token, ..self.initial_context() })
+        })
     }
 }

@@ -158,16 +158,25 @@ impl Core {
         Arc::new(visible)
     }
 
+    /// The time until the caller's token or certificate ends: zero if it has, and `None` if no end is set.
+    pub fn token_lifetime(&self, context: &Context) -> Option<Duration> {
+        self.lifetime_in(&self.routes.load(), context.token?)
+    }
+
+    fn lifetime_in(&self, routes: &Routes, token: ShownToken) -> Option<Duration> {
+        let ends_at = match token {
+            ShownToken::Provided { ends_at } => ends_at,
+            ShownToken::Own(id) => match routes.access.tokens().get(&id) {
+                Some(token) => token.ends_at()?,
+                None => return Some(Duration::ZERO),
+            },
+        };
+        Some(Duration::from_millis(ends_at.saturating_sub(self.clock.wall()).max(0).unsigned_abs()))
+    }
+
     /// Whether the caller's token has ended; without one nothing ends.
     pub fn has_token_ended(&self, context: &Context) -> bool {
-        let now = self.clock.wall();
-        context.token.is_some_and(|shown| match shown {
-            ShownToken::Provided { ends_at } => ends_at <= now,
-            ShownToken::Own(id) => {
-                let routes = self.routes.load();
-                routes.access.tokens().get(&id).is_none_or(|token| token.has_ended(now))
-            }
-        })
+        self.token_lifetime(context) == Some(Duration::ZERO)
     }
 
     /// Ends when the caller's token does: for streams, which outlast the moment at which they were permitted.
@@ -175,20 +184,8 @@ impl Core {
         let Some(shown) = context.token else { return std::future::pending().await };
         let mut routes = self.watch_routes();
         loop {
-            let ends_at = {
-                let routes = routes.borrow_and_update();
-                match shown {
-                    ShownToken::Provided { ends_at } => Some(ends_at),
-                    ShownToken::Own(id) => match routes.access.tokens().get(&id) {
-                        Some(token) => token.ends_at(),
-                        None => return,
-                    },
-                }
-            };
-            let left = ends_at.map_or(LOOK_AGAIN, |end| {
-                let left = end.saturating_sub(self.clock.wall());
-                Duration::from_millis(left.max(0).unsigned_abs()).min(LOOK_AGAIN)
-            });
+            let left = self.lifetime_in(&routes.borrow_and_update(), shown);
+            let left = left.map_or(LOOK_AGAIN, |left| left.min(LOOK_AGAIN));
             if left.is_zero() {
                 return;
             }

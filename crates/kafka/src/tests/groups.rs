@@ -33,7 +33,7 @@ const GROUP: &str = "eu/billing +é";
 type Committed = (i16, i64, i32, String);
 
 /// Starts a node, and waits for the coordinators.
-async fn start() -> (testing::Node, Client) {
+pub(super) async fn start() -> (testing::Node, Client) {
     let (node, mut client) = super::start().await;
     for _ in 0..1000 {
         if client.call(5, &describe(GROUP)).await.groups[0].error_code == 0
@@ -46,11 +46,11 @@ async fn start() -> (testing::Node, Client) {
     panic!("the coordinators did not start");
 }
 
-fn id(group: &str) -> GroupId {
+pub(super) fn id(group: &str) -> GroupId {
     GroupId(text(group))
 }
 
-fn join(group: &str) -> JoinGroupRequest {
+pub(super) fn join(group: &str) -> JoinGroupRequest {
     let protocol =
         JoinGroupRequestProtocol::default().with_name(text("range")).with_metadata(Bytes::from("topics"));
     JoinGroupRequest::default()
@@ -61,7 +61,7 @@ fn join(group: &str) -> JoinGroupRequest {
         .with_protocols(vec![protocol])
 }
 
-fn sync(group: &str, member: &JoinGroupResponse) -> SyncGroupRequest {
+pub(super) fn sync(group: &str, member: &JoinGroupResponse) -> SyncGroupRequest {
     let assignment = SyncGroupRequestAssignment::default()
         .with_member_id(member.member_id.clone())
         .with_assignment(Bytes::from("all"));
@@ -74,23 +74,23 @@ fn sync(group: &str, member: &JoinGroupResponse) -> SyncGroupRequest {
         .with_assignments(vec![assignment])
 }
 
-fn heartbeat(group: &str, member: &JoinGroupResponse) -> HeartbeatRequest {
+pub(super) fn heartbeat(group: &str, member: &JoinGroupResponse) -> HeartbeatRequest {
     HeartbeatRequest::default()
         .with_group_id(id(group))
         .with_member_id(member.member_id.clone())
         .with_generation_id(member.generation_id)
 }
 
-fn describe(group: &str) -> DescribeGroupsRequest {
+pub(super) fn describe(group: &str) -> DescribeGroupsRequest {
     DescribeGroupsRequest::default().with_groups(vec![id(group); 2])
 }
 
-fn delete(group: &str) -> DeleteGroupsRequest {
+pub(super) fn delete(group: &str) -> DeleteGroupsRequest {
     DeleteGroupsRequest::default().with_groups_names(vec![id(group)])
 }
 
 /// Commits to partition 0 of [`TOPIC`] and of an unknown topic.
-fn commit(group: &str, offset: i64) -> OffsetCommitRequest {
+pub(super) fn commit(group: &str, offset: i64) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition::default()
         .with_committed_offset(offset)
         .with_committed_leader_epoch(1)
@@ -101,7 +101,7 @@ fn commit(group: &str, offset: i64) -> OffsetCommitRequest {
     OffsetCommitRequest::default().with_group_id(id(group)).with_topics(topics.into())
 }
 
-fn delete_offsets(group: &str) -> OffsetDeleteRequest {
+pub(super) fn delete_offsets(group: &str) -> OffsetDeleteRequest {
     let topics = [TOPIC, "missing"].map(|topic| {
         OffsetDeleteRequestTopic::default()
             .with_name(name(topic))
@@ -110,7 +110,11 @@ fn delete_offsets(group: &str) -> OffsetDeleteRequest {
     OffsetDeleteRequest::default().with_group_id(id(group)).with_topics(topics.into())
 }
 
-async fn commit_codes(client: &mut Client, version: i16, request: &OffsetCommitRequest) -> Vec<i16> {
+pub(super) async fn commit_codes(
+    client: &mut Client,
+    version: i16,
+    request: &OffsetCommitRequest,
+) -> Vec<i16> {
     client.call(version, request).await.topics.iter().map(|topic| topic.partitions[0].error_code).collect()
 }
 

@@ -130,6 +130,10 @@ async fn every_version_responds_to_extreme_numbers() {
                 client.write_frame(&Sample::new(api, version, fill).bytes).await;
                 assert_eq!(client.read_frame().await.get_i32(), 7);
             }
+            // A failed SASL exchange closes the connection.
+            if api.is_sasl() {
+                client = client.another();
+            }
         }
     }
 }
@@ -163,6 +167,8 @@ async fn an_unknown_version_of_api_versions_gets_the_supported_ranges() {
             (42, 0, 2),
             (47, 0, 0),
             (18, 0, 4),
+            (17, 0, 1),
+            (36, 0, 2),
             (22, 0, 4),
             (23, 2, 4),
             (19, 2, 7),

@@ -1,7 +1,7 @@
 //! The settings and the advertised address of the Kafka listener.
 
+use super::Config;
 use super::check::{InvalidConfig, invalid, is_advertisable, listens_everywhere, port_of};
-use super::{AuthMode, Config};
 use flotilla_types::endpoint;
 use std::net::SocketAddr;
 
@@ -10,7 +10,7 @@ const DEV_ADDRESS: &str = "127.0.0.1:9092";
 impl Config {
     /// Enables the listener and topic creation for a development node. Explicit settings take precedence.
     pub(crate) fn enable_dev_kafka(&mut self) {
-        if !self.places.contains_key("listen.kafka") && self.auth.mode != AuthMode::Required {
+        if !self.places.contains_key("listen.kafka") {
             DEV_ADDRESS.clone_into(&mut self.listen.kafka);
             self.kafka_is_automatic = true;
         }
@@ -44,11 +44,6 @@ impl Config {
         let error = |expected: &str| invalid("listen.kafka", format!("{address:?}"), expected);
         let port = port_of(address).filter(|_| !address.contains(','));
         let port = port.ok_or_else(|| error("one host:port without a scheme, such as 0.0.0.0:9092"))?;
-        if self.auth.mode == AuthMode::Required {
-            return Err(error(
-                "\"\" while auth.mode is \"required\": the Kafka listener does not support SASL",
-            ));
-        }
         if let Some(key) = self.other_use_of(address).filter(|_| port != 0) {
             return Err(error(&format!("an address that differs from {key}")));
         }
@@ -104,7 +99,8 @@ mod tests {
             ("", "127.0.0.1:9092", true),
             ("listen.client=127.0.0.1:9092", "127.0.0.1:9092", true),
             ("listen.kafka=", "", true),
-            ("auth.mode=required", "", true),
+            ("auth.mode=required", "127.0.0.1:9092", true),
+            ("listen.kafka=a:9092 auth.mode=required", "a:9092", true),
             ("listen.kafka=[::1]:0 kafka.auto_create_topics=false", "[::1]:0", false),
         ] {
             let config = dev(settings);
@@ -121,7 +117,6 @@ mod tests {
             ("listen.kafka=PLAINTEXT://a:9092", "listen.kafka"),
             ("listen.kafka=a:9092,a:9093", "listen.kafka"),
             ("listen.kafka=127.0.0.1:7401", "listen.kafka"),
-            ("listen.kafka=a:9092 auth.mode=required", "listen.kafka"),
             ("listen.kafka=0.0.0.0:9092 listen.client=0.0.0.0:7401", "kafka.advertise"),
             ("kafka.advertise=a", "kafka.advertise"),
             ("kafka.advertise=a:0", "kafka.advertise"),

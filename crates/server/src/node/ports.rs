@@ -132,8 +132,8 @@ fn why_exposed(config: &Config, at: &Addresses) -> Option<&'static str> {
     }
     if !authenticates_clients(config) && !at.kafka.is_none_or(is_loopback) {
         return Some(
-            "authentication is not required and other hosts can reach the Kafka port; set tls.require = \
-             \"certificate\"",
+            "authentication is not required and other hosts can reach the Kafka port; set auth.mode = \
+             \"required\"",
         );
     }
     // ACLs do not apply to the peer port.

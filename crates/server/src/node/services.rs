@@ -134,11 +134,12 @@ pub(super) async fn serve_clients(
     Ok(())
 }
 
-/// Serves the Kafka protocol, with the TLS settings of the client port.
+/// Serves the Kafka protocol, with the TLS settings and the authentication of the client port.
 pub(super) fn serve_kafka(
     context: &Context,
     socket: std::net::TcpListener,
     broker: &Arc<Broker>,
+    authenticator: Option<Authenticator>,
     tasks: &mut JoinSet<()>,
 ) -> Result<(), StartError> {
     let Context { config, clock, phases, metrics, kafka_metrics, tracer, .. } = context;
@@ -161,7 +162,12 @@ pub(super) fn serve_kafka(
         tracer.clone(),
         kafka_metrics.clone(),
     );
-    let protocol = Kafka { broker: Arc::clone(broker), service };
+    let protocol = Kafka {
+        broker: Arc::clone(broker),
+        service,
+        authenticator,
+        login_timeout: config.limits.handshake_timeout,
+    };
     let (phases, metrics, clock) = (phases.clone(), metrics.clone(), Arc::clone(clock));
     tasks.spawn(async move {
         if wait_until_serving(&socket, &protocol.broker, &phases).await {

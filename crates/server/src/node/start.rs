@@ -97,7 +97,7 @@ pub(super) async fn start(mut config: Config, mut startup: Startup) -> Result<No
         services::serve_web(&context, socket, &broker, authenticator.clone(), &mut tasks)?;
     }
     if let Some(socket) = sockets.kafka {
-        services::serve_kafka(&context, socket, &broker, &mut tasks)?;
+        services::serve_kafka(&context, socket, &broker, authenticator.clone(), &mut tasks)?;
     }
     services::serve_clients(
         &context,

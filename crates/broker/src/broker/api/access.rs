@@ -34,6 +34,11 @@ impl Broker {
         Ok(self.core.charge(principal, Used::Requests, 1))
     }
 
+    /// The time until the caller's token or certificate ends: zero if it has, and `None` if no end is set.
+    pub fn token_lifetime(&self, context: &Context) -> Option<Duration> {
+        self.core.token_lifetime(context)
+    }
+
     /// Returns when the caller's token or certificate expires or is revoked. Streams must end then.
     pub async fn token_ended(&self, context: &Context) {
         self.core.token_ended(context).await;

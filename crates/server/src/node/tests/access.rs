@@ -3,6 +3,7 @@
 mod audit;
 mod calls;
 mod echo;
+mod kafka;
 mod reserved;
 mod rest;
 

@@ -1,0 +1,200 @@
+//! The identity of a connection, and the SASL exchange that establishes or renews it (KIP-368).
+
+use crate::api::Api;
+use crate::authenticator::Authenticator;
+use crate::connection_error::ConnectionError;
+use crate::errors::{Code, Error};
+use crate::sasl::Mechanism;
+use flotilla_broker::access::{Bearer, Denied};
+use flotilla_broker::{Broker, Context};
+use flotilla_types::{Failure, Principal, Reason};
+use kafka_protocol::messages::ApiKey;
+use parking_lot::Mutex;
+use std::time::Duration;
+
+/// The limit of RFC 4422. Longer names are truncated in errors.
+const MECHANISM_MAX_CHARS: usize = 20;
+
+/// The authentication of one connection. Requests start one at a time, so a step cannot change during an `await`.
+pub(crate) struct Authentication<'a> {
+    broker: &'a Broker,
+    authenticator: &'a dyn Authenticator,
+    state: Mutex<State>,
+}
+
+struct State {
+    context: Context,
+    step: Step,
+    /// The mechanism of the last successful exchange.
+    mechanism: Option<Mechanism>,
+    /// After version 0 of SaslHandshake, the messages of the exchange have no Kafka header.
+    is_raw: bool,
+}
+
+#[derive(Clone)]
+enum Step {
+    /// The client has sent at most ApiVersions.
+    Initial,
+    /// The client must send its token.
+    Selected(Mechanism),
+    /// The client must acknowledge that its OAUTHBEARER token was rejected.
+    Challenged(Denied),
+    /// The only step in which all APIs are served.
+    Ready,
+    /// The connection closes after the response.
+    Failed(String),
+}
+
+/// The result of a SASL message.
+pub(crate) enum Outcome {
+    /// Has the remaining lifetime of the token, if it is limited.
+    Accepted(Option<Duration>),
+    Challenged,
+    Rejected(Error),
+    /// The node cannot validate the token at the moment.
+    Unavailable(Denied),
+}
+
+impl<'a> Authentication<'a> {
+    pub fn new(broker: &'a Broker, authenticator: &'a dyn Authenticator) -> Self {
+        let context = authenticator.initial_context();
+        let state = State { context, step: Step::Initial, mechanism: None, is_raw: false };
+        Self { broker, authenticator, state: Mutex::new(state) }
+    }
+
+    pub fn context(&self) -> Context {
+        self.state.lock().context.clone()
+    }
+
+    /// The time limit of the login, if the client needs one and has not completed it.
+    pub fn pending_login(&self) -> Option<Duration> {
+        if matches!(*self.state.lock(), State { step: Step::Ready, .. } | State { mechanism: Some(_), .. }) {
+            return None;
+        }
+        self.authenticator.login_timeout()
+    }
+
+    /// Whether the next frame is a SASL message without a Kafka header.
+    pub fn expects_raw(&self) -> bool {
+        self.state.lock().is_raw
+    }
+
+    /// Completes when the current token or certificate expires or is revoked.
+    pub async fn ended(&self) {
+        self.broker.token_ended(&self.context()).await;
+    }
+
+    /// Fails if the exchange has failed, or the credentials are no longer valid.
+    pub fn check(&self) -> Result<(), ConnectionError> {
+        let state = self.state.lock();
+        match &state.step {
+            Step::Failed(reason) => Err(ConnectionError::LoginFailed(reason.clone())),
+            _ if self.broker.token_lifetime(&state.context) == Some(Duration::ZERO) => {
+                Err(ConnectionError::Unauthenticated)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the context of a request, if the current step allows its API. A client that skips SASL is identified here.
+    pub async fn admit(&self, api: &Api) -> Result<Context, ConnectionError> {
+        let required = || ConnectionError::LoginRequired(api.name);
+        match self.step() {
+            _ if api.is_sasl() || api.key == ApiKey::ApiVersions => {}
+            Step::Ready => {}
+            Step::Initial => {
+                let identified = self.authenticator.authenticate(Bearer::Absent, api.name).await;
+                self.establish(identified.map_err(|_| required())?, None);
+            }
+            Step::Challenged(denied) => return Err(ConnectionError::LoginFailed(denied.to_string())),
+            Step::Selected(_) | Step::Failed(_) => return Err(required()),
+        }
+        Ok(self.context())
+    }
+
+    /// Starts an exchange with the named mechanism.
+    pub fn select(&self, name: &str, is_raw: bool) -> Result<(), Error> {
+        let Some(mechanism) = Mechanism::ALL.into_iter().find(|known| known.name() == name) else {
+            let name: String = name.chars().take(MECHANISM_MAX_CHARS).collect();
+            let reason = format!("mechanism {name:?} is not supported; use PLAIN or OAUTHBEARER");
+            return Err(self.fail(Code::UnsupportedSaslMechanism, reason));
+        };
+        let previous = self.state.lock().mechanism;
+        match (self.step(), previous) {
+            (Step::Initial, _) => {}
+            (Step::Ready, Some(previous)) if previous == mechanism => {}
+            (Step::Ready, Some(previous)) => {
+                let reason = format!("re-authentication uses {name}, expected {}", previous.name());
+                return Err(self.fail(Code::IllegalSaslState, reason));
+            }
+            _ => {
+                let reason = "SaslHandshake must precede other requests or follow a complete exchange";
+                return Err(self.fail(Code::IllegalSaslState, reason));
+            }
+        }
+        let mut state = self.state.lock();
+        state.step = Step::Selected(mechanism);
+        state.is_raw = is_raw;
+        Ok(())
+    }
+
+    /// Processes the client's next SASL message.
+    pub async fn exchange(&self, message: &[u8]) -> Outcome {
+        match self.step() {
+            Step::Selected(mechanism) => self.log_in(mechanism, message).await,
+            Step::Challenged(denied) => self.reject(denied.to_string()),
+            _ => Outcome::Rejected(
+                self.fail(Code::IllegalSaslState, "SaslAuthenticate must follow SaslHandshake"),
+            ),
+        }
+    }
+
+    async fn log_in(&self, mechanism: Mechanism, message: &[u8]) -> Outcome {
+        let login = mechanism.parse(message);
+        let bearer = login.as_ref().map_or(Bearer::Malformed, |login| Bearer::Token(login.token));
+        let context = match self.authenticator.authenticate(bearer, "SaslAuthenticate").await {
+            Ok(context) => context,
+            Err(denied) if denied.cause().is_none() => return Outcome::Unavailable(denied),
+            Err(denied) if mechanism == Mechanism::OAuthBearer && login.is_some() => {
+                self.state.lock().step = Step::Challenged(denied);
+                return Outcome::Challenged;
+            }
+            Err(denied) => return self.reject(denied.to_string()),
+        };
+        let (principal, previous) = (&context.principal, self.context().principal);
+        let requested = login.and_then(|login| login.authorization_id);
+        if *principal != Principal::Anonymous && requested.is_some_and(|id| id != principal.to_string()) {
+            return self
+                .reject(format!("the authorization id must be empty or the token's principal, {principal}"));
+        }
+        let is_renewal = self.state.lock().mechanism.is_some();
+        if is_renewal && *principal != previous {
+            return self.reject(format!(
+                "re-authentication cannot change the principal from {previous} to {principal}"
+            ));
+        }
+        let lifetime = self.broker.token_lifetime(&context);
+        self.establish(context, Some(mechanism));
+        Outcome::Accepted(lifetime)
+    }
+
+    fn step(&self) -> Step {
+        self.state.lock().step.clone()
+    }
+
+    fn establish(&self, context: Context, mechanism: Option<Mechanism>) {
+        *self.state.lock() = State { context, step: Step::Ready, mechanism, is_raw: false };
+    }
+
+    fn reject(&self, reason: String) -> Outcome {
+        Outcome::Rejected(self.fail(Code::SaslAuthenticationFailed, reason))
+    }
+
+    fn fail(&self, code: Code, reason: impl Into<String>) -> Error {
+        let reason: String = reason.into();
+        // The prefix is that of the message in Kafka.
+        let failure = Failure::new(Reason::Unauthenticated, format!("Authentication failed: {reason}"));
+        self.state.lock().step = Step::Failed(reason);
+        Error { code, failure: Box::new(failure) }
+    }
+}
