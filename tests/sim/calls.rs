@@ -87,7 +87,8 @@ impl Caller {
         tokio::time::sleep(Duration::from_micros(self.below(most.max(1)))).await;
     }
 
-    fn one_way(&self) -> Duration {
+    /// A random latency between this client and a node.
+    pub fn one_way(&self) -> Duration {
         Duration::from_micros(self.below(self.cluster.params.client_delay_us) + 10)
     }
 

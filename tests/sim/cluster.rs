@@ -3,6 +3,7 @@
 use crate::builds::{self, Builds};
 use crate::clock::{SimClock, now};
 use crate::disk::{Disk, Keeps};
+use crate::kafka::Listener;
 use crate::ledger::Ledger;
 use crate::life::Life;
 use crate::losses::{self, Outage};
@@ -21,7 +22,7 @@ use flotilla_raft::{Host, Shard};
 use flotilla_store::Store;
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::random::Seeded;
-use flotilla_types::{ClusterId, LogIndex, NodeId, PartitionId, ShardId, Term, TopicName};
+use flotilla_types::{ClusterId, FeatureLevel, LogIndex, NodeId, PartitionId, ShardId, Term, TopicName};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -91,6 +92,7 @@ struct Lived {
     life: Arc<Life>,
     broker: Arc<Broker>,
     host: Arc<Host>,
+    kafka: Option<Listener>,
 }
 
 /// How a node's life ends.
@@ -228,6 +230,14 @@ impl Cluster {
         Some((lived.broker, lived.host))
     }
 
+    /// A node's Kafka listener, if it is ready for all APIs.
+    pub fn kafka_listener(&self, id: NodeId) -> Option<(Listener, Arc<Life>)> {
+        let Lived { life, broker, kafka, .. } = self.nodes[&id].now.lock().clone()?;
+        let is_ready =
+            broker.has_metadata() && broker.kafka_ready().is_ok() && broker.has_level(FeatureLevel::LATEST);
+        is_ready.then_some((kafka?, life))
+    }
+
     /// Starts a node in the background, unless it is running, starting or dead.
     ///
     /// The caller must not wait for the start while it is responsible for ending a fault. Raft reads many entries of the
@@ -272,14 +282,16 @@ impl Cluster {
                 Arc::new(Life::new(id, *lives))
             };
             self.trace.note(format_args!("node {id} starts its life {}", life.number));
-            match Box::pin(self.compose(id, &life, registration)).await {
+            let clock = Arc::new(SimClock::new(self.trace.origin(), node.wall_off_ms.clone()));
+            match Box::pin(self.compose(id, &life, registration, clock.clone())).await {
                 Ok((host, broker)) if !life.is_over() => {
                     let (weak, answers) = (Arc::downgrade(&host), Arc::downgrade(&broker));
                     let (epoch, known) = (registration.epoch, self.disk(id).peers.clone());
                     let follow =
                         peers::follow(self.net.clone(), life.clone(), known.clone(), broker.watch_routes());
                     tokio::spawn(follow);
-                    *node.now.lock() = Some(Lived { life: life.clone(), broker, host });
+                    let kafka = self.params.has_kafka.then(|| Listener::start(&broker, clock));
+                    *node.now.lock() = Some(Lived { life: life.clone(), broker, host, kafka });
                     self.net.start(Running { host: weak, broker: answers, life, epoch, peers: known });
                     break;
                 }
@@ -300,8 +312,8 @@ impl Cluster {
         id: NodeId,
         life: &Arc<Life>,
         registration: Registration,
+        clock: Arc<SimClock>,
     ) -> Result<(Arc<Host>, Arc<Broker>), String> {
-        let node = &self.nodes[&id];
         let params = &self.params;
         let build = self.builds.choose(self.disk(id).level().max(registration.level));
         let store: Arc<dyn Store> = self.disk(id).mount(life, build, self.ledger.clone());
@@ -312,7 +324,6 @@ impl Cluster {
         initial.iter().for_each(|peer| known.learn(*peer, LogIndex(0)));
         known.learn(id, registration.epoch);
         let wire = Arc::new(Wire { net: self.net.clone(), life: life.clone(), peers: known });
-        let clock = Arc::new(SimClock::new(self.trace.origin(), node.wall_off_ms.clone()));
         let random =
             Arc::new(Seeded::new(params.seed ^ (u64::from(id.get()) << 48) ^ (u64::from(life.number) << 40)));
         let config = config(params);

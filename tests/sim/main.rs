@@ -6,11 +6,11 @@
 //! were told with what is there ([`run`], [`audit`]).
 //!
 //! Without arguments, as a test: the first hundred seeds, the first ones with workers or [`processors`] of a queue group, with
-//! changes of the nodes or with a forced recovery ([`recovery`]), and those that found something once. Some run twice, and
-//! must print the same output.
+//! changes of the nodes, with Kafka clients or with a forced recovery ([`recovery`]), and those that found something once.
+//! Some run twice, and must print the same output.
 //! `scripts/sim` runs new seeds, or those that are named.
 //!
-//! This package does not know gRPC: clients here call the broker.
+//! This package does not know gRPC: clients here call the broker, except for those in [`kafka`].
 //!
 //! # Invariants
 //!
@@ -29,6 +29,7 @@ mod entropy;
 mod exactly_once;
 mod filters;
 mod flips;
+mod kafka;
 mod leases;
 mod ledger;
 mod life;

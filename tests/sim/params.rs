@@ -12,6 +12,8 @@ pub const WITH_NODE_CHANGES: u64 = 2 * WITH_WORKERS;
 pub const WITH_RECOVERY: u64 = 2 * WITH_NODE_CHANGES;
 /// Added to a seed, it selects [`crate::processors`] and filtered readers, and fewer other clients.
 pub const WITH_PROCESSORS: u64 = WITH_RECOVERY + WITH_WORKERS;
+/// Added to a seed, it selects the clients of [`crate::kafka`], and fewer other clients.
+pub const WITH_KAFKA: u64 = WITH_PROCESSORS + WITH_WORKERS;
 
 /// Every choice of a run.
 #[derive(Clone, Debug)]
@@ -48,11 +50,13 @@ pub struct Params {
     pub has_filter: bool,
     /// Whether one processor is a canary.
     pub has_canary: bool,
+    /// Whether there are Kafka listeners and clients.
+    pub has_kafka: bool,
     /// Keys of the records that are written without transactions; 0 = they have none.
     pub keys: u64,
     /// The queue group wants order by key.
     pub order_by_key: bool,
-    /// Percent of batches that come again later.
+    /// Percent of batches that come again later, and of Kafka requests that arrive late.
     pub repeats_percent: u64,
     /// Bytes kept per partition; none = all.
     pub retention_bytes: Option<u64>,
@@ -108,6 +112,7 @@ impl Params {
             processors: 0,
             has_filter: false,
             has_canary: false,
+            has_kafka: false,
             keys: 0,
             order_by_key: false,
             repeats_percent: dice.one_of(&[0, 2, 10]),
@@ -124,7 +129,7 @@ impl Params {
         };
         if seed >= WITH_PROCESSORS {
             let params = if seed.is_multiple_of(5) { params.with_node_changes() } else { params };
-            return params.with_processors();
+            return if seed >= WITH_KAFKA { params.with_kafka() } else { params.with_processors() };
         }
         if seed >= WITH_RECOVERY {
             // That scenario chooses its own clients and faults.
@@ -175,6 +180,22 @@ impl Params {
             has_filter: params.seed % 2 == 1,
             has_canary: params.seed % 4 >= 2,
             ..params
+        }
+    }
+
+    /// The same with Kafka clients. In every second seed, a gRPC transactor competes for one of their transactional ids.
+    fn with_kafka(self) -> Self {
+        Self {
+            has_kafka: true,
+            producers: 1,
+            pause: Duration::from_millis(1200),
+            readers: 1,
+            transactors: u32::from(self.seed.is_multiple_of(2)),
+            members: 0,
+            repeats_percent: Dice::new(self.seed ^ 0x0caf_ca5e).one_of(&[5, 15]),
+            // The processors must find all input.
+            retention_bytes: None,
+            ..self
         }
     }
 

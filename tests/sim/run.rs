@@ -13,7 +13,7 @@ use crate::record::Record;
 use crate::trace::Trace;
 use crate::transactors::{self, Fate, Transactor};
 use crate::workers::{Deliveries, Worker, make_group};
-use crate::{exactly_once, filters, leases, processors};
+use crate::{exactly_once, filters, kafka, leases, processors};
 use flotilla_broker::admin::CreateTopic;
 use flotilla_broker::fetch::Isolation;
 use flotilla_tests::checkers::check_all;
@@ -57,8 +57,10 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
         make_group(&admin, &queue, &log, Vec::new()).await;
     }
     let pipeline = processors::Pipeline { group: queue.clone(), input: log.clone(), output: name("results") };
-    if params.processors > 0 {
+    if params.processors > 0 || params.has_kafka {
         create(&admin, &pipeline.output, params.partitions, 3, None).await;
+    }
+    if params.processors > 0 {
         make_group(&admin, &queue, &log, processors::settings(&params)).await;
     }
     trace.note(format_args!("set up"));
@@ -67,6 +69,9 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     clients.start_workers(&cluster, &queue, &log, &deliveries);
     if params.processors > 0 {
         clients.start_processors(&cluster, &pipeline);
+    }
+    if params.has_kafka {
+        clients.start_kafka(&cluster, &pipeline, &transacted);
     }
     let _flips = crate::flips::start(&cluster);
     Nemesis::new(cluster.clone(), record.clone(), log.clone()).run(params.unsafe_for).await;
@@ -97,6 +102,11 @@ pub async fn run(seed: u64, is_traced: bool) -> Vec<String> {
     if params.processors > 0 {
         let wrong = exactly_once::audit(&admin, &pipeline, &stored).await.unwrap_or_else(|why| vec![why]);
         wrong.into_iter().for_each(|what| cluster.find(format!("exactly once: {what}")));
+    }
+    if params.has_kafka
+        && let Err(what) = kafka::processor::audit(&cluster, &log, &pipeline.output).await
+    {
+        cluster.find(format!("exactly once: {what}"));
     }
     if params.workers > 0 {
         let deliveries = deliveries.lock().clone();
@@ -283,6 +293,27 @@ impl Clients {
                 PartitionId(partition),
                 stopped,
             ));
+        }
+    }
+
+    fn start_kafka(
+        &mut self,
+        cluster: &Arc<Cluster>,
+        pipeline: &processors::Pipeline,
+        transacted: &TopicName,
+    ) {
+        for number in 0..kafka::transactor::IDS.len() {
+            let (topic, stopped) = ((transacted.clone(), TRANSACTED), self.stop_writing.subscribe());
+            self.writers.spawn(kafka::transactor::run(cluster.clone(), number, topic, stopped));
+        }
+        for number in 0..kafka::processor::IDS.len() {
+            let (input, output) = (pipeline.input.clone(), pipeline.output.clone());
+            let processor = kafka::processor::Processor::new(cluster, number, input, output);
+            self.members.spawn(processor.run(self.stop_working.subscribe()));
+        }
+        for partition in 0..TRANSACTED {
+            let stopped = self.stop_reading.subscribe();
+            self.readers.spawn(kafka::reader::run(cluster.clone(), transacted.clone(), partition, stopped));
         }
     }
 

@@ -1,6 +1,6 @@
 //! Many seeds, each in a process of its own, some at once; and what they come to.
 
-use crate::params::{WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_WORKERS};
+use crate::params::{WITH_KAFKA, WITH_NODE_CHANGES, WITH_PROCESSORS, WITH_RECOVERY, WITH_WORKERS};
 use crate::trace::SOMETIMES;
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -23,8 +23,10 @@ const FIRST_WITH_NODE_CHANGES: u64 = 12;
 const FIRST_WITH_RECOVERY: u64 = 8;
 /// The number of seeds with processors in the test.
 const FIRST_WITH_PROCESSORS: u64 = 6;
+/// The number of seeds with Kafka clients in the test.
+const FIRST_WITH_KAFKA: u64 = 5;
 /// Of these, so many are run twice and must print the same.
-const TWICE: usize = 21;
+const TWICE: usize = 22;
 
 /// What one seed printed.
 struct Told {
@@ -62,6 +64,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
         seeds.extend((2..=FIRST_WITH_RECOVERY).map(|seed| WITH_RECOVERY + seed));
         seeds.insert(0, WITH_PROCESSORS + 1);
         seeds.extend((2..=FIRST_WITH_PROCESSORS).map(|seed| WITH_PROCESSORS + seed));
+        seeds.insert(0, WITH_KAFKA + 1);
+        seeds.extend((2..=FIRST_WITH_KAFKA).map(|seed| WITH_KAFKA + seed));
     }
     seeds.extend(fresh_seeds(fresh));
     let told = run_all(&seeds, is_traced);
@@ -77,7 +81,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
     sum_up(&told, again.len(), &differ)
 }
 
-/// Of six seeds, one has a forced recovery and one has processors. The others combine workers and changes of the nodes.
+/// Of seven seeds, one each has a forced recovery, processors and Kafka clients. The others combine workers and node changes.
 fn fresh_seeds(count: usize) -> Vec<u64> {
     let mut bytes = vec![0; count * 4];
     if count > 0 {
@@ -93,6 +97,7 @@ fn fresh_seeds(count: usize) -> Vec<u64> {
         WITH_NODE_CHANGES + WITH_WORKERS,
         WITH_RECOVERY,
         WITH_PROCESSORS,
+        WITH_KAFKA,
     ];
     families.into_iter().cycle().zip(seeds).map(|(family, seed)| family + seed).collect()
 }

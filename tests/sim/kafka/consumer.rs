@@ -1,0 +1,62 @@
+//! The reads of a `read_committed` consumer: records, and the offsets of its group.
+
+use super::api::{Code, text};
+use super::client::{Client, Target};
+use flotilla_types::TopicName;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use kafka_protocol::messages::{FetchRequest, OffsetFetchRequest};
+use kafka_protocol::records::RecordBatchDecoder;
+use std::collections::BTreeMap;
+
+const READ_COMMITTED: i8 = 1;
+const FETCH_MAX_BYTES: i32 = 1 << 20;
+
+/// Returns the value at each offset from `position`, and advances the position. It does not wait for records.
+pub async fn poll(
+    client: &mut Client,
+    topic: &TopicName,
+    partition: u32,
+    position: &mut u64,
+) -> Result<BTreeMap<u64, u64>, Code> {
+    let wanted = FetchPartition::default()
+        .with_partition(partition as i32)
+        .with_fetch_offset(*position as i64)
+        .with_partition_max_bytes(FETCH_MAX_BYTES);
+    let wanted = FetchTopic::default().with_topic(text(topic.as_str())).with_partitions(vec![wanted]);
+    let request = FetchRequest::default()
+        .with_min_bytes(1)
+        .with_isolation_level(READ_COMMITTED)
+        .with_topics(vec![wanted]);
+    let mut response = client.call(Target::Partition(topic, partition), request).await?;
+    let mut bytes = response.responses[0].partitions[0].records.take().unwrap_or_default();
+    let batches = RecordBatchDecoder::decode_all(&mut bytes).expect("valid batches");
+    let mut values = BTreeMap::new();
+    for record in batches.into_iter().flat_map(|batch| batch.records) {
+        let offset = record.offset as u64;
+        if offset >= *position && !record.control {
+            values.insert(offset, flotilla_tests::workload::decode(&record.value.expect("a value")));
+        }
+        *position = (*position).max(offset + 1);
+    }
+    Ok(values)
+}
+
+/// Returns the positions at which a group continues, once no transaction has pending offsets for them (KIP-447).
+pub async fn stable_offsets(
+    client: &mut Client,
+    group: &'static str,
+    topic: &TopicName,
+    partitions: &[u32],
+) -> Result<BTreeMap<u32, u64>, Code> {
+    let topic = OffsetFetchRequestTopic::default()
+        .with_name(text(topic.as_str()))
+        .with_partition_indexes(partitions.iter().map(|partition| *partition as i32).collect());
+    let request = OffsetFetchRequest::default()
+        .with_group_id(text(group))
+        .with_topics(Some(vec![topic]))
+        .with_require_stable(true);
+    let response = client.call(Target::Group(group), request).await?;
+    let offsets = response.topics.into_iter().flat_map(|topic| topic.partitions);
+    Ok(offsets.map(|one| (one.partition_index as u32, one.committed_offset.max(0) as u64)).collect())
+}
