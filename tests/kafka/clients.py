@@ -6,6 +6,9 @@ consume OFFSET COUNT   prints COUNT committed rows, reading both partitions from
 offset TIMESTAMP       prints the offset of a time in partition 0; -2 is the start and -1 the end
 member NAME GROUP MODE consumes in a group and commits until stdin ends. MODE is eager, cooperative, or static with the
                        instance id NAME. history.py describes the output. The session lasts 10 s, or 2 min if static
+transact ID TIMEOUT_MS runs the steps on stdin and prints `ok` after each: begin, send PARTITION VALUE, commit, abort
+copy NAME GROUP OUTPUT copies values to the same partition of OUTPUT in transactions with their offsets, until an error.
+                       Every third batch is aborted and repeated. The transactional id is OUTPUT-NAME
 """
 
 import os
@@ -23,7 +26,8 @@ from rows import CODECS
 INSTALLED = Path(os.environ["FLOTILLA_TEST_KAFKA_CLIENTS"])
 JAVA_VERSIONS = ("3.9.1", "4.3.1")
 # With "lost", a library distinguishes lost partitions from revoked ones.
-FEATURES = frozenset({*CODECS, "consume", "cooperative", "static", "lost"})
+# With "member-fencing", it sends the group member with the offsets of a transaction (KIP-447).
+FEATURES = frozenset({*CODECS, "consume", "cooperative", "static", "lost", "member-fencing"})
 
 
 @dataclass(frozen=True)
@@ -83,7 +87,7 @@ def _python(module: str, features: frozenset[str] = FEATURES) -> Client:
 CLIENTS = {
     "confluent-kafka": _python("confluent"),
     "kafka-python": _python("kafka_python"),
-    "aiokafka": _python("aio", FEATURES - {"cooperative", "lost"}),
+    "aiokafka": _python("aio", FEATURES - {"cooperative", "lost", "member-fencing"}),
     # KafkaJS includes only gzip, and consumes only in a group.
     "kafkajs": Client(
         ["env", f"NODE_PATH={INSTALLED}/node_modules", "node", "drivers/node/driver.cjs"], frozenset({"none", "gzip"})

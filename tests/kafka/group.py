@@ -24,10 +24,13 @@ class Group:
         self.sent: list[Row] = []
 
     def join(self, name: int, mode: str = "eager") -> None:
-        command = [*self.client.command, self.nodes.bootstrap, self.topic, "member", str(name), self.name, mode]
+        self.spawn(name, "member", mode)
+        self.balance()
+
+    def spawn(self, name: int, role: str, argument: str) -> None:
+        command = [*self.client.command, self.nodes.bootstrap, self.topic, role, str(name), self.name, argument]
         with self.history.path.open("ab") as log:
             self.members[name] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, cwd=Path(__file__).parent)
-        self.balance()
 
     def leave(self, name: int) -> None:
         self.members[name].communicate()
@@ -62,7 +65,7 @@ class Group:
             assigned = sorted(partition for owned in owners.values() for partition in owned)
             return owners.keys() == self.members.keys() and assigned == list(range(PARTITIONS)) and max(sizes) - min(sizes) <= 1
 
-        self.wait("a balanced assignment", is_balanced)
+        self.wait(is_balanced)
 
     def next_row(self) -> Row:
         offset, partition = divmod(len(self.sent), PARTITIONS)
@@ -104,16 +107,19 @@ class Group:
         self.catch_up(len(self.sent) // PARTITIONS + 1)
 
     def catch_up(self, offset: int) -> None:
-        self.wait(f"commits of offset {offset}", lambda: min(self.committed()) >= offset)
+        self.wait(lambda: min(self.committed()) >= offset)
 
     def committed(self) -> list[int]:
         for partition in range(PARTITIONS):
             self.history.add("committed", "invoke", partition=partition)
-        found = {int(row["partition"]): int(row["committed_offset"] or 0) for row in self.query("lag")}
-        offsets = [found.get(partition, 0) for partition in range(PARTITIONS)]
+        offsets = self.fetch_offsets()
         for partition, offset in enumerate(offsets):
             self.history.add("committed", partition=partition, offset=offset)
         return offsets
+
+    def fetch_offsets(self) -> list[int]:
+        found = {int(row["partition"]): int(row["committed_offset"] or 0) for row in self.query("lag")}
+        return [found.get(partition, 0) for partition in range(PARTITIONS)]
 
     def coordinator(self) -> str:
         return self.query("describe")[0]["coordinator_node_id"]
@@ -121,10 +127,13 @@ class Group:
     def query(self, command: str) -> list[dict[str, str]]:
         return list(csv.DictReader(self.nodes.cli(f"group {command} '{self.name}' -o csv").splitlines()))
 
-    def wait(self, what: str, condition: Callable[[], bool]) -> None:
+    def wait(self, condition: Callable[[], bool]) -> None:
         while not condition():
-            assert all(process.poll() is None for process in self.members.values()), f"a member exited before {what}"
+            self.supervise()
             time.sleep(0.2)
+
+    def supervise(self) -> None:
+        assert all(process.poll() is None for process in self.members.values()), "a member has exited"
 
     def check(self) -> None:
         for name in list(self.members):

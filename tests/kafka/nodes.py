@@ -2,13 +2,17 @@
 
 import csv
 import uuid
-from itertools import islice
+from collections.abc import Generator
+from contextlib import closing
+from itertools import islice, takewhile
 from typing import Literal
 
 import flotilla_client
 from cluster import Cluster
 
-from rows import PARTITIONS, Row
+from rows import FIRST_TIMESTAMP, PARTITIONS, Row, by_partition
+
+END = b"end"
 
 
 class Nodes(Cluster):
@@ -35,6 +39,9 @@ class Nodes(Cluster):
         partitions = csv.DictReader(self.cli("cluster partitions -o csv").splitlines())
         return next(row["leader_node_id"] for row in partitions if row["topic"] == topic)
 
+    def transaction(self, transactional_id: str) -> dict[str, str]:
+        return next(csv.DictReader(self.cli(f"txn describe {transactional_id} -o csv").splitlines()))
+
     def write(self, topic: str, rows: list[Row], codec: Literal["none", "lz4", "zstd"] = "lz4") -> None:
         with self._connect() as client:
             producer = client.producer(compression=codec)
@@ -46,8 +53,24 @@ class Nodes(Cluster):
             producer.flush()
 
     def read(self, topic: str, count: int) -> list[Row]:
+        with closing(self.follow(topic)) as rows:
+            return list(islice(rows, count))
+
+    def follow(self, topic: str) -> Generator[Row, None, None]:
         with self._connect() as client, client.reader(topic) as reader:
-            return [Row(r.partition, r.offset, r.timestamp_ms, r.key, r.value, list(r.headers)) for r in islice(reader, count)]
+            for r in reader:
+                yield Row(r.partition, r.offset, r.timestamp_ms, r.key, r.value, list(r.headers))
+
+    def mark_end(self, topic: str) -> None:
+        """Appends END to each partition. A reader receives it after all earlier transactions have ended."""
+        self.write(topic, [Row(partition, 0, FIRST_TIMESTAMP, None, END, []) for partition in range(PARTITIONS)])
+
+    def final_values(self, topic: str) -> list[bytes | None]:
+        """Marks the end of the topic, and returns the committed values before it, by partition."""
+        self.mark_end(topic)
+        with closing(self.follow(topic)) as rows:
+            found = [row for _ in range(PARTITIONS) for row in takewhile(lambda row: row.value != END, rows)]
+        return [row.value for row in by_partition(found)]
 
     def _connect(self) -> flotilla_client.Client:
         endpoints, cafile, token = (self.variables[f"FLOTILLA_{name}"] for name in ("ENDPOINTS", "CAFILE", "TOKEN"))

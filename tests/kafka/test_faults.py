@@ -1,5 +1,6 @@
-"""The history checkers over an idempotent producer and a group of each library, under kills and pauses."""
+"""The history checkers over an idempotent producer, a group and a transactional pipeline of each library, under kills and pauses."""
 
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
@@ -9,6 +10,16 @@ from clients import CLIENTS
 from faults import kill_node, pause_node, paused
 from group import Group
 from nodes import Nodes
+from pipeline import Pipeline
+
+
+def disrupt_nodes(group: Group, *selectors: Callable[[], str]) -> None:
+    for fault in (kill_node, pause_node):
+        for select in selectors:
+            node = select()
+            group.history.add("fault", what=f"{fault.__name__} {node}")
+            with fault(group.nodes, node):
+                group.progress()
 
 
 @pytest.mark.timeout(900)
@@ -19,12 +30,7 @@ def test_history(nodes: Nodes, tmp_path: Path, client: str) -> None:
             for name in (1, 2):
                 group.join(name)
                 group.progress()
-            for fault in (kill_node, pause_node):
-                for select in (group.coordinator, lambda: nodes.leader(group.topic)):
-                    node = select()
-                    group.history.add("fault", what=f"{fault.__name__} {node}")
-                    with fault(nodes, node):
-                        group.progress()
+            disrupt_nodes(group, group.coordinator, lambda: nodes.leader(group.topic))
             group.history.add("fault", what="pause member 1 beyond its session")
             with paused(group.members[1].pid):
                 group.progress()
@@ -34,3 +40,29 @@ def test_history(nodes: Nodes, tmp_path: Path, client: str) -> None:
             group.join(3)
             group.progress()
         group.check()
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("client", CLIENTS)
+def test_consume_transform_produce(nodes: Nodes, tmp_path: Path, client: str) -> None:
+    with closing(Pipeline(nodes, CLIENTS[client], tmp_path)) as pipeline:
+        with pipeline.producing():
+            pipeline.start(1)
+            pipeline.progress()
+            disrupt_nodes(
+                pipeline,
+                lambda: nodes.transaction(f"{pipeline.output}-1")["coordinator_node_id"],
+                pipeline.coordinator,
+                lambda: nodes.leader(pipeline.output),
+            )
+            if "member-fencing" in pipeline.client.features:
+                pipeline.history.add("fault", what="pause member 1 until member 2 has replaced it")
+                with paused(pipeline.members[1].pid):
+                    pipeline.start(2)
+                    pipeline.progress()
+                pipeline.progress()
+            pipeline.history.add("fault", what="kill member 1")
+            pipeline.kill(1)
+            pipeline.start(1)
+            pipeline.progress()
+        pipeline.check()

@@ -17,6 +17,13 @@ VALID = {
     "ApiVersions",
     "InitProducerID",
     "OffsetForLeaderEpoch",
+    "AddPartitionsToTxn",
+    "AddOffsetsToTxn",
+    "EndTxn",
+    "TxnOffsetCommit",
+    "DescribeProducers",
+    "DescribeTransactions",
+    "ListTransactions",
 }
 
 

@@ -1,7 +1,7 @@
 """The driver of aiokafka."""
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
@@ -13,6 +13,7 @@ from credentials import Credentials
 from drivers import main
 from drivers.member import Member
 from drivers.security import python_options
+from drivers.transactions import Batch, Transactions
 from rows import PARTITIONS, Row
 
 
@@ -60,14 +61,43 @@ class AioKafka:
             query = consumer.end_offsets if timestamp == -1 else consumer.beginning_offsets
             return int(runner.run(query([partition]))[partition])
 
-    @contextmanager
-    def _consumer(self, runner: asyncio.Runner, offset: int) -> Iterator[Any]:
+    def transactions(self, topic: str, transactional_id: str, timeout_ms: int) -> Transactions:
         async def start() -> Any:
-            consumer = AIOKafkaConsumer(**self._connection(), isolation_level="read_committed")
+            options = {"transactional_id": transactional_id, "transaction_timeout_ms": timeout_ms}
+            producer = AIOKafkaProducer(**self._connection(), **options)
+            await producer.start()
+            return producer
+
+        async def send(records: list[tuple[int, bytes]]) -> None:
+            await asyncio.gather(*[await producer.send(topic, value, partition=partition) for partition, value in records])
+
+        run = asyncio.Runner().run
+        producer = run(start())
+        return Transactions(
+            lambda: run(producer.begin_transaction()),
+            lambda records: run(send(records)),
+            lambda offsets, group: run(producer.send_offsets_to_transaction(offsets, group)),
+            lambda: run(producer.commit_transaction()),
+            lambda: run(producer.abort_transaction()),
+        )
+
+    def batches(self, member: Member) -> Generator[Batch, None, None]:
+        # Without member fencing, a rebalance during a transaction repeats records, so the consumer does not join.
+        with asyncio.Runner() as runner, self._consumer(runner, None, **member.options, enable_auto_commit=False) as consumer:
+            while True:
+                polled = runner.run(consumer.getmany(timeout_ms=100))
+                ends = {partition: part[-1].offset + 1 for partition, part in polled.items()}
+                yield Batch([(r.partition, r.value) for part in polled.values() for r in part], ends, member.group)
+
+    @contextmanager
+    def _consumer(self, runner: asyncio.Runner, offset: int | None, **options: Any) -> Iterator[Any]:
+        async def start() -> Any:
+            consumer = AIOKafkaConsumer(**self._connection(), isolation_level="read_committed", **options)
             await consumer.start()
             consumer.assign([TopicPartition(self.topic, partition) for partition in range(PARTITIONS)])
-            for partition in consumer.assignment():
-                consumer.seek(partition, offset)
+            if offset is not None:
+                for partition in consumer.assignment():
+                    consumer.seek(partition, offset)
             return consumer
 
         consumer = runner.run(start())

@@ -1,6 +1,6 @@
 """The driver of confluent-kafka."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -12,9 +12,11 @@ from credentials import Credentials
 from drivers import main
 from drivers.member import Member
 from drivers.security import librdkafka_settings
+from drivers.transactions import Batch, Transactions
 from rows import PARTITIONS, Row
 
 TIMEOUT_SECONDS = 120
+BATCH_RECORDS = 500
 
 
 @dataclass
@@ -57,9 +59,7 @@ class Confluent:
                 yield Row(m.partition(), m.offset(), m.timestamp()[1], m.key(), m.value(), m.headers() or [])
 
     def member(self, member: Member) -> None:
-        settings = {name.replace("_", "."): value for name, value in member.options.items()}
-        settings["partition.assignment.strategy"] = "cooperative-sticky" if member.mode == "cooperative" else "range"
-        with closing(Consumer(self.config({**settings, "enable.auto.offset.store": False}))) as consumer:
+        with closing(self._member(member, {"enable.auto.offset.store": False})) as consumer:
             consumer.subscribe(
                 [self.topic],
                 on_assign=lambda _, partitions: member.changed("assigned", partitions),
@@ -78,6 +78,48 @@ class Confluent:
     def offset(self, timestamp: int) -> int:
         with closing(self._consumer()) as consumer:
             return consumer.offsets_for_times([TopicPartition(self.topic, 0, timestamp)], TIMEOUT_SECONDS)[0].offset
+
+    def transactions(self, topic: str, transactional_id: str, timeout_ms: int) -> Transactions:
+        producer = Producer(self.config({"transactional.id": transactional_id, "transaction.timeout.ms": timeout_ms}))
+        producer.init_transactions()
+
+        def send(records: list[tuple[int, bytes]]) -> None:
+            errors: list[object] = []
+            for partition, value in records:
+                producer.produce(topic, value, partition=partition, on_delivery=lambda error, _: errors.append(error))
+            producer.flush()
+            assert not any(errors), errors
+
+        return Transactions(
+            producer.begin_transaction,
+            send,
+            producer.send_offsets_to_transaction,
+            producer.commit_transaction,
+            producer.abort_transaction,
+        )
+
+    def batches(self, member: Member) -> Generator[Batch, None, None]:
+        messages: list[Any] = []
+
+        def discard(_: Consumer, revoked: list[TopicPartition]) -> None:
+            messages[:] = [m for m in messages if all(m.partition() != entry.partition for entry in revoked)]
+
+        with closing(self._member(member, {"enable.auto.commit": False})) as consumer:
+            consumer.subscribe([self.topic], on_revoke=discard)
+            while True:
+                while len(messages) < BATCH_RECORDS and (message := consumer.poll(0 if messages else 0.1)) is not None:
+                    assert message.error() is None, message.error()
+                    messages.append(message)
+                ends = {m.partition(): TopicPartition(self.topic, m.partition(), m.offset() + 1) for m in messages}
+                yield Batch(
+                    [(m.partition(), m.value()) for m in messages], [*ends.values()], consumer.consumer_group_metadata()
+                )
+                messages.clear()
+
+    def _member(self, member: Member, overrides: dict[str, Any]) -> Consumer:
+        settings = {name.replace("_", "."): value for name, value in member.options.items()}
+        settings["partition.assignment.strategy"] = "cooperative-sticky" if member.mode == "cooperative" else "range"
+        return Consumer(self.config(settings | overrides))
 
     def _consumer(self) -> Consumer:
         # The library requires a group id even if the consumer never joins.

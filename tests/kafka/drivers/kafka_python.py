@@ -1,12 +1,12 @@
 """The driver of kafka-python."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
-from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer, TopicPartition
+from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
@@ -14,6 +14,7 @@ from credentials import Credentials
 from drivers import main
 from drivers.member import Member
 from drivers.security import python_options
+from drivers.transactions import Batch, Transactions
 from rows import PARTITIONS, Row
 
 
@@ -53,6 +54,30 @@ class KafkaPython:
                 return int(consumer.offsets_for_times({partition: timestamp})[partition].offset)
             query = consumer.end_offsets if timestamp == -1 else consumer.beginning_offsets
             return int(query([partition])[partition])
+
+    def transactions(self, topic: str, transactional_id: str, timeout_ms: int) -> Transactions:
+        producer = KafkaProducer(**self._connection(), transactional_id=transactional_id, transaction_timeout_ms=timeout_ms)
+        producer.init_transactions()
+
+        def send(records: list[tuple[int, bytes]]) -> None:
+            for future in [producer.send(topic, value, partition=partition) for partition, value in records]:
+                future.get()
+
+        return Transactions(
+            producer.begin_transaction,
+            send,
+            producer.send_offsets_to_transaction,
+            producer.commit_transaction,
+            producer.abort_transaction,
+        )
+
+    def batches(self, member: Member) -> Generator[Batch, None, None]:
+        options = {**member.options, "enable_auto_commit": False, "isolation_level": "read_committed"}
+        with closing(KafkaConsumer(self.topic, **self._connection(), **options)) as consumer:
+            while True:
+                polled = consumer.poll(1000)
+                ends = {partition: OffsetAndMetadata(part[-1].offset + 1, "", -1) for partition, part in polled.items()}
+                yield Batch([(r.partition, r.value) for part in polled.values() for r in part], ends, consumer.group_metadata())
 
     def _connection(self) -> dict[str, Any]:
         provider = type("Provider", (AbstractTokenProvider,), {"token": lambda _: self.credentials.token})

@@ -21,8 +21,11 @@ var franzCodecs = map[string]kgo.CompressionCodec{
 }
 
 func (d franzDriver) connect(options ...kgo.Opt) *kgo.Client {
-	options = append(options, franzSecurity()...)
-	return must(kgo.NewClient(append(options, kgo.SeedBrokers(d.brokers...))...))
+	return must(kgo.NewClient(d.options(options)...))
+}
+
+func (d franzDriver) options(specific []kgo.Opt) []kgo.Opt {
+	return append(append(specific, kgo.SeedBrokers(d.brokers...)), franzSecurity()...)
 }
 
 func (d franzDriver) produce(codec string, rows iter.Seq[row]) (offsets []int64) {

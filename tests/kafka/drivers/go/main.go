@@ -7,6 +7,7 @@ import (
 	"log"
 	"os"
 	"strings"
+	"time"
 )
 
 type driver interface {
@@ -14,6 +15,8 @@ type driver interface {
 	consume(offset, count int64)
 	member(m membership)
 	offset(timestamp int64) int64
+	transact(id string, timeout time.Duration)
+	copy(m membership, output string)
 }
 
 type target struct {
@@ -37,6 +40,10 @@ func main() {
 		client.member(membership{arguments[0], arguments[1], arguments[2]})
 	case "offset":
 		fmt.Println(client.offset(number(arguments[0])))
+	case "transact":
+		client.transact(arguments[0], time.Duration(number(arguments[1]))*time.Millisecond)
+	case "copy":
+		client.copy(membership{arguments[0], arguments[1], "eager"}, arguments[2])
 	default:
 		log.Fatalf("unknown command %s", command)
 	}

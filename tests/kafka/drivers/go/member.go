@@ -46,6 +46,19 @@ func untilEndOfInput() context.Context {
 	return running
 }
 
+func (d franzDriver) groupOptions(m membership) []kgo.Opt {
+	options := []kgo.Opt{
+		kgo.ConsumerGroup(m.group), kgo.ConsumeTopics(d.topic), kgo.SessionTimeout(m.session()), kgo.HeartbeatInterval(heartbeatInterval),
+	}
+	if m.mode != "cooperative" {
+		options = append(options, kgo.Balancers(kgo.RangeBalancer()))
+	}
+	if m.mode == "static" {
+		options = append(options, kgo.InstanceID(m.name))
+	}
+	return options
+}
+
 func (d franzDriver) member(m membership) {
 	on := func(event string) func(context.Context, *kgo.Client, map[string][]int32) {
 		return func(ctx context.Context, client *kgo.Client, topics map[string][]int32) {
@@ -58,17 +71,10 @@ func (d franzDriver) member(m membership) {
 		}
 	}
 	options := []kgo.Opt{
-		kgo.ConsumerGroup(m.group), kgo.ConsumeTopics(d.topic), kgo.SessionTimeout(m.session()), kgo.BlockRebalanceOnPoll(),
-		kgo.HeartbeatInterval(heartbeatInterval), kgo.AutoCommitMarks(), kgo.AutoCommitInterval(commitInterval),
+		kgo.BlockRebalanceOnPoll(), kgo.AutoCommitMarks(), kgo.AutoCommitInterval(commitInterval),
 		kgo.OnPartitionsAssigned(on("assigned")), kgo.OnPartitionsRevoked(on("revoked")), kgo.OnPartitionsLost(on("lost")),
 	}
-	if m.mode != "cooperative" {
-		options = append(options, kgo.Balancers(kgo.RangeBalancer()))
-	}
-	if m.mode == "static" {
-		options = append(options, kgo.InstanceID(m.name))
-	}
-	client := d.connect(options...)
+	client := d.connect(append(options, d.groupOptions(m)...)...)
 	defer client.CloseAllowingRebalance()
 	for running := untilEndOfInput(); running.Err() == nil; client.AllowRebalance() {
 		fetches := client.PollFetches(running)
@@ -81,6 +87,10 @@ func (d franzDriver) member(m membership) {
 }
 
 func (d saramaDriver) member(m membership) {
+	d.runGroup(m.group, saramaGroupConfig(m), m)
+}
+
+func saramaGroupConfig(m membership) *sarama.Config {
 	config := saramaConfig()
 	config.Version = sarama.V3_6_0_0
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
@@ -93,10 +103,14 @@ func (d saramaDriver) member(m membership) {
 	if m.mode == "cooperative" {
 		config.Consumer.Group.Rebalance.GroupStrategies = []sarama.BalanceStrategy{sarama.NewBalanceStrategyCooperativeSticky()}
 	}
-	group := must(sarama.NewConsumerGroup(d.brokers, m.group, config))
+	return config
+}
+
+func (d saramaDriver) runGroup(name string, config *sarama.Config, handler sarama.ConsumerGroupHandler) {
+	group := must(sarama.NewConsumerGroup(d.brokers, name, config))
 	defer group.Close()
 	for running := untilEndOfInput(); running.Err() == nil; {
-		if err := group.Consume(running, []string{d.topic}, m); err != nil {
+		if err := group.Consume(running, []string{d.topic}, handler); err != nil {
 			log.Print(err)
 			time.Sleep(heartbeatInterval)
 		}

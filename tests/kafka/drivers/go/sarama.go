@@ -11,7 +11,7 @@ const saramaBatchRecords = 50
 
 type saramaDriver target
 
-func (d saramaDriver) produce(codec string, rows iter.Seq[row]) (offsets []int64) {
+func saramaProducerConfig() *sarama.Config {
 	config := saramaConfig()
 	config.Net.MaxOpenRequests = 1
 	config.Producer.Idempotent = true
@@ -19,6 +19,11 @@ func (d saramaDriver) produce(codec string, rows iter.Seq[row]) (offsets []int64
 	config.Producer.Retry.Max = 100
 	config.Producer.Return.Successes = true
 	config.Producer.Partitioner = sarama.NewManualPartitioner
+	return config
+}
+
+func (d saramaDriver) produce(codec string, rows iter.Seq[row]) (offsets []int64) {
+	config := saramaProducerConfig()
 	check(config.Producer.Compression.UnmarshalText([]byte(codec)))
 	producer := must(sarama.NewSyncProducer(d.brokers, config))
 	defer producer.Close()

@@ -24,6 +24,9 @@ public record Driver(String bootstrap, String topic) {
             case "consume" -> driver.consume(Long.parseLong(args[3]), Integer.parseInt(args[4]));
             case "member" -> new Member(args[3], args[4], args[5]).run(args[0], args[1]);
             case "offset" -> System.out.println(driver.offset(Long.parseLong(args[3])));
+            case "transact" -> new Transactions(args[0], args[1], args[3], Integer.parseInt(args[4])).transact();
+            case "copy" -> new Transactions(args[0], args[5], args[5] + "-" + args[3], Transactions.COPY_TIMEOUT_MS)
+                    .copy(new Member(args[3], args[4], "eager").config(args[0]), args[1]);
             default -> throw new IllegalArgumentException("unknown command " + args[2]);
         }
     }

@@ -14,14 +14,18 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 
 /** The member command of {@link Driver}. */
 record Member(String name, String group, String mode) implements ConsumerRebalanceListener {
-    void run(String bootstrap, String topic) {
+    Map<String, Object> config(String bootstrap) {
         var config = new HashMap<String, Object>(Map.of(
                 "bootstrap.servers", bootstrap, "group.id", group, "auto.offset.reset", "earliest",
                 "auto.commit.interval.ms", 200, "heartbeat.interval.ms", 500, "session.timeout.ms", 10_000));
         if (mode.equals("static")) config.putAll(Map.of("group.instance.id", name, "session.timeout.ms", 120_000));
         if (mode.equals("cooperative")) config.put("partition.assignment.strategy", CooperativeStickyAssignor.class.getName());
+        return Security.addTo(config);
+    }
+
+    void run(String bootstrap, String topic) {
         var endOfInput = CompletableFuture.runAsync(() -> new Scanner(System.in).hasNext());
-        try (var consumer = new KafkaConsumer<>(Security.addTo(config), new StringDeserializer(), new StringDeserializer())) {
+        try (var consumer = new KafkaConsumer<>(config(bootstrap), new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(topic), this);
             while (!endOfInput.isDone()) {
                 var records = consumer.poll(Duration.ofMillis(100));

@@ -5,6 +5,9 @@ const { createInterface } = require("node:readline");
 const { CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require("kafkajs");
 
 const BATCH_RECORDS = 50;
+const COPY_TIMEOUT_MS = 10000;
+const ABORT_INTERVAL = 3;
+const MEMBER = { sessionTimeout: 10000, heartbeatInterval: 500, maxWaitTimeInMs: 200 };
 const [bootstrap, topic, command, ...args] = process.argv.slice(2);
 const { DRIVER_CA: ca, DRIVER_IDENTITY: identity, DRIVER_MECHANISM: mechanism, DRIVER_TOKEN: token } = process.env;
 const pem = identity && readFileSync(identity);
@@ -51,7 +54,7 @@ async function produce(codec) {
 
 async function member(name, groupId) {
   const report = (...words) => console.log([name, ...words].join(" "));
-  const consumer = kafka.consumer({ groupId, sessionTimeout: 10000, heartbeatInterval: 500, maxWaitTimeInMs: 200 });
+  const consumer = kafka.consumer({ groupId, ...MEMBER });
   const owned = [];
   consumer.on(consumer.events.REBALANCING, () => report("revoked", ...owned.splice(0)));
   consumer.on(consumer.events.GROUP_JOIN, ({ payload }) => {
@@ -64,6 +67,53 @@ async function member(name, groupId) {
   await consumer.run({ eachMessage: async ({ partition, message }) => report("record", partition, message.offset, message.value) });
   await once(process.stdin.resume(), "end");
   await consumer.disconnect();
+}
+
+async function transactions(transactionalId, transactionTimeout) {
+  const producer = kafka.producer({ transactionalId, transactionTimeout, idempotent: true, maxInFlightRequests: 1 });
+  await producer.connect();
+  return producer;
+}
+
+async function transact(id, timeout) {
+  const producer = await transactions(id, Number(timeout));
+  let transaction;
+  for await (const line of createInterface({ input: process.stdin })) {
+    const [step, partition, value] = line.split(" ");
+    if (step === "begin") transaction = await producer.transaction();
+    else if (step === "send") await transaction.send({ topic, messages: [{ partition: Number(partition), value }] });
+    else await transaction[step]();
+    console.log("ok");
+  }
+  await producer.disconnect();
+}
+
+async function copy(name, groupId, output) {
+  const producer = await transactions(`${output}-${name}`, COPY_TIMEOUT_MS);
+  const consumer = kafka.consumer({ groupId, ...MEMBER });
+  // KafkaJS does not request stable offsets, so it can return to a position before its last commit when it rejoins.
+  const positions = {};
+  let count = 0;
+  async function write({ partition, messages }) {
+    const unseen = messages.filter(({ offset }) => Number(offset) >= (positions[partition] ?? 0));
+    if (unseen.length === 0) return;
+    positions[partition] = Number(unseen.at(-1).offset) + 1;
+    const topics = [{ topic, partitions: [{ partition, offset: String(positions[partition]) }] }];
+    for (const end of count++ % ABORT_INTERVAL ? ["commit"] : ["abort", "commit"]) {
+      const transaction = await producer.transaction();
+      await transaction.send({ topic: output, messages: unseen.map(({ value }) => ({ partition, value })) });
+      await transaction.sendOffsets({ consumerGroupId: groupId, topics });
+      await transaction[end]();
+    }
+  }
+  function exit(error) {
+    console.error(error);
+    process.exit(1);
+  }
+  consumer.on(consumer.events.CRASH, exit);
+  await consumer.connect();
+  await consumer.subscribe({ topic, fromBeginning: true });
+  await consumer.run({ autoCommit: false, eachBatch: ({ batch }) => write(batch).catch(exit) });
 }
 
 async function offset(timestamp) {
@@ -89,4 +139,4 @@ async function admin(retention) {
   await client.disconnect();
 }
 
-({ produce, member, offset, admin })[command](...args);
+({ produce, member, transact, copy, offset, admin })[command](...args);

@@ -27,6 +27,7 @@ func main() {
 	values := map[string]any{
 		"Topic": topic, "Group": topic, "CoordinatorKey": topic, "CoordinatorKeys": []string{topic},
 		"Acks": int16(-1), "Records": batch(), "ClientSoftwareName": "kmsg", "ClientSoftwareVersion": "1",
+		"Partitions": []int32{0},
 	}
 	values["TopicID"] = call(brokers[0], kmsg.Metadata, 12, values).(*kmsg.MetadataResponse).Topics[0].TopicID
 	apis := call(brokers[0], kmsg.ApiVersions, 0, values).(*kmsg.ApiVersionsResponse).ApiKeys
@@ -40,8 +41,12 @@ func main() {
 			api.MinVersion = 3 // Kafka also advertises and rejects the lower versions.
 		}
 		for version := api.MinVersion; version <= api.MaxVersion; version++ {
+			fields := values
+			if slices.Contains(transactionAPIs, key) {
+				fields = beginTransaction(brokers, fmt.Sprint(topic, key.Name(), version), values)
+			}
 			for _, broker := range brokers {
-				response := reflect.ValueOf(call(broker, key, version, values)).Elem()
+				response := reflect.ValueOf(call(broker, key, version, fields)).Elem()
 				fmt.Println(append([]any{key.Name(), version}, errorCodes(response)...)...)
 			}
 		}
