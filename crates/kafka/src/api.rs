@@ -1,5 +1,7 @@
 //! The table of supported APIs. To add one, add a row, and a module with its `LAYOUT` and its [`Handler`].
 
+mod add_offsets_to_txn;
+mod add_partitions_to_txn;
 mod alter_configs;
 mod api_versions;
 mod create_partitions;
@@ -10,6 +12,9 @@ mod delete_topics;
 mod describe_cluster;
 mod describe_configs;
 mod describe_groups;
+mod describe_producers;
+mod describe_transactions;
+mod end_txn;
 mod fetch;
 mod find_coordinator;
 mod heartbeat;
@@ -19,6 +24,7 @@ mod join_group;
 mod leave_group;
 mod list_groups;
 mod list_offsets;
+mod list_transactions;
 mod metadata;
 mod offset_commit;
 mod offset_delete;
@@ -28,6 +34,7 @@ mod produce;
 mod sasl_authenticate;
 mod sasl_handshake;
 mod sync_group;
+mod txn_offset_commit;
 
 pub(crate) use api_versions::UnsupportedApiVersions;
 
@@ -76,6 +83,19 @@ pub(crate) static APIS: &[Api] = &[
     api!(SaslAuthenticate, 0..=2, Serial, SaslAuthenticateRequest, sasl_authenticate),
     api!(InitProducerId, 0..=4, Serial, InitProducerIdRequest, init_producer_id),
     api!(OffsetForLeaderEpoch, 2..=4, Serial, OffsetForLeaderEpochRequest, offset_for_leader_epoch),
+    api!(AddPartitionsToTxn, 0..=3, Serial, AddPartitionsToTxnRequest, add_partitions_to_txn)
+        .since(FeatureLevel::KAFKA_TRANSACTIONS),
+    api!(AddOffsetsToTxn, 0..=3, Serial, AddOffsetsToTxnRequest, add_offsets_to_txn)
+        .since(FeatureLevel::KAFKA_TRANSACTIONS),
+    api!(EndTxn, 0..=3, Serial, EndTxnRequest, end_txn).since(FeatureLevel::KAFKA_TRANSACTIONS),
+    api!(TxnOffsetCommit, 0..=3, Serial, TxnOffsetCommitRequest, txn_offset_commit)
+        .since(FeatureLevel::KAFKA_TRANSACTIONS),
+    api!(DescribeProducers, 0..=0, Serial, DescribeProducersRequest, describe_producers)
+        .since(FeatureLevel::KAFKA_TRANSACTIONS),
+    api!(DescribeTransactions, 0..=0, Serial, DescribeTransactionsRequest, describe_transactions)
+        .since(FeatureLevel::KAFKA_TRANSACTIONS),
+    api!(ListTransactions, 0..=1, Serial, ListTransactionsRequest, list_transactions)
+        .since(FeatureLevel::KAFKA_TRANSACTIONS),
     api!(CreateTopics, 2..=7, Serial, CreateTopicsRequest, create_topics),
     api!(DeleteTopics, 1..=6, Serial, DeleteTopicsRequest, delete_topics),
     api!(DeleteRecords, 0..=2, Serial, DeleteRecordsRequest, delete_records),

@@ -67,6 +67,9 @@ pub enum ConnectionError {
         /// The level that it requires.
         level: u32,
     },
+    /// A transaction request may be a delayed copy of one that the client has repeated on another connection.
+    #[error("transaction request was not applied, because it may have been retried on a newer connection")]
+    Superseded,
     /// This node lacks the metadata or the keys to respond. Clients try another node when the connection closes.
     #[error("cannot serve the request: {0}")]
     Unavailable(String),
@@ -88,6 +91,7 @@ impl ConnectionError {
             Self::Unauthenticated | Self::LoginRequired(_) | Self::LoginFailed(_) => "unauthenticated",
             Self::Unacknowledged(_) => "produce_failed",
             Self::Unavailable(_) => "unavailable",
+            Self::Superseded => "superseded",
             Self::Internal(_) => "internal",
         }
     }

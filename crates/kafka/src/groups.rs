@@ -30,6 +30,25 @@ pub(crate) fn topic_name(name: &str) -> String {
     if name.len() > NAME_MAX_LEN { String::new() } else { name.to_owned() }
 }
 
+/// Converts the offsets of OffsetCommit or TxnOffsetCommit, whose generated types have the same fields.
+macro_rules! offset_commits {
+    ($request:expr) => {{
+        let mut offsets = Vec::new();
+        for topic in &$request.topics {
+            offsets.extend(topic.partitions.iter().map(|partition| flotilla_broker::groups::OffsetCommit {
+                topic: $crate::groups::topic_name(&topic.name),
+                partition: partition.partition_index,
+                offset: partition.committed_offset,
+                leader_epoch: u32::try_from(partition.committed_leader_epoch).ok().map(i64::from),
+                metadata: partition.committed_metadata.as_deref().unwrap_or_default().to_owned(),
+                topic_id: None,
+            }));
+        }
+        offsets
+    }};
+}
+pub(crate) use offset_commits;
+
 pub(crate) fn text(text: impl Into<String>) -> StrBytes {
     StrBytes::from_string(text.into())
 }
@@ -96,7 +115,7 @@ impl From<classic::Error> for Error {
     }
 }
 
-fn coordinator_error(failure: Failure) -> Error {
+pub(crate) fn coordinator_error(failure: Failure) -> Error {
     let error = Scope::Group.failure(failure);
     let code = match error.failure.reason {
         _ if error.failure.outcome_unknown => Code::CoordinatorNotAvailable,

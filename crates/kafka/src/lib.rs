@@ -33,6 +33,7 @@ mod sasl;
 mod service;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 pub use authenticator::Authenticator;
 pub use budget::BUFFER_BYTES;

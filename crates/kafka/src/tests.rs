@@ -11,6 +11,7 @@ mod metadata;
 mod records;
 mod sasl;
 mod topics;
+mod transactions;
 mod versions;
 
 use crate::{Authenticator, ConnectionError, Metrics, Options, Service};

@@ -6,7 +6,6 @@ use crate::groups::{self, ItemResults};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use async_trait::async_trait;
-use flotilla_broker::groups::OffsetCommit;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -61,16 +60,6 @@ async fn commit(call: &Call<'_>, request: &OffsetCommitRequest) -> Result<ItemRe
     let group = groups::group_id(&request.group_id)?;
     let generation = request.generation_id_or_member_epoch;
     let identity = groups::identity(&request.member_id, request.group_instance_id.as_deref(), generation)?;
-    let mut offsets = Vec::new();
-    for topic in &request.topics {
-        offsets.extend(topic.partitions.iter().map(|partition| OffsetCommit {
-            topic: groups::topic_name(&topic.name),
-            partition: partition.partition_index,
-            offset: partition.committed_offset,
-            leader_epoch: u32::try_from(partition.committed_leader_epoch).ok().map(i64::from),
-            metadata: partition.committed_metadata.as_deref().unwrap_or_default().to_owned(),
-            topic_id: None,
-        }));
-    }
+    let offsets = groups::offset_commits!(request);
     Ok(call.service.broker.commit_kafka_offsets(&call.context, &group, identity, offsets).await?)
 }

@@ -2,11 +2,12 @@
 
 use crate::call::{Call, Handler, Reply, Response};
 use crate::connection_error::ConnectionError;
-use crate::errors::{self, Code, Error, Scope};
+use crate::errors::{self, Code, Error};
 use crate::guard::Kind::{Blob, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids::{self, Endpoint};
 use crate::output::Output;
+use crate::transactions;
 use async_trait::async_trait;
 use bytes::Bytes;
 use flotilla_broker::Broker;
@@ -106,7 +107,10 @@ async fn propose(
     }
     let permit = permit.split(records.len());
     let client_id = Some(Arc::clone(call.client_id));
-    let batch = KafkaRequest { topic, partition, records, timeout, client_id };
+    // The broker rejects a transactional batch without an id, and ignores the id for other batches.
+    let transactional_id =
+        request.transactional_id.as_ref().and_then(|id| transactions::transactional_id(id).ok());
+    let batch = KafkaRequest { topic, partition, records, timeout, client_id, transactional_id };
     let pending = call.service.broker.produce_kafka(&call.context, call.session, batch, permit).await;
     call.throttle = call.throttle.max(pending.throttle_time());
     Ok(pending)
@@ -158,7 +162,7 @@ impl ResponseBuilder {
         outcome: Result<Answer, produce::Error>,
         trace: Option<&ProduceTrace>,
     ) -> PartitionProduceResponse {
-        let outcome = outcome.map_err(|error| (Scope::Produce.error(&error), error.record_errors()));
+        let outcome = outcome.map_err(|error| (transactions::batch_error(&error), error.record_errors()));
         if let Some(trace) = trace {
             self.broker.record_produce_span(trace, outcome.as_ref().map_err(|(error, _)| &*error.failure));
         }

@@ -27,7 +27,7 @@ use kafka_protocol::messages::{
 use std::sync::Arc;
 use std::time::Duration;
 
-const GROUP: &str = "eu/billing +é";
+pub(super) const GROUP: &str = "eu/billing +é";
 
 /// An error code, an offset, a leader epoch and metadata.
 type Committed = (i16, i64, i32, String);
@@ -119,7 +119,7 @@ pub(super) async fn commit_codes(
 }
 
 /// Returns the group's error code, and the offsets of these partitions of [`TOPIC`] or of all partitions.
-async fn committed(
+pub(super) async fn committed(
     client: &mut Client,
     version: i16,
     group: &str,
