@@ -6,7 +6,7 @@
 //! expires idle ids. On a partition's leader, `join` registers the partition with the coordinator once per transaction,
 //! and `mark` writes the markers. `offsets` commits a group's offsets as part of a transaction. `cause` finds out why
 //! the transaction of a rejected request ended. `hanging` aborts transactions that a forced recovery left open.
-//! `settlements` tracks the requests that add queue settlements.
+//! `settlements` tracks the requests that add queue settlements. `kafka` serves Kafka producers.
 
 mod ask;
 mod cause;
@@ -15,6 +15,7 @@ mod error;
 mod hanging;
 mod housekeeping;
 mod join;
+pub mod kafka;
 pub(crate) mod lead;
 pub(crate) mod list;
 pub(crate) mod mark;
@@ -62,6 +63,7 @@ pub(crate) const HANDLERS: &[Handler<TransactionCoordinator>] = &[
     Handler::of::<lead::AbortTransaction>(),
     Handler::of::<settlements::RegisterSettlements>(),
     Handler::of::<settlements::ConfirmSettlements>(),
+    Handler::of::<kafka::VerifyParticipant>(),
     Handler::of::<list::ListShard>(),
     Handler::of::<mark::WriteMarkers>(),
 ];
@@ -93,6 +95,7 @@ pub(crate) struct Local {
     pub news: watch::Sender<u64>,
     /// Of producers' batches that wait for their coordinator's word.
     pub joins: Joins,
+    connections: kafka::Connections,
     state: Mutex<State>,
 }
 
@@ -115,6 +118,7 @@ impl Default for Local {
             work: Notify::new(),
             news: watch::Sender::new(0),
             joins: Joins::default(),
+            connections: kafka::Connections::default(),
             state: Mutex::default(),
         }
     }

@@ -80,9 +80,17 @@ pub struct Append {
 }
 
 impl Append {
-    /// Whether only `kind::APPEND_EXTENDED` can carry it.
-    fn is_extended(&self) -> bool {
-        self.max_timestamp.is_some() || self.any_sequence || self.batch.is_kafka()
+    /// The oldest kind of command that can carry it.
+    fn kind(&self) -> u8 {
+        if self.batch.is_kafka() && self.batch.transactional {
+            kind::APPEND_KAFKA_TRANSACTIONAL
+        } else if self.max_timestamp.is_some() || self.any_sequence || self.batch.is_kafka() {
+            kind::APPEND_EXTENDED
+        } else if self.joins.is_some() {
+            kind::APPEND_JOINING
+        } else {
+            kind::APPEND
+        }
     }
 
     fn put(&self, out: &mut Vec<u8>) {
@@ -96,7 +104,9 @@ impl Append {
 
     fn take(kind: u8, reader: &mut Reader<'_>) -> Result<Self, Bad> {
         let (joins, max_timestamp, any_sequence) = match kind {
-            kind::APPEND_EXTENDED => (Field::take(reader)?, Field::take(reader)?, Field::take(reader)?),
+            kind::APPEND_EXTENDED | kind::APPEND_KAFKA_TRANSACTIONAL => {
+                (Field::take(reader)?, Field::take(reader)?, Field::take(reader)?)
+            }
             kind::APPEND_JOINING => (Some(TransactionalId::take(reader)?), None, false),
             _ => (None, None, false),
         };
@@ -111,7 +121,7 @@ impl Append {
             max_timestamp,
             any_sequence,
         };
-        if append.is_extended() != (kind == kind::APPEND_EXTENDED) {
+        if append.kind() != kind {
             return Err(Bad("a kind that does not match its fields"));
         }
         Ok(append)
@@ -150,6 +160,8 @@ mod kind {
     pub const DISCARD: u8 = 9;
     /// `joins`, `max_timestamp` and `any_sequence`, then the fields of an append. Its batch may be in Kafka's format.
     pub const APPEND_EXTENDED: u8 = 10;
+    /// The same fields, for a transactional batch in Kafka's format.
+    pub const APPEND_KAFKA_TRANSACTIONAL: u8 = 11;
 }
 
 impl Command {
@@ -164,18 +176,16 @@ impl Command {
         out.push(VERSION);
         match self {
             Self::Append(append) => {
+                let kind = append.kind();
+                out.push(kind);
                 match &append.joins {
-                    joins if append.is_extended() => {
-                        out.push(kind::APPEND_EXTENDED);
+                    joins if matches!(kind, kind::APPEND_EXTENDED | kind::APPEND_KAFKA_TRANSACTIONAL) => {
                         joins.put(out);
                         append.max_timestamp.put(out);
                         append.any_sequence.put(out);
                     }
-                    None => out.push(kind::APPEND),
-                    Some(id) => {
-                        out.push(kind::APPEND_JOINING);
-                        id.put(out);
-                    }
+                    None => {}
+                    Some(id) => id.put(out),
                 }
                 append.put(out);
             }
@@ -228,9 +238,10 @@ impl Command {
             return Err(Malformed::Unknown { version, kind });
         }
         let command = match kind {
-            kind::APPEND | kind::APPEND_JOINING | kind::APPEND_EXTENDED => {
-                Self::Append(Append::take(kind, reader)?)
-            }
+            kind::APPEND
+            | kind::APPEND_JOINING
+            | kind::APPEND_EXTENDED
+            | kind::APPEND_KAFKA_TRANSACTIONAL => Self::Append(Append::take(kind, reader)?),
             kind::END_TRANSACTION => Self::EndTransaction(Field::take(reader)?),
             kind::TRIM => Self::Trim { log_start: Field::take(reader)?, now: Field::take(reader)? },
             kind::DISCARD => Self::Discard { log_start: Field::take(reader)?, now: Field::take(reader)? },

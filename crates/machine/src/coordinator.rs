@@ -114,6 +114,7 @@ impl Coordinator {
             RowKind::Transaction
             | RowKind::TransactionPartition
             | RowKind::TransactionGroup
+            | RowKind::KafkaHolder
             | RowKind::SettlementRequest => self.transactions.load(row),
             _ => self.groups.load(row),
         }

@@ -201,6 +201,9 @@ impl Groups {
                 let member = member.as_ref().map(|(member, epoch)| (group, member, *epoch));
                 self.commit_pending(step, group, of, member, (*number, offsets))
             }
+            Command::CommitKafkaPending { group, commit, now: _ } => {
+                self.commit_kafka_pending(step, group, commit)
+            }
             Command::EndTransaction { group, producer, epoch, commit, now: _ } => {
                 self.end_transaction(step, group, (*producer, *epoch), *commit)
             }

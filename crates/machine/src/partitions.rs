@@ -328,7 +328,8 @@ impl Partition {
         let Head { log_start, next_offset, log_time: now, .. } = self.head;
         let was_open = self.transactions.end(marker, (log_start, next_offset), changes);
         self.message_ids.decide(marker.producer, marker.commit, changes);
-        let forgotten = self.producers.advance(marker.producer, next, now, &self.settings, changes);
+        let forgotten =
+            self.producers.advance(marker.producer, next, marker.commit, now, &self.settings, changes);
         self.head.producers_expired = self.head.producers_expired.saturating_add(forgotten);
         was_open
     }
@@ -353,8 +354,8 @@ impl Partition {
             };
             let now = self.head.log_time;
             let held = self.transactions.is_open(stamp.id, stamp.epoch);
-            let next = producers::next_sequence(stamp.base_sequence, &append.batch);
-            let forgotten = self.producers.record(stamp, (batch, next), held, now, &self.settings, changes);
+            let forgotten =
+                self.producers.record(stamp, (batch, &append.batch), held, now, &self.settings, changes);
             self.head.producers_expired = self.head.producers_expired.saturating_add(forgotten);
         }
     }
@@ -509,6 +510,7 @@ impl Partition {
         self.queues.settings_rows(out);
         self.queues.pending_rows(out);
         self.max_timestamp.rows(out);
+        self.producers.continuous_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -519,6 +521,7 @@ impl Partition {
             }
             RowKind::Checkpoint => self.checkpoints.load(row),
             RowKind::Producer => self.producers.load(row),
+            RowKind::ContinuousProducer => self.producers.load_continuous(row),
             RowKind::MessageIds => self.message_ids.load(row),
             RowKind::OpenTransaction => self.transactions.load_open(row),
             RowKind::AbortedTransaction => self.transactions.load_aborted(row),

@@ -32,17 +32,19 @@ pub struct Producers {
     by_id: BTreeMap<ProducerId, Producer>,
     /// The longest idle first; without producers that have an open transaction.
     by_last_append: BTreeSet<(TimestampMs, ProducerId)>,
+    /// Transactional Kafka producers. Their sequence continues across markers until their Kafka epoch changes.
+    continuous: BTreeSet<ProducerId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Producer {
     /// The newest known.
     pub epoch: ProducerEpoch,
-    /// The sequence with which its next batch must start; 0 in a new epoch.
+    /// The sequence with which its next batch must start; 0 in a new epoch, unless the producer is continuous.
     pub next_sequence: Sequence,
     /// Log time of its last batch, in milliseconds since 1970.
     pub last_append: TimestampMs,
-    /// Its last batches in this epoch, oldest first, at most [`PRODUCER_REMEMBERED_BATCHES`].
+    /// Its last batches since its sequence started, oldest first, at most [`PRODUCER_REMEMBERED_BATCHES`].
     pub batches: Vec<Remembered>,
 }
 
@@ -112,9 +114,11 @@ impl Producers {
             let current = known.epoch;
             return Err(Refusal::InvalidProducerEpoch { producer, given: epoch, current, transactional });
         }
-        let expected = if epoch > known.epoch { Sequence(0) } else { known.next_sequence };
+        let continues = self.continues(producer, known, epoch);
+        let expected = if epoch > known.epoch && !continues { Sequence(0) } else { known.next_sequence };
         // A producer that only a transaction marker has added has no sequence yet.
-        if given == expected || (append.any_sequence && known.batches.is_empty()) {
+        let is_new = known.batches.is_empty() && !self.continuous.contains(&producer);
+        if given == expected || (append.any_sequence && is_new) {
             return Ok(Verdict::Next);
         }
         let repeated =
@@ -123,10 +127,24 @@ impl Producers {
             Some(first) if planted(Mutant::AckBeforeApplyDedup) && known.batches.last() == Some(first) => {
                 Ok(Verdict::Next)
             }
-            Some(first) if epoch == known.epoch => {
+            Some(first) if continues => {
                 Ok(Verdict::Repeated { base_offset: first.base_offset, append_time: first.append_time })
             }
             _ => Err(Refusal::OutOfOrderSequence { producer, given, expected }),
+        }
+    }
+
+    /// Whether the producer's sequence continues in `epoch`.
+    fn continues(&self, id: ProducerId, known: &Producer, epoch: ProducerEpoch) -> bool {
+        known.epoch == epoch || (self.continuous.contains(&id) && known.epoch.to_kafka() == epoch.to_kafka())
+    }
+
+    fn set_continuous(&mut self, id: ProducerId, is_continuous: bool, changes: &mut ChangeSet) {
+        let key = id.get().to_be_bytes();
+        if is_continuous && self.continuous.insert(id) {
+            row::put(changes, RowKind::ContinuousProducer, &key, &());
+        } else if !is_continuous && self.continuous.remove(&id) {
+            row::delete(changes, RowKind::ContinuousProducer, &key);
         }
     }
 
@@ -142,7 +160,7 @@ impl Producers {
     pub(crate) fn record(
         &mut self,
         stamp: ProducerStamp,
-        (batch, next): (Remembered, Sequence),
+        (batch, header): (Remembered, &BatchHeader),
         held: bool,
         now: TimestampMs,
         settings: &Settings,
@@ -152,14 +170,19 @@ impl Producers {
         let mut producer = match self.by_id.remove(&stamp.id) {
             Some(known) => {
                 self.by_last_append.remove(&(known.last_append, stamp.id));
-                if known.epoch == stamp.epoch { known } else { Producer::new(stamp.epoch) }
+                if self.continues(stamp.id, &known, stamp.epoch) {
+                    Producer { epoch: stamp.epoch, ..known }
+                } else {
+                    Producer::new(stamp.epoch)
+                }
             }
             None => {
                 forgotten = self.make_room(now, settings, changes);
                 Producer::new(stamp.epoch)
             }
         };
-        producer.next_sequence = next;
+        self.set_continuous(stamp.id, header.is_kafka() && header.transactional, changes);
+        producer.next_sequence = next_sequence(stamp.base_sequence, header);
         producer.last_append = now;
         if producer.batches.len() >= PRODUCER_REMEMBERED_BATCHES {
             producer.batches.remove(0);
@@ -175,22 +198,34 @@ impl Producers {
 
     /// Moves a producer to an epoch in which it has sent nothing. Returns the number of producers forgotten
     /// to make room for an unknown one, which is added even if there is no room.
+    ///
+    /// A continuous producer keeps its batches only after a commit. Otherwise, a new batch that reuses the sequence of an
+    /// aborted one would be acknowledged as its duplicate, and lost.
     pub(crate) fn advance(
         &mut self,
         id: ProducerId,
         epoch: ProducerEpoch,
+        has_committed: bool,
         now: TimestampMs,
         settings: &Settings,
         changes: &mut ChangeSet,
     ) -> u64 {
+        let mut producer = Producer { last_append: now, ..Producer::new(epoch) };
         let forgotten = match self.by_id.remove(&id) {
             Some(known) => {
                 self.by_last_append.remove(&(known.last_append, id));
+                if self.continuous.contains(&id) && self.continues(id, &known, epoch) {
+                    producer.next_sequence = known.next_sequence;
+                    if has_committed {
+                        producer.batches = known.batches;
+                    }
+                } else {
+                    self.set_continuous(id, false, changes);
+                }
                 0
             }
             None => self.make_room(now, settings, changes),
         };
-        let producer = Producer { last_append: now, ..Producer::new(epoch) };
         row::put(changes, RowKind::Producer, &id.get().to_be_bytes(), &producer);
         self.by_last_append.insert((now, id));
         self.by_id.insert(id, producer);
@@ -230,6 +265,7 @@ impl Producers {
             self.by_last_append.pop_first();
             self.by_id.remove(&id);
             row::delete(changes, RowKind::Producer, &id.get().to_be_bytes());
+            self.set_continuous(id, false, changes);
             forgotten += 1;
         }
         forgotten
@@ -253,6 +289,16 @@ impl Producers {
         let row =
             |(id, producer): (&ProducerId, _)| row::row(RowKind::Producer, &id.get().to_be_bytes(), producer);
         out.extend(self.by_id.iter().map(row));
+    }
+
+    pub(crate) fn continuous_rows(&self, out: &mut Vec<(Bytes, Bytes)>) {
+        let ids = self.continuous.iter();
+        out.extend(ids.map(|id| row::row(RowKind::ContinuousProducer, &id.get().to_be_bytes(), &())));
+    }
+
+    pub(crate) fn load_continuous(&mut self, row: Row<'_>) -> Result<(), Broken> {
+        self.continuous.insert(ProducerId(row.id_u64()?));
+        row.value()
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {

@@ -61,8 +61,10 @@
 //! | 97 transaction's partition | transactional id, 0, shard | topic id, partition | when it joins, until it has its marker |
 //! | 98 transaction's group | transactional id, 0, group | | when it joins, until it has its marker |
 //! | 99 settlement request | transactional id, 0, digest | queue group, number of settlements, whether it is confirmed | when registered or confirmed, until the decision |
+//! | 100 Kafka holder | transactional id | the identity that it claimed | by `InitKafka`, until a gRPC producer takes the id over |
 //! | 112 pending settlement | group, 0, offset | producer id, outcome, backoff after an abort, delivery time | by `Stage`, until its marker |
 //! | 113 highest timestamp | | highest record timestamp so far | by an append that raises it |
+//! | 114 continuous producer | producer id | | by a transactional Kafka batch, while its sequence continues across markers |
 
 use crate::encoding::{Field, Reader};
 use crate::outcome::Broken;
@@ -130,12 +132,14 @@ pub enum RowKind {
     TransactionPartition = 97,
     TransactionGroup = 98,
     SettlementRequest = 99,
+    KafkaHolder = 100,
     QueuePending = 112,
     MaxTimestamp = 113,
+    ContinuousProducer = 114,
 }
 
 impl RowKind {
-    const ALL: [Self; 59] = [
+    const ALL: [Self; 61] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -193,8 +197,10 @@ impl RowKind {
         Self::TransactionPartition,
         Self::TransactionGroup,
         Self::SettlementRequest,
+        Self::KafkaHolder,
         Self::QueuePending,
         Self::MaxTimestamp,
+        Self::ContinuousProducer,
     ];
 }
 

@@ -9,6 +9,7 @@
 //! Nothing here measures time for a transaction: the leader does, and proposes [`Command::TimeOut`].
 
 mod command;
+mod kafka;
 mod outcome;
 mod refusal;
 mod rules;
@@ -151,6 +152,7 @@ impl Transactions {
             );
         }
         self.settlement_rows(out);
+        self.kafka_rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -177,6 +179,10 @@ impl Transactions {
                 let group = group.and_then(|group| GroupId::new(group).ok()).ok_or_else(|| row.bad_key())?;
                 row.value::<()>()?;
                 self.all.get_mut(&id).ok_or_else(|| unknown(id))?.groups.insert(group);
+            }
+            RowKind::KafkaHolder => {
+                let id = transactional_id(&row, row.id)?;
+                self.all.get_mut(&id).ok_or_else(|| unknown(id))?.kafka = Some(row.value()?);
             }
             RowKind::SettlementRequest => self.load_settlement_request(row)?,
             _ => return Err(row.misplaced()),

@@ -78,6 +78,18 @@ number! {
     Generation(u32)
 }
 
+impl ProducerEpoch {
+    /// The first stored epoch of a Kafka producer's epoch, which is its upper half. The lower half counts transactions.
+    pub fn from_kafka(epoch: u16) -> Self {
+        Self(u64::from(epoch) << 32)
+    }
+
+    /// The epoch that Kafka clients see.
+    pub fn to_kafka(self) -> i16 {
+        i16::try_from(self.0 >> 32).unwrap_or(i16::MAX)
+    }
+}
+
 impl Generation {
     /// The generation of the replicas that a shard is created with.
     pub const FIRST: Self = Self(0);

@@ -37,8 +37,10 @@ impl FeatureLevel {
     pub const KAFKA: Self = Self(10);
     /// Consumer groups can use Kafka's classic protocol, and their ids can contain any printable character.
     pub const KAFKA_GROUPS: Self = Self(11);
+    /// Kafka producers can use transactions.
+    pub const KAFKA_TRANSACTIONS: Self = Self(12);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::KAFKA_GROUPS;
+    pub const LATEST: Self = Self::KAFKA_TRANSACTIONS;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

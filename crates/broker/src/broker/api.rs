@@ -92,6 +92,7 @@ mod groups;
 mod kafka;
 mod kafka_groups;
 mod kafka_topics;
+mod kafka_transactions;
 mod monitor;
 mod node;
 mod queues;

@@ -23,7 +23,7 @@ const LEADER_PAUSE: Duration = Duration::from_millis(100);
 
 /// A partition that an offset is for.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Target {
+pub(crate) struct Target {
     pub topic: TopicId,
     pub partition: PartitionId,
     pub shard: ShardId,
@@ -196,7 +196,7 @@ fn check(routes: &Routes, asked: &OffsetCommit) -> Result<Target, Failure> {
 }
 
 /// The partition that is meant, as this node knows it.
-pub(super) fn find(
+pub(crate) fn find(
     routes: &Routes,
     topic: &str,
     partition: i32,

@@ -7,7 +7,7 @@ use crate::admission::{PartitionPermit, Permit};
 use crate::context::Context;
 use crate::metrics;
 use crate::transactions::lead::JoinTransaction;
-use crate::transactions::{self, Holder, LedPartition, open_here};
+use crate::transactions::{self, Holder, Joins, LedPartition, open_here};
 use bytes::Bytes;
 use flotilla_machine::{Append, Command};
 use flotilla_raft::Shard;
@@ -31,6 +31,24 @@ pub(super) struct Prepared {
 }
 
 impl Prepared {
+    /// The transaction of a batch from `sender`. For a Kafka batch, it applies only if it is open or confirmed.
+    fn transaction(&self, joins: &Joins, sender: &Holder) -> Holder {
+        let epoch =
+            if self.append.batch.is_kafka() { joins.latest_epoch(&self.shard, sender) } else { sender.epoch };
+        Holder { epoch, ..sender.clone() }
+    }
+
+    /// Assigns the batch to a transaction. A Kafka batch gets that transaction's epoch in its native header.
+    fn assign(&mut self, holder: &Holder, led: &LedPartition, is_open: bool) {
+        self.join = Some(led.join(holder));
+        self.append.joins = (!is_open).then(|| holder.id.clone());
+        let header = &mut self.append.batch;
+        if let Some(stamp) = header.producer.as_mut().filter(|stamp| stamp.epoch != holder.epoch) {
+            stamp.epoch = holder.epoch;
+            *header = header.with_checksum(&self.body);
+        }
+    }
+
     pub fn propose(self, writer: &Arc<Writer>, patience: Duration) -> InFlight {
         let Self { shard, append, body, held, begun: _, journey, join } = self;
         let size = (append.batch.record_count, body.len());
@@ -43,11 +61,13 @@ impl Writer {
     pub(super) fn propose_in_transaction(
         self: &Arc<Self>,
         mut prepared: Prepared,
-        holder: Holder,
+        sender: Holder,
         led: LedPartition,
         left: Duration,
     ) -> Result<Pending, Error> {
         let now = self.clock.monotonic();
+        let joins = &self.transactions.local.joins;
+        let holder = prepared.transaction(joins, &sender);
         let open = open_here(&prepared.shard, holder.producer, holder.epoch);
         if open.as_ref().is_some_and(|open| *open != holder.id) {
             // Whose it is, the caller may not know.
@@ -57,10 +77,8 @@ impl Writer {
             );
             return Err(Error::Transaction(Box::new(Failure::new(Reason::InvalidTxnState, message))));
         }
-        prepared.join = Some(led.join(&holder));
-        let joins = &self.transactions.local.joins;
         let Some(mut turn) = joins.enter(led.shard, &holder, led.term, open.is_some(), now) else {
-            prepared.append.joins = open.is_none().then(|| holder.id.clone());
+            prepared.assign(&holder, &led, open.is_some());
             return Ok(Pending::waiting(prepared.propose(self, left)));
         };
         let (answer, proposed) = oneshot::channel();
@@ -69,22 +87,26 @@ impl Writer {
             let context = Context { deadline: Some(now.plus(left)), ..Context::internal() };
             let joined = async {
                 turn.comes().await;
-                let is_open = open_here(&prepared.shard, holder.producer, holder.epoch).is_some();
-                let now = writer.clock.monotonic();
                 let joins = &writer.transactions.local.joins;
+                let holder = prepared.transaction(joins, &sender);
+                let is_open = open_here(&prepared.shard, holder.producer, holder.epoch)
+                    .is_some_and(|id| id == holder.id);
+                let now = writer.clock.monotonic();
                 if is_open || joins.is_confirmed(led.shard, &holder, led.term, now) {
-                    return Ok(!is_open);
+                    prepared.assign(&holder, &led, is_open);
+                    return Ok(());
                 }
-                writer.transactions.join_transaction(&context, &holder, &led).await?;
+                let is_kafka = prepared.append.batch.is_kafka();
+                let holder = writer.transactions.join_transaction(&context, &sender, &led, is_kafka).await?;
+                prepared.assign(&holder, &led, false);
                 let exemplar = prepared.journey.place().map(|place| writer.exemplar(place.context.trace));
                 writer.metrics.produce_stage("join", writer.clock.monotonic().since(now), exemplar);
-                Ok(true)
+                Ok::<(), transactions::Error>(())
             };
             let joined = tokio::time::timeout(left, joined).await;
             let proposed: Result<Box<InFlight>, Error> =
-                writer.transactions.local.joins.leave(led.shard, holder.producer, || {
-                    let joins = joined.map_err(|_| Error::TooLate)?.map_err(refused)?;
-                    prepared.append.joins = joins.then(|| holder.id.clone());
+                writer.transactions.local.joins.leave(led.shard, sender.producer, || {
+                    joined.map_err(|_| Error::TooLate)?.map_err(refused)?;
                     let now = writer.clock.monotonic();
                     prepared.append.append_time = writer.clock.wall();
                     let left = left.saturating_sub(now.since(prepared.begun));

@@ -5,7 +5,10 @@ use crate::context::Context;
 use bytes::Bytes;
 use flotilla_types::record::kafka;
 use flotilla_types::trace::Carried;
-use flotilla_types::{Batch, Failure, Operation, PartitionId, ProducerEpoch, Reason, Resource, TopicName};
+use flotilla_types::{
+    Batch, Failure, FeatureLevel, Operation, PartitionId, ProducerEpoch, Reason, Resource, TopicName,
+    TransactionalId,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +25,8 @@ pub struct KafkaRequest {
     pub timeout: Duration,
     /// The client id of the request header, for traces.
     pub client_id: Option<Arc<str>>,
+    /// The transactional id of the request. Ignored unless the batch is transactional.
+    pub transactional_id: Option<TransactionalId>,
 }
 
 impl Writer {
@@ -33,9 +38,9 @@ impl Writer {
         permit: Permit,
     ) -> Pending {
         let mut trace = self.start_trace(Carried::Absent, None);
-        let KafkaRequest { topic, partition, records, timeout, client_id } = request;
+        let KafkaRequest { topic, partition, records, timeout, client_id, transactional_id } = request;
         trace.set_kafka(&topic, partition, client_id);
-        let batch = match parse(&records) {
+        let batch = match self.parse_kafka(&records, transactional_id.is_some()) {
             Ok(batch) => batch,
             Err(error) => {
                 self.metrics.produce_requests.inc();
@@ -50,23 +55,27 @@ impl Writer {
             has_checksum: false,
             timeout,
             trace: Some(trace),
+            transactional_id: transactional_id.filter(|_| batch.header.transactional),
             ..Request::new(topic, partition, batch)
         };
         self.submit(context, request, permit, any_sequence).await.with_tracked(tracked)
     }
-}
 
-fn parse(records: &Bytes) -> Result<Batch, Error> {
-    let mut batch = kafka::parse(records)?;
-    if batch.header.transactional {
-        let message = "the Kafka listener does not support transactions; remove transactional.id";
-        return Err(Error::Transaction(Box::new(Failure::new(Reason::InvalidTxnState, message))));
+    fn parse_kafka(&self, records: &Bytes, has_transactional_id: bool) -> Result<Batch, Error> {
+        let mut batch = kafka::parse(records)?;
+        if batch.header.transactional {
+            let rejected = |failure: Failure| Error::Transaction(Box::new(failure));
+            self.require_level(FeatureLevel::KAFKA_TRANSACTIONS).map_err(rejected)?;
+            if !has_transactional_id {
+                let message = "the batch is transactional, but the request has no transactional id";
+                return Err(rejected(Failure::new(Reason::InvalidTxnState, message)));
+            }
+        }
+        if let Some(stamp) = &mut batch.header.producer {
+            stamp.epoch = ProducerEpoch::from_kafka(stamp.epoch.get() as u16);
+        }
+        Ok(batch)
     }
-    if let Some(stamp) = &mut batch.header.producer {
-        // Kafka's epoch is the upper half of the stored one, which is also incremented by each transaction.
-        stamp.epoch = ProducerEpoch(stamp.epoch.get() << 32);
-    }
-    Ok(batch)
 }
 
 #[cfg(test)]

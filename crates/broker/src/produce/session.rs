@@ -4,6 +4,7 @@
 //! is pipelined behind another: if only the earlier batch is rejected, its retry is out of order and its records are lost
 //! (KAFKA-15591). So only the oldest unacknowledged batch may start at any sequence.
 
+use crate::transactions::kafka::Connection;
 use flotilla_machine::producers::next_sequence;
 use flotilla_types::{BatchHeader, PartitionId, ProducerEpoch, ProducerId, Sequence, TopicName};
 use parking_lot::Mutex;
@@ -15,9 +16,18 @@ const ENTRIES_MAX: usize = 16_384;
 
 type Key = (ProducerId, ProducerEpoch, PartitionId, TopicName);
 
-/// The produce state of one Kafka connection.
-#[derive(Clone, Debug, Default)]
-pub struct KafkaSession(Arc<Mutex<BTreeMap<Key, Unacknowledged>>>);
+/// The producer state of one Kafka connection. Create it when the connection is accepted.
+#[derive(Clone, Debug)]
+pub struct KafkaSession {
+    pub(crate) connection: Connection,
+    entries: Arc<Mutex<BTreeMap<Key, Unacknowledged>>>,
+}
+
+impl Default for KafkaSession {
+    fn default() -> Self {
+        Self { connection: Connection::newest(), entries: Arc::default() }
+    }
+}
 
 /// The base sequences of the oldest unacknowledged batch and of the most recently received one.
 #[derive(Debug)]
@@ -47,7 +57,7 @@ impl KafkaSession {
     ) -> Option<TrackedBatch> {
         let stamp = header.producer?;
         let (key, base) = ((stamp.id, stamp.epoch, partition, topic.clone()), stamp.base_sequence);
-        let mut entries = self.0.lock();
+        let mut entries = self.entries.lock();
         if entries.len() >= ENTRIES_MAX && !entries.contains_key(&key) {
             entries.pop_first();
         }
@@ -60,7 +70,7 @@ impl KafkaSession {
 
 impl TrackedBatch {
     pub fn acknowledge(self) {
-        let mut entries = self.session.0.lock();
+        let mut entries = self.session.entries.lock();
         let Some(entry) = entries.get_mut(&self.key) else { return };
         entry.oldest = self.next;
         if entry.latest == self.base {
@@ -92,7 +102,7 @@ mod tests {
         let retry = track(&session, 1, 6);
         assert!(retry.is_oldest);
         retry.acknowledge();
-        assert!(session.0.lock().is_empty());
+        assert!(session.entries.lock().is_empty());
     }
 
     #[test]
@@ -101,6 +111,6 @@ mod tests {
         for id in 0..=ENTRIES_MAX as u64 {
             assert!(track(&session, id, id).is_oldest);
         }
-        assert_eq!(session.0.lock().len(), ENTRIES_MAX);
+        assert_eq!(session.entries.lock().len(), ENTRIES_MAX);
     }
 }

@@ -71,6 +71,7 @@ impl TransactionCoordinator {
             };
             let before = self.local.state.lock().led.insert(placed.shard, leadership.term);
             if before != Some(leadership.term) {
+                self.local.connections.start_term(placed.shard, leadership.term);
                 self.look_at_all(placed.shard);
             }
         }

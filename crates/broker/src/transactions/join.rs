@@ -4,6 +4,7 @@
 //! not wait. What was confirmed is remembered until the batch is applied: from then on the partition's own state
 //! says so, to this leader and to the next.
 
+use super::kafka::Participant;
 use super::lead::JoinTransaction;
 use super::{Error, Holder, TransactionCoordinator};
 use crate::context::Context;
@@ -119,6 +120,21 @@ impl Joins {
         all.get(&(shard, holder.producer)).is_some_and(|joining| joining.is_confirmed(holder, term, now))
     }
 
+    /// The stored epoch of a Kafka producer's latest transaction in a partition, as far as this node knows. That
+    /// transaction is the current one if it is open or confirmed, because the next one starts only after its marker.
+    pub fn latest_epoch(&self, shard: &flotilla_raft::Shard, holder: &Holder) -> ProducerEpoch {
+        let key = (shard.id(), holder.producer);
+        let confirmed = self
+            .0
+            .lock()
+            .get(&key)
+            .and_then(|joining| joining.confirmed.as_ref())
+            .map(|confirmed| confirmed.epoch);
+        let stored = shard.read(|state| Some(state.partition()?.producers().get(holder.producer)?.epoch));
+        let known = confirmed.into_iter().chain(stored);
+        known.filter(|epoch| epoch.to_kafka() == holder.epoch.to_kafka()).max().unwrap_or(holder.epoch)
+    }
+
     pub fn confirm(&self, shard: ShardId, holder: &Holder, term: Term, now: Monotonic) {
         if let Some(joining) = self.0.lock().get_mut(&(shard, holder.producer)) {
             joining.confirmed = Some(Confirmed { id: holder.id.clone(), epoch: holder.epoch, term, at: now });
@@ -166,16 +182,23 @@ pub(crate) fn open_here(
 }
 
 impl TransactionCoordinator {
-    /// Asks the coordinator to let a partition into a transaction.
+    /// Asks the coordinator to let a partition into a transaction, and returns that transaction. A Kafka producer adds
+    /// its partitions itself, which is only verified.
     pub(crate) async fn join_transaction(
         &self,
         context: &Context,
         holder: &Holder,
         led: &LedPartition,
-    ) -> Result<(), Error> {
-        self.counted_transaction(self.call_for(context, led.join(holder)).await)?;
-        self.local.joins.confirm(led.shard, holder, led.term, self.clock.monotonic());
-        Ok(())
+        is_kafka: bool,
+    ) -> Result<Holder, Error> {
+        let joined = if is_kafka {
+            self.verify(context, holder, Participant::Partition(led.shard)).await?
+        } else {
+            self.counted_transaction(self.call_for(context, led.join(holder)).await)?;
+            holder.clone()
+        };
+        self.local.joins.confirm(led.shard, &joined, led.term, self.clock.monotonic());
+        Ok(joined)
     }
 }
 

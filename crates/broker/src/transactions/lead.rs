@@ -73,9 +73,7 @@ declare_request! {
     leader: Coordinator = |request| Coordinator::of(&request.id),
     retry: |_| Retry::Safe,
     handle: |request, transactions: &TransactionCoordinator| -> Transaction {
-        let shard = transactions.transaction_coordinator(&request.id)?;
-        transactions.confirmed(&request.id, &shard).await?;
-        transactions.shown(&shard, &request.id)
+        transactions.describe_here(&request.id).await
     }
 }
 
@@ -117,7 +115,7 @@ impl TransactionCoordinator {
         }
     }
 
-    async fn join_once(&self, shard: Arc<Shard>, join: &JoinTransaction) -> Result<(), Error> {
+    pub(super) async fn join_once(&self, shard: Arc<Shard>, join: &JoinTransaction) -> Result<(), Error> {
         let JoinTransaction { holder: Holder { id, producer, epoch }, partitions, groups } = join;
         let (producer, epoch) = (*producer, *epoch);
         // What is known to have joined was decided by a majority: it will be told the end.
@@ -148,7 +146,7 @@ impl TransactionCoordinator {
         }
     }
 
-    async fn end_here(&self, holder: Holder, commit: bool) -> Result<Producer, Error> {
+    pub(super) async fn end_here(&self, holder: Holder, commit: bool) -> Result<Producer, Error> {
         let Holder { id, producer, epoch } = holder;
         let shard = self.transaction_coordinator(&id)?;
         let command = Command::End { id: id.clone(), producer, epoch, commit, now: self.clock.wall() };
@@ -263,6 +261,12 @@ impl TransactionCoordinator {
             ProposeError::Broken { why } => Error::remote(Failure::new(Reason::StorageFailure, why)),
             error => Error::Loading { id: id.clone(), why: error.to_string() },
         }
+    }
+
+    pub(crate) async fn describe_here(&self, id: &TransactionalId) -> Result<Transaction, Error> {
+        let shard = self.transaction_coordinator(id)?;
+        self.confirmed(id, &shard).await?;
+        self.shown(&shard, id)
     }
 
     fn shown(&self, shard: &Shard, id: &TransactionalId) -> Result<Transaction, Error> {

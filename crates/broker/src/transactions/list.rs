@@ -127,6 +127,28 @@ impl TransactionCoordinator {
         Ok(TransactionPage { transactions, next_page_token })
     }
 
+    /// The ids of all coordinators that this node leads. Fails while one has no leader, because no node would list it.
+    pub(crate) async fn list_led(&self) -> Result<Vec<Transaction>, Error> {
+        let routes = self.routes();
+        let confirmed =
+            self.confirmed_shards(routes.coordinators.iter().map(|route| route.shard).collect()).await;
+        let mut listed = Vec::new();
+        for route in &routes.coordinators {
+            if let Some(shard) = confirmed.get(&route.shard) {
+                look(shard, |all| {
+                    listed.extend(all.iter().map(|(id, found)| show(&routes, self.info.id, id, found)));
+                })?;
+            } else if route.leader.is_none_or(|(node, _)| node == self.info.id) {
+                return Err(Error::Loading {
+                    id: label(),
+                    why: format!("shard {} has no leader", route.shard),
+                });
+            }
+        }
+        listed.sort_by(|a, b| a.id.cmp(&b.id));
+        Ok(listed)
+    }
+
     async fn list_transactions_here(
         &self,
         id: ShardId,

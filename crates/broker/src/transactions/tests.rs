@@ -1,6 +1,7 @@
 //! Transactions on a cluster: seen whole or not at all, whichever node dies.
 
 mod causes;
+mod kafka_producers;
 mod members;
 mod operator;
 mod readers;

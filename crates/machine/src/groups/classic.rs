@@ -16,7 +16,7 @@ mod rows;
 mod state;
 
 pub use limits::{COORDINATOR_MAX_BYTES, GROUP_MAX_BYTES, MEMBER_MAX_BYTES, PROTOCOLS_MAX, SYNC_MAX_BYTES};
-pub use request::{Commit, Identity, Join, JoinAs, Request, SyncGroup, Ticket, Timeout};
+pub use request::{Commit, Identity, Join, JoinAs, PendingCommit, Request, SyncGroup, Ticket, Timeout};
 pub use response::{Effects, Error, Joined, JoinedMember, Response, Synced};
 pub use state::{Classic, Member, Profile, State};
 

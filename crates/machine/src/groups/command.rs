@@ -152,6 +152,8 @@ pub enum Command {
         partitions: BTreeSet<PartitionId>,
         now: TimestampMs,
     },
+    /// Like `CommitPending`, for a Kafka producer.
+    CommitKafkaPending { group: GroupId, commit: Box<classic::PendingCommit>, now: TimestampMs },
     /// A request of Kafka's classic group protocol.
     Classic { group: GroupId, request: Box<classic::Request>, now: TimestampMs },
 }
@@ -324,6 +326,7 @@ mod kind {
     pub const END_TRANSACTION: u8 = 76;
     pub const EXPIRE_TOPICS: u8 = 77;
     pub const DELETE_OFFSETS: u8 = 78;
+    pub const COMMIT_KAFKA_PENDING: u8 = 106;
     pub const SET_FILTER: u8 = 79;
     pub const INIT_FILTER: u8 = 80;
     pub const CLASSIC: u8 = 81;
@@ -355,6 +358,7 @@ impl Command {
             | Self::Expire { now, .. }
             | Self::Commit { now, .. }
             | Self::CommitPending { now, .. }
+            | Self::CommitKafkaPending { now, .. }
             | Self::EndTransaction { now, .. }
             | Self::Seek { now, .. }
             | Self::Configure { now, .. }
@@ -387,6 +391,9 @@ impl Command {
             }
             Self::Commit { group, member, number, offsets, now } => {
                 put!(out, kind::COMMIT, group, member, number, offsets, now);
+            }
+            Self::CommitKafkaPending { group, commit, now } => {
+                put!(out, kind::COMMIT_KAFKA_PENDING, group, commit, now);
             }
             Self::CommitPending {
                 group,
@@ -452,6 +459,11 @@ impl Command {
             kind::DELETE => take!(r, Delete { group, force, now }),
             kind::TOPICS_CHANGED => take!(r, TopicsChanged { metadata, now }),
             kind::EXPIRE_OFFSETS => take!(r, ExpireOffsets { retention_ms, now }),
+            kind::COMMIT_KAFKA_PENDING => Self::CommitKafkaPending {
+                group: Field::take(r)?,
+                commit: Box::new(Field::take(r)?),
+                now: Field::take(r)?,
+            },
             kind::EXPIRE_TOPICS => take!(r, ExpireTopics { retention_ms, now }),
             kind::DELETE_OFFSETS => take!(r, DeleteOffsets { group, topic, partitions, now }),
             kind::CLASSIC => Self::Classic {

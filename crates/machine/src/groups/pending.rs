@@ -6,6 +6,7 @@
 //! if none had arrived before or the group is deleted. Offsets that are committed or sought after a pending
 //! one replace it.
 
+use super::classic::PendingCommit;
 use super::command::OffsetCommit;
 use super::group::{Committed, TopicPartition};
 use super::limits;
@@ -153,6 +154,22 @@ impl Groups {
         }
         self.pending.forget(step, UPKEEP);
         Ok(Answer::Committed { refused })
+    }
+
+    pub(super) fn commit_kafka_pending(
+        &mut self,
+        step: &mut Step<'_>,
+        id: &GroupId,
+        commit: &PendingCommit,
+    ) -> Result<Answer, Refusal> {
+        let of = Of { id: &commit.transaction, producer: commit.producer, epoch: commit.epoch };
+        commit.check()?;
+        self.pending.check(id, of, commit.offsets.len())?;
+        self.check_transactional_committer(id, &commit.identity)?;
+        self.make(step, id)?;
+        self.pending.keep(step, id, of, &commit.offsets.iter().collect::<Vec<_>>(), None);
+        self.pending.forget(step, UPKEEP);
+        Ok(Answer::Committed { refused: Vec::new() })
     }
 
     /// Commits or drops the pending offsets of a decided transaction.

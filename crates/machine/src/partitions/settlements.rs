@@ -25,7 +25,7 @@ impl Partition {
         let stamp = ProducerStamp { id: producer, epoch, base_sequence: Sequence(0) };
         self.transactions.judge(stamp, true, true)?;
         if known != Some(epoch) {
-            let forgotten = self.producers.advance(producer, epoch, now, &self.settings, changes);
+            let forgotten = self.producers.advance(producer, epoch, false, now, &self.settings, changes);
             self.head.producers_expired = self.head.producers_expired.saturating_add(forgotten);
         }
         self.producers.hold(producer);

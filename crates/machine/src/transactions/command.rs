@@ -14,6 +14,8 @@ use std::collections::BTreeSet;
 pub enum Command {
     /// A producer asks for the identity of this id.
     Init(Box<Init>),
+    /// Like `Init`, for a Kafka producer.
+    InitKafka(Box<Init>),
     /// Partitions and groups join the transaction of this epoch, which begins with the first of them.
     Join {
         id: TransactionalId,
@@ -76,7 +78,7 @@ pub struct Init {
     pub claim: Option<(ProducerId, ProducerEpoch)>,
     /// A number that the client chose for this call and its repeats; 0 = none.
     pub request: u128,
-    /// An unused producer id; needed only if the transactional id does not exist.
+    /// An unused producer id; needed only if the transactional id does not exist or has exhausted its Kafka epochs.
     pub fresh: Option<ProducerId>,
     pub now: TimestampMs,
 }
@@ -106,6 +108,8 @@ mod kind {
     pub const FORGET: u8 = 102;
     pub const REGISTER_SETTLEMENTS: u8 = 103;
     pub const CONFIRM_SETTLEMENTS: u8 = 104;
+    pub const INIT_KAFKA: u8 = 105;
+    // 106 is a command for groups.
 }
 
 /// Writes the kind and the fields in the order given.
@@ -127,7 +131,7 @@ impl Command {
     /// The leader's clock when it proposed.
     pub fn now(&self) -> TimestampMs {
         match self {
-            Self::Init(init) => init.now,
+            Self::Init(init) | Self::InitKafka(init) => init.now,
             Self::RegisterSettlements(registration) => registration.now,
             Self::Join { now, .. }
             | Self::ConfirmSettlements { now, .. }
@@ -144,6 +148,7 @@ impl Command {
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         match self {
             Self::Init(init) => put!(out, kind::INIT, init),
+            Self::InitKafka(init) => put!(out, kind::INIT_KAFKA, init),
             Self::Join { id, producer, epoch, partitions, groups, now } => {
                 put!(out, kind::JOIN, id, producer, epoch, partitions, groups, now);
             }
@@ -170,6 +175,7 @@ impl Command {
     pub(crate) fn take(kind: u8, r: &mut Reader<'_>) -> Result<Option<Self>, Bad> {
         Ok(Some(match kind {
             kind::INIT => Self::Init(Box::new(Field::take(r)?)),
+            kind::INIT_KAFKA => Self::InitKafka(Box::new(Field::take(r)?)),
             kind::JOIN => take!(r, Join { id, producer, epoch, partitions, groups, now }),
             kind::END => take!(r, End { id, producer, epoch, commit, now }),
             kind::TIME_OUT => take!(r, TimeOut { id, epoch, now }),

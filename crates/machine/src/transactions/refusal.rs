@@ -33,6 +33,14 @@ pub enum Refusal {
     /// An operator aborted the transaction.
     #[error("transaction of {id} in epoch {epoch} was aborted by an operator")]
     AbortedByOperator { id: TransactionalId, epoch: ProducerEpoch },
+    /// A Kafka producer has started to initialize again, or has exhausted the transactions of its epoch.
+    #[error(
+        "transactional id {id} requires a new epoch; abort the transaction and initialize the producer again"
+    )]
+    NeedsNewEpoch { id: TransactionalId },
+    /// A Kafka producer wrote to a partition or group without adding it.
+    #[error("the {what} is not in an open transaction of {id}; add it to the transaction first")]
+    NotAdded { id: TransactionalId, what: &'static str },
     /// A request with queue settlements failed or is still in progress.
     #[error(
         "transaction of {id} cannot commit because not all of its settlements for queue group {group} were \
@@ -66,10 +74,10 @@ impl Describe for Refusal {
             Self::Fenced { .. } => Reason::ProducerFenced,
             Self::WrongEpoch { .. } => Reason::InvalidProducerEpoch,
             Self::TimedOut { .. } => Reason::TransactionTimedOut,
-            Self::AbortedByOperator { .. } | Self::UnconfirmedSettlements { .. } => {
-                Reason::TransactionAbortable
-            }
-            Self::WrongState { .. } | Self::NotOpen { .. } => Reason::InvalidTxnState,
+            Self::AbortedByOperator { .. }
+            | Self::NeedsNewEpoch { .. }
+            | Self::UnconfirmedSettlements { .. } => Reason::TransactionAbortable,
+            Self::WrongState { .. } | Self::NotOpen { .. } | Self::NotAdded { .. } => Reason::InvalidTxnState,
             Self::Concurrent { .. } | Self::NoProducerId { .. } => Reason::ConcurrentTransactions,
             Self::Invalid { .. } => Reason::InvalidArgument,
             Self::LimitReached { .. } => Reason::QuotaExceeded,

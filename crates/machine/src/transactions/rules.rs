@@ -1,6 +1,7 @@
 //! What each command does to a transactional id.
 
 use super::command::{Command, Init, Participant};
+use super::kafka::next_kafka_epoch;
 use super::outcome::Answer;
 use super::refusal::Refusal;
 use super::transaction::{Cause, Head, State, Transaction};
@@ -25,6 +26,7 @@ impl Transactions {
     pub(crate) fn apply(&mut self, step: &mut Step<'_>, command: &Command) -> Result<Answer, Refusal> {
         match command {
             Command::Init(init) => self.init(step, init),
+            Command::InitKafka(init) => self.init_kafka(step, init),
             Command::Join { id, producer, epoch, partitions, groups, now: _ } => {
                 self.join(step, (id, *producer, *epoch), partitions, groups)
             }
@@ -52,13 +54,7 @@ impl Transactions {
     }
 
     fn init(&mut self, step: &mut Step<'_>, init: &Init) -> Result<Answer, Refusal> {
-        if !(TRANSACTION_TIMEOUT_MIN_MS..=TRANSACTION_TIMEOUT_MAX_MS).contains(&init.timeout_ms) {
-            return Err(Refusal::Invalid {
-                field: "transaction_timeout",
-                value: u64::from(init.timeout_ms),
-                expected: "100 ms to 15 minutes",
-            });
-        }
+        check_timeout(init)?;
         let Some(of) = self.all.get(&init.id) else { return self.make(step, init) };
         let before = of.head.clone();
         let same = Answer::Producer { producer: before.producer, epoch: before.epoch };
@@ -79,7 +75,7 @@ impl Transactions {
             }
             None => Cause::TakenOver,
             Some((producer, epoch)) => {
-                if producer != before.producer || epoch < before.holder_since {
+                if producer != before.producer || epoch < before.holder_since || of.kafka.is_some() {
                     return Err(fenced(&init.id, &before, producer, epoch));
                 }
                 if before.just_left(epoch) {
@@ -97,17 +93,15 @@ impl Transactions {
                 Cause::Reinitialised
             }
         };
-        match before.state {
-            State::Ongoing => {
-                let state = self.decide(step, &init.id, false, cause);
-                return Err(concurrent(&init.id, state));
-            }
-            state if state.is_ending() => return Err(concurrent(&init.id, state)),
-            _ => {}
-        }
+        self.require_idle(step, &init.id, cause)?;
         let Some(of) = self.all.get_mut(&init.id) else { return self.make(step, init) };
         let head = &mut of.head;
         head.bump(Some(cause));
+        if of.kafka.take().is_some() {
+            // Within the Kafka producer's epoch, partitions would add its batches to the new holder's transactions.
+            head.epoch = next_kafka_epoch(before.epoch);
+            row::delete(step.changes, RowKind::KafkaHolder, init.id.as_str().as_bytes());
+        }
         if cause == Cause::TakenOver {
             head.take_over(init.request);
         }
@@ -119,7 +113,21 @@ impl Transactions {
         Ok(answer)
     }
 
-    fn make(&mut self, step: &mut Step<'_>, init: &Init) -> Result<Answer, Refusal> {
+    /// Aborts the open transaction, and fails until all markers are written.
+    pub(super) fn require_idle(
+        &mut self,
+        step: &mut Step<'_>,
+        id: &TransactionalId,
+        cause: Cause,
+    ) -> Result<(), Refusal> {
+        match self.all.get(id).map(Transaction::state) {
+            Some(State::Ongoing) => Err(concurrent(id, self.decide(step, id, false, cause))),
+            Some(state) if state.is_ending() => Err(concurrent(id, state)),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn make(&mut self, step: &mut Step<'_>, init: &Init) -> Result<Answer, Refusal> {
         if self.all.len() >= IDS_MAX {
             return Err(Refusal::LimitReached { what: "transactional ids", limit: IDS_MAX });
         }
@@ -336,7 +344,9 @@ impl Transactions {
                 return Answer::Forgotten { ids, more: true };
             }
             self.idle.pop_first();
-            self.all.remove(&id);
+            if self.all.remove(&id).is_some_and(|of| of.kafka.is_some()) {
+                row::delete(step.changes, RowKind::KafkaHolder, id.as_str().as_bytes());
+            }
             row::delete(step.changes, RowKind::Transaction, id.as_str().as_bytes());
             ids += 1;
         }
@@ -344,7 +354,18 @@ impl Transactions {
     }
 }
 
-fn fenced(id: &TransactionalId, head: &Head, given: ProducerId, epoch: ProducerEpoch) -> Refusal {
+pub(super) fn check_timeout(init: &Init) -> Result<(), Refusal> {
+    if !(TRANSACTION_TIMEOUT_MIN_MS..=TRANSACTION_TIMEOUT_MAX_MS).contains(&init.timeout_ms) {
+        return Err(Refusal::Invalid {
+            field: "transaction_timeout",
+            value: u64::from(init.timeout_ms),
+            expected: "100 ms to 15 minutes",
+        });
+    }
+    Ok(())
+}
+
+pub(super) fn fenced(id: &TransactionalId, head: &Head, given: ProducerId, epoch: ProducerEpoch) -> Refusal {
     Refusal::Fenced { id: id.clone(), given, epoch, producer: head.producer, since: head.holder_since }
 }
 

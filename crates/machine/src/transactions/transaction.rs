@@ -1,5 +1,6 @@
 //! A transactional id: its holder, and the state of its transaction.
 
+use super::kafka::KafkaHolder;
 use super::settlements::SettlementRequest;
 use crate::encoding::{Bad, Field, Reader, fields};
 use flotilla_types::{GroupId, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TopicId};
@@ -12,6 +13,8 @@ pub struct Transaction {
     pub(super) groups: BTreeSet<GroupId>,
     /// By digest. Empty unless the transaction is ongoing.
     pub(super) settlements: BTreeMap<u128, SettlementRequest>,
+    /// Set if the most recent identity was given to a Kafka producer.
+    pub(super) kafka: Option<KafkaHolder>,
 }
 
 /// Most calls of earlier holders that are remembered per id.
@@ -189,10 +192,16 @@ impl Field for Cause {
 
 impl Transaction {
     pub(super) fn new(head: Head) -> Self {
-        Self { head, partitions: BTreeMap::new(), groups: BTreeSet::new(), settlements: BTreeMap::new() }
+        Self {
+            head,
+            partitions: BTreeMap::new(),
+            groups: BTreeSet::new(),
+            settlements: BTreeMap::new(),
+            kafka: None,
+        }
     }
 
-    /// The producer id, which stays the same until the id is forgotten.
+    /// The producer id, which stays the same until the id is forgotten or its Kafka epochs are exhausted.
     pub fn producer(&self) -> ProducerId {
         self.head.producer
     }

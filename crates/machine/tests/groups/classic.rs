@@ -11,7 +11,8 @@ use flotilla_machine::groups::{self, Answer, Command, Groups, OffsetCommit, Refu
 use flotilla_machine::{Command as Entry, Kind, Outcome, Shard, level};
 use flotilla_types::error::Describe;
 use flotilla_types::{
-    FeatureLevel, GroupId, InstanceId, LogId, LogIndex, Offset, PartitionId, Reason, Term, TopicId,
+    FeatureLevel, GroupId, InstanceId, LogId, LogIndex, Offset, PartitionId, ProducerEpoch, ProducerId,
+    Reason, Term, TopicId, TransactionalId,
 };
 use proptest::prelude::{ProptestConfig, proptest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -158,6 +159,39 @@ fn offsets() -> Vec<OffsetCommit> {
 
 fn commit(identity: Identity) -> Request {
     Request::Commit(Commit { identity, offsets: offsets(), cleared: Vec::new() })
+}
+
+#[test]
+fn a_transactional_commit_is_checked_only_if_it_names_a_member() {
+    for state in [State::PreparingRebalance, State::CompletingRebalance, State::Stable] {
+        for (identity, expected) in [
+            (Identity { member: String::new(), instance: None, generation: -1 }, None),
+            (identity(0, 2), None),
+            (identity(0, 1), Some(Error::IllegalGeneration)),
+            (identity(0, -1), Some(Error::IllegalGeneration)),
+            (identity(5, 2), Some(Error::UnknownMemberId)),
+            (Identity { instance: instance(1), ..identity(0, 2) }, Some(Error::FencedInstanceId)),
+        ] {
+            let mut world = World::in_state(state, true);
+            let (transaction, producer, epoch) =
+                (TransactionalId::new("t").unwrap(), ProducerId(7), ProducerEpoch(0));
+            let commit = Box::new(classic::PendingCommit {
+                transaction,
+                producer,
+                epoch,
+                identity,
+                offsets: offsets(),
+            });
+            let pending = Command::CommitKafkaPending { group: group(), commit, now: 0 };
+            assert_eq!(world.apply(pending.clone()).err(), expected.map(Refusal::Classic), "{state:?}");
+            let marker = Command::EndTransaction { group: group(), producer, epoch, commit: true, now: 0 };
+            assert_eq!(
+                world.apply(marker),
+                Ok(Answer::TransactionEnded { offsets: u32::from(expected.is_none()) })
+            );
+            assert!(matches!(world.apply(pending), Err(Refusal::TransactionOver { .. })));
+        }
+    }
 }
 
 #[test]

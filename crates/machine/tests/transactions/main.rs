@@ -8,6 +8,7 @@ mod bounds;
 mod coordinator;
 mod groups;
 mod ids;
+mod kafka;
 mod model;
 mod settlements;
 mod stories;

@@ -73,11 +73,8 @@ impl Broker {
         offsets: Vec<OffsetCommit>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
         self.permit_kafka_group(context, Operation::Read, id)?;
-        if offsets.iter().any(|offset| self.is_unknown_partition(&offset.topic, offset.partition)) {
-            // Without the controller, only the unknown partitions fail.
-            self.refresh_topics().await.ok();
-        }
-        self.groups.commit_kafka(context, id, identity, offsets).await
+        self.refresh_topics_of(&offsets).await;
+        self.groups.commit_kafka(context, id, identity, None, offsets).await
     }
 
     /// Reads committed offsets in request order, or all that the caller may describe if `partitions` is `None`.
@@ -156,16 +153,28 @@ impl Broker {
         Ok(listed)
     }
 
-    fn permit_kafka_group(&self, context: &Context, operation: Operation, id: &GroupId) -> Result<(), Error> {
+    pub(super) fn permit_kafka_group(
+        &self,
+        context: &Context,
+        operation: Operation,
+        id: &GroupId,
+    ) -> Result<(), Error> {
         self.core.permit(context, [group(operation, id)])?;
         self.core.require_level(FeatureLevel::KAFKA_GROUPS).map_err(Error::Other)
     }
 
-    fn is_unknown_partition(&self, topic: &str, partition: i32) -> bool {
+    pub(super) fn is_unknown_partition(&self, topic: &str, partition: i32) -> bool {
         self.core.routes().topics.get(topic).is_none_or(|route| partition >= route.partitions.len() as i32)
     }
 
-    async fn refresh_topics(&self) -> Result<(), Error> {
+    /// Without the controller, only the unknown partitions fail.
+    pub(super) async fn refresh_topics_of(&self, offsets: &[OffsetCommit]) {
+        if offsets.iter().any(|offset| self.is_unknown_partition(&offset.topic, offset.partition)) {
+            self.refresh_topics().await.ok();
+        }
+    }
+
+    pub(super) async fn refresh_topics(&self) -> Result<(), Error> {
         self.admin.freshen().await.map_err(|error| {
             Error::Other(Failure::new(Reason::CoordinatorLoading, format!("cannot look up topics: {error}")))
         })

@@ -250,6 +250,9 @@ async fn every_request_follows_its_retry_rule() {
     table
         .row(transactions, sample::<transactions::settlements::ConfirmSettlements>(), &TRANSACTION_IDEMPOTENT)
         .await;
+    table
+        .row(transactions, sample::<transactions::kafka::VerifyParticipant>(), &TRANSACTION_IDEMPOTENT)
+        .await;
     table.row(transactions, sample::<lead::GetTransaction>(), &TRANSACTION_IDEMPOTENT).await;
     table.row(transactions, sample::<transactions::list::ListShard>(), &TRANSACTION_IDEMPOTENT).await;
     table.row(transactions, sample::<lead::EndTransaction>(), &TRANSACTION_END).await;

@@ -328,6 +328,9 @@ impl Samples {
         let confirm =
             transactions::settlements::ConfirmSettlements { holder: of(holder()), digest: u128::MAX };
         self.add("Transaction.ConfirmSettlements", confirm, ());
+        let participant = transactions::kafka::Participant::Group(of("g"));
+        let verify = transactions::kafka::VerifyParticipant { holder: of(holder()), participant };
+        self.add("Transaction.Verify", verify, 7);
         self.add("Transaction.End", lead::EndTransaction { holder: of(holder()), commit: true }, &producer);
         self.add("Transaction.Get", lead::GetTransaction { id: of("t") }, transaction());
         self.add("Transaction.Abort", lead::AbortTransaction { id: of("t"), only: None }, transaction());

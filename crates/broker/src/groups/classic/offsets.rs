@@ -6,10 +6,10 @@ use crate::groups::commit::find;
 use crate::groups::ends::Want;
 use crate::groups::lead::{look, precheck};
 use crate::groups::{
-    self, DeleteOffsets, FetchOffsets, FetchedOffsets, GroupCoordinator, OffsetCommit, instead,
+    self, DeleteOffsets, FetchOffsets, FetchedOffsets, GroupCoordinator, Holder, OffsetCommit, instead,
 };
-use flotilla_machine::groups::classic::{Commit, Request};
-use flotilla_machine::groups::{self as rules, Answer, Groups, Refusal, TopicPartition};
+use flotilla_machine::groups::classic::{Commit, PendingCommit, Request};
+use flotilla_machine::groups::{self as rules, Answer, Command, Groups, Refusal, TopicPartition};
 use flotilla_raft::Shard;
 use flotilla_types::limits::{OFFSET_COMMITS_MAX, OFFSET_METADATA_MAX};
 use flotilla_types::{Failure, GroupId, Offset, Operation, PartitionId, Reason, Resource, Term, TopicName};
@@ -25,6 +25,7 @@ impl GroupCoordinator {
         context: &Context,
         group: &GroupId,
         identity: Identity,
+        transaction: Option<&Holder>,
         offsets: Vec<OffsetCommit>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
         let shard = self.coordinator(group)?;
@@ -36,6 +37,11 @@ impl GroupCoordinator {
                 if offset.metadata.len() > OFFSET_METADATA_MAX {
                     return Err(Error::OffsetMetadataTooLarge);
                 }
+                if transaction.is_some() && offset.offset < 0 {
+                    let message =
+                        format!("the offset is {}, but must be at least 0 in a transaction", offset.offset);
+                    return Err(Error::Other(Failure::new(Reason::InvalidArgument, message)));
+                }
                 valid.insert(key, offset);
                 Ok(key)
             }));
@@ -44,7 +50,7 @@ impl GroupCoordinator {
         let mut rejected = BTreeSet::new();
         while !valid.is_empty() {
             let chunk = std::iter::from_fn(|| valid.pop_first()).take(OFFSET_COMMITS_MAX).collect();
-            rejected.extend(self.store_offsets(&shard, group, &identity, chunk).await?);
+            rejected.extend(self.store_offsets(&shard, group, &identity, transaction, chunk).await?);
         }
         let outcome =
             |key| if rejected.contains(&key) { Err(Error::InvalidCommitOffsetSize) } else { Ok(()) };
@@ -83,6 +89,7 @@ impl GroupCoordinator {
         shard: &Shard,
         group: &GroupId,
         identity: &Identity,
+        transaction: Option<&Holder>,
         offsets: Vec<(TopicPartition, OffsetCommit)>,
     ) -> Result<Vec<TopicPartition>, Error> {
         let count = offsets.len();
@@ -102,6 +109,9 @@ impl GroupCoordinator {
                 Err(_) => commit.cleared.push((topic, partition)),
             }
         }
+        if let Some(holder) = transaction {
+            return self.store_pending(shard, group, holder, commit).await.map(|()| Vec::new());
+        }
         let outcome = match self.propose_classic(shard, group, Request::Commit(commit)).await {
             Err(Error::Membership(MembershipError::IllegalGeneration))
                 if look(shard, |groups| groups.get(group).is_none())? =>
@@ -114,6 +124,25 @@ impl GroupCoordinator {
         self.renew_session(shard, group, &identity.member);
         self.metrics.group_commits.inc_by((count - refused.len()) as u64);
         Ok(refused.into_iter().map(|offset| (offset.topic, offset.partition)).collect())
+    }
+
+    /// Stores offsets that take effect when the transaction commits.
+    async fn store_pending(
+        &self,
+        shard: &Shard,
+        group: &GroupId,
+        holder: &Holder,
+        commit: Commit,
+    ) -> Result<(), Error> {
+        let Holder { id: transaction, producer, epoch } = holder.clone();
+        let Commit { identity, offsets, .. } = commit;
+        let count = offsets.len();
+        let commit = Box::new(PendingCommit { transaction, producer, epoch, identity, offsets });
+        commit.check()?;
+        let command = Command::CommitKafkaPending { group: group.clone(), commit, now: self.clock.wall() };
+        self.decide(group, shard, command).await?.answer?;
+        self.metrics.group_commits.inc_by(count as u64);
+        Ok(())
     }
 
     pub async fn fetch_kafka(

@@ -32,6 +32,7 @@ fn sequenced(sequence: i32) -> Bytes {
 async fn begin(broker: &Broker, caller: &Context, session: &KafkaSession, records: Bytes) -> Pending {
     let permit = broker.admit_frame(records.len() + 100).await.split(records.len());
     let request = KafkaRequest {
+        transactional_id: None,
         topic: orders(),
         partition: PartitionId(0),
         records,

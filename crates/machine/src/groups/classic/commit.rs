@@ -7,6 +7,21 @@ use crate::groups::{Answer, Groups, Refusal, Step};
 use flotilla_types::GroupId;
 
 impl Groups {
+    /// Unlike other commits, those of a transaction need no member and are accepted during a rebalance (KIP-447).
+    pub(in crate::groups) fn check_transactional_committer(
+        &self,
+        id: &GroupId,
+        identity: &Identity,
+    ) -> Result<(), Error> {
+        if identity.generation < 0 && identity.member.is_empty() && identity.instance.is_none() {
+            return Ok(());
+        }
+        match self.check_committer(id, identity) {
+            Err(Error::RebalanceInProgress) => Ok(()),
+            result => result,
+        }
+    }
+
     pub(super) fn commit_classic(
         &mut self,
         step: &mut Step<'_>,

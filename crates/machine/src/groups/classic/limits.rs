@@ -1,8 +1,8 @@
 //! Size limits of classic groups. They keep a command within a Raft frame, and a coordinator within a snapshot.
 
-use super::request::Request;
+use super::request::{Identity, PendingCommit, Request};
 use super::state::{Classic, Profile};
-use crate::groups::{Group, Groups, MEMBERS_MAX, Refusal, TEXT_MAX, limits};
+use crate::groups::{Group, Groups, MEMBERS_MAX, OffsetCommit, Refusal, TEXT_MAX, limits};
 use bytes::Bytes;
 use flotilla_types::GroupId;
 
@@ -41,13 +41,16 @@ impl Request {
                 at_most("the number of leaving members", members.len(), MEMBERS_MAX as usize)?;
                 check_names(members.iter().map(|(member, _)| member))
             }
-            Self::Commit(commit) => {
-                check_names([&commit.identity.member])?;
-                limits::check_commits(&commit.offsets)?;
-                commit.offsets.iter().try_for_each(limits::check_commit)
-            }
+            Self::Commit(commit) => check_commit(&commit.identity, &commit.offsets),
             Self::Expire(_) | Self::ExpireTopics { .. } => Ok(()),
         }
+    }
+}
+
+impl PendingCommit {
+    /// Like [`Request::check`].
+    pub fn check(&self) -> Result<(), Refusal> {
+        check_commit(&self.identity, &self.offsets)
     }
 }
 
@@ -79,6 +82,12 @@ impl Groups {
             COORDINATOR_MAX_BYTES,
         )
     }
+}
+
+fn check_commit(identity: &Identity, offsets: &[OffsetCommit]) -> Result<(), Refusal> {
+    check_names([&identity.member])?;
+    limits::check_commits(offsets)?;
+    offsets.iter().try_for_each(limits::check_commit)
 }
 
 fn check_names<'a>(names: impl IntoIterator<Item = &'a String>) -> Result<(), Refusal> {

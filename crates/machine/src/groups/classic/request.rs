@@ -4,7 +4,7 @@ use super::state::Profile;
 use crate::encoding::{Bad, Field, Reader, fields};
 use crate::groups::{OffsetCommit, TopicPartition};
 use bytes::Bytes;
-use flotilla_types::{InstanceId, MemberId, TopicId};
+use flotilla_types::{InstanceId, MemberId, ProducerEpoch, ProducerId, TopicId, TransactionalId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Identifies a join or a sync, so that a later command can respond to it.
@@ -80,6 +80,17 @@ pub struct Commit {
     pub cleared: Vec<TopicPartition>,
 }
 
+/// Offsets of a transaction whose coordinator has confirmed that it includes the group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PendingCommit {
+    pub transaction: TransactionalId,
+    pub producer: ProducerId,
+    /// The stored epoch of the transaction.
+    pub epoch: ProducerEpoch,
+    pub identity: Identity,
+    pub offsets: Vec<OffsetCommit>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Timeout {
     /// The session of a member, or of a reserved member id.
@@ -94,6 +105,7 @@ fields!(Join { ticket, member, join_as, protocol_type, profile, can_skip_assignm
 fields!(Identity { member, instance, generation });
 fields!(SyncGroup { ticket, identity, protocol_type, protocol, assignments });
 fields!(Commit { identity, offsets, cleared });
+fields!(PendingCommit { transaction, producer, epoch, identity, offsets });
 
 fn put_tagged(tag: u8, value: &impl Field, out: &mut Vec<u8>) {
     out.push(tag);

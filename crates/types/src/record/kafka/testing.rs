@@ -2,7 +2,7 @@
 
 use super::build::{Builder, prefix};
 use super::codec::{Codec, XERIAL_MAGIC};
-use super::header::{HEADER_LEN, Header};
+use super::header::{HEADER_LEN, Header, PREFIX_LEN, TRANSACTIONAL};
 use crate::batch::Compression;
 use crate::compression::compress;
 use crate::offset::Offset;
@@ -19,6 +19,11 @@ pub fn batch(values: &[&str], timestamp: TimestampMs, producer: Option<(i64, i16
     framed(&with_header(builder.finish(), |header| {
         (header.producer_id, header.producer_epoch, header.base_sequence) = producer.unwrap_or((-1, -1, -1));
     }))
+}
+
+/// Sets the transactional flag of a batch in wire form.
+pub fn transactional(batch: &[u8]) -> Bytes {
+    framed(&with_header(batch[PREFIX_LEN..].to_vec(), |header| header.attributes |= TRANSACTIONAL))
 }
 
 /// The wire form of a body.

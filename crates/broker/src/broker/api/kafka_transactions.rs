@@ -1,0 +1,170 @@
+//! The Kafka transaction APIs. The epoch of a [`Holder`] is [`ProducerEpoch::from_kafka`] of the client's epoch.
+
+use crate::broker::Broker;
+use crate::broker::needs::{topic, transactional_id};
+use crate::context::Context;
+use crate::groups::OffsetCommit;
+use crate::groups::classic::{self, Identity};
+use crate::groups::commit::find;
+use crate::produce::KafkaSession;
+use crate::transactions::kafka::{ActiveProducer, Error};
+use crate::transactions::lead::JoinTransaction;
+use crate::transactions::{Holder, Transaction};
+use flotilla_types::error::Describe;
+use flotilla_types::{
+    Failure, FeatureLevel, GroupId, Operation, PartitionId, ProducerEpoch, ProducerId, Reason, Resource,
+    ShardId, TopicId, TopicName, TransactionalId,
+};
+
+impl Broker {
+    /// Assigns a transactional id to the caller, after aborting its open transaction. With a `claim`, fails unless that
+    /// producer still holds the id (KIP-360).
+    pub async fn init_kafka_transactional(
+        &self,
+        context: &Context,
+        id: &TransactionalId,
+        timeout_ms: i32,
+        claim: Option<(ProducerId, ProducerEpoch)>,
+    ) -> Result<(ProducerId, ProducerEpoch), Error> {
+        self.permit_kafka_transaction(context, Operation::Write, id)?;
+        Ok(self.transactions.init_kafka(id, timeout_ms, claim).await?)
+    }
+
+    /// Adds all of the partitions to the producer's transaction, or none.
+    pub async fn add_kafka_partitions(
+        &self,
+        context: &Context,
+        session: &KafkaSession,
+        holder: &Holder,
+        partitions: &[(String, i32)],
+    ) -> Result<(), Error> {
+        self.permit_kafka_transaction(context, Operation::Write, &holder.id)?;
+        if partitions.iter().any(|(name, partition)| self.is_unknown_partition(name, *partition)) {
+            self.refresh_topics().await.map_err(Error::other)?;
+        }
+        let found: Vec<_> = partitions
+            .iter()
+            .map(|(name, partition)| self.writable_partition(context, name, *partition))
+            .collect();
+        if found.iter().any(Result::is_err) {
+            // A node that has just started may lack an ACL, which must not be a fatal error.
+            self.core.permit_list(context).map_err(Error::other)?;
+            return Err(Error::Partitions(found.into_iter().map(Result::err).collect()));
+        }
+        let partitions = found.into_iter().flatten().collect();
+        let join = JoinTransaction { holder: holder.clone(), partitions, groups: Vec::new() };
+        self.transactions.join_kafka(session.connection, join).await
+    }
+
+    /// Adds a group to the producer's transaction.
+    pub async fn add_kafka_group(
+        &self,
+        context: &Context,
+        session: &KafkaSession,
+        holder: &Holder,
+        group: &GroupId,
+    ) -> Result<(), Error> {
+        self.permit_kafka_transaction(context, Operation::Write, &holder.id)?;
+        self.permit_kafka_group(context, Operation::Read, group)?;
+        let join =
+            JoinTransaction { holder: holder.clone(), partitions: Vec::new(), groups: vec![group.clone()] };
+        self.transactions.join_kafka(session.connection, join).await
+    }
+
+    /// Stores offsets that take effect when the transaction commits. Returns a result for each, in request order. Only
+    /// the leader of the group's coordinator serves this.
+    pub async fn commit_kafka_transaction_offsets(
+        &self,
+        context: &Context,
+        session: &KafkaSession,
+        holder: &Holder,
+        group: &GroupId,
+        identity: Identity,
+        offsets: Vec<OffsetCommit>,
+    ) -> Result<Vec<Result<(), classic::Error>>, Error> {
+        self.permit_kafka_transaction(context, Operation::Write, &holder.id)?;
+        self.permit_kafka_group(context, Operation::Read, group)?;
+        self.refresh_topics_of(&offsets).await;
+        let transaction = self.transactions.verify_group(context, session.connection, holder, group).await?;
+        let results = self.groups.commit_kafka(context, group, identity, Some(&transaction), offsets).await;
+        results.map_err(|error| match error.describe().reason {
+            Reason::InvalidProducerEpoch | Reason::ConcurrentTransactions => Error::other(error),
+            _ => Error::Group(error),
+        })
+    }
+
+    /// Commits or aborts the producer's transaction. Returns before the markers are written.
+    pub async fn end_kafka_transaction(
+        &self,
+        context: &Context,
+        session: &KafkaSession,
+        holder: &Holder,
+        commit: bool,
+    ) -> Result<(), Error> {
+        self.permit_kafka_transaction(context, Operation::Write, &holder.id)?;
+        self.transactions.end_kafka(session.connection, holder, commit).await
+    }
+
+    /// Describes a transaction of either API, without the topics that the caller may not describe.
+    pub async fn describe_kafka_transaction(
+        &self,
+        context: &Context,
+        id: &TransactionalId,
+    ) -> Result<Transaction, Error> {
+        self.permit_kafka_transaction(context, Operation::Describe, id)?;
+        let mut found = self.transactions.describe_here(id).await?;
+        found
+            .partitions
+            .retain(|(name, _)| self.core.may(context, Operation::Describe, &Resource::topic(name.as_str())));
+        Ok(found)
+    }
+
+    /// Lists the transactional ids that this node coordinates and that the caller may describe.
+    pub async fn list_kafka_transactions(&self, context: &Context) -> Result<Vec<Transaction>, Error> {
+        self.core.permit_list(context).map_err(Error::other)?;
+        self.core.require_level(FeatureLevel::KAFKA_TRANSACTIONS).map_err(Error::Other)?;
+        let mut listed = self.transactions.list_led().await?;
+        listed.retain(|found| {
+            self.core.may(context, Operation::Describe, &Resource::transactional_id(found.id.as_str()))
+        });
+        Ok(listed)
+    }
+
+    /// Lists the producers of a partition that this node leads.
+    pub async fn describe_kafka_producers(
+        &self,
+        context: &Context,
+        name: &TopicName,
+        partition: PartitionId,
+    ) -> Result<Vec<ActiveProducer>, Failure> {
+        self.core.permit(context, [topic(Operation::Read, name)]).map_err(|denied| denied.describe())?;
+        self.core.require_level(FeatureLevel::KAFKA_TRANSACTIONS)?;
+        let routes = self.core.routes();
+        let located = self.core.locate_soon(&routes, name, partition, None).await;
+        let shard = located.map_err(|error| error.describe())?.shard;
+        Ok(shard.read(|state| state.partition().map(ActiveProducer::list)).unwrap_or_default())
+    }
+
+    fn permit_kafka_transaction(
+        &self,
+        context: &Context,
+        operation: Operation,
+        id: &TransactionalId,
+    ) -> Result<(), Error> {
+        self.core.permit(context, [transactional_id(operation, id)]).map_err(Error::other)?;
+        self.core.require_level(FeatureLevel::KAFKA_TRANSACTIONS).map_err(Error::Other)
+    }
+
+    fn writable_partition(
+        &self,
+        context: &Context,
+        name: &str,
+        partition: i32,
+    ) -> Result<(ShardId, TopicId, PartitionId), Failure> {
+        self.authorize(context, Operation::Write, Resource::topic(name))
+            .map_err(|denied| denied.describe())?;
+        let target = find(&self.core.routes(), name, partition, None)
+            .map_err(|failure| Failure::new(Reason::UnknownTopicOrPartition, failure.message))?;
+        Ok((target.shard, target.topic, target.partition))
+    }
+}

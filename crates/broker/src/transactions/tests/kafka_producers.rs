@@ -1,0 +1,284 @@
+//! Kafka producers: one epoch for many transactions, delayed requests, takeovers and leader changes.
+
+use super::{State, end, group, hold, id, reason, request, send, topic, until_seen};
+use crate::Broker;
+use crate::admin::CreateTopic;
+use crate::context::Context;
+use crate::groups::classic::{self, Identity};
+use crate::produce::{KafkaRequest, KafkaSession};
+use crate::testing::{Cluster, context, create, offset_commit};
+use crate::transactions::Holder;
+use crate::transactions::kafka::Error;
+use flotilla_types::error::Describe;
+use flotilla_types::record::kafka::testing;
+use flotilla_types::{
+    FeatureLevel, LevelRange, NodeId, Offset, PartitionId, Principal, ProducerEpoch, ProducerId, Reason,
+};
+use std::sync::Arc;
+use std::time::Duration;
+
+const TIMEOUT_MS: i32 = 300_000;
+
+async fn start(nodes: u32) -> Cluster {
+    let cluster = Cluster::start(nodes, |config| config.groups.coordinators = 1).await;
+    let has_level = |broker: &Arc<Broker>| broker.has_level(FeatureLevel::KAFKA_TRANSACTIONS);
+    cluster.until("the feature level", |cluster| cluster.brokers().all(has_level)).await;
+    let orders = CreateTopic { partition_count: 3, replication_factor: nodes, ..create("orders") };
+    cluster.broker(NodeId(1)).create_topic(&context(), orders).await.unwrap();
+    for partition in 0..3 {
+        until_seen(&cluster, partition, 0, 0).await;
+    }
+    cluster
+}
+
+/// A producer with one connection to its coordinator.
+struct Client {
+    broker: Arc<Broker>,
+    context: Context,
+    session: KafkaSession,
+    holder: Holder,
+}
+
+impl Client {
+    fn new(broker: &Arc<Broker>, holder: &Holder) -> Self {
+        Self {
+            broker: broker.clone(),
+            context: context(),
+            session: KafkaSession::default(),
+            holder: holder.clone(),
+        }
+    }
+
+    async fn start(cluster: &Cluster, timeout_ms: i32) -> Self {
+        let broker = cluster.broker(cluster.transaction_coordinator(&id("t")).await);
+        let (producer, epoch) =
+            broker.init_kafka_transactional(&context(), &id("t"), timeout_ms, None).await.unwrap();
+        Self::new(broker, &Holder { id: id("t"), producer, epoch })
+    }
+
+    fn reconnect(&self) -> Self {
+        Self::new(&self.broker, &self.holder)
+    }
+
+    async fn bump(&self) -> Result<Self, Error> {
+        let claim = Some((self.holder.producer, self.holder.epoch));
+        let (producer, epoch) =
+            self.broker.init_kafka_transactional(&self.context, &id("t"), TIMEOUT_MS, claim).await?;
+        Ok(Self::new(&self.broker, &Holder { id: id("t"), producer, epoch }))
+    }
+
+    async fn add(&self, partitions: &[i32]) -> Result<(), Error> {
+        let partitions: Vec<_> = partitions.iter().map(|index| ("orders".to_owned(), *index)).collect();
+        self.broker.add_kafka_partitions(&self.context, &self.session, &self.holder, &partitions).await
+    }
+
+    async fn add_group(&self) -> Result<(), Error> {
+        self.broker.add_kafka_group(&self.context, &self.session, &self.holder, &group()).await
+    }
+
+    async fn commit_offset(&self, offset: i64) -> Result<(), Error> {
+        let Self { broker, context, session, holder } = self;
+        let identity = Identity { member: String::new(), instance: None, generation: -1 };
+        let offsets = vec![offset_commit("orders", 0, offset)];
+        let mut results = broker
+            .commit_kafka_transaction_offsets(context, session, holder, &group(), identity, offsets)
+            .await?;
+        Ok(results.remove(0)?)
+    }
+
+    async fn stable_offset(&self) -> Result<Option<i64>, classic::Error> {
+        let partitions = Some(vec![("orders".to_owned(), 0)]);
+        let mut fetched = self.broker.fetch_kafka_offsets(&self.context, &group(), partitions, true).await?;
+        Ok(fetched.remove(0).result?.map(|commit| commit.offset))
+    }
+
+    async fn end(&self, commit: bool) -> Result<(), Error> {
+        self.broker.end_kafka_transaction(&self.context, &self.session, &self.holder, commit).await
+    }
+
+    /// Sends one record to the partition's leader, and returns its offset.
+    async fn send(&self, cluster: &Cluster, partition: u32, sequence: i32) -> Result<u64, Reason> {
+        let stamp = (self.holder.producer.get() as i64, self.holder.epoch.to_kafka(), sequence);
+        let batch = KafkaRequest {
+            topic: topic(),
+            partition: PartitionId(partition),
+            records: testing::transactional(&testing::batch(&["v"], 1, Some(stamp))),
+            timeout: Duration::ZERO,
+            client_id: None,
+            transactional_id: Some(id("t")),
+        };
+        for _ in 0..1000 {
+            for broker in cluster.brokers() {
+                let permit = broker.admit(batch.records.len()).await.unwrap();
+                let pending = broker.produce_kafka(&self.context, &self.session, batch.clone(), permit).await;
+                match pending.await.map_err(|error| error.describe().reason) {
+                    Err(Reason::NotLeader | Reason::LeaderNotAvailable | Reason::CoordinatorLoading) => {}
+                    result => return result.map(|appended| appended.base_offset.get()),
+                }
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        panic!("partition {partition} has no leader");
+    }
+
+    /// The errors of all requests that add to a transaction or commit it.
+    async fn rejections(&self, cluster: &Cluster) -> [Reason; 5] {
+        [
+            reason(self.add(&[0]).await),
+            reason(self.add_group().await),
+            self.send(cluster, 0, 1).await.unwrap_err(),
+            reason(self.commit_offset(1).await),
+            reason(self.end(true).await),
+        ]
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_epoch_commits_and_aborts_records_and_offsets() {
+    let cluster = start(1).await;
+    let client = Client::start(&cluster, TIMEOUT_MS).await;
+    for (sequence, commit, records, offset) in [(0, true, 1, 0), (1, false, 1, 0), (2, true, 2, 2)] {
+        assert_eq!(client.send(&cluster, 0, sequence).await, Err(Reason::InvalidTxnState));
+        // Partition 1 gets no batch.
+        client.add(&[0, 1]).await.unwrap();
+        assert_eq!(client.send(&cluster, 2, 0).await, Err(Reason::InvalidTxnState));
+        assert_eq!(reason(client.commit_offset(9).await), Reason::InvalidTxnState);
+        client.add_group().await.unwrap();
+        assert_eq!(reason(client.commit_offset(-1).await), Reason::InvalidArgument);
+        client.commit_offset(i64::from(sequence)).await.unwrap();
+        assert_eq!(client.stable_offset().await, Err(classic::Error::UnstableOffsetCommit));
+        assert_eq!(client.send(&cluster, 0, sequence).await, Ok(sequence as u64));
+        let producers =
+            client.broker.describe_kafka_producers(&context(), &topic(), PartitionId(0)).await.unwrap();
+        let shown = (producers[0].epoch, producers[0].last_sequence, producers[0].transaction_start);
+        assert_eq!(shown, (0, Some(sequence), Some(Offset(sequence as u64))));
+        client.end(commit).await.unwrap();
+        client.end(commit).await.unwrap();
+        assert_eq!(reason(client.end(!commit).await), Reason::InvalidTxnState);
+        // This waits for the markers.
+        client.add(&[1]).await.unwrap();
+        until_seen(&cluster, 0, records, sequence as u64 + 1).await;
+        assert_eq!(client.stable_offset().await, Ok(Some(offset)));
+    }
+    let Err(Error::Partitions(failures)) = client.add(&[0, 3]).await else { panic!("partition 3 was added") };
+    assert_eq!((failures[0].is_some(), failures[1].is_some()), (false, true));
+    let found = client.broker.describe_kafka_transaction(&context(), &id("t")).await.unwrap();
+    assert_eq!((found.state, &found.partitions), (State::Ongoing, &vec![(topic(), PartitionId(1))]));
+    assert_eq!(client.broker.list_kafka_transactions(&context()).await, Ok(vec![found]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_abort_by_the_coordinator_requires_a_new_epoch() {
+    for (timeout_ms, cause) in
+        [(2000, Reason::TransactionTimedOut), (TIMEOUT_MS, Reason::TransactionAbortable)]
+    {
+        let cluster = start(1).await;
+        let client = Client::start(&cluster, timeout_ms).await;
+        client.add(&[0]).await.unwrap();
+        client.send(&cluster, 0, 0).await.unwrap();
+        if cause == Reason::TransactionAbortable {
+            client.broker.abort_transaction(&context(), id("t"), None).await.unwrap();
+        }
+        until_seen(&cluster, 0, 0, 1).await;
+        client.end(false).await.unwrap();
+        assert_eq!(client.rejections(&cluster).await, [cause; 5]);
+        let next = client.bump().await.unwrap();
+        next.add(&[0]).await.unwrap();
+        assert_eq!(next.send(&cluster, 0, 0).await, Ok(1));
+        next.end(true).await.unwrap();
+        until_seen(&cluster, 0, 1, 2).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn producers_of_both_apis_fence_each_other() {
+    let cluster = start(1).await;
+    let first = Client::start(&cluster, TIMEOUT_MS).await;
+    first.add(&[0]).await.unwrap();
+    first.send(&cluster, 0, 0).await.unwrap();
+    let second = hold(&cluster, NodeId(1), "t").await;
+    send(&cluster, request(&second, 0, 0, &["v"])).await.unwrap();
+    assert_eq!(first.rejections(&cluster).await, [Reason::ProducerFenced; 5]);
+    let third = Client::start(&cluster, TIMEOUT_MS).await;
+    assert_eq!(reason(end(&cluster, NodeId(1), &second, true).await), Reason::ProducerFenced);
+    third.add(&[0]).await.unwrap();
+    third.send(&cluster, 0, 0).await.unwrap();
+    third.end(true).await.unwrap();
+    until_seen(&cluster, 0, 1, 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_on_an_abandoned_connection_do_not_affect_the_next_transaction() {
+    let cluster = start(1).await;
+    let old = Client::start(&cluster, TIMEOUT_MS).await;
+    old.add_group().await.unwrap();
+    let new = old.reconnect();
+    new.commit_offset(1).await.unwrap();
+    new.end(true).await.unwrap();
+    assert_eq!(old.add(&[0]).await, Err(Error::StaleConnection));
+    new.add_group().await.unwrap();
+    for result in
+        [old.add_group().await, old.commit_offset(1).await, old.end(true).await, old.end(false).await]
+    {
+        assert_eq!(result, Err(Error::StaleConnection));
+    }
+    new.commit_offset(2).await.unwrap();
+    new.end(true).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_continues_on_new_leaders() {
+    let mut cluster = start(3).await;
+    let client = Client::start(&cluster, TIMEOUT_MS).await;
+    for sequence in 0..2 {
+        client.end(false).await.unwrap();
+        client.add(&[0, 1, 2]).await.unwrap();
+        for partition in 0..3 {
+            client.send(&cluster, partition, sequence).await.unwrap();
+        }
+    }
+    let leader = cluster.transaction_coordinator(&id("t")).await;
+    cluster.kill(leader);
+    for partition in 0..3 {
+        assert_eq!(client.send(&cluster, partition, 1).await, Ok(1));
+        assert_eq!(client.send(&cluster, partition, 2).await, Ok(2));
+    }
+    let broker = cluster.broker(cluster.transaction_coordinator(&id("t")).await).clone();
+    let delayed = Client { broker, ..client };
+    assert_eq!(delayed.end(false).await, Err(Error::StaleConnection));
+    delayed.reconnect().end(true).await.unwrap();
+    for partition in 0..3 {
+        until_seen(&cluster, partition, 2, 3).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_require_a_valid_timeout_a_permission_and_the_feature_level() {
+    let cluster = start(1).await;
+    let mut client = Client::start(&cluster, 1).await;
+    for timeout_ms in [-1, 0, 900_001] {
+        let result = client.broker.init_kafka_transactional(&context(), &id("t"), timeout_ms, None).await;
+        assert_eq!(reason(result), Reason::InvalidArgument);
+    }
+    client.broker.admin.freshen().await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    client.context.principal = Principal::Named("stranger".into());
+    assert_eq!(client.broker.list_kafka_transactions(&client.context).await, Ok(Vec::new()));
+
+    let outdated =
+        Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::KAFKA_GROUPS))], |_| ()).await;
+    let broker = outdated.broker(NodeId(1));
+    outdated.until("the feature level", |_| broker.has_level(FeatureLevel::KAFKA_GROUPS)).await;
+    let early =
+        Client::new(broker, &Holder { id: id("t"), producer: ProducerId(1), epoch: ProducerEpoch(0) });
+    for (cluster, client, expected) in
+        [(&cluster, client, Reason::PermissionDenied), (&outdated, early, Reason::UnsupportedVersion)]
+    {
+        let Client { broker, context, .. } = &client;
+        assert_eq!(client.rejections(cluster).await, [expected; 5]);
+        assert_eq!(reason(client.bump().await.map(|next| next.holder)), expected);
+        assert_eq!(reason(broker.describe_kafka_transaction(context, &id("t")).await), expected);
+        let producers = broker.describe_kafka_producers(context, &topic(), PartitionId(0)).await;
+        assert_eq!(producers.unwrap_err().reason, expected);
+    }
+}
