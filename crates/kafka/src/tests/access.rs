@@ -85,7 +85,7 @@ pub(super) async fn grant(broker: &Broker, principal: &str, operations: &str, re
         .unwrap();
 }
 
-async fn connect_as(other: &Client, principal: &str, acls: &[Need]) -> Client {
+pub(super) async fn connect_as(other: &Client, principal: &str, acls: &[Need]) -> Client {
     for (operation, resource, _) in acls {
         grant(&other.service.broker, principal, operation, resource).await;
     }
@@ -150,7 +150,12 @@ async fn each_acl_is_necessary_and_together_they_suffice() {
 #[tokio::test(start_paused = true)]
 async fn no_response_names_a_resource_that_the_caller_may_not_describe() {
     let (_node, mut unrestricted) = populate().await;
-    let acls = [("admin", "topic:orders", 29), ("admin", "group:billing", 30), ("describe", "cluster", 31)];
+    let acls = [
+        ("admin", "topic:orders", 29),
+        ("admin", "group:billing", 30),
+        ("describe", "cluster", 31),
+        ("admin", "transactional_id:billing", 53),
+    ];
     let mut client = connect_as(&unrestricted, "billing", &acls).await;
     for row in rows() {
         let response = row.call(&mut client).await;

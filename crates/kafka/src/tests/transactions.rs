@@ -1,23 +1,24 @@
 //! A transactional producer for tests, which sends each request explicitly.
 
+pub(super) mod access;
 mod describe;
 mod offsets;
 mod outcomes;
 mod rejections;
 
 use super::groups::{self, GROUP};
-use super::{Client, TOPIC, batch_of, decode_records, fetch_request, name, produce_request};
+use super::{Client, TOPIC, decode_records, fetch_request, name, produce_request};
 use crate::groups::text;
 use bytes::Bytes;
 use flotilla_broker::testing::Node;
-use flotilla_types::record::kafka::testing::{framed, with_valid_crc};
+use flotilla_types::record::kafka::testing::{batch, transactional};
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeTransactionsRequest, EndTxnRequest, GroupId,
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, DescribeTransactionsRequest, EndTxnRequest,
     InitProducerIdRequest, ProduceRequest, ProducerId, TransactionalId, TxnOffsetCommitRequest,
 };
 use std::time::Duration;
@@ -27,7 +28,7 @@ const TIMEOUT_MS: i32 = 60_000;
 
 /// Builds the requests of one producer epoch.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Producer {
+struct Producer {
     name: &'static str,
     id: ProducerId,
     epoch: i16,
@@ -35,12 +36,12 @@ pub(super) struct Producer {
 
 impl Producer {
     /// A producer that has no id yet.
-    pub fn new(name: &'static str) -> Self {
+    fn new(name: &'static str) -> Self {
         Self { name, id: ProducerId(-1), epoch: -1 }
     }
 
     /// Gets the next epoch, and retries while the coordinator is unavailable.
-    pub async fn init(self, client: &mut Client, timeout_ms: i32) -> Self {
+    async fn init(self, client: &mut Client, timeout_ms: i32) -> Self {
         for _ in 0..1000 {
             let response = client.call(4, &self.init_request(timeout_ms)).await;
             if !matches!(response.error_code, 14..=16) {
@@ -76,11 +77,8 @@ impl Producer {
 
     /// One record for partition 0.
     fn record(self, sequence: i32, value: &str) -> ProduceRequest {
-        let mut body = batch_of(&[(0, value)], Some((self.id.0, sequence))).split_off(16);
-        body[6] |= 0x10; // The transactional attribute.
-        body[35..37].copy_from_slice(&self.epoch.to_be_bytes());
-        produce_request(0, framed(&with_valid_crc(&body)).to_vec())
-            .with_transactional_id(Some(self.transactional_id()))
+        let records = transactional(&batch(&[value], 0, Some((self.id.0, self.epoch, sequence))));
+        produce_request(0, records.to_vec()).with_transactional_id(Some(self.transactional_id()))
     }
 
     fn group(self) -> AddOffsetsToTxnRequest {
@@ -88,7 +86,7 @@ impl Producer {
             .with_transactional_id(self.transactional_id())
             .with_producer_id(self.id)
             .with_producer_epoch(self.epoch)
-            .with_group_id(GroupId(text(GROUP)))
+            .with_group_id(groups::id(GROUP))
     }
 
     /// An offset for partition 0, without a member.
@@ -103,7 +101,7 @@ impl Producer {
             .with_transactional_id(self.transactional_id())
             .with_producer_id(self.id)
             .with_producer_epoch(self.epoch)
-            .with_group_id(GroupId(text(GROUP)))
+            .with_group_id(groups::id(GROUP))
             .with_topics(vec![topic])
     }
 

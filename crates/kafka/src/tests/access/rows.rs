@@ -2,7 +2,7 @@
 
 use super::Row;
 use crate::tests::{
-    Client, TOPIC, admin, batch, fetch_request, groups, metadata_request, name, produce_request,
+    Client, TOPIC, admin, batch, fetch_request, groups, metadata_request, name, produce_request, transactions,
 };
 use flotilla_broker::testing::Node;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -29,11 +29,12 @@ pub(super) async fn populate() -> (Node, Client) {
         commit.topics[1].name = name("secret");
         assert_eq!(groups::commit_codes(&mut client, 9, &commit).await, [0, 0]);
     }
+    transactions::access::populate(&mut client).await;
     (node, client)
 }
 
 pub(super) fn rows() -> Vec<Row> {
-    [record_rows(), topic_rows(), group_rows()].into_iter().flatten().collect()
+    [record_rows(), topic_rows(), group_rows(), transactions::access::rows()].into_iter().flatten().collect()
 }
 
 fn record_rows() -> Vec<Row> {

@@ -2,16 +2,16 @@
 
 use super::{offset_codes, start};
 use crate::groups::text;
-use crate::tests::groups::{GROUP, committed, join, sync};
+use crate::tests::groups::{GROUP, committed, id, join, sync};
 use crate::tests::{Client, TOPIC, name};
+use kafka_protocol::messages::OffsetFetchRequest;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::{GroupId, OffsetFetchRequest};
 
 /// Returns the error code and the offset of partitions 0 and 1.
 async fn stable(client: &mut Client) -> Vec<(i16, i64)> {
     let topic = OffsetFetchRequestTopic::default().with_name(name(TOPIC)).with_partition_indexes(vec![0, 1]);
     let request = OffsetFetchRequest::default()
-        .with_group_id(GroupId(text(GROUP)))
+        .with_group_id(id(GROUP))
         .with_topics(Some(vec![topic]))
         .with_require_stable(true);
     let topic = client.call(7, &request).await.topics.remove(0);
