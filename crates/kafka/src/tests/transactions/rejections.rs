@@ -3,6 +3,7 @@
 use super::{ID, Producer, TIMEOUT_MS, add_codes, offset_codes, read, start};
 use crate::groups::text;
 use crate::tests::{Client, TOPIC, service, until};
+use flotilla_broker::routes::Routes;
 use flotilla_broker::testing::{self, Cluster};
 use flotilla_types::{FeatureLevel, LevelRange, NodeId, TransactionalId};
 use kafka_protocol::messages::{
@@ -116,6 +117,10 @@ async fn invalid_ids_and_timeouts_are_rejected() {
 async fn only_the_coordinator_serves_a_transactional_id() {
     let cluster = Cluster::start(3, |_| {}).await;
     until(|| cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA_TRANSACTIONS))).await;
+    let has_leaders = |routes: &Routes| {
+        !routes.coordinators.is_empty() && routes.coordinators.iter().all(|shard| shard.leader.is_some())
+    };
+    until(|| cluster.brokers().all(|broker| has_leaders(&broker.routes()))).await;
     let leader = cluster.transaction_coordinator(&TransactionalId::new(ID).unwrap()).await;
     let follower = cluster.brokers().find(|broker| broker.node() != leader).unwrap();
     let mut coordinator = Client::connect(service(cluster.broker(leader)).await, testing::context());
