@@ -124,6 +124,7 @@ pub const SOMETIMES: &[&str] = &[
     "a late InitProducerId succeeded",
     "a late Produce succeeded",
     "a late Produce was rejected",
+    "a late TxnOffsetCommit closed its connection",
     "a late TxnOffsetCommit succeeded",
     "a late TxnOffsetCommit was rejected",
     "a leader changed during a Kafka transaction",

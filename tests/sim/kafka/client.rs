@@ -190,6 +190,9 @@ fn deliver_late<R: Api>(caller: &Caller, mut connection: Connection, frames: Vec
             (ApiKey::Produce, _) if is_rejected => "a late Produce was rejected",
             (ApiKey::TxnOffsetCommit, None) => "a late TxnOffsetCommit succeeded",
             (ApiKey::TxnOffsetCommit, _) if is_rejected => "a late TxnOffsetCommit was rejected",
+            (ApiKey::TxnOffsetCommit, Some(Code::NetworkException)) => {
+                "a late TxnOffsetCommit closed its connection"
+            }
             (ApiKey::EndTxn, None) => "a late EndTxn succeeded",
             (ApiKey::EndTxn, Some(Code::NetworkException)) => "a late EndTxn closed its connection",
             _ => return,

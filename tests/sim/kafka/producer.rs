@@ -1,7 +1,6 @@
 //! A producer of transaction version 1: an epoch spans many transactions, and sequences continue across them.
 //!
-//! In this version, a node cannot determine which transaction a late batch or TxnOffsetCommit belongs to. So the producer
-//! bumps its epoch after a batch that was never acknowledged, as real clients do, and after a retried TxnOffsetCommit.
+//! The producer bumps its epoch after a failed request, because a late copy could otherwise join the next transaction.
 
 use super::api::{Code, text};
 use super::client::{Client, Target};
@@ -154,7 +153,7 @@ impl Producer {
         let result = self.client.call(Target::Group(group), request).await.map(drop);
         let is_stale = matches!(result, Err(Code::IllegalGeneration | Code::UnknownMemberId));
         self.client.count("a Kafka member's offsets were rejected after a rebalance", is_stale);
-        self.needs_bump |= self.client.has_retried || (result.is_err() && !is_stale);
+        self.needs_bump |= result.is_err() && !is_stale;
         result
     }
 
