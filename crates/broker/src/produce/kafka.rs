@@ -6,8 +6,8 @@ use bytes::Bytes;
 use flotilla_types::record::kafka;
 use flotilla_types::trace::Carried;
 use flotilla_types::{
-    Batch, Failure, FeatureLevel, Operation, PartitionId, ProducerEpoch, Reason, Resource, TopicName,
-    TransactionalId,
+    Batch, Failure, FeatureLevel, Operation, PartitionId, ProducerEpoch, Reason, Resource, ResourceClass,
+    TopicName, TransactionalId,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,8 +67,10 @@ impl Writer {
             let rejected = |failure: Failure| Error::Transaction(Box::new(failure));
             self.require_level(FeatureLevel::KAFKA_TRANSACTIONS).map_err(rejected)?;
             if !has_transactional_id {
-                let message = "the batch is transactional, but the request has no transactional id";
-                return Err(rejected(Failure::new(Reason::InvalidTxnState, message)));
+                // As in Kafka, no ACL allows a missing id.
+                let message = "the batch is transactional, but the request has no valid transactional id";
+                let denied = Failure::new(Reason::PermissionDenied, message);
+                return Err(rejected(denied.with("resource", ResourceClass::TransactionalId.name())));
             }
         }
         if let Some(stamp) = &mut batch.header.producer {

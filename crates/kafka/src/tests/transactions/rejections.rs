@@ -77,7 +77,7 @@ async fn only_added_partitions_and_groups_accept_data() {
     assert_eq!(client.produce(&producer.record(0, "a")).await, (48, -1));
     assert_eq!(offset_codes(&mut client, 3, &producer.offset(1)).await, [48]);
     producer.write(&mut client, 0, "a").await;
-    assert_eq!(client.produce(&producer.record(1, "b").with_transactional_id(None)).await, (48, -1));
+    assert_eq!(client.produce(&producer.record(1, "b").with_transactional_id(None)).await, (53, -1));
     producer.complete(&mut client, true).await;
     assert_eq!(client.produce(&producer.record(1, "b")).await, (48, -1));
     assert_eq!(read(&mut client, 0).await, ["a"]);
