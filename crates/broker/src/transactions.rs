@@ -163,6 +163,7 @@ impl Local {
 
     /// Leadership is over.
     pub fn end(&self, shard: ShardId) {
+        self.connections.end_term(shard);
         let mut state = self.state.lock();
         if state.led.remove(&shard).is_none() {
             return;

@@ -18,12 +18,11 @@ use super::{Holder, TransactionCoordinator};
 use crate::context::Context;
 use crate::forward::{Component, RequestError, Retry, Wire, declare_request};
 use crate::groups::classic;
-use connections::Stream;
 use flotilla_machine::transactions::{Answer, Command, Init, Refusal, State, Transactions};
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
 use flotilla_types::limits::TRANSACTION_TIMEOUT_MIN_MS;
-use flotilla_types::{GroupId, ProducerEpoch, ProducerId, Reason, ShardId, TransactionalId};
+use flotilla_types::{GroupId, ProducerEpoch, ProducerId, Reason, ShardId, Term, TransactionalId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -95,7 +94,7 @@ impl TransactionCoordinator {
         let holder = &join.holder;
         self.confirmed(&holder.id, &shard).await?;
         let epoch = resolve(&shard, |all| all.kafka_transaction(sender(holder)).map(|found| found.epoch()))?;
-        if !self.local.connections.admit(&shard, Stream::of(holder, None), connection, epoch == holder.epoch)
+        if !self.local.connections.admit(leadership(&shard), holder, None, connection, epoch == holder.epoch)
         {
             return Ok(false);
         }
@@ -116,7 +115,7 @@ impl TransactionCoordinator {
             self.counted_transaction(resolve(&shard, |all| all.kafka_epoch_to_end(sender(holder), commit)))?;
         // After the lookup: the request that opened this transaction has registered its connection by now.
         let is_first = open == Some(holder.epoch);
-        let is_current = self.local.connections.admit(&shard, Stream::of(holder, None), connection, is_first);
+        let is_current = self.local.connections.admit(leadership(&shard), holder, None, connection, is_first);
         let Some(epoch) = open else { return Ok(()) };
         if !is_current {
             return Err(Error::StaleConnection);
@@ -141,8 +140,11 @@ impl TransactionCoordinator {
     ) -> Result<Holder, Error> {
         let shard = self.groups.coordinator(group).map_err(classic::Error::from)?;
         let verified = self.verify(context, holder, Participant::Group(group.clone())).await?;
-        let (stream, is_first) = (Stream::of(holder, Some(group)), verified.epoch == holder.epoch);
-        let is_current = self.local.connections.admit(&shard, stream, connection, is_first);
+        // A retry that another leader has accepted, even in this transaction, has left its epoch in the group.
+        let latest = shard.read(|state| state.coordinator()?.groups().producer_epoch(group, holder.producer));
+        let is_first = latest.is_none_or(|epoch| epoch < holder.epoch);
+        let is_current =
+            self.local.connections.admit(leadership(&shard), holder, Some(group), connection, is_first);
         if is_current { Ok(verified) } else { Err(Error::StaleConnection) }
     }
 
@@ -178,6 +180,10 @@ impl TransactionCoordinator {
             }
         })
     }
+}
+
+fn leadership(shard: &Shard) -> (ShardId, Term) {
+    (shard.id(), shard.leadership().term)
 }
 
 fn sender(holder: &Holder) -> (&TransactionalId, ProducerId, ProducerEpoch) {

@@ -110,6 +110,11 @@ impl Groups {
         found.head.open.as_ref()
     }
 
+    /// The epoch of a producer's pending offsets in a group, or else the epoch after its last marker there.
+    pub fn producer_epoch(&self, group: &GroupId, producer: ProducerId) -> Option<ProducerEpoch> {
+        self.pending.all.get(&(group.clone(), producer)).map(|found| found.head.epoch)
+    }
+
     /// Open transactions with offsets of this group.
     pub fn pendings<'a>(&'a self, group: &GroupId) -> impl Iterator<Item = PendingTransaction<'a>> {
         let all = (group.clone(), ProducerId(0))..=(group.clone(), ProducerId(u64::MAX));

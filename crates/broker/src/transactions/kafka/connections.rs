@@ -4,7 +4,6 @@
 //! the producer's newest is therefore rejected.
 
 use crate::groups::Holder;
-use flotilla_raft::Shard;
 use flotilla_types::{GroupId, ProducerEpoch, ProducerId, ShardId, Term};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -27,14 +26,7 @@ impl Connection {
 
 /// A producer's requests to its transaction coordinator, or to a group's coordinator. Clients may use separate
 /// connections for these, even to the same node.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Stream(ProducerId, ProducerEpoch, Option<GroupId>);
-
-impl Stream {
-    pub fn of(holder: &Holder, group: Option<&GroupId>) -> Self {
-        Self(holder.producer, holder.epoch, group.cloned())
-    }
-}
+type Stream = (ProducerId, Option<GroupId>);
 
 /// The newest connection of each stream, by coordinator.
 #[derive(Debug, Default)]
@@ -45,7 +37,7 @@ struct History {
     term: Term,
     /// Older connections may have been abandoned before this history started.
     start: Connection,
-    newest: BTreeMap<Stream, Connection>,
+    newest: BTreeMap<Stream, (ProducerEpoch, Connection)>,
 }
 
 impl Connections {
@@ -54,16 +46,31 @@ impl Connections {
         History::current(&mut self.0.lock(), shard, term);
     }
 
-    /// Registers a request, and returns whether it may proceed. `is_first` means that the producer is in the first
-    /// transaction of its epoch, so no request can be left from an earlier one.
-    pub fn admit(&self, shard: &Shard, stream: Stream, connection: Connection, is_first: bool) -> bool {
-        let term = shard.leadership().term;
+    pub fn end_term(&self, shard: ShardId) {
+        self.0.lock().remove(&shard);
+    }
+
+    /// Registers a request, and returns whether it may proceed. `is_first` means that the stream has only started in this
+    /// epoch, so a connection from before the history cannot carry a request of an earlier transaction.
+    pub fn admit(
+        &self,
+        (shard, term): (ShardId, Term),
+        holder: &Holder,
+        group: Option<&GroupId>,
+        connection: Connection,
+        is_first: bool,
+    ) -> bool {
         let mut all = self.0.lock();
-        let history = History::current(&mut all, shard.id(), term);
-        let newest =
-            history.newest.entry(stream).or_insert(if is_first { connection } else { history.start });
-        *newest = connection.max(*newest);
-        *newest == connection
+        let history = History::current(&mut all, shard, term);
+        let stream = (holder.producer, group.cloned());
+        let is_current = match history.newest.get(&stream) {
+            Some(&(epoch, newest)) if epoch >= holder.epoch => epoch == holder.epoch && connection >= newest,
+            _ => is_first || connection > history.start,
+        };
+        if is_current {
+            history.newest.insert(stream, (holder.epoch, connection));
+        }
+        is_current
     }
 }
 
@@ -75,5 +82,61 @@ impl History {
             *history = empty();
         }
         history
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use flotilla_types::TransactionalId;
+
+    const SHARD: ShardId = ShardId(1);
+
+    fn admit(
+        all: &Connections,
+        (producer, epoch): (u64, u16),
+        connection: Connection,
+        is_first: bool,
+    ) -> bool {
+        let id = TransactionalId::new("t").unwrap();
+        let holder = Holder { id, producer: ProducerId(producer), epoch: ProducerEpoch::from_kafka(epoch) };
+        all.admit((SHARD, Term(1)), &holder, None, connection, is_first)
+    }
+
+    #[test]
+    fn a_producer_has_one_entry_until_the_term_ends() {
+        let (all, old) = (Connections::default(), Connection::newest());
+        all.start_term(SHARD, Term(1));
+        let new = Connection::newest();
+        for (epoch, connection, is_first, expected) in [
+            (0, old, false, false),
+            (0, old, true, true),
+            (0, old, false, true),
+            (0, new, false, true),
+            (0, old, true, false),
+            (1, old, false, false),
+            (1, old, true, true),
+            (0, new, false, false),
+        ] {
+            assert_eq!(
+                admit(&all, (7, epoch), connection, is_first),
+                expected,
+                "{epoch} {connection:?} {is_first}"
+            );
+        }
+        assert_eq!(all.0.lock()[&SHARD].newest.len(), 1);
+        all.end_term(SHARD);
+        assert!(all.0.lock().is_empty());
+    }
+
+    #[test]
+    fn a_full_history_starts_over() {
+        let (all, old) = (Connections::default(), Connection::newest());
+        for producer in 0..STREAMS_MAX as u64 {
+            assert!(admit(&all, (producer, 0), old, true));
+        }
+        assert!(!admit(&all, (0, 0), old, false));
+        assert!(admit(&all, (0, 0), Connection::newest(), false));
+        assert_eq!(all.0.lock()[&SHARD].newest.len(), 1);
     }
 }

@@ -5,8 +5,9 @@ use crate::Broker;
 use crate::admin::CreateTopic;
 use crate::context::Context;
 use crate::groups::classic::{self, Identity};
+use crate::groups::{Heartbeat, Subscription};
 use crate::produce::{KafkaRequest, KafkaSession};
-use crate::testing::{Cluster, context, create, offset_commit};
+use crate::testing::{Cluster, context, create, group_heartbeat, offset_commit};
 use crate::transactions::Holder;
 use crate::transactions::kafka::Error;
 use flotilla_types::error::Describe;
@@ -77,8 +78,12 @@ impl Client {
     }
 
     async fn commit_offset(&self, offset: i64) -> Result<(), Error> {
+        self.commit_offset_as("", -1, offset).await
+    }
+
+    async fn commit_offset_as(&self, member: &str, generation: i32, offset: i64) -> Result<(), Error> {
         let Self { broker, context, session, holder } = self;
-        let identity = Identity { member: String::new(), instance: None, generation: -1 };
+        let identity = Identity { member: member.to_owned(), instance: None, generation };
         let offsets = vec![offset_commit("orders", 0, offset)];
         let mut results = broker
             .commit_kafka_transaction_offsets(context, session, holder, &group(), identity, offsets)
@@ -227,6 +232,55 @@ async fn requests_on_an_abandoned_connection_do_not_affect_the_next_transaction(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_connection_from_before_the_term_can_send_the_first_offsets_in_any_transaction() {
+    let session = KafkaSession::default();
+    let cluster = start(1).await;
+    let client = Client { session, ..Client::start(&cluster, TIMEOUT_MS).await };
+    client.add(&[0]).await.unwrap();
+    client.end(true).await.unwrap();
+    for offset in 0..2 {
+        client.add_group().await.unwrap();
+        assert_eq!(client.commit_offset(offset).await, Ok(()));
+        client.end(true).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn delayed_copies_of_offsets_that_an_earlier_leadership_accepted_are_rejected() {
+    let cluster = start(1).await;
+    let first = Client::start(&cluster, TIMEOUT_MS).await;
+    let (second, third) = (first.reconnect(), first.reconnect());
+    third.add_group().await.unwrap();
+    third.commit_offset(1).await.unwrap();
+    first.broker.transactions.local.end(first.broker.routes().coordinators[0].shard);
+    assert_eq!(first.commit_offset(1).await, Err(Error::StaleConnection));
+    let current = first.reconnect();
+    current.end(false).await.unwrap();
+    current.add_group().await.unwrap();
+    assert_eq!(second.commit_offset(1).await, Err(Error::StaleConnection));
+    assert_eq!(current.stable_offset().await, Ok(None));
+    assert_eq!(current.commit_offset(2).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_with_grpc_members_accepts_only_offsets_without_a_member() {
+    let cluster = start(1).await;
+    let client = Client::start(&cluster, TIMEOUT_MS).await;
+    let subscription = Some(Subscription { topics: vec![topic()], ..Subscription::default() });
+    let join = Heartbeat { subscription, ..group_heartbeat(group(), "m", 0) };
+    let epoch = client.broker.heartbeat(&context(), join).await.unwrap().member_epoch;
+    client.add_group().await.unwrap();
+    client.commit_offset(1).await.unwrap();
+    let rejected = client.commit_offset_as("m", epoch as i32, 2).await;
+    assert_eq!(rejected, Err(Error::Group(classic::MembershipError::UnknownMemberId.into())));
+    assert_eq!(client.stable_offset().await, Err(classic::Error::UnstableOffsetCommit));
+    client.end(true).await.unwrap();
+    // This waits for the markers.
+    client.add(&[0]).await.unwrap();
+    assert_eq!(client.stable_offset().await, Ok(Some(1)));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_transaction_continues_on_new_leaders() {
     let mut cluster = start(3).await;
     let client = Client::start(&cluster, TIMEOUT_MS).await;
@@ -261,7 +315,6 @@ async fn requests_require_a_valid_timeout_a_permission_and_the_feature_level() {
         assert_eq!(reason(result), Reason::InvalidArgument);
     }
     client.broker.admin.freshen().await.unwrap();
-    tokio::time::sleep(Duration::from_secs(1)).await;
     client.context.principal = Principal::Named("stranger".into());
     assert_eq!(client.broker.list_kafka_transactions(&client.context).await, Ok(Vec::new()));
 
