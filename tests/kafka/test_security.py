@@ -63,10 +63,11 @@ def test_unknown_and_revoked_tokens_are_rejected(secured: Nodes, client: str, me
     topic = secured.create_topic()
     revoked = create_user(secured, topic, mechanism, "read")
     revoke_token(secured, topic)
+    # These libraries take the error challenge of RFC 7628 for a success, and are disconnected at their next request.
+    ignores_challenge = mechanism == "OAUTHBEARER" and client in ("aiokafka", "kafkajs")
+    error = "closed" if ignores_challenge else r"authentication.?(failed|error)|invalid_token"
     for credentials in (revoked, replace(revoked, token=secured.cli("token generate").strip())):
-        CLIENTS[client].using(credentials).expect_error(
-            r"authentication.?(failed|error)|invalid_token", secured.bootstrap, topic, "offset", -1
-        )
+        CLIENTS[client].using(credentials).expect_error(error, secured.bootstrap, topic, "offset", -1)
 
 
 @pytest.mark.parametrize("client", CLIENTS)
@@ -108,9 +109,8 @@ def test_revoking_a_token_disconnects_its_clients(secured: Nodes) -> None:
     driver = Confluent(secured.bootstrap, topic, create_user(secured, topic, "PLAIN", "read", "write", group=topic))
     errors: list[KafkaError] = []
     secured.write(topic, sample(1))
-    with closing(
-        Consumer(driver.config({"group.id": topic, "auto.offset.reset": "earliest", "error_cb": errors.append}))
-    ) as member:
+    settings = {"group.id": topic, "auto.offset.reset": "earliest", "enable.auto.commit": False, "error_cb": errors.append}
+    with closing(Consumer(driver.config(settings))) as member:
         member.subscribe([topic])
         assert [message.error() for message in member.consume(1)] == [None]
         revoke_token(secured, topic)
@@ -133,7 +133,7 @@ def test_responses_report_the_throttle_time(secured: Nodes) -> None:
     topic = secured.create_topic()
     events: list[Any] = []
     credentials = create_user(secured, topic, "PLAIN", "read", "write", group=topic)
-    driver = Confluent(secured.bootstrap, topic, credentials, {"throttle_cb": events.append})
+    driver = Confluent(secured.bootstrap, topic, credentials, {"group.id": topic, "throttle_cb": events.append})
     secured.cli(f"quota set {topic} --produce 100KiB")
     producer, value = Producer(driver.config({})), bytes(300 * 1024)
     producer.produce(topic, value)

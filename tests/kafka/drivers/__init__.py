@@ -1,5 +1,6 @@
 """The command line of the Python drivers. clients.py describes the commands."""
 
+import logging
 import sys
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
@@ -21,6 +22,7 @@ class Driver(Protocol):
 
 
 def main(create: Callable[[str, str, Credentials], Driver]) -> None:
+    logging.basicConfig()
     driver = create(sys.argv[1], sys.argv[2], Credentials.from_environment())
     match sys.argv[3:]:
         case ["produce", codec]:

@@ -8,6 +8,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/IBM/sarama"
 )
 
 type driver interface {
@@ -50,6 +52,9 @@ func main() {
 }
 
 func check(err error) {
+	if failures, ok := err.(sarama.ProducerErrors); ok {
+		err = failures[0] // The message of the list has only its length.
+	}
 	if err != nil {
 		log.Fatal(err)
 	}

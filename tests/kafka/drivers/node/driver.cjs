@@ -13,7 +13,8 @@ const { DRIVER_CA: ca, DRIVER_IDENTITY: identity, DRIVER_MECHANISM: mechanism, D
 const pem = identity && readFileSync(identity);
 const kafka = new Kafka({
   brokers: bootstrap.split(","),
-  logLevel: logLevel.NOTHING,
+  logLevel: logLevel.ERROR,
+  logCreator: () => ({ log }) => console.error(log.message, log.error ?? ""),
   // The default of one second includes the TLS handshake.
   connectionTimeout: 10000,
   ssl: ca && { ca: readFileSync(ca), cert: pem, key: pem },
