@@ -9,6 +9,9 @@ member NAME GROUP MODE consumes in a group and commits until stdin ends. MODE is
 transact ID TIMEOUT_MS runs the steps on stdin and prints `ok` after each: begin, send PARTITION VALUE, commit, abort
 copy NAME GROUP OUTPUT copies values to the same partition of OUTPUT in transactions with their offsets, until an error.
                        Every third batch is aborted and repeated. The transactional id is OUTPUT-NAME
+
+With DRIVER_GROUP_PROTOCOL=consumer, members use KIP-848 and the server's session timeout. MODE can then also be regex, which
+subscribes to all topics that start with TOPIC.
 """
 
 import os
@@ -21,6 +24,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from credentials import Credentials
+from nodes import Nodes
 from rows import CODECS
 
 INSTALLED = Path(os.environ["FLOTILLA_TEST_KAFKA_CLIENTS"])
@@ -96,3 +100,13 @@ CLIENTS = {
     "sarama": Client([f"{INSTALLED}/go-driver", "sarama"], FEATURES - {"lost"}),
     **{f"java-{version}": java(version, "Driver") for version in JAVA_VERSIONS},
 }
+# Unlike a classic static member, one of these cannot replace a killed instance before its session ends.
+CONSUMER_PROTOCOL_CLIENTS = {
+    f"{name}-kip848": Client(["env", "DRIVER_GROUP_PROTOCOL=consumer", *CLIENTS[name].command], FEATURES - {"static"})
+    for name in ("confluent-kafka", "franz-go", f"java-{JAVA_VERSIONS[-1]}")
+}
+GROUP_CLIENTS = CLIENTS | CONSUMER_PROTOCOL_CLIENTS
+
+
+def grpc_member(nodes: Nodes) -> Client:
+    return Client(["env", f"FLOTILLA_ENDPOINTS={nodes.variables['FLOTILLA_ENDPOINTS']}", *_python("grpc_member").command])

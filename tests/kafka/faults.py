@@ -3,9 +3,10 @@
 import os
 import signal
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
+from group import Group
 from nodes import Nodes
 
 NODES = ("1", "2", "3")
@@ -45,6 +46,15 @@ def pause_node(nodes: Nodes, node: str) -> Iterator[None]:
         time.sleep(PAUSE_SECONDS)
     yield
     nodes.start()
+
+
+def disrupt_nodes(group: Group, *selectors: Callable[[], str]) -> None:
+    for fault in (kill_node, pause_node):
+        for select in selectors:
+            node = select()
+            group.history.add("fault", what=f"{fault.__name__} {node}")
+            with fault(group.nodes, node):
+                group.progress()
 
 
 def _pid(nodes: Nodes, node: str) -> int:

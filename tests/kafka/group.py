@@ -23,12 +23,12 @@ class Group:
         self.members: dict[int, subprocess.Popen[bytes]] = {}
         self.sent: list[Row] = []
 
-    def join(self, name: int, mode: str = "eager") -> None:
-        self.spawn(name, "member", mode)
+    def join(self, name: int, mode: str = "eager", client: Client | None = None) -> None:
+        self.spawn(client or self.client, name, "member", mode)
         self.balance()
 
-    def spawn(self, name: int, role: str, argument: str) -> None:
-        command = [*self.client.command, self.nodes.bootstrap, self.topic, role, str(name), self.name, argument]
+    def spawn(self, client: Client, name: int, role: str, argument: str) -> None:
+        command = [*client.command, self.nodes.bootstrap, self.topic, role, str(name), self.name, argument]
         with self.history.path.open("ab") as log:
             self.members[name] = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, cwd=Path(__file__).parent)
 

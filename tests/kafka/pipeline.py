@@ -20,7 +20,7 @@ class Pipeline(Group):
         self._copied_to = [0] * PARTITIONS
 
     def start(self, name: int) -> None:
-        self.spawn(name, "copy", self.output)
+        self.spawn(self.client, name, "copy", self.output)
 
     def supervise(self) -> None:
         """Restarts drivers, which exit on any error. Only a fault justifies an error."""

@@ -1,31 +1,21 @@
 """The history checkers over an idempotent producer, a group and a transactional pipeline of each library, under kills and pauses."""
 
-from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from clients import CLIENTS
-from faults import kill_node, pause_node, paused
+from clients import GROUP_CLIENTS
+from faults import disrupt_nodes, paused
 from group import Group
 from nodes import Nodes
 from pipeline import Pipeline
 
 
-def disrupt_nodes(group: Group, *selectors: Callable[[], str]) -> None:
-    for fault in (kill_node, pause_node):
-        for select in selectors:
-            node = select()
-            group.history.add("fault", what=f"{fault.__name__} {node}")
-            with fault(group.nodes, node):
-                group.progress()
-
-
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("client", GROUP_CLIENTS)
 def test_history(nodes: Nodes, tmp_path: Path, client: str) -> None:
-    with closing(Group(nodes, CLIENTS[client], tmp_path)) as group:
+    with closing(Group(nodes, GROUP_CLIENTS[client], tmp_path)) as group:
         with group.producing():
             for name in (1, 2):
                 group.join(name)
@@ -43,9 +33,9 @@ def test_history(nodes: Nodes, tmp_path: Path, client: str) -> None:
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("client", CLIENTS)
+@pytest.mark.parametrize("client", GROUP_CLIENTS)
 def test_consume_transform_produce(nodes: Nodes, tmp_path: Path, client: str) -> None:
-    with closing(Pipeline(nodes, CLIENTS[client], tmp_path)) as pipeline:
+    with closing(Pipeline(nodes, GROUP_CLIENTS[client], tmp_path)) as pipeline:
         with pipeline.producing():
             pipeline.start(1)
             pipeline.progress()

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from clients import CLIENTS
+from clients import GROUP_CLIENTS
 from group import Group
 from nodes import Nodes
 
@@ -67,12 +67,14 @@ SCENARIOS: list[tuple[Callable[[Group], None], set[str]]] = [
     (static_members, {"static"}),
     (killed_coordinator, set()),
 ]
-CASES = [(scenario, client) for scenario, needs in SCENARIOS for client in CLIENTS if needs <= CLIENTS[client].features]
+CASES = [
+    (scenario, client) for scenario, needs in SCENARIOS for client in GROUP_CLIENTS if needs <= GROUP_CLIENTS[client].features
+]
 
 
 @pytest.mark.parametrize(("scenario", "client"), CASES)
 def test_group(nodes: Nodes, tmp_path: Path, scenario: Callable[[Group], None], client: str) -> None:
-    with closing(Group(nodes, CLIENTS[client], tmp_path)) as group:
+    with closing(Group(nodes, GROUP_CLIENTS[client], tmp_path)) as group:
         scenario(group)
         group.check()
         # Without a fault, members change only while all records are committed, so none is repeated.

@@ -24,6 +24,8 @@ VALID = {
     "DescribeProducers",
     "DescribeTransactions",
     "ListTransactions",
+    "ConsumerGroupHeartbeat",
+    "ConsumerGroupDescribe",
 }
 
 

@@ -1,5 +1,6 @@
 """The driver of confluent-kafka."""
 
+import os
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
@@ -61,7 +62,7 @@ class Confluent:
     def member(self, member: Member) -> None:
         with closing(self._member(member, {"enable.auto.offset.store": False})) as consumer:
             consumer.subscribe(
-                [self.topic],
+                [f"^{self.topic}.*" if member.mode == "regex" else self.topic],
                 on_assign=lambda _, partitions: member.changed("assigned", partitions),
                 on_revoke=lambda _, partitions: member.changed("revoked", partitions),
                 on_lost=lambda _, partitions: member.changed("lost", partitions),
@@ -118,7 +119,11 @@ class Confluent:
 
     def _member(self, member: Member, overrides: dict[str, Any]) -> Consumer:
         settings = {name.replace("_", "."): value for name, value in member.options.items()}
-        settings["partition.assignment.strategy"] = "cooperative-sticky" if member.mode == "cooperative" else "range"
+        if os.environ.get("DRIVER_GROUP_PROTOCOL") == "consumer":
+            settings["group.protocol"] = "consumer"
+            del settings["session.timeout.ms"], settings["heartbeat.interval.ms"]
+        else:
+            settings["partition.assignment.strategy"] = "cooperative-sticky" if member.mode == "cooperative" else "range"
         return Consumer(self.config(settings | overrides))
 
     def _consumer(self) -> Consumer:

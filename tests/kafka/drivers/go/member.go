@@ -48,9 +48,16 @@ func untilEndOfInput() context.Context {
 
 func (d franzDriver) groupOptions(m membership) []kgo.Opt {
 	options := []kgo.Opt{
-		kgo.ConsumerGroup(m.group), kgo.ConsumeTopics(d.topic), kgo.SessionTimeout(m.session()), kgo.HeartbeatInterval(heartbeatInterval),
+		kgo.ConsumerGroup(m.group), kgo.SessionTimeout(m.session()), kgo.HeartbeatInterval(heartbeatInterval),
 	}
-	if m.mode != "cooperative" {
+	if m.mode == "regex" {
+		options = append(options, kgo.ConsumeRegex(), kgo.ConsumeTopics("^"+d.topic+".*"))
+	} else {
+		options = append(options, kgo.ConsumeTopics(d.topic))
+	}
+	if os.Getenv("DRIVER_GROUP_PROTOCOL") == "consumer" {
+		options = append(options, kgo.ServerSideBalancer())
+	} else if m.mode != "cooperative" {
 		options = append(options, kgo.Balancers(kgo.RangeBalancer()))
 	}
 	if m.mode == "static" {

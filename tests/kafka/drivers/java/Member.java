@@ -20,13 +20,18 @@ record Member(String name, String group, String mode) implements ConsumerRebalan
                 "auto.commit.interval.ms", 200, "heartbeat.interval.ms", 500, "session.timeout.ms", 10_000));
         if (mode.equals("static")) config.putAll(Map.of("group.instance.id", name, "session.timeout.ms", 120_000));
         if (mode.equals("cooperative")) config.put("partition.assignment.strategy", CooperativeStickyAssignor.class.getName());
+        if ("consumer".equals(System.getenv("DRIVER_GROUP_PROTOCOL"))) {
+            config.put("group.protocol", "consumer");
+            config.keySet().removeAll(List.of("heartbeat.interval.ms", "session.timeout.ms", "partition.assignment.strategy"));
+        }
         return Security.addTo(config);
     }
 
-    void run(String bootstrap, String topic) {
+    void run(String bootstrap, String topic) throws ReflectiveOperationException {
         var endOfInput = CompletableFuture.runAsync(() -> new Scanner(System.in).hasNext());
         try (var consumer = new KafkaConsumer<>(config(bootstrap), new StringDeserializer(), new StringDeserializer())) {
-            consumer.subscribe(List.of(topic), this);
+            if (mode.equals("regex")) subscribeToPattern(consumer, topic + ".*");
+            else consumer.subscribe(List.of(topic), this);
             while (!endOfInput.isDone()) {
                 var records = consumer.poll(Duration.ofMillis(100));
                 records.forEach(r -> report("record " + r.partition() + " " + r.offset() + " " + r.value()));
@@ -51,6 +56,13 @@ record Member(String name, String group, String mode) implements ConsumerRebalan
     @Override
     public void onPartitionsLost(Collection<TopicPartition> partitions) {
         changed("lost", partitions);
+    }
+
+    /** Uses reflection because this file is also compiled for version 3, which has no server-side patterns. */
+    private void subscribeToPattern(KafkaConsumer<?, ?> consumer, String regex) throws ReflectiveOperationException {
+        var pattern = Class.forName("org.apache.kafka.clients.consumer.SubscriptionPattern");
+        KafkaConsumer.class.getMethod("subscribe", pattern, ConsumerRebalanceListener.class)
+                .invoke(consumer, pattern.getConstructor(String.class).newInstance(regex), this);
     }
 
     private void changed(String event, Collection<TopicPartition> partitions) {

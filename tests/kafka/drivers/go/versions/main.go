@@ -27,7 +27,7 @@ func main() {
 	values := map[string]any{
 		"Topic": topic, "Group": topic, "CoordinatorKey": topic, "CoordinatorKeys": []string{topic},
 		"Acks": int16(-1), "Records": batch(), "ClientSoftwareName": "kmsg", "ClientSoftwareVersion": "1",
-		"Partitions": []int32{0},
+		"Partitions": []int32{0}, "Groups": []string{topic}, "SubscribedTopicNames": []string{topic},
 	}
 	values["TopicID"] = call(brokers[0], kmsg.Metadata, 12, values).(*kmsg.MetadataResponse).Topics[0].TopicID
 	apis := call(brokers[0], kmsg.ApiVersions, 0, values).(*kmsg.ApiVersionsResponse).ApiKeys
@@ -64,6 +64,9 @@ func call(broker string, key kmsg.Key, version int16, values map[string]any) kms
 	fill(reflect.ValueOf(request).Elem(), values)
 	if metadata, ok := request.(*kmsg.MetadataRequest); ok && version < 12 {
 		metadata.Topics[0].TopicID = [16]byte{} // Versions 10 and 11 have the field, but do not allow it.
+	}
+	if join, ok := request.(*kmsg.ConsumerGroupHeartbeatRequest); ok {
+		join.MemberID, join.RebalanceTimeoutMillis, join.Topics = fmt.Sprint("member-", version), 60_000, join.Topics[:0]
 	}
 	request.SetVersion(version)
 	frame := exchange(broker, kmsg.NewRequestFormatter().AppendRequest(nil, request, correlationID))

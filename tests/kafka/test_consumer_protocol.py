@@ -1,0 +1,78 @@
+"""What is specific to `group.protocol=consumer` (KIP-848). test_groups.py and test_faults.py also run these clients."""
+
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from clients import CLIENTS, CONSUMER_PROTOCOL_CLIENTS, grpc_member
+from faults import disrupt_nodes
+from group import Group
+from nodes import Nodes
+
+
+@pytest.fixture(params=CONSUMER_PROTOCOL_CLIENTS)
+def group(nodes: Nodes, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Group]:
+    with closing(Group(nodes, CONSUMER_PROTOCOL_CLIENTS[request.param], tmp_path)) as group:
+        yield group
+
+
+def test_partitions_move_between_kafka_and_grpc_members(nodes: Nodes, group: Group) -> None:
+    group.join(1)
+    for name, client in ((2, grpc_member(nodes)), (3, group.client)):
+        group.process()
+        group.join(name, client=client)
+        group.process()
+        group.leave(name - 1)
+        group.balance()
+    group.process()
+    group.check()
+    assert len(group.history.events("processed")) == len(group.sent)
+
+
+@pytest.mark.timeout(900)
+def test_a_shared_group_under_faults(nodes: Nodes, group: Group) -> None:
+    with group.producing():
+        group.join(1)
+        group.join(2, client=grpc_member(nodes))
+        disrupt_nodes(group, group.coordinator)
+        group.kill(2)
+        group.progress()
+    group.check()
+
+
+def test_a_static_member_keeps_its_partitions_across_a_restart(nodes: Nodes, group: Group) -> None:
+    for name in (1, 2):
+        group.join(name, "static")
+    group.process()
+    group.client.expect_error("unreleased|still.* use", nodes.bootstrap, group.topic, "member", 2, group.name, "static")
+    before = group.owners(), group.query("describe")[0]["group_epoch"]
+    group.leave(2)
+    group.join(2, "static")
+    group.process()
+    assert (group.owners(), group.query("describe")[0]["group_epoch"]) == before
+    group.check()
+
+
+def test_a_pattern_includes_new_topics(nodes: Nodes, group: Group) -> None:
+    group.join(1, "regex")
+    group.process()
+    matching = f"{group.topic}-new"
+    for topic in (f"not-{group.topic}", matching):
+        nodes.cli(f"topic create {topic} --partitions 1")
+        nodes.cli(f"produce {topic}", "0\n")
+    group.wait(lambda: any((row["topic"], row["committed_offset"]) == (matching, "1") for row in group.query("lag")))
+    assert {row["topic"] for row in group.query("lag")} == {group.topic, matching}
+
+
+def test_only_an_empty_group_changes_its_protocol(nodes: Nodes, group: Group) -> None:
+    classic = CLIENTS["confluent-kafka"]
+    for name, client in enumerate((classic, group.client, classic), 1):
+        group.join(name, client=client)
+        group.process()
+        other, error = (group.client, "classic") if client is classic else (classic, "inconsistent.group.protocol")
+        other.expect_error(error, nodes.bootstrap, group.topic, "member", 9, group.name, "eager")
+        group.leave(name)
+    group.check()
+    assert len(group.history.events("processed")) == len(group.sent)
