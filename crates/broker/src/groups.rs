@@ -17,6 +17,7 @@ pub(crate) mod explain;
 pub(crate) mod filter;
 pub(crate) mod heartbeat;
 mod housekeeping;
+pub mod kafka;
 pub(crate) mod lag;
 mod lead;
 pub(crate) mod list;

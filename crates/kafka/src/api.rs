@@ -4,6 +4,8 @@ mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod alter_configs;
 mod api_versions;
+mod consumer_group_describe;
+mod consumer_group_heartbeat;
 mod create_partitions;
 mod create_topics;
 mod delete_groups;
@@ -73,6 +75,10 @@ pub(crate) static APIS: &[Api] = &[
     api!(Heartbeat, 0..=4, Serial, HeartbeatRequest, heartbeat).since(FeatureLevel::KAFKA_GROUPS),
     api!(LeaveGroup, 0..=5, Serial, LeaveGroupRequest, leave_group).since(FeatureLevel::KAFKA_GROUPS),
     api!(SyncGroup, 0..=5, LongPoll, SyncGroupRequest, sync_group).since(FeatureLevel::KAFKA_GROUPS),
+    api!(ConsumerGroupHeartbeat, 0..=1, Serial, ConsumerGroupHeartbeatRequest, consumer_group_heartbeat)
+        .since(FeatureLevel::KAFKA_ASSIGNMENT),
+    api!(ConsumerGroupDescribe, 0..=1, Serial, ConsumerGroupDescribeRequest, consumer_group_describe)
+        .since(FeatureLevel::KAFKA_ASSIGNMENT),
     api!(DescribeGroups, 0..=5, Serial, DescribeGroupsRequest, describe_groups)
         .since(FeatureLevel::KAFKA_GROUPS),
     api!(ListGroups, 0..=5, Serial, ListGroupsRequest, list_groups).since(FeatureLevel::KAFKA_GROUPS),

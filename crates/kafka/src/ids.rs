@@ -3,7 +3,7 @@
 use crate::errors::{Code, Error};
 use flotilla_broker::fetch::Isolation;
 use flotilla_broker::routes::Routes;
-use flotilla_types::{ClusterId, LogIndex, NodeId, PartitionId, Term, TopicId, TopicName};
+use flotilla_types::{ClusterId, GroupEpoch, LogIndex, NodeId, PartitionId, Term, TopicId, TopicName};
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
 use parking_lot::Mutex;
@@ -31,6 +31,13 @@ pub(crate) fn epoch(term: Term) -> i32 {
     i32::try_from(term.get()).unwrap_or(-1)
 }
 
+pub(crate) fn group_epoch(epoch: GroupEpoch) -> Result<i32, Error> {
+    i32::try_from(epoch.get()).map_err(|_| {
+        let message = format!("group epoch is {epoch}, limit {}; use the classic protocol", i32::MAX);
+        Error::new(Code::UnknownServerError, message)
+    })
+}
+
 pub(crate) fn broker_id(node: NodeId) -> BrokerId {
     BrokerId(node.get() as i32)
 }
@@ -52,6 +59,12 @@ pub(crate) fn topic_uuid(cluster: ClusterId, topic: TopicId) -> Uuid {
     Uuid::from_u64_pair(cluster.0.as_u64_pair().0, topic.get())
 }
 
+/// `None` for a topic of another cluster.
+pub(crate) fn topic_id(cluster: ClusterId, uuid: Uuid) -> Option<TopicId> {
+    let id = TopicId(uuid.as_u64_pair().1);
+    (topic_uuid(cluster, id) == uuid).then_some(id)
+}
+
 /// Topic names by id, rebuilt when the metadata changes.
 #[derive(Default)]
 pub(crate) struct TopicIndex(Mutex<(Option<LogIndex>, HashMap<TopicId, TopicName>)>);
@@ -65,12 +78,10 @@ impl TopicIndex {
             *version = Some(routes.version);
             *names = routes.topics.values().map(|topic| (topic.id, topic.name.clone())).collect();
         }
-        let id = TopicId(uuid.as_u64_pair().1);
-        match names.get(&id) {
-            Some(name) if routes.cluster.is_some_and(|cluster| topic_uuid(cluster, id) == uuid) => {
-                Ok((name.clone(), id))
-            }
-            _ => Err(Error::new(Code::UnknownTopicId, format!("topic id {uuid} is unknown"))),
+        let id = routes.cluster.and_then(|cluster| topic_id(cluster, uuid));
+        match id.and_then(|id| names.get_key_value(&id)) {
+            Some((id, name)) => Ok((name.clone(), *id)),
+            None => Err(Error::new(Code::UnknownTopicId, format!("topic id {uuid} is unknown"))),
         }
     }
 }

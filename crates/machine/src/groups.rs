@@ -15,6 +15,7 @@ pub mod classic;
 mod command;
 mod filter;
 mod group;
+pub mod kafka;
 mod limits;
 mod member;
 mod membership;
@@ -29,7 +30,7 @@ mod unsubscribed;
 pub use command::{Assignor, Command, Join, OffsetCommit, Overdue, Subscription, TopicInfo, TopicMetadata};
 pub use group::{Committed, Group, TopicPartition};
 pub use limits::{GROUPS_MAX, MEMBERS_MAX, TEXT_MAX};
-pub use member::{Member, Owned, Partitions};
+pub use member::{Member, Owned, Partitions, each};
 pub use outcome::{
     Answer, AssignedPartition, Assignment, Cause, Change, GroupState, MemberState, Move, Moved, Outcome,
     RefusedOffset,
@@ -167,10 +168,15 @@ impl Groups {
 
     pub(crate) fn apply(&mut self, step: &mut Step<'_>, command: &Command) -> Result<Answer, Refusal> {
         match command {
-            Command::Join(join) => self.join(step, join),
+            Command::Join(join) => self.join(step, join, None),
+            Command::KafkaJoin(join, profile) => self.join(step, join, Some(profile)),
+            Command::KafkaResubscribe(request, profile) => {
+                let sender = (&request.group, &request.member, request.epoch);
+                self.resubscribe(step, sender, &request.subscription, &request.metadata, Some(profile))
+            }
             Command::Classic { group, request, now: _ } => self.apply_classic(step, group, request),
             Command::Resubscribe { group, member, epoch, subscription, metadata, now: _ } => {
-                self.resubscribe(step, (group, member, *epoch), subscription, metadata)
+                self.resubscribe(step, (group, member, *epoch), subscription, metadata, None)
             }
             Command::Acknowledge { group, member, epoch, revision, owned, now: _ } => {
                 self.acknowledge(step, (group, member, *epoch), *revision, owned)
@@ -264,6 +270,7 @@ impl Groups {
         let filters = self.all.iter().filter_map(|(group, of)| Some((group, of.filter.as_ref()?)));
         out.extend(filters.map(|(group, filter)| row::row(RowKind::GroupFilter, &id(group), filter)));
         self.classic_rows(out);
+        self.kafka_rows(out);
     }
 
     /// Rows come in key order: groups before their members, members before their partitions.
@@ -276,7 +283,7 @@ impl Groups {
             RowKind::GroupMember => {
                 let (group, member) = member_ids(&row)?;
                 let group = self.all.get_mut(&group).ok_or_else(|| unknown("group"))?;
-                group.members.insert(member, Member::new(row.value()?, member::Holding::default()));
+                group.members.insert(member, Member::new(row.value()?, member::Holding::default(), None));
             }
             RowKind::GroupHolding => {
                 let (group, member) = member_ids(&row)?;
@@ -298,6 +305,7 @@ impl Groups {
             | RowKind::ClassicProgress
             | RowKind::ClassicAssignment
             | RowKind::ReservedMember => self.load_classic(&row)?,
+            RowKind::KafkaGroup | RowKind::KafkaMember => self.load_kafka(&row)?,
             RowKind::GroupTransaction => self.pending.load_head(&row)?,
             RowKind::PendingOffset => self.pending.load_offset(&row)?,
             RowKind::UnsubscribedTopic => self.load_unsubscribed(&row)?,

@@ -90,6 +90,7 @@ mod browse;
 mod cluster;
 mod groups;
 mod kafka;
+mod kafka_consumers;
 mod kafka_groups;
 mod kafka_topics;
 mod kafka_transactions;

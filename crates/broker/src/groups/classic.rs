@@ -19,6 +19,8 @@ pub use flotilla_machine::groups::classic::{
 };
 pub use request::{DescribedMember, Description, FetchedOffset, Join, Listed, SyncGroup};
 
+pub(super) use describe::host;
+pub(super) use membership::{member_id, sanitize};
 pub(super) use sessions::Sessions;
 
 #[cfg(test)]

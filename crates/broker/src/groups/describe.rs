@@ -257,7 +257,10 @@ pub(super) fn subscribed(groups: &Rules, group: &rules::Group) -> BTreeSet<Topic
     let distinct: BTreeMap<_, _> = group
         .members()
         .values()
-        .map(|member| ((&member.subscription().topics, &member.subscription().pattern), member))
+        .map(|member| {
+            let visible = member.kafka().and_then(|kafka| kafka.visible.as_ref());
+            ((&member.subscription().topics, &member.subscription().pattern, visible), member)
+        })
         .collect();
     distinct.into_values().flat_map(|member| wanted(groups, member)).collect()
 }
@@ -267,7 +270,8 @@ fn wanted(groups: &Rules, member: &rules::Member) -> BTreeSet<TopicName> {
     let subscription = member.subscription();
     let mut topics = subscription.topics.clone();
     let matches = subscription.pattern.as_ref().and_then(|pattern| groups.patterns().get(pattern));
-    topics.extend(matches.into_iter().flat_map(|matches| matches.topics.iter().cloned()));
+    let matches = matches.into_iter().flat_map(|matches| &matches.topics);
+    topics.extend(matches.filter(|topic| member.can_see(topic)).cloned());
     topics
 }
 

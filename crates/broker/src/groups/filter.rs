@@ -4,7 +4,7 @@
 //! reported in every heartbeat and is not replicated. The checks before a join and before a change can therefore race,
 //! and every assignment is checked again before it is sent.
 
-use super::lead::look;
+use super::lead::{look, precheck};
 use super::memory::MemberKey;
 use super::routing::Coordinator;
 use super::{Error, FilterRequest, Group, GroupCoordinator, Heartbeat, instead};
@@ -39,6 +39,7 @@ impl GroupCoordinator {
             self.check_name(&shard, &group, instead::OF_CREATE).await?;
         }
         if filter.is_some() {
+            precheck(&shard, |groups| groups.check_no_kafka_members(&group, "set a filter on"))?;
             self.check_filter_support(&shard, &group)?;
         }
         let command = Command::SetFilter { group: group.clone(), filter, create, now: self.clock.wall() };

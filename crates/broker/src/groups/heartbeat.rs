@@ -23,6 +23,7 @@ use flotilla_types::error::Describe;
 use std::time::Duration;
 use step::Step;
 
+pub(super) use check::check_subscription;
 pub(crate) use disconnect::{Connections, Disconnected};
 
 /// A static member without a heartbeat for so many intervals, and without a held one, may be replaced by
@@ -61,7 +62,7 @@ impl GroupCoordinator {
         }
         let (start_at_end, supports_filter) = (heartbeat.start_at_end, heartbeat.filter.is_some());
         let mut response = if heartbeat.member_epoch == 0 {
-            self.join(&shard, &key, &heartbeat).await?
+            self.join(&shard, &key, &heartbeat, None).await?
         } else {
             let response = self.renew(&shard, &key, heartbeat).await?;
             self.confirm(&key.group, &shard).await?;
@@ -77,11 +78,12 @@ impl GroupCoordinator {
         Ok(response)
     }
 
-    async fn join(
+    pub(super) async fn join(
         &self,
         shard: &Shard,
         key: &MemberKey,
         heartbeat: &Heartbeat,
+        kafka: Option<rules::kafka::Profile>,
     ) -> Result<HeartbeatAnswer, Error> {
         let wanted = heartbeat
             .subscription
@@ -126,7 +128,11 @@ impl GroupCoordinator {
             metadata,
             now: self.clock.wall(),
         };
-        let outcome = self.decide(&key.group, shard, Command::Join(Box::new(join))).await?;
+        let command = match kafka {
+            Some(profile) => Command::KafkaJoin(Box::new(join), profile),
+            None => Command::Join(Box::new(join)),
+        };
+        let outcome = self.decide(&key.group, shard, command).await?;
         match outcome.answer {
             Ok(Decided::Member(assignment)) => self.tell(shard, key, *assignment),
             Ok(_) => Err(Error::unexpected("a join")),
@@ -154,7 +160,7 @@ impl GroupCoordinator {
         }
     }
 
-    async fn leave(
+    pub(super) async fn leave(
         &self,
         shard: &Shard,
         key: &MemberKey,
@@ -232,7 +238,7 @@ impl GroupCoordinator {
     }
 
     /// Applies a member's command and returns its assignment after it.
-    async fn decided(
+    pub(super) async fn decided(
         &self,
         shard: &Shard,
         key: &MemberKey,
@@ -278,7 +284,7 @@ impl GroupCoordinator {
     }
 
     /// Notes a heartbeat: the session counts from here.
-    fn is_heard(&self, key: &MemberKey, heartbeat: &Heartbeat) {
+    pub(super) fn is_heard(&self, key: &MemberKey, heartbeat: &Heartbeat) {
         let now = (self.clock.monotonic(), self.clock.wall());
         let session = self.config.groups.session_timeout;
         if self.local.memory.heard(key, (heartbeat.call, &heartbeat.peer), now, session) {
@@ -288,7 +294,7 @@ impl GroupCoordinator {
     }
 
     /// The answer that brings an assignment, remembered as told.
-    fn tell(
+    pub(super) fn tell(
         &self,
         shard: &Shard,
         key: &MemberKey,
@@ -320,7 +326,7 @@ impl GroupCoordinator {
     }
 
     /// Whether a group's members are to have nothing to read now.
-    fn is_paused(&self, group: &rules::Group) -> bool {
+    pub(super) fn is_paused(&self, group: &rules::Group) -> bool {
         group.paused_until().is_some_and(|until| until > self.clock.wall())
     }
 
@@ -340,7 +346,7 @@ impl GroupCoordinator {
     }
 
     /// A subscription as the rules take it.
-    fn subscription(&self, wanted: &Subscription) -> Result<rules::Subscription, Error> {
+    pub(super) fn subscription(&self, wanted: &Subscription) -> Result<rules::Subscription, Error> {
         let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let assignor = some(&wanted.assignor).map(|name| Assignor::parse(&name)).transpose();
         let most = self.config.groups.rebalance_timeout_max;

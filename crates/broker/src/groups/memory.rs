@@ -9,6 +9,7 @@ mod seen;
 pub(crate) use seen::{CallId, Heard, LastSent};
 
 use super::classic::Sessions;
+use super::kafka::Ownership;
 use super::timers::Timers;
 use flotilla_machine::groups::classic::Timeout;
 use flotilla_machine::groups::{Answer, Change, Outcome};
@@ -224,6 +225,11 @@ impl Memory {
     /// Whether the member's client applies filters. `None` until its first heartbeat in this term.
     pub fn supports_filter(&self, key: &MemberKey) -> Option<bool> {
         self.with(key, |seen| seen.supports_filter).flatten()
+    }
+
+    /// Accesses the state of a Kafka member's client. Returns `None` if the leadership or the membership has ended.
+    pub fn ownership<T>(&self, key: &MemberKey, access: impl FnOnce(&mut Ownership) -> T) -> Option<T> {
+        self.with(key, |seen| access(&mut seen.ownership))
     }
 
     /// What the member was sent last.

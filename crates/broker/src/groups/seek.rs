@@ -85,7 +85,7 @@ impl GroupCoordinator {
     async fn seek_here(&self, seek: Seek) -> Result<Seeked, Error> {
         let shard = self.coordinator(&seek.group)?;
         self.settled(&seek.group, &shard).await?;
-        precheck(&shard, |groups| groups.check_no_classic_members(&seek.group, "reset the offsets of"))?;
+        precheck(&shard, |groups| groups.check_no_kafka_members(&seek.group, "reset the offsets of"))?;
         if may_be_new(&seek.to) {
             self.check_name(&shard, &seek.group, super::instead::OF_SEEK).await?;
         }

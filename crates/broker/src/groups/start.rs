@@ -15,7 +15,7 @@ use super::memory::MemberKey;
 use super::{Assigned, Error, GroupCoordinator, HeartbeatAnswer};
 use crate::forward::RequestError;
 use crate::routes::{PartitionRoute, Routes, TopicRoute};
-use flotilla_machine::groups::{Command, Groups as Rules, OffsetCommit, TopicMetadata};
+use flotilla_machine::groups::{Command, Groups as Rules, OffsetCommit, Refusal, TopicMetadata};
 use flotilla_raft::Shard;
 use flotilla_types::limits::OFFSET_COMMITS_MAX;
 use flotilla_types::{Failure, GroupEpoch, GroupId, NodeId, Offset, PartitionId, Reason, ShardId, TopicId};
@@ -133,6 +133,10 @@ impl GroupCoordinator {
     async fn store_starts(&self, shard: &Shard, group: &GroupId, command: Command) -> Result<(), Error> {
         match self.decide(group, shard, command).await?.answer {
             Ok(_) => Ok(()),
+            Err(Refusal::ClassicMembers { .. }) => {
+                let why = "a Kafka member has just joined, or is revoking partitions of the topic".to_owned();
+                Err(Error::Loading { group: group.clone(), why })
+            }
             Err(refusal) => Err(Error::Rules(Box::new(refusal))),
         }
     }

@@ -102,10 +102,7 @@ impl GroupCoordinator {
         let mut metadata = TopicMetadata { as_of: routes.version, ..TopicMetadata::default() };
         let mut names = subscription.topics.clone();
         if let Some(pattern) = &subscription.pattern {
-            let matches = self
-                .local
-                .matches(pattern, &routes)
-                .map_err(|why| Error::invalid("subscription.topic_regex", pattern, why))?;
+            let matches = self.matching_topics(pattern, &routes)?;
             names.extend(matches.iter().cloned());
             metadata.patterns.insert(pattern.clone(), matches);
         }
@@ -117,6 +114,16 @@ impl GroupCoordinator {
             })
             .collect();
         Ok(metadata)
+    }
+
+    pub(super) fn matching_topics(
+        &self,
+        pattern: &str,
+        routes: &Routes,
+    ) -> Result<BTreeSet<TopicName>, Error> {
+        self.local
+            .matches(pattern, routes)
+            .map_err(|why| Error::invalid("subscription.topic_regex", pattern, why))
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) const LAYOUT: &[Field] =
     &[field("groups", Array(&Text)), field("include_authorized_operations", Fixed(1)).since(3)];
 
 /// Kafka's `AclOperation` codes with the permission that each requires.
-const OPERATIONS: &[(u8, Operation)] =
+pub(super) const OPERATIONS: &[(u8, Operation)] =
     &[(3, Operation::Read), (6, Operation::Delete), (8, Operation::Describe)];
 
 #[async_trait]

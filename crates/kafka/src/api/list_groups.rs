@@ -14,8 +14,6 @@ use std::collections::HashSet;
 pub(super) const LAYOUT: &[Field] =
     &[field("states_filter", Array(&Text)).since(4), field("types_filter", Array(&Text)).since(5)];
 
-const GROUP_TYPE: &str = "classic";
-
 #[async_trait]
 impl Handler for ListGroupsRequest {
     async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
@@ -23,7 +21,7 @@ impl Handler for ListGroupsRequest {
         match call.service.broker.list_kafka_groups(&call.context).await {
             Ok(mut groups) => {
                 let (has_state, has_type) = (matcher(&self.states_filter), matcher(&self.types_filter));
-                groups.retain(|group| has_state(group.state.name()) && has_type(GROUP_TYPE));
+                groups.retain(|group| has_state(group.state) && has_type(group.group_type));
                 response.groups = groups.into_iter().map(describe).collect();
             }
             Err(error) => response.error_code = call.report(error.into()),
@@ -42,6 +40,6 @@ fn describe(group: Listed) -> ListedGroup {
     ListedGroup::default()
         .with_group_id(GroupId(text(group.id)))
         .with_protocol_type(text(group.protocol_type))
-        .with_group_state(text(group.state.name()))
-        .with_group_type(text(GROUP_TYPE))
+        .with_group_state(text(group.state))
+        .with_group_type(text(group.group_type))
 }

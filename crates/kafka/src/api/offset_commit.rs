@@ -33,7 +33,7 @@ impl Handler for OffsetCommitRequest {
         let mut response = OffsetCommitResponse::default().with_throttle_time_ms(call.throttle_ms());
         let mut results = commit(&call, &self).await;
         if let Err(error) = &mut results
-            && error.code == Code::GroupIdNotFound
+            && matches!(error.code, Code::GroupIdNotFound | Code::StaleMemberEpoch)
             && call.version < 9
         {
             error.code = Code::IllegalGeneration;

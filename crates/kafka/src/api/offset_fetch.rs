@@ -7,6 +7,7 @@ use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use async_trait::async_trait;
 use flotilla_broker::groups::classic::FetchedOffset;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
@@ -48,16 +49,31 @@ impl Handler for OffsetFetchRequest {
         let mut seen = HashSet::new();
         for group in request.groups {
             if seen.insert(group.group_id.clone()) {
+                let checked = check_member(&call, &group).await;
                 let selection: Selection = group.topics.map(|topics| {
                     topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect()
                 });
-                let described =
-                    describe_group(&mut call, &group.group_id, selection, request.require_stable).await;
+                let described = match checked {
+                    Ok(()) => {
+                        describe_group(&mut call, &group.group_id, selection, request.require_stable).await
+                    }
+                    Err(error) => OffsetFetchResponseGroup::default().with_error_code(call.report(error)),
+                };
                 response.groups.push(described.with_group_id(group.group_id));
             }
         }
         call.respond(&response)
     }
+}
+
+/// From version 9, a KIP-848 member that has joined sends its id and epoch.
+async fn check_member(call: &Call<'_>, request: &OffsetFetchRequestGroup) -> Result<(), Error> {
+    let Some(member) = request.member_id.as_deref().filter(|_| request.member_epoch > 0) else {
+        return Ok(());
+    };
+    let group = groups::group_id(&request.group_id)?;
+    let identity = groups::identity(member, None, request.member_epoch)?;
+    Ok(call.service.broker.check_kafka_member(&call.context, &group, &identity).await?)
 }
 
 async fn describe_group(

@@ -162,6 +162,8 @@ async fn an_unknown_version_of_api_versions_gets_the_supported_ranges() {
             (12, 0, 4),
             (13, 0, 5),
             (14, 0, 5),
+            (68, 0, 1),
+            (69, 0, 1),
             (15, 0, 5),
             (16, 0, 5),
             (42, 0, 2),

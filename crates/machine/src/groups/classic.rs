@@ -102,12 +102,10 @@ impl Groups {
         let Some(group) = self.all.get(id) else { return super::limits::check_groups(self.all.len()) };
         let why = if !group.members.is_empty() {
             "its members do not use Kafka's classic protocol; stop them, or use another group id"
-        } else if group.filter.is_some() {
-            "Kafka clients cannot apply its filter; remove the filter, or use another group id"
         } else if group.paused_until().is_some_and(|until| until > now) {
-            "it is paused, which Kafka clients do not support; resume it"
+            "it is paused, which Kafka's classic protocol does not support; resume it"
         } else {
-            return Ok(());
+            return self.check_unfiltered(id);
         };
         Err(Refusal::ProtocolMismatch { group: id.clone(), why })
     }

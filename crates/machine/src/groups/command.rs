@@ -3,7 +3,7 @@
 //!
 //! Topic metadata comes with the commands ([`TopicMetadata`]): applying one reads nothing but its own shard.
 
-use super::classic;
+use super::{classic, kafka};
 use crate::encoding::{Bad, Field, Reader, fields};
 use flotilla_types::{
     GroupEpoch, GroupId, InstanceId, LogIndex, MemberId, Offset, PartitionId, ProducerEpoch, ProducerId,
@@ -16,6 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub enum Command {
     /// A client joins, as a new member or again. It reads no partition at this time.
     Join(Box<Join>),
+    /// Like [`Command::Join`], for a KIP-848 member.
+    KafkaJoin(Box<Join>, kafka::Profile),
+    /// Like [`Command::Resubscribe`], for a KIP-848 member.
+    KafkaResubscribe(Box<kafka::Resubscribe>, kafka::Profile),
     /// A member changes its subscription.
     Resubscribe {
         group: GroupId,
@@ -330,6 +334,8 @@ mod kind {
     pub const SET_FILTER: u8 = 79;
     pub const INIT_FILTER: u8 = 80;
     pub const CLASSIC: u8 = 81;
+    pub const KAFKA_JOIN: u8 = 82;
+    pub const KAFKA_RESUBSCRIBE: u8 = 83;
 }
 
 /// Writes the kind and the fields in the order given.
@@ -351,7 +357,8 @@ impl Command {
     /// The leader's clock when it proposed.
     pub fn now(&self) -> TimestampMs {
         match self {
-            Self::Join(join) => join.now,
+            Self::Join(join) | Self::KafkaJoin(join, _) => join.now,
+            Self::KafkaResubscribe(request, _) => request.now,
             Self::Resubscribe { now, .. }
             | Self::Acknowledge { now, .. }
             | Self::Leave { now, .. }
@@ -377,6 +384,8 @@ impl Command {
     pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
         match self {
             Self::Join(join) => put!(out, kind::JOIN, join),
+            Self::KafkaJoin(join, profile) => put!(out, kind::KAFKA_JOIN, join, profile),
+            Self::KafkaResubscribe(request, profile) => put!(out, kind::KAFKA_RESUBSCRIBE, request, profile),
             Self::Resubscribe { group, member, epoch, subscription, metadata, now } => {
                 put!(out, kind::RESUBSCRIBE, group, member, epoch, subscription, metadata, now);
             }
@@ -442,6 +451,8 @@ impl Command {
     pub(crate) fn take(kind: u8, r: &mut Reader<'_>) -> Result<Option<Self>, Bad> {
         Ok(Some(match kind {
             kind::JOIN => Self::Join(Box::new(Field::take(r)?)),
+            kind::KAFKA_JOIN => Self::KafkaJoin(Box::new(Field::take(r)?), Field::take(r)?),
+            kind::KAFKA_RESUBSCRIBE => Self::KafkaResubscribe(Box::new(Field::take(r)?), Field::take(r)?),
             kind::RESUBSCRIBE => take!(r, Resubscribe { group, member, epoch, subscription, metadata, now }),
             kind::ACKNOWLEDGE => take!(r, Acknowledge { group, member, epoch, revision, owned, now }),
             kind::LEAVE => take!(r, Leave { group, member, epoch, temporary, now }),

@@ -50,7 +50,7 @@ impl Groups {
     ) -> Result<Answer, Refusal> {
         match self.all.get(id) {
             Some(group) if group.filter() == filter => return Ok(Answer::Configured),
-            Some(_) => self.check_no_classic_members(id, "set a filter on")?,
+            Some(_) => self.check_no_kafka_members(id, "set a filter on")?,
             None if create && filter.is_some() => limits::check_groups(self.all.len())?,
             None => return Err(Refusal::GroupUnknown { group: id.clone() }),
         }

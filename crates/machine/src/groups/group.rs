@@ -2,6 +2,7 @@
 
 use super::classic::{Classic, State};
 use super::command::{Assignor, Subscription};
+use super::kafka::Profile;
 use super::member::{Identity, Member, each};
 use super::outcome::{AssignedPartition, Assignment, GroupState, MemberState};
 use super::topics::Topics;
@@ -18,6 +19,8 @@ pub struct Group {
     pub(super) members: BTreeMap<MemberId, Member>,
     /// `None` while `members` is not empty.
     pub(super) classic: Option<Box<Classic>>,
+    /// Whether a KIP-848 member has ever joined. It has its own row.
+    pub(super) had_kafka_members: bool,
     pub(super) offsets: BTreeMap<TopicPartition, Committed>,
     /// Topics with offsets that no member subscribes to, and since when, in log time.
     pub(super) unsubscribed: BTreeMap<TopicId, TimestampMs>,
@@ -74,6 +77,7 @@ impl Group {
             head,
             members: BTreeMap::new(),
             classic: None,
+            had_kafka_members: false,
             offsets: BTreeMap::new(),
             unsubscribed: BTreeMap::new(),
             filter: None,
@@ -214,11 +218,16 @@ impl Group {
     }
 
     /// Replaces a member's subscription and returns the old one.
-    pub(super) fn resubscribe(&mut self, id: &MemberId, new: &Subscription) -> Option<Subscription> {
+    pub(super) fn resubscribe(
+        &mut self,
+        id: &MemberId,
+        new: &Subscription,
+        kafka: Option<&Profile>,
+    ) -> Option<Subscription> {
         let member = self.members.remove(id)?;
         let old = member.identity.subscription.clone();
         let identity = Identity { subscription: new.clone(), ..member.identity };
-        self.members.insert(id.clone(), Member::new(identity, member.holding));
+        self.members.insert(id.clone(), Member::new(identity, member.holding, kafka.cloned()));
         Some(old)
     }
 

@@ -34,12 +34,17 @@ fn invalid(field: &'static str, value: String, expected: &'static str) -> Refusa
     Refusal::Invalid { field, value, expected }
 }
 
-/// Refuses a subscription that is empty or exceeds a limit.
-pub(super) fn check_subscription(subscription: &Subscription) -> Result<(), Refusal> {
-    let Subscription { topics, pattern, rack, client, .. } = subscription;
-    if topics.is_empty() && pattern.is_none() {
+/// Only Kafka members may subscribe to nothing.
+pub(super) fn check_not_empty(subscription: &Subscription) -> Result<(), Refusal> {
+    if subscription.topics.is_empty() && subscription.pattern.is_none() {
         return Err(invalid("subscription", "empty".to_owned(), "expected topics or a pattern"));
     }
+    Ok(())
+}
+
+/// Refuses a subscription that exceeds a limit.
+pub(super) fn check_subscription(subscription: &Subscription) -> Result<(), Refusal> {
+    let Subscription { topics, pattern, rack, client, .. } = subscription;
     if topics.len() > SUBSCRIPTION_MAX_TOPICS {
         let count = format!("{} topics", topics.len());
         return Err(invalid("subscription.topics", count, "expected at most 1000"));

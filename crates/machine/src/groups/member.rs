@@ -1,6 +1,7 @@
 //! A member of a group: identity, subscription, assigned partitions and target.
 
 use super::command::Subscription;
+use super::kafka::Profile;
 use crate::encoding::{Field, fields};
 use flotilla_types::{GroupEpoch, InstanceId, LogIndex, PartitionId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,8 @@ pub type Partitions = BTreeMap<TopicId, BTreeSet<PartitionId>>;
 pub struct Member {
     pub(super) identity: Identity,
     pub(super) holding: Holding,
+    /// Set for a Kafka member. It has its own row.
+    pub(super) kafka: Option<Profile>,
     /// Hash of its topics and pattern: members with the same one share a list of topics.
     pub(super) interest: u128,
 }
@@ -52,9 +55,9 @@ pub(super) struct Holding {
 fields!(Holding { held, assigned, revoking, target, revision });
 
 impl Member {
-    pub(super) fn new(identity: Identity, holding: Holding) -> Self {
-        let interest = interest(&identity.subscription);
-        Self { identity, holding, interest }
+    pub(super) fn new(identity: Identity, holding: Holding, kafka: Option<Profile>) -> Self {
+        let interest = interest(&identity.subscription, kafka.as_ref());
+        Self { identity, holding, kafka, interest }
     }
 
     /// The group's epoch at its last join. It is fenced under earlier ones.
@@ -116,11 +119,14 @@ impl Member {
     }
 }
 
-/// Hash of a subscription's topics and pattern.
-pub(super) fn interest(subscription: &Subscription) -> u128 {
+/// Hash of a subscription's topics, pattern and visible matches.
+pub(super) fn interest(subscription: &Subscription, kafka: Option<&Profile>) -> u128 {
     let mut bytes = Vec::new();
     subscription.topics.put(&mut bytes);
     subscription.pattern.put(&mut bytes);
+    if let Some(visible) = kafka.and_then(|kafka| kafka.visible.as_ref()) {
+        visible.put(&mut bytes);
+    }
     xxh3_128(&bytes)
 }
 
@@ -135,6 +141,6 @@ pub(super) fn remove(owned: &mut Owned, topic: TopicId, partition: PartitionId) 
 }
 
 /// Every partition of a list.
-pub(super) fn each(owned: &Owned) -> impl Iterator<Item = (TopicId, PartitionId)> {
+pub fn each(owned: &Owned) -> impl Iterator<Item = (TopicId, PartitionId)> {
     owned.iter().flat_map(|(topic, partitions)| partitions.keys().map(|partition| (*topic, *partition)))
 }

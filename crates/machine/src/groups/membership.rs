@@ -2,12 +2,14 @@
 
 use super::command::{Join, Overdue, Subscription, TopicMetadata};
 use super::group::{Group, TopicPartition};
+use super::kafka::Profile;
 use super::limits;
 use super::member::{Identity, Member, Partitions, each};
-use super::outcome::{Answer, Cause, MemberState};
+use super::outcome::{Answer, Assignment, Cause, MemberState};
 use super::reconcile::Touched;
 use super::refusal::Refusal;
-use super::{Groups, Step};
+use super::{Groups, Step, member_key};
+use crate::row::{self, RowKind};
 use flotilla_types::{GroupEpoch, GroupId, LogIndex, MemberId};
 use std::collections::BTreeSet;
 
@@ -15,7 +17,16 @@ use std::collections::BTreeSet;
 pub(super) type Sender<'a> = (&'a GroupId, &'a MemberId, GroupEpoch);
 
 impl Groups {
-    pub(super) fn join(&mut self, step: &mut Step<'_>, join: &Join) -> Result<Answer, Refusal> {
+    pub(super) fn join(
+        &mut self,
+        step: &mut Step<'_>,
+        join: &Join,
+        kafka: Option<&Profile>,
+    ) -> Result<Answer, Refusal> {
+        match kafka {
+            Some(_) => self.check_unfiltered(&join.group)?,
+            None => limits::check_not_empty(&join.subscription)?,
+        }
         limits::check_join(join)?;
         self.check_server_assignment(&join.group)?;
         let existing = self.all.get(&join.group);
@@ -36,6 +47,10 @@ impl Groups {
         let mut group = self.all.remove(&join.group).unwrap_or_else(|| Group::after(*step.last_epoch));
         super::classic::delete_rows(&join.group, &group, step.changes);
         group.classic = None;
+        if kafka.is_some() && !group.had_kafka_members {
+            group.had_kafka_members = true;
+            row::put(step.changes, RowKind::KafkaGroup, join.group.as_str().as_bytes(), &());
+        }
         let before = group.begin_epoch(&mut touched);
         let identity = Identity {
             joined: group.epoch(),
@@ -48,12 +63,13 @@ impl Groups {
         // a restart nor a lost answer moves any.
         let predecessor = holder.as_ref().or_else(|| rejoins.then_some(&join.member));
         let had = predecessor.and_then(|id| group.members.get(id));
-        let unchanged = had.is_some_and(|had| had.subscription() == &join.subscription);
+        let unchanged =
+            had.is_some_and(|had| had.subscription() == &join.subscription && had.kafka() == kafka);
         let mut holding = had.map(|had| had.holding.clone()).unwrap_or_default();
         // The member reads nothing yet, so there is no revocation to wait for.
         let freed: Vec<TopicPartition> = each(&std::mem::take(&mut holding.revoking)).collect();
         holding.held = None;
-        let member = Member::new(identity, holding);
+        let member = Member::new(identity, holding, kafka.cloned());
         for out in holder.iter().chain(rejoins.then_some(&join.member)) {
             self.drop_member(&join.group, &mut group, out, step, &mut touched);
         }
@@ -89,17 +105,24 @@ impl Groups {
         sender: Sender<'_>,
         subscription: &Subscription,
         metadata: &TopicMetadata,
+        kafka: Option<&Profile>,
     ) -> Result<Answer, Refusal> {
         let (id, member, epoch) = sender;
+        if kafka.is_none() {
+            limits::check_not_empty(subscription)?;
+        }
         limits::check_subscription(subscription)?;
         limits::check_topic_metadata(metadata)?;
         let (_, found) = self.check(id, member, epoch)?;
-        let unchanged = found.subscription() == subscription;
+        if found.kafka().is_some() != kafka.is_some() {
+            return Err(Refusal::MemberUnknown { group: id.clone(), member: member.clone() });
+        }
+        let unchanged = found.subscription() == subscription && found.kafka() == kafka;
         // As with a join. Where nothing changed, the old subscription equals the new one.
         self.topics.want(id, subscription);
         let concerned = self.update_topics(step, metadata, Some(id));
         let mut touched = Touched::new(step.at);
-        let old = self.with(id, |group, _| group.resubscribe(member, subscription)).flatten();
+        let old = self.with(id, |group, _| group.resubscribe(member, subscription, kafka)).flatten();
         self.topics.unwant(id, old.as_ref().unwrap_or(subscription), step.changes);
         if concerned || !unchanged {
             touched.identities.insert(member.clone());
@@ -206,6 +229,9 @@ impl Groups {
         {
             group.instances.remove(instance);
         }
+        if gone.kafka().is_some() {
+            row::delete(step.changes, RowKind::KafkaMember, &member_key(id, member));
+        }
         group.disown(gone.assigned());
         group.disown(gone.revoking());
         for (topic, partitions) in gone.target() {
@@ -267,10 +293,13 @@ impl Groups {
     }
 
     pub(super) fn member_answer(&self, id: &GroupId, member: &MemberId) -> Result<Answer, Refusal> {
-        let told = self.assignment(id, member);
-        let told =
-            told.ok_or_else(|| Refusal::MemberUnknown { group: id.clone(), member: member.clone() })?;
-        Ok(Answer::Member(Box::new(told)))
+        Ok(Answer::Member(Box::new(self.member_assignment(id, member)?)))
+    }
+
+    /// Like [`Groups::assignment`], but an unknown member is an error.
+    pub fn member_assignment(&self, id: &GroupId, member: &MemberId) -> Result<Assignment, Refusal> {
+        self.assignment(id, member)
+            .ok_or_else(|| Refusal::MemberUnknown { group: id.clone(), member: member.clone() })
     }
 }
 

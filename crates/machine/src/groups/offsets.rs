@@ -105,7 +105,7 @@ impl Groups {
     ) -> Result<Answer, Refusal> {
         limits::check_commits(offsets)?;
         offsets.iter().try_for_each(limits::check_commit)?;
-        self.check_no_classic_members(id, "reset the offsets of")?;
+        self.check_seek(id, offsets)?;
         // All offsets are stored, or none.
         let kept = self.all.get(id).map(|group| &group.offsets);
         let new: BTreeSet<TopicPartition> = offsets.iter().map(|o| (o.topic, o.partition)).collect();
@@ -213,7 +213,11 @@ impl Groups {
             if let Some(group) = self.all.get_mut(id).filter(|group| group.filter.is_some()) {
                 // The filter does not expire: members that return would silently receive all records.
                 delete_offset_rows(step, id, group);
-                *group = Group { filter: group.filter.take(), ..Group::after(group.epoch()) };
+                *group = Group {
+                    filter: group.filter.take(),
+                    had_kafka_members: group.had_kafka_members,
+                    ..Group::after(group.epoch())
+                };
                 row::put(step.changes, RowKind::Group, id.as_str().as_bytes(), &group.head);
             } else if let Some(group) = self.all.remove(id) {
                 *step.last_epoch = group.epoch().max(*step.last_epoch);
@@ -294,6 +298,9 @@ impl Groups {
 /// Deletes the rows of a group and of its offsets.
 fn forget(step: &mut Step<'_>, id: &GroupId, group: &Group) {
     row::delete(step.changes, RowKind::Group, id.as_str().as_bytes());
+    if group.had_kafka_members {
+        row::delete(step.changes, RowKind::KafkaGroup, id.as_str().as_bytes());
+    }
     if group.filter.is_some() {
         row::delete(step.changes, RowKind::GroupFilter, id.as_str().as_bytes());
     }

@@ -274,6 +274,9 @@ impl Group {
         for member in &identities {
             if let Some(state) = self.members.get(member) {
                 row::put(changes, RowKind::GroupMember, &super::member_key(id, member), &state.identity);
+                if let Some(profile) = state.kafka() {
+                    row::put(changes, RowKind::KafkaMember, &super::member_key(id, member), profile);
+                }
             }
         }
         for member in &holdings {

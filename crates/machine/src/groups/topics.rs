@@ -111,7 +111,8 @@ impl Topics {
     pub fn subscribed<'a>(&'a self, member: &'a Member) -> BTreeMap<TopicId, &'a TopicInfo> {
         let subscription = member.subscription();
         let pattern = subscription.pattern.as_ref().and_then(|pattern| self.patterns.get(pattern));
-        let names = subscription.topics.iter().chain(pattern.iter().flat_map(|matches| &matches.topics));
+        let matches = pattern.iter().flat_map(|matches| &matches.topics).filter(|name| member.can_see(name));
+        let names = subscription.topics.iter().chain(matches);
         names.filter_map(|name| self.info(name)).map(|info| (info.id, info)).collect()
     }
 

@@ -60,7 +60,7 @@ impl Broker {
         members: Vec<(String, Option<InstanceId>)>,
     ) -> Result<Vec<Result<(), Error>>, Error> {
         self.permit_kafka_group(context, Operation::Read, id)?;
-        self.groups.leave_classic(id, members).await
+        self.groups.remove_members(id, members).await
     }
 
     /// Commits offsets, and returns a result for each, in request order. Offset -2 stores the partition's start offset,

@@ -2,9 +2,10 @@
 
 use super::{DescribedMember, Description, Error, Listed, State, consumer};
 use crate::groups::GroupCoordinator;
+use crate::groups::kafka::state_name;
 use crate::groups::lead::look;
 use flotilla_machine::groups::{Group, GroupState, Groups};
-use flotilla_types::{Failure, GroupId, Reason};
+use flotilla_types::{Failure, FeatureLevel, GroupId, Reason};
 use std::net::SocketAddr;
 
 impl GroupCoordinator {
@@ -20,13 +21,20 @@ impl GroupCoordinator {
         let routes = self.routes();
         let confirmed =
             self.confirmed_shards(routes.coordinators.iter().map(|route| route.shard).collect()).await;
+        // Below this level, clients can describe only classic groups.
+        let has_types = self.has_level(FeatureLevel::KAFKA_ASSIGNMENT);
         let mut listed = Vec::new();
         for route in &routes.coordinators {
             if let Some(shard) = confirmed.get(&route.shard) {
                 look(shard, |groups| {
                     listed.extend(groups.iter().map(|(id, group)| {
                         let (state, protocol_type) = status(group);
-                        Listed { id: id.clone(), state, protocol_type }
+                        let (group_type, state) = if has_types && group.has_consumer_type() {
+                            ("consumer", state_name(group.state()))
+                        } else {
+                            ("classic", state.name())
+                        };
+                        Listed { id: id.clone(), group_type, state, protocol_type }
                     }));
                 })?;
             } else if route.leader.is_none_or(|(node, _)| node == self.info.id) {
@@ -81,6 +89,7 @@ impl GroupCoordinator {
 fn status(group: &Group) -> (State, String) {
     let (state, protocol_type) = match (group.classic(), group.state()) {
         (Some(classic), _) => (classic.state(), classic.protocol_type()),
+        (None, GroupState::Empty) if group.has_consumer_type() => (State::Empty, consumer::PROTOCOL_TYPE),
         (None, GroupState::Empty) => (State::Empty, ""),
         (None, GroupState::Reconciling) => (State::CompletingRebalance, consumer::PROTOCOL_TYPE),
         (None, GroupState::Stable) => (State::Stable, consumer::PROTOCOL_TYPE),
@@ -88,7 +97,7 @@ fn status(group: &Group) -> (State, String) {
     (state, protocol_type.to_owned())
 }
 
-fn host(peer: &str) -> String {
+pub(crate) fn host(peer: &str) -> String {
     match peer.parse::<SocketAddr>() {
         Ok(address) => format!("/{}", address.ip().to_canonical()),
         Err(_) => format!("/{peer}"),

@@ -206,14 +206,14 @@ impl GroupCoordinator {
     }
 
     /// Includes the term, so that leaders with the same random seed issue different tickets.
-    fn ticket(&self, shard: &Shard) -> Ticket {
+    pub(in crate::groups) fn ticket(&self, shard: &Shard) -> Ticket {
         let low = self.random.bits() ^ shard.leadership().term.get();
         (u128::from(self.random.bits()) << 64) | u128::from(low)
     }
 }
 
 /// `PREFIX-UUID`, as in Kafka. Some clients recognize a static leader by the prefix.
-fn member_id(prefix: &str, unique: u128) -> String {
+pub(crate) fn member_id(prefix: &str, unique: u128) -> String {
     let mut suffix = format!("{unique:032x}");
     for position in [20, 16, 12, 8, 0] {
         suffix.insert(position, '-');
@@ -222,7 +222,7 @@ fn member_id(prefix: &str, unique: u128) -> String {
 }
 
 /// Truncates a client's text, and replaces its control characters.
-fn sanitize(value: &str, max_bytes: usize) -> String {
+pub(crate) fn sanitize(value: &str, max_bytes: usize) -> String {
     value[..value.floor_char_boundary(max_bytes)].replace(text::is_unsafe, "_")
 }
 

@@ -93,8 +93,10 @@ pub struct DescribedMember {
 pub struct Listed {
     /// The group id.
     pub id: GroupId,
-    /// The phase of its rebalance.
-    pub state: State,
+    /// `classic`, or `consumer` for server-side assignment.
+    pub group_type: &'static str,
+    /// Kafka's name of the state, which depends on the type.
+    pub state: &'static str,
     /// Empty if the group only stores offsets.
     pub protocol_type: String,
 }

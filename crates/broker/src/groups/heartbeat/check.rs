@@ -1,7 +1,7 @@
 //! What is wrong with a heartbeat by itself.
 
 use super::super::pattern::Pattern;
-use super::super::{Error, Heartbeat, Leave};
+use super::super::{Error, Heartbeat, Leave, Subscription};
 use crate::forward::RequestError;
 use flotilla_types::{Failure, Reason, limits};
 
@@ -16,6 +16,15 @@ pub(super) fn check(heartbeat: &Heartbeat) -> Result<(), Error> {
         }
         return Ok(());
     };
+    check_subscription(subscription)?;
+    if subscription.topics.is_empty() && subscription.pattern.is_empty() {
+        return Err(Error::invalid("subscription.topics", "", "expected topics or a pattern"));
+    }
+    Ok(())
+}
+
+/// Checks the limits and the pattern.
+pub(crate) fn check_subscription(subscription: &Subscription) -> Result<(), Error> {
     for (field, text) in [
         ("subscription.assignor", &subscription.assignor),
         ("subscription.rack_id", &subscription.rack),
@@ -30,9 +39,6 @@ pub(super) fn check(heartbeat: &Heartbeat) -> Result<(), Error> {
     if count > limits::SUBSCRIPTION_MAX_TOPICS {
         let expected = format!("expected at most {}", limits::SUBSCRIPTION_MAX_TOPICS);
         return Err(Error::invalid("subscription.topics", &count.to_string(), expected));
-    }
-    if count == 0 && subscription.pattern.is_empty() {
-        return Err(Error::invalid("subscription.topics", "", "expected topics or a pattern"));
     }
     if !subscription.pattern.is_empty() {
         Pattern::new(&subscription.pattern)

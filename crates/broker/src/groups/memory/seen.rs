@@ -1,5 +1,6 @@
 //! A member as its coordinator's leader sees it, besides what is replicated.
 
+use crate::groups::kafka::Ownership;
 use flotilla_types::{LogIndex, Monotonic, NodeId, TimestampMs};
 use tokio::sync::watch;
 
@@ -26,6 +27,8 @@ pub struct Seen {
     pub held: u32,
     /// Whether its client applies filters. Unknown until its first heartbeat in this term.
     pub supports_filter: Option<bool>,
+    /// Used only for Kafka members.
+    pub(super) ownership: Ownership,
 }
 
 impl Default for Seen {
@@ -41,6 +44,7 @@ impl Default for Seen {
             disconnected: None,
             held: 0,
             supports_filter: None,
+            ownership: Ownership::default(),
         }
     }
 }

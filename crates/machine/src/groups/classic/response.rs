@@ -70,6 +70,8 @@ pub enum Error {
     InconsistentGroupProtocol,
     #[error("the group has the maximum number of members")]
     GroupMaxSizeReached,
+    #[error("the member epoch is stale; retry with the epoch of the next heartbeat response")]
+    StaleMemberEpoch,
 }
 
 impl Error {
@@ -78,7 +80,7 @@ impl Error {
         match self {
             Self::UnknownMemberId => Reason::UnknownMemberId,
             Self::IllegalGeneration | Self::FencedInstanceId => Reason::FencedMemberEpoch,
-            Self::RebalanceInProgress => Reason::StaleMemberEpoch,
+            Self::RebalanceInProgress | Self::StaleMemberEpoch => Reason::StaleMemberEpoch,
             Self::InconsistentGroupProtocol => Reason::UnsupportedAssignor,
             Self::GroupMaxSizeReached => Reason::GroupMaxSizeReached,
         }
