@@ -6,6 +6,7 @@ mod batches;
 mod budget;
 mod configs;
 mod connection;
+mod consumers;
 mod groups;
 mod metadata;
 mod records;
