@@ -87,7 +87,9 @@ impl From<classic::Error> for Error {
         // The steps of a rebalance get a reason that is not sampled as a failed request.
         let is_routine = matches!(
             error,
-            E::Membership(M::RebalanceInProgress) | E::MemberIdRequired(_) | E::UnstableOffsetCommit
+            E::Membership(M::RebalanceInProgress | M::StaleMemberEpoch)
+                | E::MemberIdRequired(_)
+                | E::UnstableOffsetCommit
         );
         if is_routine {
             failure.reason = Reason::CoordinatorLoading;
@@ -101,6 +103,7 @@ impl From<classic::Error> for Error {
             E::InvalidSessionTimeout => Code::InvalidSessionTimeout,
             E::MemberIdRequired(_) => Code::MemberIdRequired,
             E::Membership(M::GroupMaxSizeReached) => Code::GroupMaxSizeReached,
+            E::Membership(M::StaleMemberEpoch) => Code::StaleMemberEpoch,
             E::GroupIdNotFound => Code::GroupIdNotFound,
             E::NonEmptyGroup => Code::NonEmptyGroup,
             E::GroupSubscribedToTopic => Code::GroupSubscribedToTopic,

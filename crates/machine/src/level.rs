@@ -32,6 +32,7 @@ pub fn of_command(header: &[u8]) -> FeatureLevel {
         [1, 81, ..] => FeatureLevel::KAFKA_GROUPS,
         [1, 111, ..] => FeatureLevel::KAFKA_GROUPS,
         [1, 11 | 105..=106, ..] => FeatureLevel::KAFKA_TRANSACTIONS,
+        [1, 82..=83, ..] => FeatureLevel::KAFKA_ASSIGNMENT,
         _ => FeatureLevel::UNASSIGNED,
     }
 }
@@ -70,6 +71,7 @@ fn of_row(key: &[u8], value: &[u8]) -> FeatureLevel {
         ([1, ..], Some(50 | 113)) => FeatureLevel::KAFKA,
         ([1, ..], Some(75..=79)) => FeatureLevel::KAFKA_GROUPS,
         ([1, ..], Some(100 | 114)) => FeatureLevel::KAFKA_TRANSACTIONS,
+        ([1, ..], Some(80..=81)) => FeatureLevel::KAFKA_ASSIGNMENT,
         _ => FeatureLevel::UNASSIGNED,
     }
 }

@@ -57,6 +57,8 @@
 //! | 77 classic progress | group, 0, member | ticket of the waiting request, whether it has synced | by joins and syncs |
 //! | 78 classic assignment | group, 0, member | opaque bytes | by the leader's sync |
 //! | 79 reserved member | group, 0, member | session timeout | by a join without a member id, until the next join |
+//! | 80 Kafka group | name | | by its first KIP-848 member, until the group is deleted |
+//! | 81 Kafka member | group, 0, member | the matches of its pattern that it may describe | with row 66 of a KIP-848 member |
 //! | 96 transaction | transactional id | producer, epochs, state, times | by its changes |
 //! | 97 transaction's partition | transactional id, 0, shard | topic id, partition | when it joins, until it has its marker |
 //! | 98 transaction's group | transactional id, 0, group | | when it joins, until it has its marker |
@@ -128,6 +130,8 @@ pub enum RowKind {
     ClassicProgress = 77,
     ClassicAssignment = 78,
     ReservedMember = 79,
+    KafkaGroup = 80,
+    KafkaMember = 81,
     Transaction = 96,
     TransactionPartition = 97,
     TransactionGroup = 98,
@@ -139,7 +143,7 @@ pub enum RowKind {
 }
 
 impl RowKind {
-    const ALL: [Self; 61] = [
+    const ALL: [Self; 63] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -193,6 +197,8 @@ impl RowKind {
         Self::ClassicProgress,
         Self::ClassicAssignment,
         Self::ReservedMember,
+        Self::KafkaGroup,
+        Self::KafkaMember,
         Self::Transaction,
         Self::TransactionPartition,
         Self::TransactionGroup,

@@ -39,8 +39,10 @@ impl FeatureLevel {
     pub const KAFKA_GROUPS: Self = Self(11);
     /// Kafka producers can use transactions.
     pub const KAFKA_TRANSACTIONS: Self = Self(12);
+    /// Kafka consumers can use server-side assignment (KIP-848).
+    pub const KAFKA_ASSIGNMENT: Self = Self(13);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::KAFKA_TRANSACTIONS;
+    pub const LATEST: Self = Self::KAFKA_ASSIGNMENT;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

@@ -21,15 +21,15 @@ use tokio::time::sleep;
 const SECOND: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Default)]
-pub(super) struct Member {
-    pub id: String,
-    pub epoch: i32,
+struct Member {
+    id: String,
+    epoch: i32,
     /// The last assignment that it received.
     topics: Vec<TopicPartitions>,
 }
 
 impl Member {
-    pub async fn join(client: &mut Client, request: Request) -> Self {
+    async fn join(client: &mut Client, request: Request) -> Self {
         let mut member = Self::default();
         member.send(client, request).await;
         member

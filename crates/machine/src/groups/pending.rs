@@ -170,7 +170,7 @@ impl Groups {
         let of = Of { id: &commit.transaction, producer: commit.producer, epoch: commit.epoch };
         commit.check()?;
         self.pending.check(id, of, commit.offsets.len())?;
-        self.check_transactional_committer(id, &commit.identity)?;
+        self.check_transactional_committer(id, commit)?;
         self.make(step, id)?;
         self.pending.keep(step, id, of, &commit.offsets.iter().collect::<Vec<_>>(), None);
         self.pending.forget(step, UPKEEP);

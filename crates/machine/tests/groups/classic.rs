@@ -18,7 +18,7 @@ use proptest::prelude::{ProptestConfig, proptest};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone)]
-struct World {
+pub(super) struct World {
     shard: Checked,
     /// The most recent response to each ticket. By default, a member's number is its ticket.
     responses: BTreeMap<Ticket, Response>,
@@ -26,7 +26,7 @@ struct World {
 }
 
 impl World {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self { shard: Checked::new(Kind::Coordinator), responses: BTreeMap::new(), timers: BTreeSet::new() }
     }
 
@@ -50,7 +50,7 @@ impl World {
         world
     }
 
-    fn apply(&mut self, command: Command) -> Result<Answer, Refusal> {
+    pub fn apply(&mut self, command: Command) -> Result<Answer, Refusal> {
         let outcome = self.shard.apply(&Entry::Group(command)).unwrap().outcome;
         let Outcome::Group(outcome) = outcome else { panic!("{outcome:?}") };
         if let Ok(Answer::Classic(effects)) = &outcome.answer {
@@ -68,6 +68,12 @@ impl World {
 
     fn join(&mut self, join: Join) {
         self.send(Request::Join(join)).unwrap();
+    }
+
+    /// The keys and values of the rows of this kind and all higher ones.
+    pub fn rows_from(&self, kind: u8) -> Vec<u8> {
+        let rows = self.shard.shard.rows().into_iter().filter(|(key, _)| key[0] >= kind);
+        rows.flat_map(|(key, value)| key.into_iter().chain(value)).collect()
     }
 
     fn groups(&self) -> &Groups {
@@ -448,14 +454,14 @@ fn groups_and_coordinators_have_size_limits() {
     assert_eq!(limits[4..], [(67, classic::COORDINATOR_MAX_BYTES)]);
 }
 
+pub(super) fn assert_hex(actual: &[u8], expected: &str) {
+    let digits = expected.replace(' ', "");
+    let bytes = (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap());
+    assert_eq!(actual, bytes.collect::<Vec<_>>(), "{expected}");
+}
+
 #[test]
 fn commands_and_rows_keep_their_bytes() {
-    fn assert_hex(actual: &[u8], expected: &str) {
-        let digits = expected.replace(' ', "");
-        let bytes =
-            (0..digits.len()).step_by(2).map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap());
-        assert_eq!(actual, bytes.collect::<Vec<_>>(), "{expected}");
-    }
     let (ticket, id) = ("00".repeat(16), "020000006d30");
     let profile = "00 0100000063 0100000070 06000000 09000000 01000000 0100000061 0100000061";
     let clear = Commit {
@@ -489,13 +495,11 @@ fn commands_and_rows_keep_their_bytes() {
     world.join(join(0, JoinAs::New));
     world.send(sync(0, 1)).unwrap();
     world.join(join(1, JoinAs::Unconfirmed));
-    let rows = world.shard.shard.rows().into_iter().filter(|(key, _)| key[0] >= 75);
-    let bytes: Vec<u8> = rows.flat_map(|(key, value)| key.into_iter().chain(value)).collect();
     let expected = format!(
         "4b67 01 03 01000000 0100000074 0100000061 01 {id} 4c67006d30 01 {profile} 4d67006d30 01 00 01 \
          4e67006d30 01 0100000078 4f67006d31 01 06000000"
     );
-    assert_hex(&bytes, &expected);
+    assert_hex(&world.rows_from(75), &expected);
 }
 
 /// Applies arbitrary requests, and then only timeouts.

@@ -8,6 +8,7 @@ mod bounds;
 mod classic;
 mod clients;
 mod commits;
+mod kafka;
 mod model;
 mod ops;
 mod plans;

@@ -2,7 +2,8 @@
 
 use super::Row;
 use crate::tests::{
-    Client, TOPIC, admin, batch, fetch_request, groups, metadata_request, name, produce_request, transactions,
+    Client, TOPIC, admin, batch, consumers, fetch_request, groups, metadata_request, name, produce_request,
+    transactions,
 };
 use flotilla_broker::testing::Node;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -93,6 +94,12 @@ fn group_rows() -> Vec<Row> {
         Row::new(9, &groups::commit(GROUP, 0), &[read, ("read", "topic:*", 29)]),
         Row::new(7, &fetch(Some(vec![topic])), &[describe, ("describe", "topic:orders", 29)]),
         Row::new(7, &fetch(None), &[describe]).listing(),
+        Row::new(
+            1,
+            &consumers::join("a").with_group_id(groups::id("assigned")),
+            &[read, ("describe", "topic:orders", 29)],
+        ),
+        Row::new(1, &consumers::describe_request("assigned"), &[describe, ("describe", "topic:orders", 29)]),
         Row::new(5, &groups::describe(GROUP), &[describe]),
         Row::new(5, &ListGroupsRequest::default(), &[]).listing(),
         Row::new(0, &groups::delete_offsets(GROUP), &[delete, ("read", "topic:*", 29)]),

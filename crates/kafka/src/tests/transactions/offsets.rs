@@ -3,7 +3,7 @@
 use super::{offset_codes, start};
 use crate::groups::text;
 use crate::tests::groups::{GROUP, committed, id, join, sync};
-use crate::tests::{Client, TOPIC, name};
+use crate::tests::{Client, TOPIC, consumers, name};
 use kafka_protocol::messages::OffsetFetchRequest;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 
@@ -58,6 +58,23 @@ async fn a_member_is_checked_only_if_the_request_names_one() {
         (of_member(5).with_member_id(text("other")).with_group_instance_id(instance), 82),
     ] {
         assert_eq!(offset_codes(&mut client, 3, &request).await, [code]);
+    }
+    producer.complete(&mut client, true).await;
+    assert_eq!(stable(&mut client).await[0], (0, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_with_server_side_assignment_is_fenced_by_its_epoch() {
+    let (_node, mut client, producer) = start().await;
+    for member in ["a", "b", "c"] {
+        assert_eq!(client.call(1, &consumers::join(member)).await.error_code, 0);
+    }
+    assert_eq!(client.call(3, &producer.group()).await.error_code, 0);
+    // Member a owns the partition in epoch 1, and the group is in epoch 3.
+    let senders = [("", -1, 0), ("a", 1, 0), ("a", 3, 22), ("b", 2, 22), ("d", 3, 25)];
+    for (offset, (member, epoch, code)) in (1..).zip(senders) {
+        let request = producer.offset(offset).with_member_id(text(member)).with_generation_id(epoch);
+        assert_eq!(offset_codes(&mut client, 3, &request).await, [code], "{member} {epoch}");
     }
     producer.complete(&mut client, true).await;
     assert_eq!(stable(&mut client).await[0], (0, 2));

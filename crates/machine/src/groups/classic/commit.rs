@@ -1,9 +1,9 @@
-//! Offset commits of Kafka clients. They are checked by member and generation, because assignments are opaque.
+//! Offset commits of Kafka clients. Classic members are checked only by generation, because assignments are opaque.
 
-use super::request::{Commit, Identity};
+use super::request::{Commit, Identity, PendingCommit};
 use super::response::Error;
 use super::state::State;
-use crate::groups::{Answer, Groups, Refusal, Step};
+use crate::groups::{Answer, Groups, Refusal, Step, TopicPartition};
 use flotilla_types::GroupId;
 
 impl Groups {
@@ -11,12 +11,14 @@ impl Groups {
     pub(in crate::groups) fn check_transactional_committer(
         &self,
         id: &GroupId,
-        identity: &Identity,
+        commit: &PendingCommit,
     ) -> Result<(), Error> {
+        let identity = &commit.identity;
         if identity.generation < 0 && identity.member.is_empty() && identity.instance.is_none() {
             return Ok(());
         }
-        match self.check_committer(id, identity) {
+        let partitions = commit.offsets.iter().map(|offset| (offset.topic, offset.partition));
+        match self.check_committer(id, identity, partitions) {
             Err(Error::RebalanceInProgress) => Ok(()),
             result => result,
         }
@@ -28,7 +30,8 @@ impl Groups {
         id: &GroupId,
         commit: &Commit,
     ) -> Result<Answer, Refusal> {
-        self.check_committer(id, &commit.identity)?;
+        let stored = commit.offsets.iter().map(|offset| (offset.topic, offset.partition));
+        self.check_committer(id, &commit.identity, stored.chain(commit.cleared.iter().copied()))?;
         let mut refused = Vec::new();
         if !commit.offsets.is_empty() {
             self.make(step, id)?;
@@ -43,12 +46,18 @@ impl Groups {
         Ok(Answer::Committed { refused })
     }
 
-    fn check_committer(&self, id: &GroupId, identity: &Identity) -> Result<(), Error> {
+    fn check_committer(
+        &self,
+        id: &GroupId,
+        identity: &Identity,
+        partitions: impl Iterator<Item = TopicPartition>,
+    ) -> Result<(), Error> {
         let group = self.all.get(id);
         if identity.generation < 0 && group.is_none_or(|group| group.member_count() == 0) {
             return Ok(());
         }
-        let classic = group.ok_or(Error::IllegalGeneration)?.classic().ok_or(Error::UnknownMemberId)?;
+        let group = group.ok_or(Error::IllegalGeneration)?;
+        let Some(classic) = group.classic() else { return group.check_member_epoch(identity, partitions) };
         classic.check(identity)?;
         // Members commit during the join phase, before they revoke partitions. After it, they have no assignment yet.
         if classic.state() == State::CompletingRebalance { Err(Error::RebalanceInProgress) } else { Ok(()) }
