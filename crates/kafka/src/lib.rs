@@ -12,6 +12,9 @@
 //! - Responses are sent in request order, and batches are proposed in request order (`tests::connection`).
 //! - A write with an unknown outcome never gets a code that means "not written" (`errors::tests`).
 
+// The future of a handler nests those of the broker and of Raft.
+#![recursion_limit = "256"]
+
 mod admin;
 mod api;
 mod authentication;
