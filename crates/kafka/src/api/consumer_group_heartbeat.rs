@@ -90,7 +90,7 @@ fn intent(request: &ConsumerGroupHeartbeatRequest) -> Result<Intent, String> {
     let missing = match request.member_epoch {
         epoch @ 1.. => return Ok(Intent::Renew(GroupEpoch(epoch as u64))),
         -1 => return Ok(Intent::Leave(Leave::Forever)),
-        // Kafka requires the instance id here, but franz-go omits it.
+        // Kafka requires the instance id here, but older versions of franz-go omit it.
         AWAY_EPOCH => return Ok(Intent::Leave(Leave::Temporarily)),
         0 if request.rebalance_timeout_ms < 0 => "a rebalance timeout",
         0 if request.topic_partitions.as_ref().is_none_or(|topics| !topics.is_empty()) => {
