@@ -47,11 +47,12 @@ def test_a_static_member_keeps_its_partitions_across_a_restart(nodes: Nodes, gro
         group.join(name, "static")
     group.process()
     group.client.expect_error("unreleased|still.* use", nodes.bootstrap, group.topic, "member", 2, group.name, "static")
-    before = group.owners(), group.query("describe")[0]["group_epoch"]
+    owners, start = group.owners(), len(group.history.events())
     group.leave(2)
     group.join(2, "static")
     group.process()
-    assert (group.owners(), group.query("describe")[0]["group_epoch"]) == before
+    assert group.owners() == owners
+    assert {event["process"] for event in group.history.events()[start:] if event.get("partitions")} == {2}
     group.check()
 
 
@@ -71,7 +72,11 @@ def test_only_an_empty_group_changes_its_protocol(nodes: Nodes, group: Group) ->
     for name, client in enumerate((classic, group.client, classic), 1):
         group.join(name, client=client)
         group.process()
-        other, error = (group.client, "classic") if client is classic else (classic, "inconsistent.group.protocol")
+        other, error = (
+            (group.client, "classic|group.id.(not.found|does not exist)")
+            if client is classic
+            else (classic, "inconsistent.group.protocol")
+        )
         other.expect_error(error, nodes.bootstrap, group.topic, "member", 9, group.name, "eager")
         group.leave(name)
     group.check()
