@@ -40,7 +40,7 @@ mod txn_offset_commit;
 
 pub(crate) use api_versions::UnsupportedApiVersions;
 
-use crate::call::Handler;
+use crate::call::{DynHandler, Handler};
 use crate::connection_error::ConnectionError;
 use crate::guard::Field;
 use bytes::Bytes;
@@ -135,7 +135,7 @@ pub(crate) enum Mode {
     Pipelined,
 }
 
-pub(crate) type Decoded = Result<Box<dyn Handler>, ConnectionError>;
+pub(crate) type Decoded = Result<Box<dyn DynHandler>, ConnectionError>;
 
 impl Api {
     const fn since(self, level: FeatureLevel) -> Self {
@@ -152,7 +152,7 @@ impl Api {
     }
 }
 
-fn decode<R: Decodable + Handler + 'static>(body: &mut Bytes, version: i16) -> Decoded {
+fn decode<R: Decodable + Handler>(body: &mut Bytes, version: i16) -> Decoded {
     let request = R::decode(body, version).map_err(|error| ConnectionError::Malformed(error.to_string()))?;
     Ok(Box::new(request))
 }

@@ -6,7 +6,6 @@ use crate::connection_error::ConnectionError;
 use crate::errors::Error;
 use crate::output::Output;
 use crate::service::Service;
-use async_trait::async_trait;
 use flotilla_broker::Context;
 use flotilla_broker::produce::KafkaSession;
 use futures::future::BoxFuture;
@@ -19,10 +18,21 @@ use tokio::sync::watch;
 const THROTTLE_MAX: Duration = Duration::from_secs(10);
 
 /// A decoded request.
-#[async_trait]
-pub(crate) trait Handler: Send {
+pub(crate) trait Handler: Send + 'static {
     /// Executes the request. The connection reads the next request when this returns.
-    async fn handle(self: Box<Self>, call: Call<'_>) -> Reply;
+    fn handle(self, call: Call<'_>) -> impl Future<Output = Reply> + Send;
+}
+
+/// The object-safe form of [`Handler`]. With `async_trait`, the compiler would prove that the whole broker is `Sync` again
+/// for each handler, which takes minutes.
+pub(crate) trait DynHandler: Send {
+    fn start(self: Box<Self>, call: Call<'_>) -> BoxFuture<'_, Reply>;
+}
+
+impl<H: Handler> DynHandler for H {
+    fn start(self: Box<Self>, call: Call<'_>) -> BoxFuture<'_, Reply> {
+        Box::pin(H::handle(*self, call))
+    }
 }
 
 /// The environment of one request.

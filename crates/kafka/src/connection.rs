@@ -191,7 +191,7 @@ impl<'a> Connection<'a> {
             throttle,
             error: None,
         };
-        let reply = traced(trace.clone(), handler.handle(call)).await;
+        let reply = traced(trace.clone(), handler.start(call)).await;
         if header.api.mode == Mode::LongPoll {
             self.authentication.check()?;
         }

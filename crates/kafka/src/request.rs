@@ -1,7 +1,7 @@
 //! Decodes a frame into a header and the handler of its API.
 
 use crate::api::{self, Api, UnsupportedApiVersions};
-use crate::call::Handler;
+use crate::call::DynHandler;
 use crate::connection_error::ConnectionError;
 use crate::guard::Guard;
 use crate::output::Output;
@@ -44,14 +44,14 @@ pub fn validate_request(frame: Bytes) -> Result<(), ConnectionError> {
 }
 
 /// Wraps a SASL message that has no Kafka header.
-pub(crate) fn raw_sasl(message: Bytes) -> (Header, Box<dyn Handler>) {
+pub(crate) fn raw_sasl(message: Bytes) -> (Header, Box<dyn DynHandler>) {
     let api =
         api::APIS.iter().find(|api| api.key == ApiKey::SaslAuthenticate).expect("the table has this API");
     let header = Header { api, version: 0, client_id: Arc::default(), correlation_id: None };
     (header, Box::new(SaslAuthenticateRequest::default().with_auth_bytes(message)))
 }
 
-pub(crate) fn decode(mut frame: Bytes) -> Result<(Header, Box<dyn Handler>), ConnectionError> {
+pub(crate) fn decode(mut frame: Bytes) -> Result<(Header, Box<dyn DynHandler>), ConnectionError> {
     if frame.len() < FIXED_HEADER_BYTES {
         return Err(ConnectionError::Malformed(format!("{} bytes are too few for a header", frame.len())));
     }

@@ -5,7 +5,6 @@ use crate::errors::{Code, Error, Scope};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::{groups, transactions};
-use async_trait::async_trait;
 use flotilla_broker::transactions::kafka;
 use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
@@ -20,9 +19,8 @@ pub(super) const LAYOUT: &[Field] = &[
 ];
 const TOPIC: &[Field] = &[field("name", Text), field("partitions", Array(&Fixed(4)))];
 
-#[async_trait]
 impl Handler for AddPartitionsToTxnRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = AddPartitionsToTxnResponse::default().with_throttle_time_ms(call.throttle_ms());
         let mut partitions = Vec::new();
         for topic in &self.v3_and_below_topics {

@@ -4,7 +4,6 @@ use crate::call::{Call, Handler, Reply};
 use crate::configs::{self, Alteration, SET};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use kafka_protocol::messages::alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
@@ -15,9 +14,8 @@ const RESOURCE: &[Field] =
     &[field("resource_type", Fixed(1)), field("resource_name", Text), field("configs", Structs(CONFIG))];
 const CONFIG: &[Field] = &[field("name", Text), field("value", Text)];
 
-#[async_trait]
 impl Handler for AlterConfigsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let alterations: Vec<_> =
             self.resources.iter().map(|resource| alteration(resource, self.validate_only)).collect();
         let mut response = AlterConfigsResponse::default().with_throttle_time_ms(call.throttle_ms());

@@ -5,7 +5,6 @@ use crate::call::{Call, Handler, Reply};
 use crate::errors::{Code, Error};
 use crate::guard::Kind::Text;
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 
@@ -15,17 +14,15 @@ pub(super) const LAYOUT: &[Field] =
 /// A request in an unknown version. The response has version 0, so that the client can choose another (KIP-511).
 pub(crate) struct UnsupportedApiVersions(pub i16);
 
-#[async_trait]
 impl Handler for ApiVersionsRequest {
-    async fn handle(self: Box<Self>, call: Call<'_>) -> Reply {
+    async fn handle(self, call: Call<'_>) -> Reply {
         let response = supported(&call).with_throttle_time_ms(call.throttle_ms());
         call.respond(&response)
     }
 }
 
-#[async_trait]
 impl Handler for UnsupportedApiVersions {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let message = format!("version {} of ApiVersions is not supported", self.0);
         let code = call.report(Error::new(Code::UnsupportedVersion, message));
         let response = supported(&call).with_error_code(code);

@@ -9,7 +9,6 @@ use crate::groups::{self, text};
 use crate::guard::Kind::{Array, Fixed, Text};
 use crate::guard::{Field, field};
 use crate::ids;
-use async_trait::async_trait;
 use flotilla_broker::groups::kafka;
 use flotilla_types::{ClusterId, Resource};
 use kafka_protocol::messages::consumer_group_describe_response::{
@@ -24,9 +23,8 @@ pub(super) const LAYOUT: &[Field] =
 /// The type of a member that does not use the classic protocol.
 const CONSUMER_MEMBER: i8 = 1;
 
-#[async_trait]
 impl Handler for ConsumerGroupDescribeRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = ConsumerGroupDescribeResponse::default().with_throttle_time_ms(call.throttle_ms());
         let mut seen = HashSet::new();
         let mut distinct = self.group_ids.clone();

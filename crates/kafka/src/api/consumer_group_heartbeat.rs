@@ -6,7 +6,6 @@ use crate::groups::{self, text};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
-use async_trait::async_trait;
 use flotilla_broker::groups::kafka::{Heartbeat, Intent, Partitions};
 use flotilla_broker::groups::{Leave, classic};
 use flotilla_types::{ClusterId, GroupEpoch, MemberId, Reason, TopicName};
@@ -31,9 +30,8 @@ const TOPIC: &[Field] = &[field("topic_id", Fixed(16)), field("partitions", Arra
 /// The member epoch of a static member that leaves temporarily.
 pub(super) const AWAY_EPOCH: i32 = -2;
 
-#[async_trait]
 impl Handler for ConsumerGroupHeartbeatRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let response = match heartbeat(&call, &self).await {
             Ok(response) => response,
             Err(error) => ConsumerGroupHeartbeatResponse::default()

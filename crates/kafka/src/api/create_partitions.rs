@@ -6,7 +6,6 @@ use crate::errors::{Code, Error};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
-use async_trait::async_trait;
 use flotilla_broker::admin::UpdateTopic;
 use flotilla_types::{Operation, Resource};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -19,9 +18,8 @@ const TOPIC: &[Field] =
     &[field("name", Text), field("count", Fixed(4)), field("assignments", Structs(ASSIGNMENT))];
 const ASSIGNMENT: &[Field] = &[field("broker_ids", Array(&Fixed(4)))];
 
-#[async_trait]
 impl Handler for CreatePartitionsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut changes = Changes::new(&call, self.timeout_ms);
         let mut response = CreatePartitionsResponse::default().with_throttle_time_ms(call.throttle_ms());
         let topics = admin::unique(&self.topics, |topic| topic.name.clone());

@@ -7,7 +7,6 @@ use crate::errors::{Code, Error};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
-use async_trait::async_trait;
 use flotilla_broker::admin::{CreateTopic, Topic};
 use flotilla_types::NodeId;
 use flotilla_types::limits::{REPLICATION_MAX, TOPIC_MAX_PARTITIONS};
@@ -32,9 +31,8 @@ const CONFIG: &[Field] = &[field("name", Text), field("value", Text)];
 /// Kafka's limit for all topics of a request together. It also bounds the size of the response.
 const REQUEST_MAX_PARTITIONS: u64 = 10_000;
 
-#[async_trait]
 impl Handler for CreateTopicsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut changes = Changes::new(&call, self.timeout_ms);
         let mut response = CreateTopicsResponse::default().with_throttle_time_ms(call.throttle_ms());
         let size = check_size(&call, &self.topics);

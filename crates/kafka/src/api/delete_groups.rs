@@ -5,16 +5,14 @@ use crate::errors::Error;
 use crate::groups;
 use crate::guard::Kind::{Array, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use std::collections::HashSet;
 
 pub(super) const LAYOUT: &[Field] = &[field("groups_names", Array(&Text))];
 
-#[async_trait]
 impl Handler for DeleteGroupsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = DeleteGroupsResponse::default().with_throttle_time_ms(call.throttle_ms());
         let mut seen = HashSet::new();
         for id in &self.groups_names {

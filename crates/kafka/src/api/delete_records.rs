@@ -6,7 +6,6 @@ use crate::errors::{Code, Error};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
-use async_trait::async_trait;
 use flotilla_broker::admin::Trim;
 use flotilla_types::{Offset, Reason};
 use kafka_protocol::messages::delete_records_response::{
@@ -19,9 +18,8 @@ pub(super) const LAYOUT: &[Field] = &[field("topics", Structs(TOPIC)), field("ti
 const TOPIC: &[Field] = &[field("name", Text), field("partitions", Structs(PARTITION))];
 const PARTITION: &[Field] = &[field("partition_index", Fixed(4)), field("offset", Fixed(8))];
 
-#[async_trait]
 impl Handler for DeleteRecordsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let changes = Changes::new(&call, self.timeout_ms);
         let mut response = DeleteRecordsResponse::default().with_throttle_time_ms(call.throttle_ms());
         for (name, partitions) in offsets(&self) {

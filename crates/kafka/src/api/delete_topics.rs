@@ -6,7 +6,6 @@ use crate::errors::{Code, Error};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
-use async_trait::async_trait;
 use flotilla_types::{Operation, Resource, TopicId, TopicName};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -20,9 +19,8 @@ pub(super) const LAYOUT: &[Field] = &[
 ];
 const TOPIC: &[Field] = &[field("name", Text), field("topic_id", Fixed(16))];
 
-#[async_trait]
 impl Handler for DeleteTopicsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut changes = Changes::new(&call, self.timeout_ms);
         let mut response = DeleteTopicsResponse::default().with_throttle_time_ms(call.throttle_ms());
         let mut topics = self.topics.clone();

@@ -6,16 +6,14 @@ use crate::call::{Call, Handler, Reply};
 use crate::errors::{Code, Error};
 use crate::guard::Kind::Fixed;
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse, MetadataRequest};
 
 pub(super) const LAYOUT: &[Field] =
     &[field("include_cluster_authorized_operations", Fixed(1)), field("endpoint_type", Fixed(1)).since(1)];
 
-#[async_trait]
 impl Handler for DescribeClusterRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = DescribeClusterResponse::default().with_throttle_time_ms(call.throttle_ms());
         let result = describe(&mut call, &self, &mut response).await;
         (response.error_code, response.error_message) = admin::status(&mut call, result);

@@ -6,7 +6,6 @@ use crate::configs::{self, Entry};
 use crate::errors::{Code, Error};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use flotilla_broker::routes::RouteError;
 use flotilla_types::{Operation, Resource};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -31,9 +30,8 @@ const RESOURCE: &[Field] = &[
 /// Limits repeated resources, so that the number of topics bounds the size of a response.
 const REPEATS_MAX: usize = 100;
 
-#[async_trait]
 impl Handler for DescribeConfigsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let broker = &call.service.broker;
         let has_topics = self.resources.iter().any(|resource| resource.resource_type == configs::TOPIC);
         let stale = if has_topics { broker.current_routes().await.err() } else { None };

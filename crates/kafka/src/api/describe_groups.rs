@@ -6,7 +6,6 @@ use crate::errors::Error;
 use crate::groups::{self, text};
 use crate::guard::Kind::{Array, Fixed, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use flotilla_types::{Operation, Resource};
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
@@ -19,9 +18,8 @@ pub(super) const LAYOUT: &[Field] =
 pub(super) const OPERATIONS: &[(u8, Operation)] =
     &[(3, Operation::Read), (6, Operation::Delete), (8, Operation::Describe)];
 
-#[async_trait]
 impl Handler for DescribeGroupsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = DescribeGroupsResponse::default().with_throttle_time_ms(call.throttle_ms());
         // Repetitions would multiply the size of the response.
         let mut seen = HashSet::new();

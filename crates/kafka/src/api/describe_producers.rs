@@ -5,7 +5,6 @@ use crate::errors::{self, Code, Error, Scope};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::{groups, ids};
-use async_trait::async_trait;
 use flotilla_broker::transactions::kafka::ActiveProducer;
 use kafka_protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
@@ -16,9 +15,8 @@ use std::collections::HashSet;
 pub(super) const LAYOUT: &[Field] = &[field("topics", Structs(TOPIC))];
 const TOPIC: &[Field] = &[field("name", Text), field("partition_indexes", Array(&Fixed(4)))];
 
-#[async_trait]
 impl Handler for DescribeProducersRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = DescribeProducersResponse::default().with_throttle_time_ms(call.throttle_ms());
         // Repetitions would multiply the size of the response.
         let mut seen = HashSet::new();

@@ -6,7 +6,6 @@ use crate::groups::text;
 use crate::guard::Kind::{Array, Text};
 use crate::guard::{Field, field};
 use crate::transactions;
-use async_trait::async_trait;
 use kafka_protocol::messages::describe_transactions_response::{TopicData, TransactionState};
 use kafka_protocol::messages::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ProducerId, TopicName,
@@ -15,9 +14,8 @@ use std::collections::HashSet;
 
 pub(super) const LAYOUT: &[Field] = &[field("transactional_ids", Array(&Text))];
 
-#[async_trait]
 impl Handler for DescribeTransactionsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = DescribeTransactionsResponse::default().with_throttle_time_ms(call.throttle_ms());
         // Repetitions would multiply the size of the response.
         let mut seen = HashSet::new();

@@ -5,7 +5,6 @@ use crate::errors::Error;
 use crate::guard::Kind::{Fixed, Text};
 use crate::guard::{Field, field};
 use crate::{groups, transactions};
-use async_trait::async_trait;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse};
 
 pub(super) const LAYOUT: &[Field] = &[
@@ -15,9 +14,8 @@ pub(super) const LAYOUT: &[Field] = &[
     field("committed", Fixed(1)),
 ];
 
-#[async_trait]
 impl Handler for EndTxnRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = EndTxnResponse::default().with_throttle_time_ms(call.throttle_ms());
         let result =
             end(&call, &self).await.map_err(|error| transactions::downgrade_if(error, call.version < 2));

@@ -8,7 +8,6 @@ use crate::errors::{Code, Error, Scope};
 use crate::guard::Kind::{Array, Fixed, Struct, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
-use async_trait::async_trait;
 use flotilla_broker::fetch::{self, FetchedPartition};
 use flotilla_types::{Offset, TopicId, TopicName};
 use kafka_protocol::messages::fetch_request::FetchPartition;
@@ -57,9 +56,8 @@ const BUDGET_SHARES: usize = 16;
 /// One result per partition, in request order.
 type Results = Vec<Result<FetchedPartition, Error>>;
 
-#[async_trait]
 impl Handler for FetchRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         // Epoch 0 requests a session, -1 uses none, and any other continues one.
         if !matches!(self.session_epoch, -1 | 0) {
             let code =

@@ -5,7 +5,6 @@ use crate::errors::{self, Code, Error, Scope};
 use crate::guard::Kind::{Array, Fixed, Text};
 use crate::guard::{Field, field};
 use crate::ids::Endpoint;
-use async_trait::async_trait;
 use flotilla_broker::CoordinatorKey;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
@@ -17,9 +16,8 @@ pub(super) const LAYOUT: &[Field] = &[
     field("coordinator_keys", Array(&Text)).since(4),
 ];
 
-#[async_trait]
 impl Handler for FindCoordinatorRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let response = if call.version >= 4 {
             let coordinators =
                 self.coordinator_keys.iter().map(|key| describe(&mut call, self.key_type, key));

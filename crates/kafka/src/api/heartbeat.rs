@@ -5,7 +5,6 @@ use crate::errors::Error;
 use crate::groups;
 use crate::guard::Kind::{Fixed, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 
 pub(super) const LAYOUT: &[Field] = &[
@@ -15,9 +14,8 @@ pub(super) const LAYOUT: &[Field] = &[
     field("group_instance_id", Text).since(3),
 ];
 
-#[async_trait]
 impl Handler for HeartbeatRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = HeartbeatResponse::default().with_throttle_time_ms(call.throttle_ms());
         let result = heartbeat(&call, &self).await.map_err(groups::without_loading);
         response.error_code = groups::code(&mut call, result);

@@ -4,7 +4,6 @@ use crate::call::{Call, Handler, Reply};
 use crate::configs::{self, Alteration};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use kafka_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
@@ -15,9 +14,8 @@ const RESOURCE: &[Field] =
     &[field("resource_type", Fixed(1)), field("resource_name", Text), field("configs", Structs(CONFIG))];
 const CONFIG: &[Field] = &[field("name", Text), field("config_operation", Fixed(1)), field("value", Text)];
 
-#[async_trait]
 impl Handler for IncrementalAlterConfigsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let alterations: Vec<_> =
             self.resources.iter().map(|resource| alteration(resource, self.validate_only)).collect();
         let mut response =

@@ -5,7 +5,6 @@ use crate::errors::{Code, Error, Scope};
 use crate::guard::Kind::{Fixed, Text};
 use crate::guard::{Field, field};
 use crate::transactions;
-use async_trait::async_trait;
 use flotilla_types::{ProducerEpoch, ProducerId};
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 
@@ -16,9 +15,8 @@ pub(super) const LAYOUT: &[Field] = &[
     field("producer_epoch", Fixed(2)).since(3),
 ];
 
-#[async_trait]
 impl Handler for InitProducerIdRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let result = init(&call, &self).await.map_err(|error| {
             let error = error.replace(Code::InvalidProducerIdMapping, Code::ProducerFenced);
             transactions::downgrade_if(error, call.version < 4)

@@ -5,7 +5,6 @@ use crate::errors::Error;
 use crate::groups::{self, text};
 use crate::guard::Kind::{Blob, Fixed, Structs, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use bytes::Bytes;
 use flotilla_broker::groups::classic::{self, Join, Joined, JoinedMember};
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
@@ -24,12 +23,11 @@ pub(super) const LAYOUT: &[Field] = &[
 ];
 const PROTOCOL: &[Field] = &[field("name", Text), field("metadata", Blob)];
 
-#[async_trait]
 impl Handler for JoinGroupRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = JoinGroupResponse::default().with_throttle_time_ms(call.throttle_ms());
         response.member_id = text(self.member_id.as_str());
-        match join(&mut call, *self, &mut response.member_id).await {
+        match join(&mut call, self, &mut response.member_id).await {
             Ok(joined) => {
                 response.generation_id = joined.generation;
                 response.protocol_type = Some(text(joined.protocol_type));

@@ -5,7 +5,6 @@ use crate::errors::Error;
 use crate::groups::{self, ItemResults};
 use crate::guard::Kind::{Structs, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
 use kafka_protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 
@@ -14,9 +13,8 @@ pub(super) const LAYOUT: &[Field] =
 const MEMBER: &[Field] =
     &[field("member_id", Text), field("group_instance_id", Text), field("reason", Text).since(5)];
 
-#[async_trait]
 impl Handler for LeaveGroupRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = LeaveGroupResponse::default().with_throttle_time_ms(call.throttle_ms());
         match leave(&call, &self).await {
             Ok(mut results) if call.version < 3 => {

@@ -4,7 +4,6 @@ use crate::call::{Call, Handler, Reply};
 use crate::groups::text;
 use crate::guard::Kind::{Array, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use flotilla_broker::groups::classic::Listed;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
@@ -14,9 +13,8 @@ use std::collections::HashSet;
 pub(super) const LAYOUT: &[Field] =
     &[field("states_filter", Array(&Text)).since(4), field("types_filter", Array(&Text)).since(5)];
 
-#[async_trait]
 impl Handler for ListGroupsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = ListGroupsResponse::default().with_throttle_time_ms(call.throttle_ms());
         match call.service.broker.list_kafka_groups(&call.context).await {
             Ok(mut groups) => {

@@ -5,7 +5,6 @@ use crate::errors::{Code, Error, Scope};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
-use async_trait::async_trait;
 use flotilla_broker::fetch::kafka_offsets::{Position, Query};
 use flotilla_broker::offsets::Found;
 use flotilla_types::TopicName;
@@ -28,9 +27,8 @@ const PARTITION: &[Field] = &[
     field("timestamp", Fixed(8)),
 ];
 
-#[async_trait]
 impl Handler for ListOffsetsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut results = look_up(&call, &self).await.into_iter();
         let mut response = ListOffsetsResponse::default().with_throttle_time_ms(call.throttle_ms());
         for topic in &self.topics {

@@ -6,7 +6,6 @@ use crate::groups::text;
 use crate::guard::Kind::{Array, Fixed, Text};
 use crate::guard::{Field, field};
 use crate::transactions::state_name;
-use async_trait::async_trait;
 use flotilla_broker::transactions::{Transaction, TransactionState};
 use flotilla_types::TimestampMs;
 use kafka_protocol::messages::list_transactions_response::TransactionState as Listed;
@@ -24,9 +23,8 @@ pub(super) const LAYOUT: &[Field] = &[
 /// States of Kafka that are valid filters, but that no transaction has here.
 const UNUSED_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
-#[async_trait]
 impl Handler for ListTransactionsRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = ListTransactionsResponse::default().with_throttle_time_ms(call.throttle_ms());
         match call.service.broker.list_kafka_transactions(&call.context).await {
             Ok(transactions) => {

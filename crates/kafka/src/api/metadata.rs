@@ -6,7 +6,6 @@ use crate::errors::{Code, Error, Scope};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids::{self, Endpoint};
-use async_trait::async_trait;
 use flotilla_broker::admin::CreateTopic;
 use flotilla_broker::routes::{PartitionRoute, TopicRoute};
 use flotilla_broker::{Denied, KafkaMetadata};
@@ -47,9 +46,8 @@ const RECORD_OPERATIONS: &[(u8, Operation)] =
 /// The reachable nodes that have a Kafka listener.
 type Brokers = BTreeMap<NodeId, Endpoint>;
 
-#[async_trait]
 impl Handler for MetadataRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         // Version 0 has no null array, and requests all topics with an empty one.
         let requested = self.topics.as_deref().filter(|topics| call.version > 0 || !topics.is_empty());
         match metadata(&mut call, &self, requested).await {

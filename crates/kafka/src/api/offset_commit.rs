@@ -5,7 +5,6 @@ use crate::errors::{Code, Error};
 use crate::groups::{self, ItemResults};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -27,9 +26,8 @@ const PARTITION: &[Field] = &[
     field("committed_metadata", Text),
 ];
 
-#[async_trait]
 impl Handler for OffsetCommitRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = OffsetCommitResponse::default().with_throttle_time_ms(call.throttle_ms());
         let mut results = commit(&call, &self).await;
         if let Err(error) = &mut results

@@ -5,7 +5,6 @@ use crate::errors::Error;
 use crate::groups::{self, ItemResults};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use kafka_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
@@ -15,9 +14,8 @@ pub(super) const LAYOUT: &[Field] = &[field("group_id", Text), field("topics", S
 const TOPIC: &[Field] = &[field("name", Text), field("partitions", Structs(PARTITION))];
 const PARTITION: &[Field] = &[field("partition_index", Fixed(4))];
 
-#[async_trait]
 impl Handler for OffsetDeleteRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = OffsetDeleteResponse::default().with_throttle_time_ms(call.throttle_ms());
         match delete(&call, &self).await {
             Ok(results) => {

@@ -5,7 +5,6 @@ use crate::errors::Error;
 use crate::groups::{self, text};
 use crate::guard::Kind::{Array, Fixed, Structs, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use flotilla_broker::groups::classic::FetchedOffset;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::offset_fetch_response::{
@@ -32,22 +31,20 @@ const TOPIC: &[Field] = &[field("name", Text), field("partition_indexes", Array(
 /// Topics and their partitions. `None` requests all offsets of the group.
 type Selection = Option<Vec<(TopicName, Vec<i32>)>>;
 
-#[async_trait]
 impl Handler for OffsetFetchRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = OffsetFetchResponse::default().with_throttle_time_ms(call.throttle_ms());
-        let request = *self;
         if call.version < 8 {
-            let selection: Selection = request.topics.map(|topics| {
+            let selection: Selection = self.topics.map(|topics| {
                 topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect()
             });
-            let group = describe_group(&mut call, &request.group_id, selection, request.require_stable).await;
+            let group = describe_group(&mut call, &self.group_id, selection, self.require_stable).await;
             response.error_code = group.error_code;
             response.topics = group.topics.into_iter().map(before_version_8).collect();
         }
         // Repetitions would multiply the size of the response.
         let mut seen = HashSet::new();
-        for group in request.groups {
+        for group in self.groups {
             if seen.insert(group.group_id.clone()) {
                 let checked = check_member(&call, &group).await;
                 let selection: Selection = group.topics.map(|topics| {
@@ -55,7 +52,7 @@ impl Handler for OffsetFetchRequest {
                 });
                 let described = match checked {
                     Ok(()) => {
-                        describe_group(&mut call, &group.group_id, selection, request.require_stable).await
+                        describe_group(&mut call, &group.group_id, selection, self.require_stable).await
                     }
                     Err(error) => OffsetFetchResponseGroup::default().with_error_code(call.report(error)),
                 };

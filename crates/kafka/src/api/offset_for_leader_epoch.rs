@@ -5,7 +5,6 @@ use crate::errors::{Error, Scope};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::ids;
-use async_trait::async_trait;
 use flotilla_broker::fetch::Isolation;
 use flotilla_broker::fetch::kafka_offsets::{Position, Query};
 use flotilla_broker::offsets::Found;
@@ -22,9 +21,8 @@ const TOPIC: &[Field] = &[field("topic", Text), field("partitions", Structs(PART
 const PARTITION: &[Field] =
     &[field("partition", Fixed(4)), field("current_leader_epoch", Fixed(4)), field("leader_epoch", Fixed(4))];
 
-#[async_trait]
 impl Handler for OffsetForLeaderEpochRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let (mut queries, mut checks) = (Vec::new(), Vec::new());
         for topic in &self.topics {
             for partition in &topic.partitions {

@@ -8,7 +8,6 @@ use crate::guard::{Field, field};
 use crate::ids::{self, Endpoint};
 use crate::output::Output;
 use crate::transactions;
-use async_trait::async_trait;
 use bytes::Bytes;
 use flotilla_broker::Broker;
 use flotilla_broker::produce::{self, Answer, KafkaRequest, Pending, Permit, ProduceTrace};
@@ -43,9 +42,8 @@ struct Proposal {
     result: Result<Pending, Error>,
 }
 
-#[async_trait]
 impl Handler for ProduceRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let service = call.service;
         let mut permit = service.broker.admit_frame(call.frame_bytes).await;
         // As in Kafka, the request's timeout does not apply with acks=0.

@@ -8,7 +8,6 @@ use crate::guard::Kind::Blob;
 use crate::guard::{Field, field};
 use crate::output::Output;
 use crate::sasl::INVALID_TOKEN;
-use async_trait::async_trait;
 use bytes::Bytes;
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
@@ -17,9 +16,8 @@ pub(super) const LAYOUT: &[Field] = &[field("auth_bytes", Blob)];
 /// 100 years. Clients convert the lifetime to 64-bit nanoseconds.
 const LIFETIME_MAX_MS: u128 = 100 * 365 * 24 * 3_600_000;
 
-#[async_trait]
 impl Handler for SaslAuthenticateRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let is_raw = call.authentication.expects_raw();
         let outcome = call.authentication.exchange(&self.auth_bytes).await;
         let mut response = SaslAuthenticateResponse::default().with_error_message(None);

@@ -4,15 +4,13 @@ use crate::call::{Call, Handler, Reply};
 use crate::guard::Kind::Text;
 use crate::guard::{Field, field};
 use crate::sasl::Mechanism;
-use async_trait::async_trait;
 use kafka_protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use kafka_protocol::protocol::StrBytes;
 
 pub(super) const LAYOUT: &[Field] = &[field("mechanism", Text)];
 
-#[async_trait]
 impl Handler for SaslHandshakeRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mechanisms = Mechanism::ALL.map(|mechanism| StrBytes::from_static_str(mechanism.name()));
         let mut response = SaslHandshakeResponse::default().with_mechanisms(mechanisms.into());
         if let Err(error) = call.authentication.select(&self.mechanism, call.version == 0) {

@@ -5,7 +5,6 @@ use crate::errors::Error;
 use crate::groups::{self, text};
 use crate::guard::Kind::{Blob, Fixed, Structs, Text};
 use crate::guard::{Field, field};
-use async_trait::async_trait;
 use bytes::Bytes;
 use flotilla_broker::groups::classic::{SyncGroup, Synced};
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
@@ -21,11 +20,10 @@ pub(super) const LAYOUT: &[Field] = &[
 ];
 const ASSIGNMENT: &[Field] = &[field("member_id", Text), field("assignment", Blob)];
 
-#[async_trait]
 impl Handler for SyncGroupRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = SyncGroupResponse::default().with_throttle_time_ms(call.throttle_ms());
-        match sync(&mut call, *self).await {
+        match sync(&mut call, self).await {
             Ok(synced) => {
                 response.protocol_type = Some(text(synced.protocol_type));
                 response.protocol_name = Some(text(synced.protocol));

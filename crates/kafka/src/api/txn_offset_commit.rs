@@ -6,7 +6,6 @@ use crate::groups::{self, ItemResults};
 use crate::guard::Kind::{Fixed, Structs, Text};
 use crate::guard::{Field, field};
 use crate::transactions;
-use async_trait::async_trait;
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
@@ -30,9 +29,8 @@ const PARTITION: &[Field] = &[
     field("committed_metadata", Text),
 ];
 
-#[async_trait]
 impl Handler for TxnOffsetCommitRequest {
-    async fn handle(self: Box<Self>, mut call: Call<'_>) -> Reply {
+    async fn handle(self, mut call: Call<'_>) -> Reply {
         let mut response = TxnOffsetCommitResponse::default().with_throttle_time_ms(call.throttle_ms());
         let results = commit(&call, &self).await;
         let results =
