@@ -7,7 +7,7 @@
 
 use crate::controller;
 use crate::encoding::{Bad, Field, Reader};
-use crate::partitions::{Marker, Settings};
+use crate::partitions::{Marker, Seal, Settings};
 use bytes::Bytes;
 use flotilla_types::{BatchHeader, LogIndex, Offset, TimestampMs, TransactionalId};
 
@@ -47,6 +47,15 @@ pub enum Command {
     Configure(Settings),
     /// Partition: commit or abort a producer's transaction.
     EndTransaction(Marker),
+    /// Partition: change the list of chunks.
+    Seal(Seal),
+    /// Partition: turn ranges that a forced recovery has lost into gaps. Removes the chunks that end in a range, and moves
+    /// `entries_start` to the end of the range that contains it.
+    DropChunks {
+        /// The start and the exclusive end of each range.
+        ranges: Vec<(Offset, Offset)>,
+        now: TimestampMs,
+    },
     Controller(controller::Command),
     Group(crate::groups::Command),
     Transaction(crate::transactions::Command),
@@ -162,6 +171,8 @@ mod kind {
     pub const APPEND_EXTENDED: u8 = 10;
     /// The same fields, for a transactional batch in Kafka's format.
     pub const APPEND_KAFKA_TRANSACTIONAL: u8 = 11;
+    pub const SEAL: u8 = 12;
+    pub const DROP_CHUNKS: u8 = 13;
 }
 
 impl Command {
@@ -220,6 +231,15 @@ impl Command {
                 out.push(kind::END_TRANSACTION);
                 marker.put(out);
             }
+            Self::Seal(seal) => {
+                out.push(kind::SEAL);
+                seal.put(out);
+            }
+            Self::DropChunks { ranges, now } => {
+                out.push(kind::DROP_CHUNKS);
+                ranges.put(out);
+                now.put(out);
+            }
             Self::Controller(command) => command.encode_to(out),
             Self::Group(command) => command.encode_to(out),
             Self::Transaction(command) => command.encode_to(out),
@@ -249,6 +269,8 @@ impl Command {
             kind::CHECKPOINT => Self::Checkpoint { now: Field::take(reader)? },
             kind::AUDIT => Self::Audit { at: Field::take(reader)?, chain: Field::take(reader)? },
             kind::CONFIGURE => Self::Configure(Field::take(reader)?),
+            kind::SEAL => Self::Seal(Field::take(reader)?),
+            kind::DROP_CHUNKS => Self::DropChunks { ranges: Field::take(reader)?, now: Field::take(reader)? },
             _ => Self::take_of_a_shard(kind, reader)?.ok_or(Malformed::Unknown { version, kind })?,
         };
         reader.end()?;

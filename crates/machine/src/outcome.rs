@@ -29,6 +29,9 @@ pub enum Outcome {
         /// The log's end: the next record's offset.
         next_offset: Offset,
     },
+    /// The list of chunks has changed as requested.
+    Sealed,
+    SealRefused(partitions::SealRefusal),
     /// The chain was compared (or `at` is no longer, or not yet, remembered here).
     Audited {
         /// Whether this replica could compare.

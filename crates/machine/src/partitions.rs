@@ -6,7 +6,9 @@
 //! was expected.
 
 mod checkpoints;
+mod chunks;
 mod refusal;
+mod seal;
 mod settings;
 mod settlements;
 mod time_resets;
@@ -14,7 +16,9 @@ mod timestamps;
 mod transactions;
 
 pub use checkpoints::Checkpoint;
+pub use chunks::Chunks;
 pub use refusal::{KnownMessageId, Refusal};
+pub use seal::{Seal, SealRefusal};
 pub use settings::Settings;
 pub use time_resets::TimeResets;
 pub use transactions::{Aborted, Fate, Marker, Open, TRANSACTIONS_MAX, Transactions};
@@ -49,6 +53,7 @@ pub struct Partition {
     queues: Queues,
     time_resets: TimeResets,
     max_timestamp: MaxTimestamp,
+    chunks: Chunks,
 }
 
 /// The part that every timed command changes.
@@ -110,10 +115,11 @@ impl Partition {
     }
 
     /// What a read-committed consumer gets of a batch. To be asked after the row was read: what has left the
-    /// log since is [`Fate::Gone`], because its transaction may be forgotten.
+    /// log since is [`Fate::Gone`] or [`Fate::Sealed`], because its transaction may be forgotten.
     pub fn fate(&self, row: &IndexRow) -> Fate {
         match row.producer {
             _ if row.end_offset() <= self.head.log_start => Fate::Gone,
+            _ if row.base_offset.max(self.head.log_start) < self.entries_start() => Fate::Sealed,
             Some((id, epoch)) if row.transactional && self.transactions.is_aborted(id, epoch) => {
                 if planted(Mutant::AbortedShown) {
                     return Fate::Kept;
@@ -140,8 +146,13 @@ impl Partition {
         &self.time_resets
     }
 
-    /// Bytes of bodies in the log from the last purge point on, refused and repeated ones included.
+    /// The size of the log and the chunks.
     pub fn bytes(&self) -> u64 {
+        self.log_bytes().saturating_add(self.chunks.bytes())
+    }
+
+    /// Bytes of bodies in the log from the last purge point on, refused and repeated ones included.
+    pub fn log_bytes(&self) -> u64 {
         self.head.bytes_logged.saturating_sub(self.checkpoints.purged().map_or(0, |purged| purged.bytes))
     }
 
@@ -191,6 +202,8 @@ impl Partition {
             Command::Checkpoint { now } => Ok(self.checkpoint(at, *now)),
             Command::Configure(settings) => Ok(self.configure(settings)),
             Command::EndTransaction(marker) => Ok(self.end_transaction(at, marker)),
+            Command::Seal(seal) => Ok(self.seal(at.term, seal)),
+            Command::DropChunks { ranges, now } => Ok(self.drop_chunks(ranges, *now)),
             Command::Queue(command) => Ok(self.apply_to_queues(at, command)),
             Command::Audit { .. } | Command::Controller(_) | Command::Group(_) | Command::Transaction(_) => {
                 Ok(Ruled::unchanged(Outcome::Misdirected))
@@ -218,7 +231,7 @@ impl Partition {
             Ok(Verdict::Fresh) => self.append_fresh(at, append, changes),
         };
         self.message_ids.expire(self.head.log_time, self.head.log_start, UPKEEP_PER_APPEND, changes);
-        self.transactions.expire(self.head.log_start, UPKEEP_PER_APPEND, changes);
+        self.transactions.expire(self.entries_start(), UPKEEP_PER_APPEND, changes);
         if self.checkpoints.due(self.head.bytes_logged, self.settings.checkpoint_bytes) {
             self.make_checkpoint(at, &mut ruled);
         }
@@ -382,7 +395,8 @@ impl Partition {
 
     fn queue_step<'a>(&self, at: LogId, changes: &'a mut ChangeSet) -> queue::Step<'a> {
         let Head { log_time: now, log_start, next_offset, .. } = self.head;
-        queue::Step { at: at.index, now, log_start, next_offset, changes }
+        let is_compacted = self.entries_start() > log_start;
+        queue::Step { at: at.index, now, log_start, next_offset, is_compacted, changes }
     }
 
     fn trim(&mut self, log_start: Offset, now: TimestampMs) -> Ruled {
@@ -392,6 +406,7 @@ impl Partition {
         let mut ruled = Ruled::unchanged(Outcome::Noop);
         self.pass_time(now, &mut ruled.changes);
         self.head.log_start = self.head.log_start.max(log_start);
+        self.chunks.remove_range(Offset(0), log_start, &mut ruled.changes);
         ruled.outcome = Outcome::Trimmed { log_start: self.head.log_start };
         self.finish_command(&mut ruled);
         ruled
@@ -456,14 +471,14 @@ impl Partition {
     fn finish_command(&mut self, ruled: &mut Ruled) {
         let Head { log_time, log_start, .. } = self.head;
         self.message_ids.expire(log_time, log_start, UPKEEP_PER_COMMAND, &mut ruled.changes);
-        self.transactions.expire(log_start, UPKEEP_PER_COMMAND, &mut ruled.changes);
+        self.transactions.expire(self.entries_start(), UPKEEP_PER_COMMAND, &mut ruled.changes);
         self.queues.trim(log_start, UPKEEP_PER_COMMAND, &mut ruled.changes);
         self.finish(ruled);
     }
 
     /// Completes every timed command: chooses the purge point, and writes the head.
     fn finish(&mut self, ruled: &mut Ruled) {
-        ruled.purge_to = self.checkpoints.purge_below(self.head.log_start, &mut ruled.changes);
+        ruled.purge_to = self.checkpoints.purge_below(self.entries_start(), &mut ruled.changes);
         self.put_head(&mut ruled.changes);
     }
 
@@ -511,6 +526,7 @@ impl Partition {
         self.queues.pending_rows(out);
         self.max_timestamp.rows(out);
         self.producers.continuous_rows(out);
+        self.chunks.rows(out);
     }
 
     pub(crate) fn load(&mut self, row: Row<'_>) -> Result<(), Broken> {
@@ -536,6 +552,7 @@ impl Partition {
             | RowKind::QueueSettings => self.queues.load(row),
             RowKind::TimeResets => self.time_resets.load(row),
             RowKind::MaxTimestamp => self.max_timestamp.load(row),
+            RowKind::SealPosition | RowKind::Chunk => self.chunks.load(row),
             _ => Err(row.misplaced()),
         }
     }
@@ -553,6 +570,7 @@ impl Partition {
             self.producers.hold(id);
         }
         self.queues.check_loaded(self.head.next_offset)?;
+        self.chunks.check_loaded(self.head.next_offset)?;
         self.checkpoints.check_loaded(self.head.next_offset)
     }
 }

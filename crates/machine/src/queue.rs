@@ -54,6 +54,8 @@ pub(crate) struct Step<'a> {
     pub log_start: Offset,
     /// Of the next record.
     pub next_offset: Offset,
+    /// Whether some records are read from chunks, where offsets have gaps.
+    pub is_compacted: bool,
     pub changes: &'a mut ChangeSet,
 }
 
@@ -75,6 +77,11 @@ impl Queues {
 
     pub(crate) fn apply(&mut self, step: &mut Step<'_>, command: &Command) -> Outcome {
         let answer = match command {
+            Command::Configure { .. } | Command::Create { .. } | Command::CreatePaused { .. }
+                if step.is_compacted =>
+            {
+                Err(Refusal::Compacted)
+            }
             Command::Settle { group, settlements, reach, .. } => {
                 self.settle(step, group, settlements, *reach)
             }

@@ -12,7 +12,7 @@
 //! | 19 producer | producer id | epoch, next sequence, last batches | by that producer's batch |
 //! | 20 message ids | base offset | one batch's ids | by a batch with ids |
 //! | 21 open transaction | producer id | transactional id, epoch, first offset, since when | by its first batch |
-//! | 22 aborted transaction | end offset, producer id | epoch, first offset | by its marker, until the log starts there |
+//! | 22 aborted transaction | end offset, producer id | epoch, first offset | by its marker, until its records are trimmed or sealed |
 //! | 23 undecided message ids | base offset | producer id and epoch of their transaction | by a batch with ids, until its marker |
 //! | 24 queue group | name | entry that made it, first offset not settled, end of what was handed out, dead letters | by its settlements |
 //! | 25 queue policy | name | leases, retries, order, dead letters | when set |
@@ -67,6 +67,8 @@
 //! | 112 pending settlement | group, 0, offset | producer id, outcome, backoff after an abort, delivery time | by `Stage`, until its marker |
 //! | 113 highest timestamp | | highest record timestamp so far | by an append that raises it |
 //! | 114 continuous producer | producer id | | by a transactional Kafka batch, while its sequence continues across markers |
+//! | 115 seal position | | first offset that is read from the log, end of the chunks, highest chunk id | by `Seal` and `DropChunks` |
+//! | 116 chunk | end offset | id, range, times, size, record count, hash | by `Seal`, until it is replaced, trimmed or dropped |
 
 use crate::encoding::{Field, Reader};
 use crate::outcome::Broken;
@@ -140,10 +142,12 @@ pub enum RowKind {
     QueuePending = 112,
     MaxTimestamp = 113,
     ContinuousProducer = 114,
+    SealPosition = 115,
+    Chunk = 116,
 }
 
 impl RowKind {
-    const ALL: [Self; 63] = [
+    const ALL: [Self; 65] = [
         Self::Position,
         Self::Mark,
         Self::Partition,
@@ -207,6 +211,8 @@ impl RowKind {
         Self::QueuePending,
         Self::MaxTimestamp,
         Self::ContinuousProducer,
+        Self::SealPosition,
+        Self::Chunk,
     ];
 }
 

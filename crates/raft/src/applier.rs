@@ -169,6 +169,11 @@ impl Applier {
         replica.touch();
         let before = replica.progress.send_replace(progress).applied;
         let is_first_of_term = before.is_none_or(|before| before.term < last.term);
+        // A purge may be waiting for a chunk that is no longer listed.
+        let may_unlist = items.iter().any(|item| {
+            matches!(item.outcome, Outcome::Sealed | Outcome::Trimmed { .. })
+                || matches!(item.command, Some(Command::DropChunks { .. }))
+        });
         let now = replica.clock.monotonic();
         for item in items {
             if let Some(journey) = &item.journey {
@@ -179,7 +184,7 @@ impl Applier {
             }
         }
         // With the first entry of its term applied, a leader can serve.
-        if is_first_of_term || audit_due {
+        if is_first_of_term || audit_due || (may_unlist && replica.purge_wanted.lock().is_some()) {
             replica.changed.notify_one();
         }
     }

@@ -114,6 +114,9 @@ impl Store for Gapped {
     fn level(&self) -> &Arc<flotilla_store::NodeLevel> {
         self.store.level()
     }
+    fn chunks(&self) -> flotilla_store::Chunks {
+        self.store.chunks()
+    }
     fn submit(&self, write: Write, done: Done) {
         if let Write::Append { shard, rows, .. } = &write
             && self.begun.lock().insert(*shard)

@@ -37,6 +37,7 @@
 mod applier;
 mod barrier;
 mod campaign;
+mod chunks;
 pub mod config;
 #[cfg(test)]
 mod conformance;

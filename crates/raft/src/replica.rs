@@ -9,8 +9,9 @@ use crate::types::{LogId, SnapshotMeta, StoredMembership, from_raft, to_raft};
 use bytes::Bytes;
 use flotilla_machine::{self as machine, Command, Kind, PurgeTo};
 use flotilla_store::{ReadError, Store};
-use flotilla_types::{Clock, LogIndex, Offset, ShardId};
+use flotilla_types::{ChunkId, Clock, LogIndex, Offset, ShardId};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{Notify, watch};
@@ -31,6 +32,8 @@ pub(crate) struct Replica {
     pub snapshot: Mutex<Option<SnapshotMeta>>,
     /// A written checkpoint that should become the snapshot.
     pub purge_wanted: Mutex<Option<PurgeTo>>,
+    /// The chunks that are intact and synced on this node. Locked after `machine`.
+    pub held_chunks: Mutex<BTreeSet<ChunkId>>,
     /// Index of the newest audit that this node proposed.
     pub audited_at: AtomicU64,
     /// True once consensus has ended and the applier's queue is empty.
@@ -100,6 +103,7 @@ impl Replica {
             machine: Mutex::new(machine),
             membership: Mutex::new(membership),
             snapshot: Mutex::new(snapshot),
+            held_chunks: Mutex::default(),
             audited_at: AtomicU64::new(0),
             applier_gone: watch::Sender::new(false),
             changed: Arc::new(Notify::new()),
@@ -130,7 +134,7 @@ impl Replica {
         self.progress.borrow().applied.map(to_raft)
     }
 
-    /// The checkpoint that should become the snapshot, if it would move the purge point.
+    /// The checkpoint that should become the snapshot, if it would move the purge point and no chunk is missing.
     pub fn take_purge_wanted(&self) -> Option<PurgeTo> {
         let purged = self.log.purged().map(|id| id.index);
         let snapshot = self.snapshot.lock().as_ref().and_then(|meta| meta.last_log_id).map(|id| id.index);
@@ -139,7 +143,9 @@ impl Replica {
         if !wanted.as_ref().is_some_and(is_news) {
             *wanted = None;
         }
-        *wanted
+        let purge = *wanted;
+        drop(wanted);
+        purge.filter(|purge| self.may_purge(*purge))
     }
 
     /// The audit that a leader should propose now. Returned once per index.
@@ -198,6 +204,7 @@ pub(crate) fn progress_of(machine: &machine::Shard) -> Progress {
         progress.high_watermark = partition.next_offset();
         progress.last_stable = partition.last_stable_offset();
         progress.log_start = partition.log_start();
+        progress.entries_start = partition.entries_start();
     }
     progress
 }

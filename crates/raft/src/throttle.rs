@@ -114,6 +114,12 @@ impl Host {
         }
     }
 
+    /// Counts bytes of a chunk that are sent to `peer` against its catch-up limit. Returns the delay before the next ones.
+    pub fn charge_copy(&self, peer: NodeId, bytes: u64) -> Duration {
+        let now = self.clock.monotonic();
+        self.links.throttle.charge(peer, bytes, now).map_or(Duration::ZERO, |until| until.since(now))
+    }
+
     /// Whether the peer's limit allows a further replica of this size now. If so, this charges the first and the last
     /// message of the copy, which replication does not charge, and which are all that a small replica has.
     pub fn try_start_copy(&self, peer: NodeId, bytes: u64) -> bool {

@@ -41,8 +41,10 @@ impl FeatureLevel {
     pub const KAFKA_TRANSACTIONS: Self = Self(12);
     /// Kafka consumers can use server-side assignment (KIP-848).
     pub const KAFKA_ASSIGNMENT: Self = Self(13);
+    /// Topics can be compacted by key, and partitions store old records in chunks.
+    pub const COMPACTION: Self = Self(14);
     /// The highest level of this build.
-    pub const LATEST: Self = Self::KAFKA_ASSIGNMENT;
+    pub const LATEST: Self = Self::COMPACTION;
     /// The level of a command or row that no table lists. No cluster reaches it.
     pub const UNASSIGNED: Self = Self(u32::MAX);
 }

@@ -5,7 +5,7 @@
 
 use crate::encoding::{Bad, Field, Reader};
 use flotilla_types::topic::{
-    Entry, Kind, Retention, SETTINGS, Setting, TopicSettings, Value, required_level,
+    Cleanup, Entry, Kind, Retention, SETTINGS, Setting, TopicSettings, Value, required_level,
 };
 use flotilla_types::{FeatureLevel, SchemaCheck, SubjectName};
 use std::time::Duration;
@@ -48,6 +48,7 @@ fn put(entries: &[Entry], out: &mut Vec<u8>) {
             Some(Value::Ratio(ratio)) => ratio.put(out),
             Some(Value::Subject(name)) => SubjectName::from(name).put(out),
             Some(Value::SchemaCheck(check)) => (check == SchemaCheck::Body).put(out),
+            Some(Value::Cleanup(cleanup)) => (cleanup as u8).put(out),
         }
     }
 }
@@ -83,6 +84,10 @@ fn take_value(kind: Kind, reader: &mut Reader<'_>) -> Result<Value, Bad> {
         Kind::Size => Value::Size(Field::take(reader)?),
         Kind::Ratio => Value::Ratio(Field::take(reader)?),
         Kind::Subject => Value::Subject(SubjectName::take(reader)?.into()),
+        Kind::Cleanup => {
+            let cleanup = Cleanup::ALL.get(usize::from(u8::take(reader)?)).copied();
+            Value::Cleanup(cleanup.ok_or(Bad("a cleanup policy unknown to this build"))?)
+        }
         Kind::SchemaCheck => {
             Value::SchemaCheck(if bool::take(reader)? { SchemaCheck::Body } else { SchemaCheck::Id })
         }
@@ -150,6 +155,19 @@ mod tests {
         assert_eq!(decode(&LATER, &bytes), Ok(entries));
         assert_eq!(levels(&bytes), [NEXT; 3]);
         assert_eq!(decode(&LATER[..5], &bytes), Err(WRONG_LEVEL));
+    }
+
+    #[test]
+    fn cleanup_policies_have_stable_numbers_and_require_their_level() {
+        for (cleanup, number) in [(Cleanup::Compact, 1), (Cleanup::CompactDelete, 2)] {
+            let settings = TopicSettings { cleanup: Some(cleanup), ..TopicSettings::default() };
+            let bytes = encode(&settings.entries());
+            assert_eq!(TopicSettings::take(&mut Reader::new(&bytes)), Ok(settings));
+            assert_eq!(levels(&bytes), [FeatureLevel::COMPACTION; 3]);
+            let earlier = bytes.strip_suffix(&[1, number, 0, 0]).unwrap();
+            let unknown = decode(SETTINGS, &[earlier, &[1, 3, 0, 0][..]].concat());
+            assert_eq!(unknown, Err(Bad("a cleanup policy unknown to this build")));
+        }
     }
 
     #[test]

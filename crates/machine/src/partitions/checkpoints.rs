@@ -1,7 +1,7 @@
 //! The indexes to which the log can be purged: those with a checkpoint of the shard's state.
 //!
-//! A checkpoint at entry `i` includes everything up to and including `i`. Once the log start has passed its
-//! offset, no kept record is below it, so the log may be purged up to `i`; a new replica gets that checkpoint
+//! A checkpoint at entry `i` includes everything up to and including `i`. Once `entries_start` has passed its
+//! offset, no record is read from below it, so the log may be purged up to `i`; a new replica gets that checkpoint
 //! and then the rest of the log. Checkpoints that are no longer listed are not needed any more.
 
 use crate::encoding::fields;
@@ -78,11 +78,11 @@ impl Checkpoints {
         self.put(&checkpoint, changes);
     }
 
-    /// Chooses the newest one at or below the log start; `None` if the log is purged to it already.
-    pub fn purge_below(&mut self, log_start: Offset, changes: &mut ChangeSet) -> Option<PurgeTo> {
+    /// Chooses the newest one at or below `entries_start`; `None` if the log is purged to it already.
+    pub fn purge_below(&mut self, entries_start: Offset, changes: &mut ChangeSet) -> Option<PurgeTo> {
         // Offsets grow with indices: usually the first one after the purge point ends the search.
         let after = (self.purged.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let below = |checkpoint: &&Checkpoint| checkpoint.next_offset <= log_start;
+        let below = |checkpoint: &&Checkpoint| checkpoint.next_offset <= entries_start;
         let newest = self.by_index.range(after).map(|(_, c)| c).take_while(below).last().copied()?;
         self.purged = Some(newest.index);
         while let Some((index, _)) = self.by_index.first_key_value()

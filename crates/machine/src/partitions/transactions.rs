@@ -77,6 +77,8 @@ pub enum Fate {
     Open,
     /// Nothing: it is below the log's start, and its transaction may be forgotten.
     Gone,
+    /// Unknown: it was sealed after it was read, and its transaction may be forgotten. Read it again from the chunks.
+    Sealed,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -213,12 +215,12 @@ impl Transactions {
         true
     }
 
-    /// Forgets at most `rows` aborted transactions that have no record left.
-    pub(super) fn expire(&mut self, log_start: Offset, rows: usize, changes: &mut ChangeSet) {
+    /// Forgets at most `rows` aborted transactions that have no record left in the log. Chunks omit their records.
+    pub(super) fn expire(&mut self, entries_start: Offset, rows: usize, changes: &mut ChangeSet) {
         for _ in 0..rows {
             let Some(first) = self.aborted.first_entry() else { return };
             let (end, producer) = *first.key();
-            if end > log_start {
+            if end > entries_start {
                 return;
             }
             self.aborted_names.remove(&(producer, first.remove().epoch));

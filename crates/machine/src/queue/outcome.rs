@@ -103,6 +103,9 @@ pub enum Refusal {
         /// The limit.
         limit: usize,
     },
+    /// Queue groups require consecutive offsets.
+    #[error("the partition has compacted records, which queue groups cannot read; use a consumer group")]
+    Compacted,
     /// The policy could not work.
     #[error("queue_policy.{0}")]
     Policy(#[from] InvalidPolicy),
@@ -122,7 +125,7 @@ impl Describe for Refusal {
             Self::NotThere { .. } => Reason::OffsetOutOfRange,
             Self::Full { .. } => Reason::QuotaExceeded,
             Self::Transaction(refusal) => refusal.describe().reason,
-            Self::Policy(_) => Reason::InvalidArgument,
+            Self::Compacted | Self::Policy(_) => Reason::InvalidArgument,
         };
         let failure = Failure::new(reason, self.to_string());
         match self {
@@ -134,6 +137,7 @@ impl Describe for Refusal {
             Self::Pending { offset } => failure.with("offset", offset).with("state", "TX_PENDING"),
             Self::Transaction(refusal) => refusal.describe(),
             Self::Full { limit, .. } => failure.with("limit", limit).retry_after(ROOM_RETRY),
+            Self::Compacted => failure,
             Self::Policy(invalid) => failure.with("field", format!("queue_policy.{}", invalid.field)),
         }
     }

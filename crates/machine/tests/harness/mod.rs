@@ -73,7 +73,7 @@ impl Checked {
         if let Some(partition) = self.shard.partition() {
             let newest = partition.checkpoints().next_back().map(|checkpoint| checkpoint.index);
             let useful = |checkpoint: &&flotilla_machine::partitions::Checkpoint| {
-                checkpoint.next_offset <= partition.log_start()
+                checkpoint.next_offset <= partition.entries_start()
             };
             let purgeable = partition.checkpoints().rfind(useful).map(|c| c.purge_to());
             assert_eq!(now, purgeable, "the log is purged as far as it can be");

@@ -314,7 +314,8 @@ fn answer(applied: Result<Applied, Broken>, next: LogIndex) -> String {
         Outcome::Audited { compared: true } => "alike\n".to_owned(),
         Outcome::Audited { compared: false } => "not compared\n".to_owned(),
         Outcome::Controller(outcome) => control_answer(outcome),
-        Outcome::Noop => "ok\n".to_owned(),
+        Outcome::SealRefused(refusal) => format!("refused: {refusal}\n"),
+        Outcome::Noop | Outcome::Sealed => "ok\n".to_owned(),
         Outcome::Misdirected => "refused: not for this kind of shard\n".to_owned(),
     };
     if applied.checkpoint {
