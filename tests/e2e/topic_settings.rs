@@ -149,6 +149,42 @@ const CASES: &[Case] = &[
         outside: &[],
         invalid: &[("full", "expected id or body")],
     },
+    Case {
+        flag: "cleanup",
+        valid: ("compact+delete", "\"compact+delete\""),
+        stored: "020e000000000000000000000001020000",
+        default: "\"delete\"",
+        resets: &["delete"],
+        bounds: ["delete", "compact"],
+        outside: &[],
+        invalid: &[("compact+", "expected delete, compact or compact+delete")],
+    },
+    Case {
+        flag: "tombstone-retention",
+        valid: ("60s", "\"1m\""),
+        stored: "020e000000000000000000000000013c000000000000000000000000",
+        default: "\"1d\"",
+        resets: &["0"],
+        bounds: ["1ms", "36500d"],
+        outside: &[(
+            Value::Duration(Duration::from_secs(36_501 * 86_400)),
+            "36501d, expected 1ms to 36500 days, or 0 for the default",
+        )],
+        invalid: &[("-1s", "expected 1ms to 36500d")],
+    },
+    Case {
+        flag: "min-compaction-lag",
+        valid: ("60s", "\"1m\""),
+        stored: "020e00000000000000000000000000013c0000000000000000000000",
+        default: "null",
+        resets: &["0"],
+        bounds: ["1ms", "36500d"],
+        outside: &[(
+            Value::Duration(Duration::from_secs(36_501 * 86_400)),
+            "36501d, expected 1ms to 36500 days, or 0 for none",
+        )],
+        invalid: &[("-1s", "expected 1ms to 36500d")],
+    },
 ];
 
 fn cases() -> Vec<(&'static Setting, &'static Case)> {

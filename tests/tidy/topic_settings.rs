@@ -8,7 +8,7 @@ use prost_types::{FieldDescriptorProto, FileDescriptorSet};
 
 const PAGE: &str = "docs/using/topics.md";
 /// Fields of the protobuf message that are reserved for features that are not implemented.
-const NOT_IMPLEMENTED: [&str; 2] = ["cleanup", "flush"];
+const NOT_IMPLEMENTED: [&str; 1] = ["flush"];
 
 /// Reports each field that differs from the table, and an outdated table in the manual.
 pub fn check(repository: &Repository) -> Vec<String> {
@@ -53,6 +53,7 @@ fn proto_type(kind: Kind) -> &'static str {
         Kind::Ratio => "double",
         Kind::Subject => "string",
         Kind::SchemaCheck => "flotilla.v1.TopicConfig.SchemaCheck",
+        Kind::Cleanup => "flotilla.v1.TopicConfig.Cleanup",
     }
 }
 

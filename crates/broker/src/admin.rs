@@ -6,6 +6,7 @@ pub(crate) mod assigned;
 pub(crate) mod balancer;
 mod cancel;
 pub(crate) mod clocks;
+pub(crate) mod compaction;
 pub(crate) mod controller;
 pub(crate) mod copies;
 pub(crate) mod edit;
@@ -35,6 +36,7 @@ mod wire;
 pub use access::{AccessPage, ListAccess, NewToken, Rule, TokenInfo};
 pub use balancer::{BalancerPlan, BalancerStatus, UpdateBalancer};
 pub use cancel::{CancelMoves, CancelledMoves};
+pub use compaction::Compacted;
 pub use error::Error;
 pub use join::{JoinNode, Joined};
 pub use log_time::LogTimeReset;
@@ -58,6 +60,7 @@ use controller::{
     TrimPartition, UpdateTopicRequest,
 };
 use flotilla_types::error::Describe;
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{
     LogIndex, NodeId, Offset, Operation, ProducerEpoch, ProducerId, Resource, TopicId, TopicName,
 };
@@ -238,8 +241,11 @@ impl Admin {
         constraint: Option<Constraint<'_>>,
     ) -> Result<Topic, Error> {
         validate::update(&self.core, &update)?;
-        let had_subject =
-            self.routes().topics.get(&update.name).is_some_and(|topic| topic.resolved.schema_subject);
+        // These settings decide which records are accepted, so all leaders must have them before the response.
+        let checks_records =
+            |config: &TopicSettings| config.schema_subject.is_some() || config.is_compacted();
+        let checked_before =
+            self.routes().topics.get(&update.name).is_some_and(|topic| checks_records(&topic.config));
         let request = UpdateTopicRequest::new(&update);
         let TopicResponse { topic, version } = match constraint {
             Some(Constraint::Labels(labels)) => {
@@ -252,7 +258,7 @@ impl Admin {
         };
         if !update.validate_only {
             tracing::info!(topic = %topic.name, client = %context.client, "topic updated");
-            if had_subject || topic.config.schema_subject.is_some() {
+            if checked_before || checks_records(&topic.config) {
                 self.spread(version).await;
             }
             self.await_version(version, self.config.create_wait).await;

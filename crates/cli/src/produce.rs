@@ -84,6 +84,12 @@ pub async fn run(session: &Session, arguments: Arguments) -> Result<(), Failed> 
         None => sending.all(&client.producer(options)).await,
     };
     let summary = sending.deliveries.stored();
+    if sending.arguments.tombstone && sending.arguments.key.is_some() && ended.is_ok() && summary.records == 0
+    {
+        warn(
+            "the input is empty, so no tombstone was produced; pipe in an empty line, for example from `echo`",
+        );
+    }
     let detail = match &ended {
         Ok(()) => format!(", {}", counted(summary.partitions.len(), "partition")),
         Err(Failed::Interrupted) => ", then interrupted".to_owned(),

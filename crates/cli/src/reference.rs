@@ -26,6 +26,11 @@ pub(crate) const OUTPUTS: &[(&str, &Shape, &[&str])] = &[
     ),
     ("Partition offsets", &crate::topics::OFFSETS, &["topic offsets"]),
     ("Trim result", &crate::topics::TRIMMED, &["topic trim"]),
+    (
+        "Compaction status",
+        &crate::topics::compaction::STATUS,
+        &["topic compact", "topic describe --compaction"],
+    ),
     ("Produce summary", &crate::produce::SUMMARY, &["produce"]),
     ("Group", &crate::groups::GROUP, &["group list", "group describe", "group update"]),
     ("Group member", &crate::groups::MEMBER, &["group describe --members"]),

@@ -1,5 +1,6 @@
 //! `flotilla topic`.
 
+pub(crate) mod compaction;
 mod settings;
 
 use crate::args::{OutputArgument, pair, partition_count, replication_factor};
@@ -36,6 +37,9 @@ pub enum Command {
         /// List the topic's partitions instead of its settings
         #[arg(short = 'p', long)]
         partitions: bool,
+        /// List the compaction status of each partition instead of the settings
+        #[arg(long, conflicts_with = "partitions")]
+        compaction: bool,
         #[command(flatten)]
         output: OutputArgument,
     },
@@ -86,6 +90,8 @@ pub enum Command {
         #[command(flatten)]
         output: OutputArgument,
     },
+    /// Start the compaction of a compacted topic now
+    Compact(compaction::Arguments),
 }
 
 /// `flotilla topic create`.
@@ -172,7 +178,7 @@ pub(crate) const OFFSETS: Shape = Shape {
         Column::new("partition", "partition number"),
         Column::new("log_start_offset", "earliest retained offset"),
         Column::new("high_watermark", "end offset of the records that consumers can read"),
-        Column::new("records", "number of retained records"),
+        Column::new("records", "number of retained records; an upper bound if the topic is compacted"),
         Column::new(
             "offset_at",
             "offset of the first record appended at or after --at; empty if there is none",
@@ -218,7 +224,12 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             let topics = session.client().await?.admin().describe_topics().await?;
             printer.list(topics.iter().map(topic_row).collect())
         }
-        Command::Describe { topic, partitions, output } => {
+        Command::Describe { topic, compaction: true, output, .. } => {
+            let printer = output.printer(&compaction::STATUS)?;
+            let described = session.client().await?.admin().describe_topic(&topic).await?;
+            printer.list(compaction::rows(&described))
+        }
+        Command::Describe { topic, partitions, output, .. } => {
             let printer = output.printer(if partitions { &PARTITION } else { &TOPIC })?;
             let described = session.client().await?.admin().describe_topic(&topic).await?;
             let topic = &described.topic;
@@ -229,6 +240,7 @@ pub async fn run(session: &Session, command: Command) -> Result<(), Failed> {
             row["partitions"] = topic.partitions.iter().map(partition_row).collect();
             printer.one(row)
         }
+        Command::Compact(arguments) => compaction::run(session, arguments).await,
         Command::Create(arguments) => create(session, arguments).await,
         Command::Update(arguments) => update(session, arguments).await,
         Command::Delete { topic, yes, if_exists } => {
@@ -279,7 +291,7 @@ async fn create(session: &Session, arguments: CreateArguments) -> Result<(), Fai
         made => made?,
     };
     warnings::of_topic_counts(&made.topic, arguments.partitions, arguments.replication_factor);
-    warnings::of_topic(&admin, &made.topic, arguments.dry_run).await;
+    warnings::of_topic(&admin, &made, arguments.dry_run).await;
     printer.one(topic_row(&made))
 }
 
@@ -320,7 +332,10 @@ async fn update(session: &Session, arguments: UpdateArguments) -> Result<(), Fai
     for flag in &overridden {
         warnings::of_ignored_unset(flag);
     }
-    warnings::of_topic(&admin, &updated.topic, dry_run).await;
+    if update.mask.iter().any(|path| path == "config.cleanup") && settings.retention.is_none() {
+        warnings::of_implied_retention(&updated.settings);
+    }
+    warnings::of_topic(&admin, &updated, dry_run).await;
     match arguments.replication_factor {
         Some(factor) if dry_run => report_factor_change(&admin.topic(topic).await?, factor),
         Some(_) if !arguments.no_wait => {

@@ -2,10 +2,11 @@
 //! see the other side of a contradiction gets none. A check that does not complete is reported.
 
 use crate::escape::shell;
-use flotilla_client::admin::Topic;
+use flotilla_client::admin::{Topic, TopicDescription};
 use flotilla_client::{Admin, Class, Error, ProducerOptions};
 use flotilla_types::bytesize::ByteSize;
 use flotilla_types::plural::{counted, counted_as};
+use flotilla_types::topic::TopicSettings;
 use flotilla_types::{NodeId, Reason, duration, limits};
 use futures::StreamExt;
 use std::time::Duration;
@@ -82,9 +83,29 @@ pub(crate) async fn of_queue_group(admin: &Admin, group: &str) {
     .await;
 }
 
+/// After the cleanup policy was changed without a retention.
+pub(crate) fn of_implied_retention(settings: &TopicSettings) {
+    if let Some(retention) = settings.resolved().retention {
+        warn(&format!(
+            "with this cleanup policy, records older than {} are deleted, including the latest record of a key",
+            duration::format(retention)
+        ));
+    }
+}
+
 /// After a topic was created or changed. Queue groups are checked against the stored topic, so not in a dry run.
-pub(crate) async fn of_topic(admin: &Admin, topic: &Topic, dry_run: bool) {
-    let config = topic.config.resolved();
+pub(crate) async fn of_topic(admin: &Admin, described: &TopicDescription, dry_run: bool) {
+    let TopicDescription { topic, settings, .. } = described;
+    for (setting, value) in settings.inactive_limits() {
+        warn(&format!(
+            "{} {value} has no effect with cleanup compact; use --cleanup compact+delete to apply it",
+            setting.name
+        ));
+    }
+    if !settings.is_compacted() && settings.tombstone_retention.or(settings.min_compaction_lag).is_some() {
+        warn("tombstone_retention and min_compaction_lag have no effect without --cleanup compact");
+    }
+    let config = settings.resolved();
     if let Some((window, retention)) = config.dedup_window.zip(config.retention).filter(|(w, r)| w > r) {
         let (window, retention) = (duration::format(window), duration::format(retention));
         warn(&format!(
@@ -106,7 +127,7 @@ pub(crate) async fn of_topic(admin: &Admin, topic: &Topic, dry_run: bool) {
 /// Before records are produced with a delivery time or an expiry time. `delay` is the value of `--deliver-after`.
 pub(crate) async fn of_record_times(admin: &Admin, topic: &str, delay: Option<Duration>) {
     briefly("a queue group that applies delivery and expiry times", async {
-        let retention = admin.topic(topic).await?.config.resolved().retention;
+        let retention = admin.describe_topic(topic).await?.settings.resolved().retention;
         if !admin.queue_groups().await?.iter().any(|group| group.topics.iter().any(|name| name == topic)) {
             warn(&without_queue_group(topic, delay, retention));
         }

@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 mod access;
 mod balancer;
+mod compaction;
 mod features;
 mod log_time;
 mod moves;
@@ -34,6 +35,7 @@ mod view;
 
 pub use access::{AccessRule, NewToken, TokenInfo};
 pub use balancer::{Balancer, BalancerPlan, BalancerUpdate, CancelledMoves, MoveList, MoveReason, ShardMove};
+pub use compaction::CompactionStatus;
 pub use features::{Features, UpgradeState};
 pub use flotilla_types::trace::{TraceEvent, TraceSpan};
 pub use log_time::LogTimeReset;
@@ -144,7 +146,7 @@ fn merge(config: &TopicConfig, settings: &TopicSettings) -> TopicSettings {
 fn check_known(sent: &TopicSettings, validated: &TopicDescription) -> Result<()> {
     for (setting, value) in sent.entries() {
         let is_set = setting.level > FeatureLevel::BASE && value.is_some_and(|value| setting.accepts(value));
-        if is_set && validated.settings.get(setting).is_none() {
+        if is_set && value != setting.default && validated.settings.get(setting).is_none() {
             let message =
                 format!("{} requires feature level {}; upgrade all nodes", setting.path, setting.level);
             return Err(Error::fatal(Reason::UnsupportedVersion, message));

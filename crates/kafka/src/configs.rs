@@ -49,7 +49,7 @@ impl<'a> Alteration<'a> {
             other => return Err(unsupported_resource(other)),
         }
         let name = admin::topic_name(self.name)?;
-        let edit = |current: &TopicRoute| topic::edit(&current.labels, &parsed);
+        let edit = |current: &TopicRoute| topic::edit(&current.config, &current.labels, &parsed);
         let edited = call.service.broker.edit_topic(changes.start()?, &name, self.validate_only, &edit).await;
         edited.map_err(|error| admin::error(&error, Code::InvalidConfig))?;
         if !self.validate_only {

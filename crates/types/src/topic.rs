@@ -1,10 +1,12 @@
 //! A topic's configuration. Each setting is declared once, in [`crate::topic_settings!`].
 
 mod base;
+mod cleanup;
 mod inline_name;
 mod setting;
 
 pub use base::{Resolved, TopicConfig};
+pub use cleanup::Cleanup;
 pub use inline_name::InlineName;
 pub use setting::{Entry, Kind, Retention, Setting, Value, required_level};
 
@@ -151,6 +153,51 @@ macro_rules! topic_settings {
                 help: "Check only the schema id of each value, or by default also its body",
                 summary: "what is checked against the subject, id or body; empty if there is no subject",
             }
+            /// Whether old records are deleted, compacted by key, or both. The default is to delete them.
+            cleanup {
+                value: Cleanup(Cleanup),
+                /// The cleanup policy. With [`Cleanup::Compact`], both retention limits are `None`.
+                resolved: Cleanup = Option::unwrap_or_default,
+                default: Some(Value::Cleanup(Cleanup::Delete)),
+                min: Value::Cleanup(Cleanup::Delete),
+                max: None,
+                parse_checks_bounds: false,
+                must_fit_message: false,
+                expected: "expected delete, compact or compact+delete",
+                level: FeatureLevel::COMPACTION,
+                help: "Whether old records are deleted by retention or compacted by key",
+                summary: "cleanup policy: delete, compact or compact+delete",
+            }
+            /// How long a tombstone is retained after it was first compacted. The default is 24 hours.
+            tombstone_retention {
+                value: Duration(Duration),
+                /// How long a tombstone is retained after it was first compacted.
+                resolved: Duration = Option::unwrap_or_default,
+                default: Some(Value::Duration(Duration::from_secs(24 * 3600))),
+                min: Value::Duration(Duration::from_millis(1)),
+                max: Some(Value::Duration(COMPACTION_TIME_MAX)),
+                parse_checks_bounds: true,
+                must_fit_message: false,
+                expected: "expected 1ms to 36500 days, or 0 for the default",
+                level: FeatureLevel::COMPACTION,
+                help: "How long a compacted topic retains a tombstone",
+                summary: "how long tombstones are retained if the topic is compacted",
+            }
+            /// Records younger than this are not compacted. By default, there is no minimum age.
+            min_compaction_lag {
+                value: Duration(Duration),
+                /// Records younger than this are not compacted.
+                resolved: Duration = Option::unwrap_or_default,
+                default: None,
+                min: Value::Duration(Duration::from_millis(1)),
+                max: Some(Value::Duration(COMPACTION_TIME_MAX)),
+                parse_checks_bounds: true,
+                must_fit_message: false,
+                expected: "expected 1ms to 36500 days, or 0 for none",
+                level: FeatureLevel::COMPACTION,
+                help: "Minimum age of a record before it is compacted",
+                summary: "minimum age of a record before it is compacted; empty if there is none",
+            }
         }
     };
 }
@@ -230,6 +277,9 @@ topic_settings!(declare);
 /// The default retention, the same as Kafka's.
 pub const DEFAULT_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 
+/// The largest tombstone retention and compaction lag.
+const COMPACTION_TIME_MAX: Duration = Duration::from_secs(36_500 * 24 * 3600);
+
 /// A setting that is out of range.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("config.{field} is {value}, {expected}")]
@@ -248,12 +298,30 @@ impl TopicSettings {
         SETTINGS.iter().map(|setting| (setting, self.get(setting))).collect()
     }
 
-    /// Returns a copy in which each unset setting has its default, if it has one.
+    /// Returns a copy in which each unset setting has its default, if it has one. Retention limits that do not apply
+    /// because of [`Cleanup::Compact`] are unlimited.
     pub fn with_defaults(&self) -> Self {
         let schema_check = self.schema_check.or(self.schema_subject.as_ref().map(|_| SchemaCheck::default()));
-        let config: Self =
+        let mut config: Self =
             SETTINGS.iter().map(|setting| (setting, self.get(setting).or(setting.default))).collect();
+        if self.cleanup == Some(Cleanup::Compact) {
+            (config.retention, config.retention_bytes) = (Some(Retention::Unlimited), None);
+        }
         Self { schema_check, ..config }
+    }
+
+    /// Returns whether the cleanup policy includes compaction.
+    pub fn is_compacted(&self) -> bool {
+        self.cleanup.is_some_and(Cleanup::is_compacted)
+    }
+
+    /// Returns the retention limits that are set, but do not apply because of [`Cleanup::Compact`].
+    pub fn inactive_limits(&self) -> Vec<(&'static Setting, Value)> {
+        let effective = self.with_defaults();
+        let limits =
+            SETTINGS.iter().filter(|setting| matches!(setting.kind, Kind::Retention | Kind::SizeLimit));
+        let set = limits.filter_map(|setting| Some((setting, self.get(setting)?)));
+        set.filter(|(setting, value)| effective.get(setting) != Some(*value)).collect()
     }
 
     /// Validates the settings.

@@ -2,7 +2,7 @@
 
 use super::placement::{self, Candidate};
 use super::routing::{ControllerLeader, ShardLeader};
-use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, mask, validate};
+use super::{Admin, CreateTopic, Error, Topic, UpdateTopic, compaction, mask, validate};
 use crate::core::DropCause;
 use crate::disk::DiskState;
 use crate::forward::{LeaderRequest, RequestError, Retry, Wire, declare_request};
@@ -185,7 +185,8 @@ impl Admin {
         create: CreateTopicRequest,
         assignment: Option<&[Vec<NodeId>]>,
     ) -> Result<TopicResponse, Error> {
-        let CreateTopicRequest { topic: wanted, validate_only, request } = create;
+        let CreateTopicRequest { topic: mut wanted, validate_only, request } = create;
+        compaction::adopt_kafka_labels(&mut wanted.config, &mut wanted.labels);
         let controller = self.confirmed_controller().await?;
         if self.disk.state() != DiskState::Normal {
             return Err(Error::DiskFull(self.info.id.get()));
@@ -254,6 +255,10 @@ impl Admin {
         mask::check(&update.fields)?;
         let (config, labels, count) = mask::merge(update, &current.config, &current.labels);
         config.check()?;
+        // Only Kafka requests have this constraint, and Kafka accepts a retention that does not apply.
+        if !matches!(constraint, Some(Constraint::Labels(_))) {
+            compaction::check_update(update, &current.config, &config)?;
+        }
         look(&controller, |intent| intent.schemas().check_topic(&config))?.map_err(refused)?;
         validate::labels(&labels)?;
         let before = current.partitions.len() as u32;

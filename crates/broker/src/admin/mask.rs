@@ -1,6 +1,6 @@
 //! Which fields of a topic an update changes.
 
-use super::{Error, UpdateTopic};
+use super::{Error, UpdateTopic, compaction};
 use flotilla_types::topic::{SETTINGS, TopicSettings};
 use std::collections::BTreeMap;
 
@@ -26,27 +26,42 @@ pub(crate) fn merge(
     labels: &BTreeMap<String, String>,
 ) -> (TopicSettings, BTreeMap<String, String>, Option<u32>) {
     let all = update.fields.is_empty();
-    let named = |field: &str| all || update.fields.iter().any(|named| named == field);
+    let named = |field: &str| all || update.lists(field);
     let mut merged = if named("config") { update.config.clone() } else { config.clone() };
+    let mut kept = labels.clone();
     for setting in SETTINGS.iter().filter(|setting| named(setting.path)) {
         merged.set(setting, update.config.get(setting));
+        if let Some(label) = compaction::kafka_label(setting) {
+            kept.remove(label);
+        }
     }
     if config.schema_subject.is_some() && merged.schema_subject.is_none() && !named("config.schema_check") {
         merged.schema_check = None;
     }
-    let labels = if named("labels") { update.labels.clone() } else { labels.clone() };
+    let mut labels = if named("labels") { update.labels.clone() } else { kept };
+    compaction::adopt_kafka_labels(&mut merged, &mut labels);
     (merged, labels, update.new_partition_count())
 }
 
 impl UpdateTopic {
+    /// Whether the mask contains exactly this path.
+    pub(super) fn lists(&self, path: &str) -> bool {
+        self.fields.iter().any(|field| field == path)
+    }
+
+    /// The settings that the update sets.
+    pub(crate) fn selected_settings(&self) -> TopicSettings {
+        merge(self, &TopicSettings::default(), &BTreeMap::new()).0
+    }
+
     /// The replication factor that the update sets; `None` if it leaves the factor unchanged.
     pub(crate) fn new_replication_factor(&self) -> Option<u32> {
-        self.fields.iter().any(|field| field == "replication_factor").then_some(self.replication_factor)
+        self.lists("replication_factor").then_some(self.replication_factor)
     }
 
     /// The partition count that the update sets; `None` if it leaves the count unchanged.
     pub(crate) fn new_partition_count(&self) -> Option<u32> {
-        let is_named = self.fields.iter().any(|field| field == "partition_count");
+        let is_named = self.lists("partition_count");
         (is_named || (self.fields.is_empty() && self.partition_count > 0)).then_some(self.partition_count)
     }
 }
@@ -88,7 +103,7 @@ mod tests {
     #[test]
     fn unknown_fields_are_refused() {
         assert!(check(&update(&["config", "labels"], 0).fields).is_ok());
-        assert!(check(&update(&["config.cleanup"], 0).fields).is_err());
+        assert!(check(&update(&["config.flush"], 0).fields).is_err());
         assert!(check(&update(&["topic_id"], 0).fields).is_err());
     }
 }

@@ -2,7 +2,7 @@
 
 use super::controller::{PreferLeader, TransferLeadership};
 use super::reports::NodeReport;
-use super::{Admin, Error};
+use super::{Admin, Compacted, Error};
 use crate::context::Context;
 use crate::forward::{Component, RequestError};
 use crate::routes::{Healing, PartitionRoute, Routes, TopicRoute};
@@ -37,6 +37,8 @@ pub struct PartitionState {
     pub high_watermark: Offset,
     /// Bytes of bodies that are kept.
     pub size_bytes: u64,
+    /// The compacted range, if there is one.
+    pub compaction: Option<Compacted>,
     /// Whether the leader (or a replica) answered; if not, offsets and lags are 0.
     pub known: bool,
 }
@@ -340,6 +342,7 @@ fn unknown_state(topic: &TopicName, partition: PartitionId, placed: &PartitionRo
         last_stable: Offset(0),
         high_watermark: Offset(0),
         size_bytes: 0,
+        compaction: None,
         known: false,
     }
 }

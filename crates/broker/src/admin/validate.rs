@@ -30,8 +30,7 @@ pub(crate) fn update(core: &Core, update: &UpdateTopic) -> Result<(), Error> {
         }
         core.require_level(FeatureLevel::NODES).map_err(Error::remote)?;
     }
-    let (selected, ..) = mask::merge(update, &TopicSettings::default(), &BTreeMap::new());
-    settings(core, &selected)
+    settings(core, &update.selected_settings())
 }
 
 fn settings(core: &Core, config: &TopicSettings) -> Result<(), Error> {

@@ -1,5 +1,6 @@
 //! The wire form of topic settings and partition states.
 
+use super::compaction::Compacted;
 use super::partitions::{PartitionState, Replica, Role};
 use flotilla_types::{LogIndex, NodeId, Offset, PartitionId, ShardId, Term, TopicName};
 use serde::{Deserialize, Serialize};
@@ -38,7 +39,9 @@ pub(super) mod config {
                 Some(Value::SizeLimit(limit) | Value::CountLimit(limit)) => Json::from(limit),
                 Some(Value::Size(bytes)) => Json::from(bytes),
                 Some(Value::Ratio(ratio)) => Json::from(ratio),
-                Some(text @ (Value::Subject(_) | Value::SchemaCheck(_))) => Json::from(text.to_string()),
+                Some(text @ (Value::Subject(_) | Value::SchemaCheck(_) | Value::Cleanup(_))) => {
+                    Json::from(text.to_string())
+                }
             };
             fields.push((key(setting), json));
             if setting.kind == Kind::Retention {
@@ -62,7 +65,7 @@ pub(super) mod config {
             Kind::CountLimit => Value::CountLimit(u64::deserialize(json)?),
             Kind::Size => Value::Size(u32::deserialize(json)?),
             Kind::Ratio => Value::Ratio(f64::deserialize(json)?),
-            Kind::Subject | Kind::SchemaCheck => {
+            Kind::Subject | Kind::SchemaCheck | Kind::Cleanup => {
                 return setting.parse(&String::deserialize(json)?).map_err(serde::de::Error::custom);
             }
         }))
@@ -76,7 +79,8 @@ pub(super) mod config {
             | Kind::Ratio
             | Kind::CountLimit
             | Kind::Subject
-            | Kind::SchemaCheck => setting.name.to_owned(),
+            | Kind::SchemaCheck
+            | Kind::Cleanup => setting.name.to_owned(),
         }
     }
 
@@ -96,6 +100,8 @@ pub(crate) struct StateDto {
     pub last_stable: Offset,
     pub high_watermark: Offset,
     pub size_bytes: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compaction: Option<Compacted>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -136,6 +142,7 @@ impl StateDto {
             last_stable: self.last_stable,
             high_watermark: self.high_watermark,
             size_bytes: self.size_bytes,
+            compaction: self.compaction,
             known: true,
         }
     }

@@ -19,15 +19,20 @@ macro_rules! handled_by {
 }
 
 /// Authorizes an administrative request, calls the component, and writes the outcome to the audit log.
+/// `check` is awaited after the authorization, and may reject the request.
 macro_rules! audited {
     (
         $broker:ident, $component:ident, $call:ident($context:ident $(, $argument:ident)*), needs $needs:expr
-            $(, about $about:expr)? $(, dry_run $dry_run:expr)?
+            $(, about $about:expr)? $(, dry_run $dry_run:expr)? $(, check $check:expr)?
     ) => {{
         let entry = $crate::broker::audit::Entry::new($context, stringify!($call), $needs);
         $(let entry = entry.map(|entry| entry.about($about));)?
         $(let entry = entry.map(|entry| entry.dry_run($dry_run));)?
         let permitted = $broker.core.permit($context, $needs);
+        $(let permitted = match permitted {
+            Ok(()) => $broker.admin.counted($check.await),
+            Err(denied) => Err(denied.into()),
+        };)?
         let result = match permitted {
             Ok(()) => $broker.$component.$call($context $(, $argument)*).await,
             Err(denied) => Err(denied.into()),
@@ -88,6 +93,7 @@ macro_rules! listed_by {
 mod access;
 mod browse;
 mod cluster;
+mod compaction;
 mod groups;
 mod kafka;
 mod kafka_consumers;

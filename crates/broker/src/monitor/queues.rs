@@ -4,6 +4,7 @@
 
 use super::Monitor;
 use super::query::{MissingNodes, NODE_TIMEOUT, NodeFailure, query_nodes};
+use crate::admin;
 use crate::context::Context;
 use crate::core::of_queues;
 use crate::forward::{Wire, declare_request};
@@ -97,6 +98,38 @@ impl Monitor {
             is_listed.then_some(LetterCount { group, topic, stored_in, count, is_shared })
         });
         LetterCounts { queues: queues.collect(), is_partial, missing }
+    }
+
+    /// Describes a use of the topic by a queue group that rules out compaction, with its remedy.
+    pub async fn compaction_conflict(&self, name: &TopicName) -> Result<Option<String>, admin::Error> {
+        let routes = self.routes();
+        let (report, missing) = self.load_queues(None).await;
+        for (group, source, stored_in) in &report.sources {
+            if source == name {
+                return Ok(Some(format!("queue group {group} reads it; delete the group first")));
+            }
+            if stored_in == name {
+                return Ok(Some(format!(
+                    "it is the dead-letter topic of queue group {group}; use another topic"
+                )));
+            }
+        }
+        let Some(topic) = routes.topics.get(name) else { return Ok(None) };
+        if report.letters.contains_key(name) || topic.labels.contains_key(dead_letter::LABEL) {
+            return Ok(Some("it is a dead-letter topic; use another topic".to_owned()));
+        }
+        let leaders_responded = topic
+            .partitions
+            .iter()
+            .all(|placed| placed.leader.is_some_and(|(node, _)| !missing.contains_key(&node)));
+        let is_truncated =
+            report.sources.len() >= SOURCES_MAX && report.partitions < routes.partitions().count();
+        if leaders_responded && !is_truncated {
+            return Ok(None);
+        }
+        Err(admin::Error::Unavailable(format!(
+            "cannot enable compaction until the leaders of all partitions of {name} report their queue groups"
+        )))
     }
 
     pub(super) async fn load_queues(&self, group: Option<&GroupId>) -> (QueueReport, MissingNodes) {

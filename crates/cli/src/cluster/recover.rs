@@ -61,6 +61,7 @@ pub(crate) const SHARD: Shape = Shape {
         Column::wide("partition", "partition number; empty for the controller and the coordinators"),
         Column::wide("shard", "shard id"),
         Column::wide("plan_id", "argument of --apply"),
+        Column::wide("lost_ranges", "start_offset and end_offset of each range of lost compacted records"),
     ],
 };
 
@@ -173,12 +174,23 @@ fn row(plan_id: &str, shard: &ShardRecovery) -> Value {
         "end_offset": loss.map(|loss| loss.end_offset),
         "known_lost_end_offset": loss.and_then(|loss| loss.known_lost_end_offset),
         "topic": loss.map(|loss| &loss.topic), "partition": loss.map(|loss| loss.partition),
-        "shard": shard.shard, "plan_id": plan_id,
+        "shard": shard.shard, "plan_id": plan_id, "lost_ranges": loss.map(lost_ranges),
     })
 }
 
-/// The first and the last offset, such as `120-149`.
+fn lost_ranges(loss: &PartitionLoss) -> Value {
+    loss.lost_ranges
+        .iter()
+        .map(|range| json!({ "start_offset": range.start, "end_offset": range.end }))
+        .collect()
+}
+
+/// The first and the last offset of each range, such as `0-99 120-149`.
 fn known_lost(loss: &PartitionLoss) -> Option<String> {
-    let last = loss.known_lost_end_offset?.get().checked_sub(1)?;
-    Some(format!("{}-{last}", loss.end_offset))
+    let tail = loss.known_lost_end_offset.map(|end| loss.end_offset..end);
+    let ranges = loss.lost_ranges.iter().chain(&tail);
+    let texts: Vec<String> = ranges
+        .filter_map(|range| Some(format!("{}-{}", range.start, range.end.get().checked_sub(1)?)))
+        .collect();
+    (!texts.is_empty()).then(|| texts.join(" "))
 }

@@ -15,6 +15,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("topic delete", "orders"),
     ("topic offsets", "orders"),
     ("topic trim", "orders --before end"),
+    ("topic compact", "orders"),
     ("produce", "orders"),
     ("consume", "orders"),
     ("tail", "orders"),

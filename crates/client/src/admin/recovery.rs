@@ -7,6 +7,7 @@ use crate::error::Result;
 use flotilla_proto::convert::timestamp_from_wire;
 use flotilla_proto::v1::{self, recovery_plan as wire};
 use flotilla_types::{NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, ShardId, TimestampMs};
+use std::ops::Range;
 
 /// A plan is one message. With the most partitions and the longest topic names, its shards alone exceed 100 MiB.
 const PLAN_MAX_BYTES: usize = 512 << 20;
@@ -66,6 +67,8 @@ pub struct PartitionLoss {
     pub known_lost_end_offset: Option<Offset>,
     /// The append time of the last record that is kept.
     pub last_record_time: Option<TimestampMs>,
+    /// Compacted records that no surviving node has, in ascending order. They are certainly lost.
+    pub lost_ranges: Vec<Range<Offset>>,
 }
 
 /// A shard that cannot be recovered now.
@@ -178,6 +181,11 @@ fn loss_from_wire(loss: wire::PartitionLoss) -> PartitionLoss {
         last_record_time: loss
             .last_record_time
             .and_then(|time| timestamp_from_wire("last_record_time", time).ok()),
+        lost_ranges: loss
+            .lost_ranges
+            .iter()
+            .map(|range| Offset(unsigned(range.start_offset))..Offset(unsigned(range.end_offset)))
+            .collect(),
     }
 }
 

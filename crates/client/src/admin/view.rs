@@ -1,5 +1,6 @@
 //! Topics, partitions, nodes and health, in the types of `flotilla-types`. Field names are the contract's.
 
+use super::compaction::CompactionStatus;
 use flotilla_proto::convert::admin::config_from_wire;
 use flotilla_proto::v1;
 use flotilla_proto::v1::partition_state::replica::Role;
@@ -16,6 +17,8 @@ pub struct TopicDescription {
     pub topic: Topic,
     /// The explicitly configured settings. Unset fields use the defaults.
     pub settings: TopicSettings,
+    /// The status of each partition in `topic.partitions` that has a compacted range.
+    pub compaction: BTreeMap<PartitionId, CompactionStatus>,
 }
 
 /// A topic.
@@ -200,10 +203,21 @@ impl TopicDescription {
     pub(crate) fn from_wire(wire: v1::Topic) -> Self {
         // An enum value that only a newer node supports must not hide the other settings.
         let config = wire.config.unwrap_or_default();
-        let known =
-            v1::TopicConfig { cleanup: 0, flush: 0, schema_check: config.schema_check().into(), ..config };
+        let known = v1::TopicConfig {
+            cleanup: config.cleanup().into(),
+            flush: 0,
+            schema_check: config.schema_check().into(),
+            ..config
+        };
         let settings = config_from_wire(&known).unwrap_or_default();
         let create_time = wire.create_time.map_or(0, |t| t.seconds * 1_000 + i64::from(t.nanos) / 1_000_000);
+        let compaction = wire
+            .partitions
+            .iter()
+            .filter_map(|state| {
+                Some((partition_id(state.partition), CompactionStatus::from_wire(state.compaction?)))
+            })
+            .collect();
         let topic = Topic {
             topic: wire.topic,
             topic_id: wire.topic_id,
@@ -214,7 +228,7 @@ impl TopicDescription {
             create_time,
             partitions: wire.partitions.into_iter().map(PartitionState::from_wire).collect(),
         };
-        Self { topic, settings }
+        Self { topic, settings, compaction }
     }
 }
 

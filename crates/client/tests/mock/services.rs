@@ -341,6 +341,9 @@ impl Admin for Node {
         let failed = v1::PartitionError { error: Some(v1::Error::default()), ..Default::default() };
         Ok(Response::new(v1::TrimTopicResponse { errors: vec![failed] }))
     }
+    async fn compact_topic(&self, _: Request<v1::CompactTopicRequest>) -> Answer<v1::CompactTopicResponse> {
+        Err(Status::unimplemented("not here"))
+    }
     async fn set_quota(&self, _: Request<v1::SetQuotaRequest>) -> Answer<v1::Quota> {
         Err(Status::unimplemented("not here"))
     }

@@ -12,6 +12,7 @@ use crate::topic_page::{self, SETTINGS};
 use crate::ui::{self, Column};
 use flotilla_broker::routes::TopicRoute;
 use flotilla_types::format::rfc3339;
+use flotilla_types::topic::{Cleanup, Kind};
 use flotilla_types::{Operation, shell};
 use maud::{Markup, html};
 
@@ -36,12 +37,16 @@ pub(super) fn show(request: &Request) -> Result<Response, Error> {
 }
 
 fn table(topic: &TopicRoute) -> Markup {
+    let is_compact_only = topic.resolved.cleanup == Cleanup::Compact;
     let rows = html! {
         @for (setting, value) in topic.config.entries() {
             tr {
                 th.mono scope="row" { (setting.name) }
                 td {
-                    @if let Some(value) = value { strong { (ui::text(&value.to_string())) } }
+                    @if is_compact_only && matches!(setting.kind, Kind::Retention | Kind::SizeLimit) {
+                        div.inline { "unlimited" (ui::tag("compacted")) }
+                    }
+                    @else if let Some(value) = value { strong { (ui::text(&value.to_string())) } }
                     @else { div.inline { (fields::default_text(setting)) (ui::tag("default")) } }
                 }
                 td.wrap.muted { (setting.help) }

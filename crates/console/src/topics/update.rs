@@ -15,7 +15,7 @@ use flotilla_broker::admin::UpdateTopic;
 use flotilla_broker::routes::TopicRoute;
 use flotilla_types::format::size;
 use flotilla_types::limits::TOPIC_MAX_PARTITIONS;
-use flotilla_types::topic::{Entry, ResolvedSettings, SETTINGS, TopicSettings};
+use flotilla_types::topic::{Entry, Kind, ResolvedSettings, SETTINGS, TopicSettings};
 use flotilla_types::{TopicId, TopicName, duration};
 use http::StatusCode;
 use maud::{Markup, html};
@@ -92,17 +92,33 @@ impl Action for Update {
 
     fn is_destructive(&self) -> bool {
         self.partitions.is_some()
+            || self.changes_cleanup()
             || self.lowered(|limits| limits.retention).is_some()
             || self.lowered(|limits| limits.retention_bytes).is_some()
     }
 
     async fn dry_run(&self, request: &Request) -> Result<Markup, Error> {
-        self.send(request, true).await?;
+        let after = self.send(request, true).await?;
         let mut effects = Vec::new();
-        if let Some(retention) = self.lowered(|limits| limits.retention) {
+        // A new cleanup policy may activate limits that the form leaves unchanged.
+        let (retention, retention_bytes) = if self.changes_cleanup() {
+            let effect = if after.cleanup.is_compacted() {
+                "Compaction keeps only the latest record of each key. New records must have a key."
+            } else {
+                "The topic is not compacted."
+            };
+            effects.push(effect.to_owned());
+            (after.retention, after.retention_bytes)
+        } else {
+            (
+                after.retention.and(self.lowered(|limits| limits.retention)),
+                self.lowered(|limits| limits.retention_bytes),
+            )
+        };
+        if let Some(retention) = retention {
             effects.push(self.expired(request, retention).await?);
         }
-        if let Some(limit) = self.lowered(|limits| limits.retention_bytes) {
+        if let Some(limit) = retention_bytes {
             let topic = request.broker.get_topic(&request.context, &self.topic).await?;
             let excess = topic.partitions.iter().map(|state| state.size_bytes.saturating_sub(limit)).sum();
             let bound = if topic.partitions.iter().all(|state| state.known) { "about" } else { "at least" };
@@ -133,6 +149,10 @@ impl Update {
         self.settings.iter().copied().collect()
     }
 
+    fn changes_cleanup(&self) -> bool {
+        self.settings.iter().any(|(setting, _)| setting.kind == Kind::Cleanup)
+    }
+
     /// The new value of a limit, if it is lower than the initial one. `limit` returns `None` for unlimited.
     fn lowered<T: PartialOrd>(&self, limit: fn(ResolvedSettings) -> Option<T>) -> Option<T> {
         let mut before = TopicSettings::default();
@@ -161,7 +181,7 @@ impl Update {
         ))
     }
 
-    async fn send(&self, request: &Request, validate_only: bool) -> Result<(), Error> {
+    async fn send(&self, request: &Request, validate_only: bool) -> Result<ResolvedSettings, Error> {
         self.require_unchanged(&*topic_page::load(request)?)?;
         let mut mask: Vec<&str> = self.settings.iter().map(|(setting, _)| setting.path).collect();
         mask.extend(self.partitions.map(|_| "partition_count"));
@@ -176,8 +196,7 @@ impl Update {
             replication_factor: 0,
             validate_only,
         };
-        request.broker.update_topic(&request.context, update).await?;
-        Ok(())
+        Ok(request.broker.update_topic(&request.context, update).await?.config.resolved())
     }
 
     /// Otherwise, an old form could lower the retention without a dry run.

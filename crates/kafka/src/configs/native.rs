@@ -11,6 +11,9 @@ pub(super) enum Native {
     Retention,
     RetentionBytes,
     MaxBatchBytes,
+    Cleanup,
+    TombstoneRetention,
+    MinCompactionLag,
 }
 
 impl Native {
@@ -19,8 +22,17 @@ impl Native {
             Self::Retention => "retention",
             Self::RetentionBytes => "retention_bytes",
             Self::MaxBatchBytes => "max_batch_bytes",
+            Self::Cleanup => "cleanup",
+            Self::TombstoneRetention => "tombstone_retention",
+            Self::MinCompactionLag => "min_compaction_lag",
         };
         SETTINGS.iter().find(|setting| setting.name == name).expect("released settings are never removed")
+    }
+
+    /// Whether the value is written as a label, which the broker moves to the setting once the topic is compacted. It can
+    /// therefore be set below the feature level of the setting.
+    pub fn is_deferred(self) -> bool {
+        matches!(self, Self::TombstoneRetention | Self::MinCompactionLag)
     }
 
     /// Converts a validated value. A retention is a lower bound, so it is rounded up to the setting's minimum.
@@ -33,6 +45,10 @@ impl Native {
             }
             Self::RetentionBytes => Value::SizeLimit(limit?),
             Self::MaxBatchBytes => Value::Size(limit? as u32),
+            Self::Cleanup => self.setting().parse(text).ok()??,
+            Self::TombstoneRetention | Self::MinCompactionLag => {
+                self.setting().nearest_duration(Duration::from_millis(limit?))?
+            }
         };
         let min = self.setting().min;
         Some(if value < min { min } else { value })
@@ -43,9 +59,10 @@ impl Native {
 pub(super) fn format(value: Value) -> String {
     match value {
         Value::Retention(Retention::Unlimited) => "-1".to_owned(),
-        Value::Retention(Retention::For(time)) => time.as_millis().to_string(),
+        Value::Retention(Retention::For(time)) | Value::Duration(time) => time.as_millis().to_string(),
         Value::SizeLimit(bytes) => bytes.to_string(),
         Value::Size(bytes) => bytes.to_string(),
+        Value::Cleanup(cleanup) => cleanup.name().replace('+', ","),
         other => other.to_string(),
     }
 }

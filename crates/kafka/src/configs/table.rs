@@ -11,12 +11,14 @@ const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "prod
 pub(super) static CONFIGS: &[Config] = &[
     config("cleanup.policy", ListOf(&["compact", "delete"]), "delete")
         .broker("log.cleanup.policy")
-        .unsupported("compact"),
+        .native(Native::Cleanup),
     config("compression.gzip.level", GzipLevel, "-1").broker("compression.gzip.level"),
     config("compression.lz4.level", Int(1, 17), "9").broker("compression.lz4.level"),
     config("compression.type", OneOf(CODECS), "producer").broker("compression.type"),
     config("compression.zstd.level", Int(-131_072, 22), "3").broker("compression.zstd.level"),
-    config("delete.retention.ms", Long(0), "86400000").broker("log.cleaner.delete.retention.ms"),
+    config("delete.retention.ms", Long(0), "86400000")
+        .broker("log.cleaner.delete.retention.ms")
+        .native(Native::TombstoneRetention),
     config("file.delete.delay.ms", Long(0), "60000").broker("log.segment.delete.delay.ms"),
     config("flush.messages", Long(1), LONG_MAX).broker("log.flush.interval.messages"),
     config("flush.ms", Long(0), LONG_MAX).broker("log.flush.interval.ms"),
@@ -36,7 +38,9 @@ pub(super) static CONFIGS: &[Config] = &[
         .broker("log.message.timestamp.type")
         .unsupported("LogAppendTime"),
     config("min.cleanable.dirty.ratio", Ratio, "0.5").broker("log.cleaner.min.cleanable.ratio"),
-    config("min.compaction.lag.ms", Long(0), "0").broker("log.cleaner.min.compaction.lag.ms"),
+    config("min.compaction.lag.ms", Long(0), "0")
+        .broker("log.cleaner.min.compaction.lag.ms")
+        .native(Native::MinCompactionLag),
     config("min.insync.replicas", Int(1, i32::MAX), "1").broker("min.insync.replicas"),
     config("preallocate", Boolean, "false").broker("log.preallocate"),
     config("remote.log.copy.disable", Boolean, "false"),
@@ -126,7 +130,8 @@ mod tests {
         for config in CONFIGS {
             assert_eq!(config.parse(config.default).unwrap(), config.default);
             if let Some(native) = config.native {
-                assert_eq!(native.value(config.default), native.setting().default, "{}", config.name);
+                let default = native.setting().default;
+                assert_eq!(native.value(config.default).or(default), default, "{}", config.name);
             }
         }
     }

@@ -8,6 +8,7 @@ use super::native;
 use super::rule::{Type, items};
 use super::table::{CONFIGS, Config};
 use flotilla_broker::TopicEdit;
+use flotilla_types::FeatureLevel;
 use flotilla_types::topic::TopicSettings;
 use std::collections::{BTreeMap, HashSet};
 
@@ -45,15 +46,30 @@ pub(crate) fn reset_all<'a>() -> Vec<(&'a str, Change<'a>)> {
     CONFIGS.iter().map(|config| (config.name, Change::Delete)).collect()
 }
 
-/// Validates the changes, and applies them in order to a topic with these labels.
-pub(crate) fn edit(labels: &Labels, changes: &[(&str, Change<'_>)]) -> Result<TopicEdit, String> {
+/// Validates the changes, and applies them in order to a topic with these settings and labels.
+pub(crate) fn edit(
+    settings: &TopicSettings,
+    labels: &Labels,
+    changes: &[(&str, Change<'_>)],
+) -> Result<TopicEdit, String> {
+    let mut settings = settings.clone();
     let mut edit = TopicEdit { settings: Vec::new(), labels: labels.clone() };
     for &(name, change) in changes {
-        let config = Config::find(name)?;
-        let mut text = changed_value(config, &edit.labels, change)?;
+        let config = match Config::find(name) {
+            // MirrorMaker deletes every config that has its default at the source, which may be another Kafka version.
+            Err(_) if matches!(change, Change::Delete) => continue,
+            found => found?,
+        };
+        let current = explicit_value(config, &settings, &edit.labels);
+        let mut text = changed_value(config, current.as_deref(), change)?;
         if let Some(native) = config.native {
-            let value = text.as_deref().and_then(|text| native.value(text));
-            edit.settings.push((native.setting(), value));
+            let setting = native.setting();
+            let value = text.as_deref().filter(|_| !native.is_deferred()).and_then(|text| native.value(text));
+            // An older controller rejects even the reset of a setting that it does not have.
+            if setting.level == FeatureLevel::BASE || value.or(settings.get(setting)).is_some() {
+                edit.settings.push((setting, value));
+            }
+            settings.set(setting, value);
             if value.map(native::format) == text {
                 text = None;
             }
@@ -63,7 +79,7 @@ pub(crate) fn edit(labels: &Labels, changes: &[(&str, Change<'_>)]) -> Result<To
             None => edit.labels.remove(&config.label()),
         };
     }
-    check_compaction_lag(&edit.labels)?;
+    check_compaction_lag(&settings, &edit.labels)?;
     Ok(edit)
 }
 
@@ -75,12 +91,18 @@ fn explicit_value(config: &Config, settings: &TopicSettings, labels: &Labels) ->
     let label = label_value(config, labels);
     let Some(native) = config.native else { return label };
     let value = settings.get(native.setting());
+    if native.is_deferred() && value.is_none() {
+        return label;
+    }
     label.filter(|text| native.value(text) == value).or_else(|| value.map(native::format))
 }
 
-fn changed_value(config: &Config, labels: &Labels, change: Change<'_>) -> Result<Option<String>, String> {
-    let current = label_value(config, labels);
-    let current = items(current.as_deref().unwrap_or(config.default));
+fn changed_value(
+    config: &Config,
+    current: Option<&str>,
+    change: Change<'_>,
+) -> Result<Option<String>, String> {
+    let current = items(current.unwrap_or(config.default));
     let list: Vec<&str> = match change {
         Change::Delete => return Ok(None),
         Change::Set(text) => return config.parse(text).map(Some),
@@ -102,8 +124,8 @@ fn changed_value(config: &Config, labels: &Labels, change: Change<'_>) -> Result
     config.parse(&list.join(",")).map(Some)
 }
 
-fn check_compaction_lag(labels: &Labels) -> Result<(), String> {
-    let lag = |name: &str| label_value(Config::find(name).ok()?, labels)?.parse::<i64>().ok();
+fn check_compaction_lag(settings: &TopicSettings, labels: &Labels) -> Result<(), String> {
+    let lag = |name: &str| explicit_value(Config::find(name).ok()?, settings, labels)?.parse::<i64>().ok();
     match (lag("min.compaction.lag.ms"), lag("max.compaction.lag.ms")) {
         (Some(min), Some(max)) if min > max => {
             Err(format!("min.compaction.lag.ms is {min}, expected at most max.compaction.lag.ms, {max}"))

@@ -2,10 +2,11 @@
 
 use super::admin::{Text, alter, create, describe, replace};
 use super::metadata::connect_to_cluster;
-use super::{Client, TOPIC, batch, produce_request, service, start};
+use super::{Client, TOPIC, batch, produce_request, service, start, until};
 use flotilla_broker::admin::CreateTopic;
 use flotilla_broker::testing::{self, Cluster};
-use flotilla_types::topic::{Retention, TopicSettings};
+use flotilla_types::topic::{Cleanup, Retention, TopicSettings};
+use flotilla_types::{FeatureLevel, LevelRange};
 use futures::future::join_all;
 use std::time::Duration;
 
@@ -31,7 +32,13 @@ async fn all_apis_validate_values_alike() {
         ),
         ("retention.bytes", &["-5", "-1", "0", "4096", "9223372036854775807"], &["1.5"]),
         ("max.message.bytes", &["1024", "2000000"], &["-1", "1023", "8388609"]),
-        ("cleanup.policy", &["delete"], &["compact", "delete, compact", "Delete", ""]),
+        (
+            "cleanup.policy",
+            &["delete", "compact", "delete,compact", "compact,delete"],
+            &["compact+delete", "Delete", ""],
+        ),
+        ("delete.retention.ms", &["0", "100", "9223372036854775807"], &["-1"]),
+        ("min.compaction.lag.ms", &["0", "100", "9223372036854775807"], &["-1"]),
         ("message.timestamp.type", &["CreateTime"], &["LogAppendTime", "now"]),
         ("remote.storage.enable", &["false"], &["true", "TRUE"]),
         ("compression.type", &["zstd"], &["none"]),
@@ -122,7 +129,8 @@ async fn incremental_changes_are_atomic() {
         (vec![(LIST, 3, "0:1,0:3,0:9")], 0, "0:2"),
         (vec![(LIST, 1, ""), ("retention.ms", 2, "1")], 40, "0:2"),
         (vec![("segment.ms", 3, "1")], 40, "0:2"),
-        (vec![("cleanup.policy", 2, "compact")], 40, "0:2"),
+        (vec![("cleanup.policy", 2, "other")], 40, "0:2"),
+        (vec![("message.format.version", 1, "")], 0, "0:2"),
         (vec![("cleanup.policy", 3, "delete")], 40, "0:2"),
         (vec![("min.compaction.lag.ms", 0, "2"), ("max.compaction.lag.ms", 0, "1")], 40, "0:2"),
         (vec![(LIST, 1, ""), (LIST, 0, "*")], 42, "0:2"),
@@ -183,4 +191,61 @@ async fn concurrent_changes_through_different_nodes_are_all_applied() {
     assert_eq!(join_all(appends).await, [0; 6]);
     let list = overrides(&mut client, TOPIC).await;
     assert!(items.iter().all(|item| list.contains(item)), "{list}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_cleanup_policy_decides_whether_the_retention_applies() {
+    let (node, mut client) = start().await;
+    let created =
+        client.call(7, &create("new", &[("cleanup.policy", "compact"), ("retention.ms", "1000")])).await;
+    assert_eq!(created.topics[0].error_code, 0);
+    let second = Some(Duration::from_secs(1));
+    for (change, policy, cleanup, retention) in [
+        (("retention.ms", 0, "1000"), "compact", Cleanup::Compact, None),
+        (("cleanup.policy", 2, "delete"), "compact,delete", Cleanup::CompactDelete, second),
+        (("cleanup.policy", 3, "compact"), "delete", Cleanup::Delete, second),
+        (("cleanup.policy", 2, "compact"), "delete,compact", Cleanup::CompactDelete, second),
+        (("cleanup.policy", 3, "delete"), "compact", Cleanup::Compact, None),
+    ] {
+        assert_eq!(client.call(1, &alter("new", &[change])).await.responses[0].error_code, 0, "{change:?}");
+        assert_eq!(overrides(&mut client, "new").await, format!("cleanup.policy={policy} retention.ms=1000"));
+        let resolved = node.broker.routes().topics["new"].resolved;
+        assert_eq!((resolved.cleanup, resolved.retention), (cleanup, retention), "{change:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn compaction_times_take_effect_and_are_reported_as_set() {
+    let (node, mut client) = start().await;
+    client.call(1, &alter(TOPIC, &[("cleanup.policy", 0, "compact")])).await;
+    let max = 36_500 * 86_400_000;
+    for (text, expected) in
+        [("100", (100, 100)), ("0", (1, 0)), ("9223372036854775807", (max, max)), ("7", (7, 7))]
+    {
+        client
+            .call(1, &alter(TOPIC, &[("delete.retention.ms", 0, text), ("min.compaction.lag.ms", 0, text)]))
+            .await;
+        let reported =
+            format!("cleanup.policy=compact delete.retention.ms={text} min.compaction.lag.ms={text}");
+        assert_eq!(overrides(&mut client, TOPIC).await, reported);
+        let resolved = node.broker.routes().topics[TOPIC].resolved;
+        assert_eq!(
+            (resolved.tombstone_retention.as_millis(), resolved.min_compaction_lag.as_millis()),
+            expected
+        );
+    }
+    client.call(2, &replace(TOPIC, &[])).await;
+    assert_eq!(overrides(&mut client, TOPIC).await, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_cleanup_policy_requires_the_level_of_compaction() {
+    let cluster = Cluster::start_builds(&[Some(LevelRange::up_to(FeatureLevel::KAFKA)); 3], |_| {}).await;
+    until(|| cluster.brokers().all(|broker| broker.has_level(FeatureLevel::KAFKA))).await;
+    let (_, mut client) = connect_to_cluster(&cluster, true).await;
+    for (policy, code) in [("delete", 0), ("compact", 35)] {
+        let request = replace(TOPIC, &[("cleanup.policy", policy), ("delete.retention.ms", "5")]);
+        assert_eq!(client.call(2, &request).await.responses[0].error_code, code);
+        assert_eq!(overrides(&mut client, TOPIC).await, "cleanup.policy=delete delete.retention.ms=5");
+    }
 }

@@ -4,7 +4,7 @@ use crate::convert::{Invalid, duration_from_wire, duration_to_wire};
 use crate::v1;
 use crate::v1::topic_config::{Cleanup, Flush, SchemaCheck};
 use flotilla_types::topic::{Retention, SETTINGS, Setting, TopicSettings};
-use flotilla_types::{Reason, SubjectName, schema};
+use flotilla_types::{SubjectName, schema, topic};
 use std::time::Duration;
 
 /// Converts each setting from and to the protobuf field with the same name. If a field is reported as unknown here,
@@ -23,7 +23,6 @@ macro_rules! conversions {
         pub fn config_to_wire(config: &TopicSettings) -> v1::TopicConfig {
             v1::TopicConfig {
                 $($name: WireValue::write(Option::clone(&config.$name)),)*
-                cleanup: Cleanup::Delete as i32,
                 flush: Flush::BeforeAck as i32,
             }
         }
@@ -147,19 +146,29 @@ impl WireValue for schema::SchemaCheck {
     }
 }
 
+impl WireValue for topic::Cleanup {
+    type Wire = i32;
+
+    fn read(setting: &Setting, wire: i32) -> Result<Option<Self>, Invalid> {
+        match Cleanup::try_from(wire) {
+            Ok(Cleanup::Unspecified | Cleanup::Delete) => Ok(None),
+            Ok(Cleanup::Compact) => Ok(Some(Self::Compact)),
+            Ok(Cleanup::CompactDelete) => Ok(Some(Self::CompactDelete)),
+            Err(_) => Err(Invalid::unknown(setting.path, wire)),
+        }
+    }
+
+    fn write(value: Option<Self>) -> i32 {
+        i32::from(match value.unwrap_or_default() {
+            Self::Delete => Cleanup::Delete,
+            Self::Compact => Cleanup::Compact,
+            Self::CompactDelete => Cleanup::CompactDelete,
+        })
+    }
+}
+
 /// Checks the fields that have only one supported value.
 fn check_fixed_settings(wire: &v1::TopicConfig) -> Result<(), Invalid> {
-    match Cleanup::try_from(wire.cleanup) {
-        Ok(Cleanup::Unspecified | Cleanup::Delete) => {}
-        Ok(Cleanup::Compact) => {
-            let why = "is CLEANUP_COMPACT, but log compaction is not implemented; use CLEANUP_DELETE";
-            return Err(Invalid {
-                reason: Reason::UnsupportedVersion,
-                ..Invalid::new("config.cleanup", why)
-            });
-        }
-        Err(_) => return Err(Invalid::unknown("config.cleanup", wire.cleanup)),
-    }
     match Flush::try_from(wire.flush) {
         Ok(Flush::Unspecified | Flush::BeforeAck) => {}
         Ok(Flush::Periodic) => {
@@ -210,7 +219,7 @@ mod tests {
             change(&mut wire);
             config_from_wire(&wire).unwrap_err().field
         };
-        assert_eq!(with(|c| c.cleanup = Cleanup::Compact as i32), "config.cleanup");
+        assert_eq!(with(|c| c.cleanup = 44), "config.cleanup");
         assert_eq!(with(|c| c.flush = Flush::Periodic as i32), "config.flush");
         assert_eq!(with(|c| c.schema_subject = "a b".to_owned()), "config.schema_subject");
         assert_eq!(with(|c| c.flush = 44), "config.flush");

@@ -3,8 +3,9 @@
 use crate::grpc::call::Changes;
 use crate::grpc::size;
 use crate::grpc::{Api, access, count};
-use flotilla_broker::admin::{self, CreateTopic, ListTopics, Trim, UpdateTopic};
+use flotilla_broker::admin::{self, Compacted, CreateTopic, ListTopics, Trim, UpdateTopic};
 use flotilla_broker::partitions::{PartitionState, Role};
+use flotilla_broker::seal::PartitionCompaction;
 use flotilla_proto::convert::{self, Invalid, errors, timestamp_to_wire};
 use flotilla_proto::v1;
 use flotilla_proto::v1::admin_server::Admin;
@@ -87,6 +88,23 @@ impl Admin for Api {
             Ok::<_, admin::Error>(v1::TrimTopicResponse { errors: errors.collect() })
         };
         self.calls.unary("TrimTopic", &context, Changes::State, work).await.map(size::fit_response)
+    }
+
+    async fn compact_topic(
+        &self,
+        request: Request<v1::CompactTopicRequest>,
+    ) -> Result<Response<v1::CompactTopicResponse>, Status> {
+        let (context, (name, page_token)) = self.calls.accept("CompactTopic", request, |wire| {
+            Ok((convert::topic_name(&wire.topic)?, wire.page_token))
+        })?;
+        let work = async {
+            let page = self.broker.compact_topic(&context, &name, &page_token).await?;
+            Ok::<_, admin::Error>(v1::CompactTopicResponse {
+                partitions: page.partitions.into_iter().map(pass_to_wire).collect(),
+                next_page_token: page.next_page_token,
+            })
+        };
+        self.calls.unary("CompactTopic", &context, Changes::State, work).await.map(size::fit_response)
     }
 
     async fn set_quota(&self, request: Request<v1::SetQuotaRequest>) -> Result<Response<v1::Quota>, Status> {
@@ -274,6 +292,28 @@ fn trim_from_wire(wire: v1::trim_topic_request::Trim) -> Result<Trim, Invalid> {
     })
 }
 
+fn pass_to_wire(pass: PartitionCompaction) -> v1::compact_topic_response::Partition {
+    v1::compact_topic_response::Partition {
+        partition: pass.partition.get() as i32,
+        error: pass.result.as_ref().err().map(errors::to_wire),
+        status: pass.result.ok().map(|status| {
+            compacted_to_wire(Compacted {
+                end: status.compacted_to,
+                chunks: status.chunks,
+                bytes: status.compacted_bytes,
+            })
+        }),
+    }
+}
+
+fn compacted_to_wire(compacted: Compacted) -> v1::CompactionStatus {
+    v1::CompactionStatus {
+        compacted_offset: compacted.end.get() as i64,
+        chunk_count: compacted.chunks as i32,
+        compacted_bytes: compacted.bytes as i64,
+    }
+}
+
 fn topic_to_wire(topic: admin::Topic) -> v1::Topic {
     v1::Topic {
         topic: topic.name.as_str().to_owned(),
@@ -311,5 +351,6 @@ pub(super) fn partition_to_wire(state: PartitionState) -> v1::PartitionState {
         high_watermark: state.high_watermark.get() as i64,
         log_end_offset: state.high_watermark.get() as i64,
         size_bytes: state.size_bytes as i64,
+        compaction: state.compaction.map(compacted_to_wire),
     }
 }

@@ -55,6 +55,14 @@ fn loss_to_wire(loss: PartitionLoss) -> wire::PartitionLoss {
         end_offset: loss.end_offset.get() as i64,
         known_lost_end_offset: loss.known_lost_end.map(|end| end.get() as i64),
         last_record_time: loss.last_record_at.map(timestamp_to_wire),
+        lost_ranges: loss
+            .lost_ranges
+            .iter()
+            .map(|range| wire::OffsetRange {
+                start_offset: range.start.get() as i64,
+                end_offset: range.end.get() as i64,
+            })
+            .collect(),
     }
 }
 

@@ -121,6 +121,12 @@ impl Shrink for v1::TrimTopicResponse {
     }
 }
 
+impl Shrink for v1::CompactTopicResponse {
+    fn shrink(&mut self) {
+        clear_messages(self.partitions.iter_mut().map(|partition| &mut partition.error));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,6 @@
 //! The description of a topic setting, and its values as users write them.
 
-use super::InlineName;
+use super::{Cleanup, InlineName};
 use crate::bytesize::ByteSize;
 use crate::{FeatureLevel, SchemaCheck, SubjectName, duration};
 use std::fmt;
@@ -56,6 +56,8 @@ pub enum Kind {
     Subject,
     /// `id` or `body`.
     SchemaCheck,
+    /// A cleanup policy. `delete` means not set, so it requires no feature level.
+    Cleanup,
 }
 
 /// The value of a setting. Only values of the same kind are meaningfully ordered.
@@ -78,6 +80,8 @@ pub enum Value {
     Subject(InlineName),
     /// See [`Kind::SchemaCheck`].
     SchemaCheck(SchemaCheck),
+    /// See [`Kind::Cleanup`].
+    Cleanup(Cleanup),
 }
 
 /// How long records are kept.
@@ -109,6 +113,15 @@ impl Setting {
         value >= self.min && self.max.is_none_or(|max| value <= max)
     }
 
+    /// Returns the valid value of a [`Kind::Duration`] that is closest to `time`; `None` if that is "disabled".
+    pub fn nearest_duration(&self, time: Duration) -> Option<Value> {
+        let value = Value::Duration(time);
+        if value < self.min {
+            return self.default.map(|_| self.min);
+        }
+        Some(self.max.filter(|max| value > *max).unwrap_or(value))
+    }
+
     /// Describes the valid values in the notation of [`Setting::parse`].
     pub fn valid_values(&self) -> String {
         let special = match self.kind {
@@ -118,6 +131,7 @@ impl Setting {
             Kind::Ratio => "",
             Kind::Subject => return "a registered subject".to_owned(),
             Kind::SchemaCheck => return "id or body".to_owned(),
+            Kind::Cleanup => return "delete, compact or compact+delete".to_owned(),
         };
         match self.max {
             Some(max) => format!("{} to {max}{special}", self.min),
@@ -176,6 +190,10 @@ impl Kind {
                     .find(|check| check.name().eq_ignore_ascii_case(text));
                 Some(Value::SchemaCheck(check.ok_or_else(|| format!("{text:?} is not a schema check"))?))
             }
+            Self::Cleanup => {
+                let cleanup = Cleanup::parse(text)?;
+                cleanup.is_compacted().then_some(Value::Cleanup(cleanup))
+            }
             Self::Ratio => {
                 let invalid =
                     |_| format!("ratio \"{}\" is not a decimal number such as 0.1", text.escape_default());
@@ -224,6 +242,7 @@ impl fmt::Display for Value {
             Self::Ratio(ratio) => write!(f, "{ratio}"),
             Self::Subject(name) => f.write_str(name.as_str()),
             Self::SchemaCheck(check) => f.write_str(check.name()),
+            Self::Cleanup(cleanup) => f.write_str(cleanup.name()),
         }
     }
 }

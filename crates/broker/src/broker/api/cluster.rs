@@ -69,10 +69,12 @@ impl Broker {
 
     /// Creates a topic, and waits for a limited time until its partitions have leaders and accept records.
     pub async fn create_topic(&self, context: &Context, create: CreateTopic) -> Result<Topic, admin::Error> {
+        self.admin.counted(admin::compaction::check_retention(&create.config, |_| true))?;
         self.create_topic_on(context, create, None).await
     }
 
     /// Like [`Broker::create_topic`]. `assignment` names the nodes of each new partition, preferred leader first.
+    /// As in Kafka, a retention that does not apply to a compacted topic is accepted.
     pub async fn create_topic_on(
         &self,
         context: &Context,
@@ -81,7 +83,7 @@ impl Broker {
     ) -> Result<Topic, admin::Error> {
         let needs = self.needs_of_topic(context, Operation::Create, &create.name, &create.config);
         audited!(self, admin, create_topic(context, create, assignment),
-            needs needs.iter().copied(), dry_run create.validate_only)
+            needs needs.iter().copied(), dry_run create.validate_only, check self.check_compacted_create(&create))
     }
 
     /// Changes settings, labels or the number of partitions.
@@ -98,7 +100,7 @@ impl Broker {
     ) -> Result<Topic, admin::Error> {
         let needs = self.needs_of_topic(context, Operation::Alter, &update.name, &update.config);
         audited!(self, queues, update_topic(context, update, assignment),
-            needs needs.iter().copied(), dry_run update.validate_only)
+            needs needs.iter().copied(), dry_run update.validate_only, check self.check_compacted_update(&update))
     }
 
     handled_by! { admin:

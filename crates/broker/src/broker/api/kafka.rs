@@ -13,7 +13,9 @@ use flotilla_types::{
     Failure, FeatureLevel, GroupId, NodeId, Operation, ProducerId, Reason, Resource, TopicName,
     TransactionalId,
 };
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The result of [`Broker::kafka_metadata`].
 #[derive(Clone, Debug)]
@@ -22,6 +24,8 @@ pub struct KafkaMetadata {
     pub routes: Arc<Routes>,
     /// The requested topics, in request order.
     pub topics: Vec<Result<Arc<TopicRoute>, Failure>>,
+    /// The unreachable nodes, each with the duration of its outage.
+    pub silences: BTreeMap<NodeId, Duration>,
 }
 
 /// The name whose coordinator is requested.
@@ -93,7 +97,7 @@ impl Broker {
             Some(names) => names.iter().map(find).collect(),
             None => routes.topics.values().cloned().map(Ok).collect(),
         };
-        Ok(KafkaMetadata { routes, topics })
+        Ok(KafkaMetadata { routes, topics, silences: self.core.silences() })
     }
 
     /// Returns the leader of a coordinator and its Kafka address. Requires `describe` on the key.

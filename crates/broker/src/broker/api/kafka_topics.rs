@@ -94,9 +94,15 @@ impl Broker {
                 validate_only,
             })
         };
+        let checked_edit = async {
+            let routes = self.current_routes().await?;
+            let planned = update(admin::find(&routes, name)?.as_ref()).map_err(admin::Error::Refused)?;
+            self.check_compacted_update(&planned).await?;
+            self.admin.edit_topic(context, name, &update).await
+        };
         let needs = [topic(Operation::Alter, name)];
         let result = match self.core.permit(context, needs) {
-            Ok(()) => self.admin.counted(self.admin.edit_topic(context, name, &update).await),
+            Ok(()) => self.admin.counted(checked_edit.await),
             Err(denied) => Err(denied.into()),
         };
         if let Some(entry) = audit::Entry::new(context, "update_topic", needs) {

@@ -181,10 +181,19 @@ fn json_has_the_whole_plan() {
         "log": "orders/0", "node_id": 1, "empty": false, "first_missing_offset": 118, "known_lost": "120-149",
         "last_record_time": "1970-01-01T00:01:00Z", "last_contact_time": "1970-01-01T00:02:00Z", "end_offset": 120,
         "known_lost_end_offset": 150, "topic": "orders", "partition": 0, "shard": ShardId::FIRST_PARTITION,
-        "plan_id": ID,
+        "plan_id": ID, "lost_ranges": [],
     });
     assert_eq!(rows(&plan)[3], orders);
     assert!(SHARD.columns.iter().all(|column| orders.get(column.field).is_some()));
+}
+
+#[test]
+fn lost_compacted_records_are_reported() {
+    let mut plan = plan();
+    plan.shards[3].partition.as_mut().unwrap().lost_ranges.push(Offset(0)..Offset(100));
+    assert_eq!(rows(&plan)[3]["lost_ranges"], json!([{ "start_offset": 0, "end_offset": 100 }]));
+    let text = table(&plan, Stage::Applied);
+    assert!(text.contains("0-99 120-149") && text.contains("1 partition: compacted records"), "{text}");
 }
 
 #[test]

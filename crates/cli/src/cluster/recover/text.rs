@@ -84,6 +84,11 @@ fn losses(plan: &RecoveryPlan) -> Vec<String> {
         "partition",
         " without a surviving copy (EMPTY): ALL records are lost, and offsets restart at 0.",
     );
+    add(
+        &select(|shard| shard.partition.as_ref().is_some_and(|loss| !loss.lost_ranges.is_empty())),
+        "partition",
+        ": compacted records in KNOWN_LOST have no surviving copy, so keys may be missing or outdated.",
+    );
     let coordinators = select(|shard| shard.shard.is_coordinator() && !shard.is_empty);
     let effect = format!(
         ": changes to groups and committed offsets may be undone, so records may be consumed again.\n\

@@ -79,6 +79,12 @@ fn admin() -> Vec<Row> {
     let token_id = "0123456789abcdef".to_owned();
     vec![
         row("Admin/CheckAccess", check, ADMIN, Code::Ok),
+        row(
+            "Admin/CompactTopic",
+            v1::CompactTopicRequest { topic: no(), page_token: String::new() },
+            &[("alter", "topic:no")],
+            Code::NotFound,
+        ),
         row("Admin/CreateAcl", v1::CreateAclRequest { acl: Some(acl) }, ADMIN, Code::Ok),
         row(
             "Admin/CreateToken",

@@ -1,7 +1,7 @@
 //! Every call is implemented, and reserved fields and unknown enum values are rejected instead of ignored.
 
 use super::*;
-use v1::topic_config::{Cleanup, Flush};
+use v1::topic_config::Flush;
 
 /// The method and its encoded request.
 type Call = (&'static str, Vec<u8>);
@@ -102,14 +102,11 @@ fn unknown() -> Vec<Call> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_compaction_is_unimplemented() {
+async fn only_unknown_values_are_unimplemented() {
     let dev = dev().await;
     topic(&dev.node.broker, "t").await;
-    let mut rejected = vec![
-        (create_topic(|config| config.set_cleanup(Cleanup::Compact)), Code::Unimplemented, "compaction"),
-        (update_topic(|config| config.set_cleanup(Cleanup::Compact)), Code::Unimplemented, "compaction"),
-    ];
-    rejected.extend(reserved().into_iter().map(|(call, hint)| (call, Code::InvalidArgument, hint)));
+    let mut rejected: Vec<_> =
+        reserved().into_iter().map(|(call, hint)| (call, Code::InvalidArgument, hint)).collect();
     rejected.extend(unknown().into_iter().map(|call| (call, Code::Unimplemented, "is 99")));
     for ((call, request), expected, hint) in rejected {
         let status = ask(&dev.channel, None, call, &request).await.expect_err(call);

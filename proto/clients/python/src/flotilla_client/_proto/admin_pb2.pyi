@@ -41,15 +41,17 @@ class Topic(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., config: _Optional[_Union[TopicConfig, _Mapping]] = ..., labels: _Optional[_Mapping[str, str]] = ..., create_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ...) -> None: ...
 
 class TopicConfig(_message.Message):
-    __slots__ = ("retention", "retention_bytes", "cleanup", "flush", "max_batch_bytes", "dedup_window", "schema_subject", "schema_check", "trace_sample_ratio", "max_backlog")
+    __slots__ = ("retention", "retention_bytes", "cleanup", "flush", "max_batch_bytes", "dedup_window", "schema_subject", "schema_check", "trace_sample_ratio", "max_backlog", "tombstone_retention", "min_compaction_lag")
     class Cleanup(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         CLEANUP_UNSPECIFIED: _ClassVar[TopicConfig.Cleanup]
         CLEANUP_DELETE: _ClassVar[TopicConfig.Cleanup]
         CLEANUP_COMPACT: _ClassVar[TopicConfig.Cleanup]
+        CLEANUP_COMPACT_DELETE: _ClassVar[TopicConfig.Cleanup]
     CLEANUP_UNSPECIFIED: TopicConfig.Cleanup
     CLEANUP_DELETE: TopicConfig.Cleanup
     CLEANUP_COMPACT: TopicConfig.Cleanup
+    CLEANUP_COMPACT_DELETE: TopicConfig.Cleanup
     class Flush(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         FLUSH_UNSPECIFIED: _ClassVar[TopicConfig.Flush]
@@ -76,6 +78,8 @@ class TopicConfig(_message.Message):
     SCHEMA_CHECK_FIELD_NUMBER: _ClassVar[int]
     TRACE_SAMPLE_RATIO_FIELD_NUMBER: _ClassVar[int]
     MAX_BACKLOG_FIELD_NUMBER: _ClassVar[int]
+    TOMBSTONE_RETENTION_FIELD_NUMBER: _ClassVar[int]
+    MIN_COMPACTION_LAG_FIELD_NUMBER: _ClassVar[int]
     retention: _duration_pb2.Duration
     retention_bytes: int
     cleanup: TopicConfig.Cleanup
@@ -86,10 +90,12 @@ class TopicConfig(_message.Message):
     schema_check: TopicConfig.SchemaCheck
     trace_sample_ratio: float
     max_backlog: int
-    def __init__(self, retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., cleanup: _Optional[_Union[TopicConfig.Cleanup, str]] = ..., flush: _Optional[_Union[TopicConfig.Flush, str]] = ..., max_batch_bytes: _Optional[int] = ..., dedup_window: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., schema_subject: _Optional[str] = ..., schema_check: _Optional[_Union[TopicConfig.SchemaCheck, str]] = ..., trace_sample_ratio: _Optional[float] = ..., max_backlog: _Optional[int] = ...) -> None: ...
+    tombstone_retention: _duration_pb2.Duration
+    min_compaction_lag: _duration_pb2.Duration
+    def __init__(self, retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., cleanup: _Optional[_Union[TopicConfig.Cleanup, str]] = ..., flush: _Optional[_Union[TopicConfig.Flush, str]] = ..., max_batch_bytes: _Optional[int] = ..., dedup_window: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., schema_subject: _Optional[str] = ..., schema_check: _Optional[_Union[TopicConfig.SchemaCheck, str]] = ..., trace_sample_ratio: _Optional[float] = ..., max_backlog: _Optional[int] = ..., tombstone_retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., min_compaction_lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class PartitionState(_message.Message):
-    __slots__ = ("topic", "partition", "leader_node_id", "leader_epoch", "replicas", "log_start_offset", "last_stable_offset", "high_watermark", "log_end_offset", "size_bytes")
+    __slots__ = ("topic", "partition", "leader_node_id", "leader_epoch", "replicas", "log_start_offset", "last_stable_offset", "high_watermark", "log_end_offset", "size_bytes", "compaction")
     class Replica(_message.Message):
         __slots__ = ("node_id", "role", "match_index", "lag", "online")
         class Role(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
@@ -123,6 +129,7 @@ class PartitionState(_message.Message):
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
     LOG_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     SIZE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    COMPACTION_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     leader_node_id: int
@@ -133,7 +140,18 @@ class PartitionState(_message.Message):
     high_watermark: int
     log_end_offset: int
     size_bytes: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., leader_node_id: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[PartitionState.Replica, _Mapping]]] = ..., log_start_offset: _Optional[int] = ..., last_stable_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_end_offset: _Optional[int] = ..., size_bytes: _Optional[int] = ...) -> None: ...
+    compaction: CompactionStatus
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., leader_node_id: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[PartitionState.Replica, _Mapping]]] = ..., log_start_offset: _Optional[int] = ..., last_stable_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_end_offset: _Optional[int] = ..., size_bytes: _Optional[int] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ...) -> None: ...
+
+class CompactionStatus(_message.Message):
+    __slots__ = ("compacted_offset", "chunk_count", "compacted_bytes")
+    COMPACTED_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    CHUNK_COUNT_FIELD_NUMBER: _ClassVar[int]
+    COMPACTED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    compacted_offset: int
+    chunk_count: int
+    compacted_bytes: int
+    def __init__(self, compacted_offset: _Optional[int] = ..., chunk_count: _Optional[int] = ..., compacted_bytes: _Optional[int] = ...) -> None: ...
 
 class CreateTopicRequest(_message.Message):
     __slots__ = ("topic", "validate_only")
@@ -207,6 +225,31 @@ class TrimTopicResponse(_message.Message):
     ERRORS_FIELD_NUMBER: _ClassVar[int]
     errors: _containers.RepeatedCompositeFieldContainer[_errors_pb2.PartitionError]
     def __init__(self, errors: _Optional[_Iterable[_Union[_errors_pb2.PartitionError, _Mapping]]] = ...) -> None: ...
+
+class CompactTopicRequest(_message.Message):
+    __slots__ = ("topic", "page_token")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    page_token: str
+    def __init__(self, topic: _Optional[str] = ..., page_token: _Optional[str] = ...) -> None: ...
+
+class CompactTopicResponse(_message.Message):
+    __slots__ = ("partitions", "next_page_token")
+    class Partition(_message.Message):
+        __slots__ = ("partition", "status", "error")
+        PARTITION_FIELD_NUMBER: _ClassVar[int]
+        STATUS_FIELD_NUMBER: _ClassVar[int]
+        ERROR_FIELD_NUMBER: _ClassVar[int]
+        partition: int
+        status: CompactionStatus
+        error: _errors_pb2.Error
+        def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[CompactionStatus, _Mapping]] = ..., error: _Optional[_Union[_errors_pb2.Error, _Mapping]] = ...) -> None: ...
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    partitions: _containers.RepeatedCompositeFieldContainer[CompactTopicResponse.Partition]
+    next_page_token: str
+    def __init__(self, partitions: _Optional[_Iterable[_Union[CompactTopicResponse.Partition, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class Quota(_message.Message):
     __slots__ = ("principal", "client_id", "produce_bytes_per_second", "fetch_bytes_per_second", "requests_per_second")

@@ -559,20 +559,29 @@ class RecoveryPlan(_message.Message):
         partition: RecoveryPlan.PartitionLoss
         def __init__(self, shard_id: _Optional[int] = ..., log: _Optional[str] = ..., node_id: _Optional[int] = ..., empty: _Optional[bool] = ..., last_contact_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., partition: _Optional[_Union[RecoveryPlan.PartitionLoss, _Mapping]] = ...) -> None: ...
     class PartitionLoss(_message.Message):
-        __slots__ = ("topic", "partition", "first_missing_offset", "end_offset", "known_lost_end_offset", "last_record_time")
+        __slots__ = ("topic", "partition", "first_missing_offset", "end_offset", "known_lost_end_offset", "last_record_time", "lost_ranges")
         TOPIC_FIELD_NUMBER: _ClassVar[int]
         PARTITION_FIELD_NUMBER: _ClassVar[int]
         FIRST_MISSING_OFFSET_FIELD_NUMBER: _ClassVar[int]
         END_OFFSET_FIELD_NUMBER: _ClassVar[int]
         KNOWN_LOST_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
         LAST_RECORD_TIME_FIELD_NUMBER: _ClassVar[int]
+        LOST_RANGES_FIELD_NUMBER: _ClassVar[int]
         topic: str
         partition: int
         first_missing_offset: int
         end_offset: int
         known_lost_end_offset: int
         last_record_time: _timestamp_pb2.Timestamp
-        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_missing_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., known_lost_end_offset: _Optional[int] = ..., last_record_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ...) -> None: ...
+        lost_ranges: _containers.RepeatedCompositeFieldContainer[RecoveryPlan.OffsetRange]
+        def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., first_missing_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., known_lost_end_offset: _Optional[int] = ..., last_record_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., lost_ranges: _Optional[_Iterable[_Union[RecoveryPlan.OffsetRange, _Mapping]]] = ...) -> None: ...
+    class OffsetRange(_message.Message):
+        __slots__ = ("start_offset", "end_offset")
+        START_OFFSET_FIELD_NUMBER: _ClassVar[int]
+        END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+        start_offset: int
+        end_offset: int
+        def __init__(self, start_offset: _Optional[int] = ..., end_offset: _Optional[int] = ...) -> None: ...
     class SkippedShard(_message.Message):
         __slots__ = ("log", "reason")
         LOG_FIELD_NUMBER: _ClassVar[int]

@@ -7,7 +7,7 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { PartitionError } from "./errors_pb.js";
+import type { Error, PartitionError } from "./errors_pb.js";
 import { file_flotilla_v1_errors } from "./errors_pb.js";
 import type { Duration, FieldMask, Timestamp } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp } from "@bufbuild/protobuf/wkt";
@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file flotilla/v1/admin.proto.
  */
 export const file_flotilla_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("ChdmbG90aWxsYS92MS9hZG1pbi5wcm90bxILZmxvdGlsbGEudjEiyAIKBVRvcGljEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKAUSKAoGY29uZmlnGAUgASgLMhguZmxvdGlsbGEudjEuVG9waWNDb25maWcSLgoGbGFiZWxzGAYgAygLMh4uZmxvdGlsbGEudjEuVG9waWMuTGFiZWxzRW50cnkSLwoLY3JlYXRlX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KCnBhcnRpdGlvbnMYCCADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZRotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIvUECgtUb3BpY0NvbmZpZxIsCglyZXRlbnRpb24YASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoPcmV0ZW50aW9uX2J5dGVzGAIgASgDEjEKB2NsZWFudXAYAyABKA4yIC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5DbGVhbnVwEi0KBWZsdXNoGAQgASgOMh4uZmxvdGlsbGEudjEuVG9waWNDb25maWcuRmx1c2gSFwoPbWF4X2JhdGNoX2J5dGVzGAUgASgFEi8KDGRlZHVwX3dpbmRvdxgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIWCg5zY2hlbWFfc3ViamVjdBgHIAEoCRI6CgxzY2hlbWFfY2hlY2sYCCABKA4yJC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5TY2hlbWFDaGVjaxIaChJ0cmFjZV9zYW1wbGVfcmF0aW8YCSABKAESEwoLbWF4X2JhY2tsb2cYCiABKAMiSwoHQ2xlYW51cBIXChNDTEVBTlVQX1VOU1BFQ0lGSUVEEAASEgoOQ0xFQU5VUF9ERUxFVEUQARITCg9DTEVBTlVQX0NPTVBBQ1QQAiJICgVGbHVzaBIVChFGTFVTSF9VTlNQRUNJRklFRBAAEhQKEEZMVVNIX0JFRk9SRV9BQ0sQARISCg5GTFVTSF9QRVJJT0RJQxACIlcKC1NjaGVtYUNoZWNrEhwKGFNDSEVNQV9DSEVDS19VTlNQRUNJRklFRBAAEhMKD1NDSEVNQV9DSEVDS19JRBABEhUKEVNDSEVNQV9DSEVDS19CT0RZEAIihwQKDlBhcnRpdGlvblN0YXRlEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoBRIWCg5sZWFkZXJfbm9kZV9pZBgDIAEoBRIUCgxsZWFkZXJfZXBvY2gYBCABKAMSNQoIcmVwbGljYXMYBSADKAsyIy5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZS5SZXBsaWNhEhgKEGxvZ19zdGFydF9vZmZzZXQYBiABKAMSGgoSbGFzdF9zdGFibGVfb2Zmc2V0GAcgASgDEhYKDmhpZ2hfd2F0ZXJtYXJrGAggASgDEhYKDmxvZ19lbmRfb2Zmc2V0GAkgASgDEhIKCnNpemVfYnl0ZXMYCiABKAMa8wEKB1JlcGxpY2ESDwoHbm9kZV9pZBgBIAEoBRI2CgRyb2xlGAIgASgOMiguZmxvdGlsbGEudjEuUGFydGl0aW9uU3RhdGUuUmVwbGljYS5Sb2xlEhMKC21hdGNoX2luZGV4GAMgASgDEiYKA2xhZxgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIOCgZvbmxpbmUYBSABKAgiUgoEUm9sZRIUChBST0xFX1VOU1BFQ0lGSUVEEAASDwoLUk9MRV9MRUFERVIQARIRCg1ST0xFX0ZPTExPV0VSEAISEAoMUk9MRV9MRUFSTkVSEAMiTgoSQ3JlYXRlVG9waWNSZXF1ZXN0EiEKBXRvcGljGAEgASgLMhIuZmxvdGlsbGEudjEuVG9waWMSFQoNdmFsaWRhdGVfb25seRgCIAEoCCIgCg9HZXRUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkiSgoRTGlzdFRvcGljc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSDgoGZmlsdGVyGAMgASgJIlEKEkxpc3RUb3BpY3NSZXNwb25zZRIiCgZ0b3BpY3MYASADKAsyEi5mbG90aWxsYS52MS5Ub3BpYxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkifwoSVXBkYXRlVG9waWNSZXF1ZXN0EiEKBXRvcGljGAEgASgLMhIuZmxvdGlsbGEudjEuVG9waWMSLwoLdXBkYXRlX21hc2sYAiABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrEhUKDXZhbGlkYXRlX29ubHkYAyABKAgiIwoSRGVsZXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIhUKE0RlbGV0ZVRvcGljUmVzcG9uc2UihgEKEFRyaW1Ub3BpY1JlcXVlc3QSMQoFdHJpbXMYASADKAsyIi5mbG90aWxsYS52MS5UcmltVG9waWNSZXF1ZXN0LlRyaW0aPwoEVHJpbRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFQoNYmVmb3JlX29mZnNldBgDIAEoAyJAChFUcmltVG9waWNSZXNwb25zZRIrCgZlcnJvcnMYASADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25FcnJvciKMAQoFUXVvdGESEQoJcHJpbmNpcGFsGAEgASgJEhEKCWNsaWVudF9pZBgCIAEoCRIgChhwcm9kdWNlX2J5dGVzX3Blcl9zZWNvbmQYAyABKAMSHgoWZmV0Y2hfYnl0ZXNfcGVyX3NlY29uZBgEIAEoAxIbChNyZXF1ZXN0c19wZXJfc2Vjb25kGAUgASgFIjQKD1NldFF1b3RhUmVxdWVzdBIhCgVxdW90YRgBIAEoCzISLmZsb3RpbGxhLnYxLlF1b3RhIjoKEUxpc3RRdW90YXNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJIlEKEkxpc3RRdW90YXNSZXNwb25zZRIiCgZxdW90YXMYASADKAsyEi5mbG90aWxsYS52MS5RdW90YRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkizgIKA0FjbBIOCgZhY2xfaWQYASABKAkSEQoJcHJpbmNpcGFsGAIgASgJEjQKDXJlc291cmNlX3R5cGUYAyABKA4yHS5mbG90aWxsYS52MS5BY2wuUmVzb3VyY2VUeXBlEhAKCHJlc291cmNlGAQgASgJEhIKCm9wZXJhdGlvbnMYBSADKAkSDAoEZGVueRgGIAEoCCK5AQoMUmVzb3VyY2VUeXBlEh0KGVJFU09VUkNFX1RZUEVfVU5TUEVDSUZJRUQQABIZChVSRVNPVVJDRV9UWVBFX0NMVVNURVIQARIXChNSRVNPVVJDRV9UWVBFX1RPUElDEAISFwoTUkVTT1VSQ0VfVFlQRV9HUk9VUBADEiIKHlJFU09VUkNFX1RZUEVfVFJBTlNBQ1RJT05BTF9JRBAEEhkKFVJFU09VUkNFX1RZUEVfU1VCSkVDVBAFIjEKEENyZWF0ZUFjbFJlcXVlc3QSHQoDYWNsGAEgASgLMhAuZmxvdGlsbGEudjEuQWNsIkgKD0xpc3RBY2xzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRIOCgZmaWx0ZXIYAyABKAkiSwoQTGlzdEFjbHNSZXNwb25zZRIeCgRhY2xzGAEgAygLMhAuZmxvdGlsbGEudjEuQWNsEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSI2ChBEZWxldGVBY2xSZXF1ZXN0Eg4KBmFjbF9pZBgBIAEoCRISCgpvcGVyYXRpb25zGAIgAygJIi8KEURlbGV0ZUFjbFJlc3BvbnNlEhoKEnVucmVhY2hlZF9ub2RlX2lkcxgBIAMoBSKCAQoSQ2hlY2tBY2Nlc3NSZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRI0Cg1yZXNvdXJjZV90eXBlGAIgASgOMh0uZmxvdGlsbGEudjEuQWNsLlJlc291cmNlVHlwZRIQCghyZXNvdXJjZRgDIAEoCRIRCglvcGVyYXRpb24YBCABKAkiRQoTQ2hlY2tBY2Nlc3NSZXNwb25zZRIPCgdhbGxvd2VkGAEgASgIEh0KA2FjbBgCIAEoCzIQLmZsb3RpbGxhLnYxLkFjbCK/AQoFVG9rZW4SEAoIdG9rZW5faWQYASABKAkSEQoJcHJpbmNpcGFsGAIgASgJEi8KC2NyZWF0ZV90aW1lGAMgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIvCgtleHBpcmVfdGltZRgEIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXASLwoLcmV2b2tlX3RpbWUYBSABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wIlQKEkNyZWF0ZVRva2VuUmVxdWVzdBIRCglwcmluY2lwYWwYASABKAkSKwoIbGlmZXRpbWUYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iSAoTQ3JlYXRlVG9rZW5SZXNwb25zZRIhCgV0b2tlbhgBIAEoCzISLmZsb3RpbGxhLnYxLlRva2VuEg4KBnNlY3JldBgCIAEoCSJKChFMaXN0VG9rZW5zUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRIOCgZmaWx0ZXIYAyABKAkiUQoSTGlzdFRva2Vuc1Jlc3BvbnNlEiIKBnRva2VucxgBIAMoCzISLmZsb3RpbGxhLnYxLlRva2VuEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJ/ChJSb3RhdGVUb2tlblJlcXVlc3QSEAoIdG9rZW5faWQYASABKAkSKgoHb3ZlcmxhcBgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIrCghsaWZldGltZRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiImChJSZXZva2VUb2tlblJlcXVlc3QSEAoIdG9rZW5faWQYASABKAkiVAoTUmV2b2tlVG9rZW5SZXNwb25zZRIhCgV0b2tlbhgBIAEoCzISLmZsb3RpbGxhLnYxLlRva2VuEhoKEnVucmVhY2hlZF9ub2RlX2lkcxgCIAMoBTKxCQoFQWRtaW4SQgoLQ3JlYXRlVG9waWMSHy5mbG90aWxsYS52MS5DcmVhdGVUb3BpY1JlcXVlc3QaEi5mbG90aWxsYS52MS5Ub3BpYxI8CghHZXRUb3BpYxIcLmZsb3RpbGxhLnYxLkdldFRvcGljUmVxdWVzdBoSLmZsb3RpbGxhLnYxLlRvcGljEk0KCkxpc3RUb3BpY3MSHi5mbG90aWxsYS52MS5MaXN0VG9waWNzUmVxdWVzdBofLmZsb3RpbGxhLnYxLkxpc3RUb3BpY3NSZXNwb25zZRJCCgtVcGRhdGVUb3BpYxIfLmZsb3RpbGxhLnYxLlVwZGF0ZVRvcGljUmVxdWVzdBoSLmZsb3RpbGxhLnYxLlRvcGljElAKC0RlbGV0ZVRvcGljEh8uZmxvdGlsbGEudjEuRGVsZXRlVG9waWNSZXF1ZXN0GiAuZmxvdGlsbGEudjEuRGVsZXRlVG9waWNSZXNwb25zZRJKCglUcmltVG9waWMSHS5mbG90aWxsYS52MS5UcmltVG9waWNSZXF1ZXN0Gh4uZmxvdGlsbGEudjEuVHJpbVRvcGljUmVzcG9uc2USPAoIU2V0UXVvdGESHC5mbG90aWxsYS52MS5TZXRRdW90YVJlcXVlc3QaEi5mbG90aWxsYS52MS5RdW90YRJNCgpMaXN0UXVvdGFzEh4uZmxvdGlsbGEudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0UXVvdGFzUmVzcG9uc2USPAoJQ3JlYXRlQWNsEh0uZmxvdGlsbGEudjEuQ3JlYXRlQWNsUmVxdWVzdBoQLmZsb3RpbGxhLnYxLkFjbBJHCghMaXN0QWNscxIcLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVxdWVzdBodLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVzcG9uc2USSgoJRGVsZXRlQWNsEh0uZmxvdGlsbGEudjEuRGVsZXRlQWNsUmVxdWVzdBoeLmZsb3RpbGxhLnYxLkRlbGV0ZUFjbFJlc3BvbnNlElAKC0NoZWNrQWNjZXNzEh8uZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZRJQCgtDcmVhdGVUb2tlbhIfLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USTQoKTGlzdFRva2VucxIeLmZsb3RpbGxhLnYxLkxpc3RUb2tlbnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuTGlzdFRva2Vuc1Jlc3BvbnNlElAKC1JvdGF0ZVRva2VuEh8uZmxvdGlsbGEudjEuUm90YXRlVG9rZW5SZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJQCgtSZXZva2VUb2tlbhIfLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVzcG9uc2ViBnByb3RvMw", [file_flotilla_v1_errors, file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp]);
+  fileDesc("ChdmbG90aWxsYS92MS9hZG1pbi5wcm90bxILZmxvdGlsbGEudjEiyAIKBVRvcGljEg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgJEhcKD3BhcnRpdGlvbl9jb3VudBgDIAEoBRIaChJyZXBsaWNhdGlvbl9mYWN0b3IYBCABKAUSKAoGY29uZmlnGAUgASgLMhguZmxvdGlsbGEudjEuVG9waWNDb25maWcSLgoGbGFiZWxzGAYgAygLMh4uZmxvdGlsbGEudjEuVG9waWMuTGFiZWxzRW50cnkSLwoLY3JlYXRlX3RpbWUYByABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KCnBhcnRpdGlvbnMYCCADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25TdGF0ZRotCgtMYWJlbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIoAGCgtUb3BpY0NvbmZpZxIsCglyZXRlbnRpb24YASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SFwoPcmV0ZW50aW9uX2J5dGVzGAIgASgDEjEKB2NsZWFudXAYAyABKA4yIC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5DbGVhbnVwEi0KBWZsdXNoGAQgASgOMh4uZmxvdGlsbGEudjEuVG9waWNDb25maWcuRmx1c2gSFwoPbWF4X2JhdGNoX2J5dGVzGAUgASgFEi8KDGRlZHVwX3dpbmRvdxgGIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIWCg5zY2hlbWFfc3ViamVjdBgHIAEoCRI6CgxzY2hlbWFfY2hlY2sYCCABKA4yJC5mbG90aWxsYS52MS5Ub3BpY0NvbmZpZy5TY2hlbWFDaGVjaxIaChJ0cmFjZV9zYW1wbGVfcmF0aW8YCSABKAESEwoLbWF4X2JhY2tsb2cYCiABKAMSNgoTdG9tYnN0b25lX3JldGVudGlvbhgLIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJtaW5fY29tcGFjdGlvbl9sYWcYDCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24iZwoHQ2xlYW51cBIXChNDTEVBTlVQX1VOU1BFQ0lGSUVEEAASEgoOQ0xFQU5VUF9ERUxFVEUQARITCg9DTEVBTlVQX0NPTVBBQ1QQAhIaChZDTEVBTlVQX0NPTVBBQ1RfREVMRVRFEAMiSAoFRmx1c2gSFQoRRkxVU0hfVU5TUEVDSUZJRUQQABIUChBGTFVTSF9CRUZPUkVfQUNLEAESEgoORkxVU0hfUEVSSU9ESUMQAiJXCgtTY2hlbWFDaGVjaxIcChhTQ0hFTUFfQ0hFQ0tfVU5TUEVDSUZJRUQQABITCg9TQ0hFTUFfQ0hFQ0tfSUQQARIVChFTQ0hFTUFfQ0hFQ0tfQk9EWRACIroECg5QYXJ0aXRpb25TdGF0ZRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFgoObGVhZGVyX25vZGVfaWQYAyABKAUSFAoMbGVhZGVyX2Vwb2NoGAQgASgDEjUKCHJlcGxpY2FzGAUgAygLMiMuZmxvdGlsbGEudjEuUGFydGl0aW9uU3RhdGUuUmVwbGljYRIYChBsb2dfc3RhcnRfb2Zmc2V0GAYgASgDEhoKEmxhc3Rfc3RhYmxlX29mZnNldBgHIAEoAxIWCg5oaWdoX3dhdGVybWFyaxgIIAEoAxIWCg5sb2dfZW5kX29mZnNldBgJIAEoAxISCgpzaXplX2J5dGVzGAogASgDEjEKCmNvbXBhY3Rpb24YCyABKAsyHS5mbG90aWxsYS52MS5Db21wYWN0aW9uU3RhdHVzGvMBCgdSZXBsaWNhEg8KB25vZGVfaWQYASABKAUSNgoEcm9sZRgCIAEoDjIoLmZsb3RpbGxhLnYxLlBhcnRpdGlvblN0YXRlLlJlcGxpY2EuUm9sZRITCgttYXRjaF9pbmRleBgDIAEoAxImCgNsYWcYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SDgoGb25saW5lGAUgASgIIlIKBFJvbGUSFAoQUk9MRV9VTlNQRUNJRklFRBAAEg8KC1JPTEVfTEVBREVSEAESEQoNUk9MRV9GT0xMT1dFUhACEhAKDFJPTEVfTEVBUk5FUhADIloKEENvbXBhY3Rpb25TdGF0dXMSGAoQY29tcGFjdGVkX29mZnNldBgBIAEoAxITCgtjaHVua19jb3VudBgCIAEoBRIXCg9jb21wYWN0ZWRfYnl0ZXMYAyABKAMiTgoSQ3JlYXRlVG9waWNSZXF1ZXN0EiEKBXRvcGljGAEgASgLMhIuZmxvdGlsbGEudjEuVG9waWMSFQoNdmFsaWRhdGVfb25seRgCIAEoCCIgCg9HZXRUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkiSgoRTGlzdFRvcGljc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSDgoGZmlsdGVyGAMgASgJIlEKEkxpc3RUb3BpY3NSZXNwb25zZRIiCgZ0b3BpY3MYASADKAsyEi5mbG90aWxsYS52MS5Ub3BpYxIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkifwoSVXBkYXRlVG9waWNSZXF1ZXN0EiEKBXRvcGljGAEgASgLMhIuZmxvdGlsbGEudjEuVG9waWMSLwoLdXBkYXRlX21hc2sYAiABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrEhUKDXZhbGlkYXRlX29ubHkYAyABKAgiIwoSRGVsZXRlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIhUKE0RlbGV0ZVRvcGljUmVzcG9uc2UihgEKEFRyaW1Ub3BpY1JlcXVlc3QSMQoFdHJpbXMYASADKAsyIi5mbG90aWxsYS52MS5UcmltVG9waWNSZXF1ZXN0LlRyaW0aPwoEVHJpbRINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKAUSFQoNYmVmb3JlX29mZnNldBgDIAEoAyJAChFUcmltVG9waWNSZXNwb25zZRIrCgZlcnJvcnMYASADKAsyGy5mbG90aWxsYS52MS5QYXJ0aXRpb25FcnJvciI4ChNDb21wYWN0VG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhZ2VfdG9rZW4YAiABKAki4gEKFENvbXBhY3RUb3BpY1Jlc3BvbnNlEj8KCnBhcnRpdGlvbnMYASADKAsyKy5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXNwb25zZS5QYXJ0aXRpb24SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJGnAKCVBhcnRpdGlvbhIRCglwYXJ0aXRpb24YASABKAUSLQoGc3RhdHVzGAIgASgLMh0uZmxvdGlsbGEudjEuQ29tcGFjdGlvblN0YXR1cxIhCgVlcnJvchgDIAEoCzISLmZsb3RpbGxhLnYxLkVycm9yIowBCgVRdW90YRIRCglwcmluY2lwYWwYASABKAkSEQoJY2xpZW50X2lkGAIgASgJEiAKGHByb2R1Y2VfYnl0ZXNfcGVyX3NlY29uZBgDIAEoAxIeChZmZXRjaF9ieXRlc19wZXJfc2Vjb25kGAQgASgDEhsKE3JlcXVlc3RzX3Blcl9zZWNvbmQYBSABKAUiNAoPU2V0UXVvdGFSZXF1ZXN0EiEKBXF1b3RhGAEgASgLMhIuZmxvdGlsbGEudjEuUXVvdGEiOgoRTGlzdFF1b3Rhc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkiUQoSTGlzdFF1b3Rhc1Jlc3BvbnNlEiIKBnF1b3RhcxgBIAMoCzISLmZsb3RpbGxhLnYxLlF1b3RhEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSLOAgoDQWNsEg4KBmFjbF9pZBgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSNAoNcmVzb3VyY2VfdHlwZRgDIAEoDjIdLmZsb3RpbGxhLnYxLkFjbC5SZXNvdXJjZVR5cGUSEAoIcmVzb3VyY2UYBCABKAkSEgoKb3BlcmF0aW9ucxgFIAMoCRIMCgRkZW55GAYgASgIIrkBCgxSZXNvdXJjZVR5cGUSHQoZUkVTT1VSQ0VfVFlQRV9VTlNQRUNJRklFRBAAEhkKFVJFU09VUkNFX1RZUEVfQ0xVU1RFUhABEhcKE1JFU09VUkNFX1RZUEVfVE9QSUMQAhIXChNSRVNPVVJDRV9UWVBFX0dST1VQEAMSIgoeUkVTT1VSQ0VfVFlQRV9UUkFOU0FDVElPTkFMX0lEEAQSGQoVUkVTT1VSQ0VfVFlQRV9TVUJKRUNUEAUiMQoQQ3JlYXRlQWNsUmVxdWVzdBIdCgNhY2wYASABKAsyEC5mbG90aWxsYS52MS5BY2wiSAoPTGlzdEFjbHNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJLChBMaXN0QWNsc1Jlc3BvbnNlEh4KBGFjbHMYASADKAsyEC5mbG90aWxsYS52MS5BY2wSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIjYKEERlbGV0ZUFjbFJlcXVlc3QSDgoGYWNsX2lkGAEgASgJEhIKCm9wZXJhdGlvbnMYAiADKAkiLwoRRGVsZXRlQWNsUmVzcG9uc2USGgoSdW5yZWFjaGVkX25vZGVfaWRzGAEgAygFIoIBChJDaGVja0FjY2Vzc1JlcXVlc3QSEQoJcHJpbmNpcGFsGAEgASgJEjQKDXJlc291cmNlX3R5cGUYAiABKA4yHS5mbG90aWxsYS52MS5BY2wuUmVzb3VyY2VUeXBlEhAKCHJlc291cmNlGAMgASgJEhEKCW9wZXJhdGlvbhgEIAEoCSJFChNDaGVja0FjY2Vzc1Jlc3BvbnNlEg8KB2FsbG93ZWQYASABKAgSHQoDYWNsGAIgASgLMhAuZmxvdGlsbGEudjEuQWNsIr8BCgVUb2tlbhIQCgh0b2tlbl9pZBgBIAEoCRIRCglwcmluY2lwYWwYAiABKAkSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEi8KC2V4cGlyZV90aW1lGAQgASgLMhouZ29vZ2xlLnByb3RvYnVmLlRpbWVzdGFtcBIvCgtyZXZva2VfdGltZRgFIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiVAoSQ3JlYXRlVG9rZW5SZXF1ZXN0EhEKCXByaW5jaXBhbBgBIAEoCRIrCghsaWZldGltZRgCIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbiJIChNDcmVhdGVUb2tlblJlc3BvbnNlEiEKBXRva2VuGAEgASgLMhIuZmxvdGlsbGEudjEuVG9rZW4SDgoGc2VjcmV0GAIgASgJIkoKEUxpc3RUb2tlbnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg4KBmZpbHRlchgDIAEoCSJRChJMaXN0VG9rZW5zUmVzcG9uc2USIgoGdG9rZW5zGAEgAygLMhIuZmxvdGlsbGEudjEuVG9rZW4SFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIn8KElJvdGF0ZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCRIqCgdvdmVybGFwGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEisKCGxpZmV0aW1lGAMgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uIiYKElJldm9rZVRva2VuUmVxdWVzdBIQCgh0b2tlbl9pZBgBIAEoCSJUChNSZXZva2VUb2tlblJlc3BvbnNlEiEKBXRva2VuGAEgASgLMhIuZmxvdGlsbGEudjEuVG9rZW4SGgoSdW5yZWFjaGVkX25vZGVfaWRzGAIgAygFMoYKCgVBZG1pbhJCCgtDcmVhdGVUb3BpYxIfLmZsb3RpbGxhLnYxLkNyZWF0ZVRvcGljUmVxdWVzdBoSLmZsb3RpbGxhLnYxLlRvcGljEjwKCEdldFRvcGljEhwuZmxvdGlsbGEudjEuR2V0VG9waWNSZXF1ZXN0GhIuZmxvdGlsbGEudjEuVG9waWMSTQoKTGlzdFRvcGljcxIeLmZsb3RpbGxhLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuTGlzdFRvcGljc1Jlc3BvbnNlEkIKC1VwZGF0ZVRvcGljEh8uZmxvdGlsbGEudjEuVXBkYXRlVG9waWNSZXF1ZXN0GhIuZmxvdGlsbGEudjEuVG9waWMSUAoLRGVsZXRlVG9waWMSHy5mbG90aWxsYS52MS5EZWxldGVUb3BpY1JlcXVlc3QaIC5mbG90aWxsYS52MS5EZWxldGVUb3BpY1Jlc3BvbnNlEkoKCVRyaW1Ub3BpYxIdLmZsb3RpbGxhLnYxLlRyaW1Ub3BpY1JlcXVlc3QaHi5mbG90aWxsYS52MS5UcmltVG9waWNSZXNwb25zZRJTCgxDb21wYWN0VG9waWMSIC5mbG90aWxsYS52MS5Db21wYWN0VG9waWNSZXF1ZXN0GiEuZmxvdGlsbGEudjEuQ29tcGFjdFRvcGljUmVzcG9uc2USPAoIU2V0UXVvdGESHC5mbG90aWxsYS52MS5TZXRRdW90YVJlcXVlc3QaEi5mbG90aWxsYS52MS5RdW90YRJNCgpMaXN0UXVvdGFzEh4uZmxvdGlsbGEudjEuTGlzdFF1b3Rhc1JlcXVlc3QaHy5mbG90aWxsYS52MS5MaXN0UXVvdGFzUmVzcG9uc2USPAoJQ3JlYXRlQWNsEh0uZmxvdGlsbGEudjEuQ3JlYXRlQWNsUmVxdWVzdBoQLmZsb3RpbGxhLnYxLkFjbBJHCghMaXN0QWNscxIcLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVxdWVzdBodLmZsb3RpbGxhLnYxLkxpc3RBY2xzUmVzcG9uc2USSgoJRGVsZXRlQWNsEh0uZmxvdGlsbGEudjEuRGVsZXRlQWNsUmVxdWVzdBoeLmZsb3RpbGxhLnYxLkRlbGV0ZUFjbFJlc3BvbnNlElAKC0NoZWNrQWNjZXNzEh8uZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ2hlY2tBY2Nlc3NSZXNwb25zZRJQCgtDcmVhdGVUb2tlbhIfLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLkNyZWF0ZVRva2VuUmVzcG9uc2USTQoKTGlzdFRva2VucxIeLmZsb3RpbGxhLnYxLkxpc3RUb2tlbnNSZXF1ZXN0Gh8uZmxvdGlsbGEudjEuTGlzdFRva2Vuc1Jlc3BvbnNlElAKC1JvdGF0ZVRva2VuEh8uZmxvdGlsbGEudjEuUm90YXRlVG9rZW5SZXF1ZXN0GiAuZmxvdGlsbGEudjEuQ3JlYXRlVG9rZW5SZXNwb25zZRJQCgtSZXZva2VUb2tlbhIfLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVxdWVzdBogLmZsb3RpbGxhLnYxLlJldm9rZVRva2VuUmVzcG9uc2ViBnByb3RvMw", [file_flotilla_v1_errors, file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp]);
 
 /**
  * @generated from message flotilla.v1.Topic
@@ -94,6 +94,8 @@ export type TopicConfig = Message<"flotilla.v1.TopicConfig"> & {
   retentionBytes: bigint;
 
   /**
+   * Compaction requires feature level 14. To disable it, the update mask must list `config.cleanup`.
+   *
    * @generated from field: flotilla.v1.TopicConfig.Cleanup cleanup = 3;
    */
   cleanup: TopicConfig_Cleanup;
@@ -143,6 +145,21 @@ export type TopicConfig = Message<"flotilla.v1.TopicConfig"> & {
    * @generated from field: int64 max_backlog = 10;
    */
   maxBacklog: bigint;
+
+  /**
+   * How long a tombstone is retained after it was first compacted. 0 selects the default, 24 hours.
+   * Requires feature level 14.
+   *
+   * @generated from field: google.protobuf.Duration tombstone_retention = 11;
+   */
+  tombstoneRetention?: Duration | undefined;
+
+  /**
+   * The minimum age of a record before it is compacted. Requires feature level 14.
+   *
+   * @generated from field: google.protobuf.Duration min_compaction_lag = 12;
+   */
+  minCompactionLag?: Duration | undefined;
 };
 
 /**
@@ -162,16 +179,26 @@ export enum TopicConfig_Cleanup {
   UNSPECIFIED = 0,
 
   /**
+   * Delete records by retention and retention_bytes. This is the default.
+   *
    * @generated from enum value: CLEANUP_DELETE = 1;
    */
   DELETE = 1,
 
   /**
-   * Log compaction. Not implemented: the request fails with UNIMPLEMENTED.
+   * Keep the latest record of each key. retention and retention_bytes do not apply, and a request
+   * that sets such a limit fails with INVALID_ARGUMENT.
    *
    * @generated from enum value: CLEANUP_COMPACT = 2;
    */
   COMPACT = 2,
+
+  /**
+   * Compact, and also delete records by retention and retention_bytes.
+   *
+   * @generated from enum value: CLEANUP_COMPACT_DELETE = 3;
+   */
+  COMPACT_DELETE = 3,
 }
 
 /**
@@ -296,6 +323,13 @@ export type PartitionState = Message<"flotilla.v1.PartitionState"> & {
    * @generated from field: int64 size_bytes = 10;
    */
   sizeBytes: bigint;
+
+  /**
+   * Unset if the partition has no compacted range, or if its leader did not respond.
+   *
+   * @generated from field: flotilla.v1.CompactionStatus compaction = 11;
+   */
+  compaction?: CompactionStatus | undefined;
 };
 
 /**
@@ -374,6 +408,39 @@ export const PartitionState_Replica_RoleSchema: GenEnum<PartitionState_Replica_R
   enumDesc(file_flotilla_v1_admin, 2, 0, 0);
 
 /**
+ * @generated from message flotilla.v1.CompactionStatus
+ */
+export type CompactionStatus = Message<"flotilla.v1.CompactionStatus"> & {
+  /**
+   * The records before this offset are compacted.
+   *
+   * @generated from field: int64 compacted_offset = 1;
+   */
+  compactedOffset: bigint;
+
+  /**
+   * The number of files that store the compacted records.
+   *
+   * @generated from field: int32 chunk_count = 2;
+   */
+  chunkCount: number;
+
+  /**
+   * The total size of those files on one replica.
+   *
+   * @generated from field: int64 compacted_bytes = 3;
+   */
+  compactedBytes: bigint;
+};
+
+/**
+ * Describes the message flotilla.v1.CompactionStatus.
+ * Use `create(CompactionStatusSchema)` to create a new message.
+ */
+export const CompactionStatusSchema: GenMessage<CompactionStatus> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 3);
+
+/**
  * @generated from message flotilla.v1.CreateTopicRequest
  */
 export type CreateTopicRequest = Message<"flotilla.v1.CreateTopicRequest"> & {
@@ -393,7 +460,7 @@ export type CreateTopicRequest = Message<"flotilla.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 3);
+  messageDesc(file_flotilla_v1_admin, 4);
 
 /**
  * @generated from message flotilla.v1.GetTopicRequest
@@ -410,7 +477,7 @@ export type GetTopicRequest = Message<"flotilla.v1.GetTopicRequest"> & {
  * Use `create(GetTopicRequestSchema)` to create a new message.
  */
 export const GetTopicRequestSchema: GenMessage<GetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 4);
+  messageDesc(file_flotilla_v1_admin, 5);
 
 /**
  * @generated from message flotilla.v1.ListTopicsRequest
@@ -437,7 +504,7 @@ export type ListTopicsRequest = Message<"flotilla.v1.ListTopicsRequest"> & {
  * Use `create(ListTopicsRequestSchema)` to create a new message.
  */
 export const ListTopicsRequestSchema: GenMessage<ListTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 5);
+  messageDesc(file_flotilla_v1_admin, 6);
 
 /**
  * @generated from message flotilla.v1.ListTopicsResponse
@@ -459,7 +526,7 @@ export type ListTopicsResponse = Message<"flotilla.v1.ListTopicsResponse"> & {
  * Use `create(ListTopicsResponseSchema)` to create a new message.
  */
 export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 6);
+  messageDesc(file_flotilla_v1_admin, 7);
 
 /**
  * @generated from message flotilla.v1.UpdateTopicRequest
@@ -489,7 +556,7 @@ export type UpdateTopicRequest = Message<"flotilla.v1.UpdateTopicRequest"> & {
  * Use `create(UpdateTopicRequestSchema)` to create a new message.
  */
 export const UpdateTopicRequestSchema: GenMessage<UpdateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 7);
+  messageDesc(file_flotilla_v1_admin, 8);
 
 /**
  * @generated from message flotilla.v1.DeleteTopicRequest
@@ -506,7 +573,7 @@ export type DeleteTopicRequest = Message<"flotilla.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 8);
+  messageDesc(file_flotilla_v1_admin, 9);
 
 /**
  * @generated from message flotilla.v1.DeleteTopicResponse
@@ -519,7 +586,7 @@ export type DeleteTopicResponse = Message<"flotilla.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 9);
+  messageDesc(file_flotilla_v1_admin, 10);
 
 /**
  * @generated from message flotilla.v1.TrimTopicRequest
@@ -536,7 +603,7 @@ export type TrimTopicRequest = Message<"flotilla.v1.TrimTopicRequest"> & {
  * Use `create(TrimTopicRequestSchema)` to create a new message.
  */
 export const TrimTopicRequestSchema: GenMessage<TrimTopicRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 10);
+  messageDesc(file_flotilla_v1_admin, 11);
 
 /**
  * @generated from message flotilla.v1.TrimTopicRequest.Trim
@@ -563,7 +630,7 @@ export type TrimTopicRequest_Trim = Message<"flotilla.v1.TrimTopicRequest.Trim">
  * Use `create(TrimTopicRequest_TrimSchema)` to create a new message.
  */
 export const TrimTopicRequest_TrimSchema: GenMessage<TrimTopicRequest_Trim> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 10, 0);
+  messageDesc(file_flotilla_v1_admin, 11, 0);
 
 /**
  * @generated from message flotilla.v1.TrimTopicResponse
@@ -580,7 +647,87 @@ export type TrimTopicResponse = Message<"flotilla.v1.TrimTopicResponse"> & {
  * Use `create(TrimTopicResponseSchema)` to create a new message.
  */
 export const TrimTopicResponseSchema: GenMessage<TrimTopicResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 11);
+  messageDesc(file_flotilla_v1_admin, 12);
+
+/**
+ * @generated from message flotilla.v1.CompactTopicRequest
+ */
+export type CompactTopicRequest = Message<"flotilla.v1.CompactTopicRequest"> & {
+  /**
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * If empty, the call starts the passes and returns immediately. With the token of the previous
+   * response, it waits up to 2 seconds for them.
+   *
+   * @generated from field: string page_token = 2;
+   */
+  pageToken: string;
+};
+
+/**
+ * Describes the message flotilla.v1.CompactTopicRequest.
+ * Use `create(CompactTopicRequestSchema)` to create a new message.
+ */
+export const CompactTopicRequestSchema: GenMessage<CompactTopicRequest> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 13);
+
+/**
+ * @generated from message flotilla.v1.CompactTopicResponse
+ */
+export type CompactTopicResponse = Message<"flotilla.v1.CompactTopicResponse"> & {
+  /**
+   * All partitions in the first response, and afterwards those whose pass had not finished.
+   *
+   * @generated from field: repeated flotilla.v1.CompactTopicResponse.Partition partitions = 1;
+   */
+  partitions: CompactTopicResponse_Partition[];
+
+  /**
+   * Empty once all passes have finished or failed.
+   *
+   * @generated from field: string next_page_token = 2;
+   */
+  nextPageToken: string;
+};
+
+/**
+ * Describes the message flotilla.v1.CompactTopicResponse.
+ * Use `create(CompactTopicResponseSchema)` to create a new message.
+ */
+export const CompactTopicResponseSchema: GenMessage<CompactTopicResponse> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 14);
+
+/**
+ * @generated from message flotilla.v1.CompactTopicResponse.Partition
+ */
+export type CompactTopicResponse_Partition = Message<"flotilla.v1.CompactTopicResponse.Partition"> & {
+  /**
+   * @generated from field: int32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * Set unless the pass failed.
+   *
+   * @generated from field: flotilla.v1.CompactionStatus status = 2;
+   */
+  status?: CompactionStatus | undefined;
+
+  /**
+   * @generated from field: flotilla.v1.Error error = 3;
+   */
+  error?: Error | undefined;
+};
+
+/**
+ * Describes the message flotilla.v1.CompactTopicResponse.Partition.
+ * Use `create(CompactTopicResponse_PartitionSchema)` to create a new message.
+ */
+export const CompactTopicResponse_PartitionSchema: GenMessage<CompactTopicResponse_Partition> = /*@__PURE__*/
+  messageDesc(file_flotilla_v1_admin, 14, 0);
 
 /**
  * @generated from message flotilla.v1.Quota
@@ -625,7 +772,7 @@ export type Quota = Message<"flotilla.v1.Quota"> & {
  * Use `create(QuotaSchema)` to create a new message.
  */
 export const QuotaSchema: GenMessage<Quota> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 12);
+  messageDesc(file_flotilla_v1_admin, 15);
 
 /**
  * @generated from message flotilla.v1.SetQuotaRequest
@@ -642,7 +789,7 @@ export type SetQuotaRequest = Message<"flotilla.v1.SetQuotaRequest"> & {
  * Use `create(SetQuotaRequestSchema)` to create a new message.
  */
 export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 13);
+  messageDesc(file_flotilla_v1_admin, 16);
 
 /**
  * @generated from message flotilla.v1.ListQuotasRequest
@@ -664,7 +811,7 @@ export type ListQuotasRequest = Message<"flotilla.v1.ListQuotasRequest"> & {
  * Use `create(ListQuotasRequestSchema)` to create a new message.
  */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 14);
+  messageDesc(file_flotilla_v1_admin, 17);
 
 /**
  * @generated from message flotilla.v1.ListQuotasResponse
@@ -686,7 +833,7 @@ export type ListQuotasResponse = Message<"flotilla.v1.ListQuotasResponse"> & {
  * Use `create(ListQuotasResponseSchema)` to create a new message.
  */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 15);
+  messageDesc(file_flotilla_v1_admin, 18);
 
 /**
  * @generated from message flotilla.v1.Acl
@@ -738,7 +885,7 @@ export type Acl = Message<"flotilla.v1.Acl"> & {
  * Use `create(AclSchema)` to create a new message.
  */
 export const AclSchema: GenMessage<Acl> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 16);
+  messageDesc(file_flotilla_v1_admin, 19);
 
 /**
  * @generated from enum flotilla.v1.Acl.ResourceType
@@ -779,7 +926,7 @@ export enum Acl_ResourceType {
  * Describes the enum flotilla.v1.Acl.ResourceType.
  */
 export const Acl_ResourceTypeSchema: GenEnum<Acl_ResourceType> = /*@__PURE__*/
-  enumDesc(file_flotilla_v1_admin, 16, 0);
+  enumDesc(file_flotilla_v1_admin, 19, 0);
 
 /**
  * @generated from message flotilla.v1.CreateAclRequest
@@ -796,7 +943,7 @@ export type CreateAclRequest = Message<"flotilla.v1.CreateAclRequest"> & {
  * Use `create(CreateAclRequestSchema)` to create a new message.
  */
 export const CreateAclRequestSchema: GenMessage<CreateAclRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 17);
+  messageDesc(file_flotilla_v1_admin, 20);
 
 /**
  * @generated from message flotilla.v1.ListAclsRequest
@@ -825,7 +972,7 @@ export type ListAclsRequest = Message<"flotilla.v1.ListAclsRequest"> & {
  * Use `create(ListAclsRequestSchema)` to create a new message.
  */
 export const ListAclsRequestSchema: GenMessage<ListAclsRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 18);
+  messageDesc(file_flotilla_v1_admin, 21);
 
 /**
  * @generated from message flotilla.v1.ListAclsResponse
@@ -847,7 +994,7 @@ export type ListAclsResponse = Message<"flotilla.v1.ListAclsResponse"> & {
  * Use `create(ListAclsResponseSchema)` to create a new message.
  */
 export const ListAclsResponseSchema: GenMessage<ListAclsResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 19);
+  messageDesc(file_flotilla_v1_admin, 22);
 
 /**
  * @generated from message flotilla.v1.DeleteAclRequest
@@ -871,7 +1018,7 @@ export type DeleteAclRequest = Message<"flotilla.v1.DeleteAclRequest"> & {
  * Use `create(DeleteAclRequestSchema)` to create a new message.
  */
 export const DeleteAclRequestSchema: GenMessage<DeleteAclRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 20);
+  messageDesc(file_flotilla_v1_admin, 23);
 
 /**
  * @generated from message flotilla.v1.DeleteAclResponse
@@ -890,7 +1037,7 @@ export type DeleteAclResponse = Message<"flotilla.v1.DeleteAclResponse"> & {
  * Use `create(DeleteAclResponseSchema)` to create a new message.
  */
 export const DeleteAclResponseSchema: GenMessage<DeleteAclResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 21);
+  messageDesc(file_flotilla_v1_admin, 24);
 
 /**
  * @generated from message flotilla.v1.CheckAccessRequest
@@ -924,7 +1071,7 @@ export type CheckAccessRequest = Message<"flotilla.v1.CheckAccessRequest"> & {
  * Use `create(CheckAccessRequestSchema)` to create a new message.
  */
 export const CheckAccessRequestSchema: GenMessage<CheckAccessRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 22);
+  messageDesc(file_flotilla_v1_admin, 25);
 
 /**
  * @generated from message flotilla.v1.CheckAccessResponse
@@ -948,7 +1095,7 @@ export type CheckAccessResponse = Message<"flotilla.v1.CheckAccessResponse"> & {
  * Use `create(CheckAccessResponseSchema)` to create a new message.
  */
 export const CheckAccessResponseSchema: GenMessage<CheckAccessResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 23);
+  messageDesc(file_flotilla_v1_admin, 26);
 
 /**
  * @generated from message flotilla.v1.Token
@@ -989,7 +1136,7 @@ export type Token = Message<"flotilla.v1.Token"> & {
  * Use `create(TokenSchema)` to create a new message.
  */
 export const TokenSchema: GenMessage<Token> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 24);
+  messageDesc(file_flotilla_v1_admin, 27);
 
 /**
  * @generated from message flotilla.v1.CreateTokenRequest
@@ -1013,7 +1160,7 @@ export type CreateTokenRequest = Message<"flotilla.v1.CreateTokenRequest"> & {
  * Use `create(CreateTokenRequestSchema)` to create a new message.
  */
 export const CreateTokenRequestSchema: GenMessage<CreateTokenRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 25);
+  messageDesc(file_flotilla_v1_admin, 28);
 
 /**
  * @generated from message flotilla.v1.CreateTokenResponse
@@ -1037,7 +1184,7 @@ export type CreateTokenResponse = Message<"flotilla.v1.CreateTokenResponse"> & {
  * Use `create(CreateTokenResponseSchema)` to create a new message.
  */
 export const CreateTokenResponseSchema: GenMessage<CreateTokenResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 26);
+  messageDesc(file_flotilla_v1_admin, 29);
 
 /**
  * @generated from message flotilla.v1.ListTokensRequest
@@ -1066,7 +1213,7 @@ export type ListTokensRequest = Message<"flotilla.v1.ListTokensRequest"> & {
  * Use `create(ListTokensRequestSchema)` to create a new message.
  */
 export const ListTokensRequestSchema: GenMessage<ListTokensRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 27);
+  messageDesc(file_flotilla_v1_admin, 30);
 
 /**
  * @generated from message flotilla.v1.ListTokensResponse
@@ -1088,7 +1235,7 @@ export type ListTokensResponse = Message<"flotilla.v1.ListTokensResponse"> & {
  * Use `create(ListTokensResponseSchema)` to create a new message.
  */
 export const ListTokensResponseSchema: GenMessage<ListTokensResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 28);
+  messageDesc(file_flotilla_v1_admin, 31);
 
 /**
  * @generated from message flotilla.v1.RotateTokenRequest
@@ -1119,7 +1266,7 @@ export type RotateTokenRequest = Message<"flotilla.v1.RotateTokenRequest"> & {
  * Use `create(RotateTokenRequestSchema)` to create a new message.
  */
 export const RotateTokenRequestSchema: GenMessage<RotateTokenRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 29);
+  messageDesc(file_flotilla_v1_admin, 32);
 
 /**
  * @generated from message flotilla.v1.RevokeTokenRequest
@@ -1136,7 +1283,7 @@ export type RevokeTokenRequest = Message<"flotilla.v1.RevokeTokenRequest"> & {
  * Use `create(RevokeTokenRequestSchema)` to create a new message.
  */
 export const RevokeTokenRequestSchema: GenMessage<RevokeTokenRequest> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 30);
+  messageDesc(file_flotilla_v1_admin, 33);
 
 /**
  * @generated from message flotilla.v1.RevokeTokenResponse
@@ -1160,7 +1307,7 @@ export type RevokeTokenResponse = Message<"flotilla.v1.RevokeTokenResponse"> & {
  * Use `create(RevokeTokenResponseSchema)` to create a new message.
  */
 export const RevokeTokenResponseSchema: GenMessage<RevokeTokenResponse> = /*@__PURE__*/
-  messageDesc(file_flotilla_v1_admin, 31);
+  messageDesc(file_flotilla_v1_admin, 34);
 
 /**
  * @generated from service flotilla.v1.Admin
@@ -1225,6 +1372,17 @@ export const Admin: GenService<{
     methodKind: "unary";
     input: typeof TrimTopicRequestSchema;
     output: typeof TrimTopicResponseSchema;
+  },
+  /**
+   * Starts a compaction pass on each partition of a compacted topic, or waits for those passes.
+   * Requires feature level 14.
+   *
+   * @generated from rpc flotilla.v1.Admin.CompactTopic
+   */
+  compactTopic: {
+    methodKind: "unary";
+    input: typeof CompactTopicRequestSchema;
+    output: typeof CompactTopicResponseSchema;
   },
   /**
    * Sets the quota of a principal.

@@ -1,0 +1,59 @@
+//! Manual compaction, and the check that compaction removes no record that a queue group needs.
+
+use crate::admin::{self, CreateTopic, UpdateTopic};
+use crate::broker::needs::topic;
+use crate::broker::{Broker, audit};
+use crate::context::Context;
+use crate::forward::RequestError;
+use crate::seal::CompactionPage;
+use flotilla_types::{FeatureLevel, Operation, TopicName};
+
+impl Broker {
+    /// Starts a compaction pass on each partition. To wait for them, pass the returned token until it is empty.
+    pub async fn compact_topic(
+        &self,
+        context: &Context,
+        name: &TopicName,
+        page_token: &str,
+    ) -> Result<CompactionPage, admin::Error> {
+        let needs = [topic(Operation::Alter, name)];
+        let result = match self.core.permit(context, needs) {
+            Ok(()) => self.admin.counted(self.compactor.compact(name, page_token).await),
+            Err(denied) => Err(denied.into()),
+        };
+        let is_poll = !page_token.is_empty() && result.is_ok();
+        if !is_poll && let Some(entry) = audit::Entry::new(context, "compact_topic", needs) {
+            entry.log(context, result.as_ref().err());
+        }
+        result
+    }
+
+    /// A queue group may have a dead-letter topic that does not exist yet.
+    pub(super) async fn check_compacted_create(&self, create: &CreateTopic) -> Result<(), admin::Error> {
+        if !create.config.is_compacted() || self.core.routes().topics.contains_key(&create.name) {
+            return Ok(());
+        }
+        self.check_compactable(&create.name).await
+    }
+
+    pub(super) async fn check_compacted_update(&self, update: &UpdateTopic) -> Result<(), admin::Error> {
+        if !update.selected_settings().is_compacted() {
+            return Ok(());
+        }
+        let routes = self.current_routes().await?;
+        if admin::find(&routes, &update.name)?.config.is_compacted() {
+            return Ok(());
+        }
+        self.check_compactable(&update.name).await
+    }
+
+    async fn check_compactable(&self, name: &TopicName) -> Result<(), admin::Error> {
+        self.core.require_level(FeatureLevel::COMPACTION).map_err(admin::Error::remote)?;
+        match self.monitor.compaction_conflict(name).await? {
+            Some(conflict) => {
+                Err(admin::Error::Refused(format!("topic {name} cannot be compacted: {conflict}")))
+            }
+            None => Ok(()),
+        }
+    }
+}
