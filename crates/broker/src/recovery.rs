@@ -5,6 +5,7 @@
 //! | `survey` | collects the position of every replica, and the newest surviving metadata |
 //! | `sources` | decides which shards have no majority, and from which replica each continues |
 //! | `contents` | reads end offsets, open transactions and group offsets |
+//! | `lost_chunks` | finds the chunks that a forced replica lacks, and copies those that another survivor has |
 //! | `outcomes` | decides how the affected transactions end |
 //! | `plan` | combines these into a plan, and changes nothing |
 //! | `amend` | derives the commands that make a shard consistent with the recovered ones |
@@ -16,6 +17,7 @@
 pub(crate) mod amend;
 pub(crate) mod apply;
 pub(crate) mod contents;
+pub(crate) mod lost_chunks;
 mod outcomes;
 mod plan;
 mod report;
@@ -39,6 +41,9 @@ pub(crate) const HANDLERS: &[Handler<Admin>] = &[
     Handler::of::<survey::ReadTopology>(),
     Handler::of::<contents::ReadContents>(),
     Handler::of::<contents::FindEvidence>(),
+    Handler::of::<lost_chunks::ListChunks>(),
+    Handler::of::<lost_chunks::CheckChunks>(),
+    Handler::of::<lost_chunks::CollectChunk>(),
     Handler::of::<amend::AmendShard>(),
     Handler::of::<apply::ForceController>(),
     Handler::of::<apply::DeclareLost>(),

@@ -1,6 +1,8 @@
 //! What a partition's leader proposes now and then: a later log start, a checkpoint where it is
 //! quiet. (Audits of the replicas are proposed by consensus itself.)
 
+mod chunks;
+
 use crate::core::DropCause;
 use crate::fetch::{self, Reader};
 use crate::followers::Followers;
@@ -34,9 +36,10 @@ const SHOWN_MAX: usize = 1_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Standing {
     pub log_start: Offset,
+    pub entries_start: Offset,
     pub next_offset: Offset,
     pub last_append: TimestampMs,
-    /// Bytes of bodies in the log: at least those from the log start on.
+    /// Bytes in the log and in chunks: at least those from the log start on.
     pub bytes: u64,
     /// Newest checkpoint: where and when.
     pub checkpoint: Option<(Offset, TimestampMs)>,
@@ -131,9 +134,9 @@ async fn retain(
     // Without a verified time nothing is old, and the log time stays as it is.
     let now = reader.cluster_clock.deletion_time().unwrap_or(0);
     let standing = shard.read(standing);
-    let by_time = start_by_time(reader, id, &standing, config, now).await?;
+    let by_time = start_by_time(reader, shard, &standing, config, now).await?;
     let mut by_time = by_time.max(start_by_observation(reader, &standing, config, now, &mut memory.observed));
-    let by_size = start_by_size(reader, id, &standing, config, &mut memory.kept).await?;
+    let by_size = start_by_size(reader, shard, &standing, config, &mut memory.kept).await?;
     if by_time > standing.log_start {
         reader.expired.lock().insert(id, by_time);
     } else {
@@ -195,7 +198,7 @@ async fn check_groups(
 /// What is older than the topic keeps goes, batch by batch.
 async fn start_by_time(
     reader: &Reader,
-    shard: ShardId,
+    shard: &Shard,
     standing: &Standing,
     config: &ResolvedSettings,
     now: TimestampMs,
@@ -208,7 +211,24 @@ async fn start_by_time(
     if standing.last_append < since {
         return Ok(standing.next_offset);
     }
-    Ok(reader.offset_at(shard, since).await?.map_or(Offset(0), |(offset, _)| offset))
+    let expired = shard.read(|state| {
+        state
+            .partition()
+            .map(|partition| chunks::by_time(partition.chunks().iter(), partition.time_resets(), since))
+            .unwrap_or_default()
+    });
+    if expired.is_exact {
+        return Ok(expired.end);
+    }
+    match reader.offset_at(shard.id(), since).await {
+        Ok(found) => Ok(found.map_or(expired.end, |(offset, _)| offset)),
+        // An unreadable chunk must not stop retention.
+        Err(error) if standing.log_start < standing.entries_start => {
+            tracing::debug!(shard = %shard.id(), %error, "retention deletes only whole chunks in this round");
+            Ok(expired.end)
+        }
+        Err(error) => Err(error),
+    }
 }
 
 /// The same by the monotonic clock, while append times lie in the future.
@@ -234,7 +254,7 @@ fn start_by_observation(
 /// What is beyond the bytes that the topic keeps goes, oldest batches first.
 async fn start_by_size(
     reader: &Reader,
-    shard: ShardId,
+    shard: &Shard,
     standing: &Standing,
     config: &ResolvedSettings,
     kept: &mut Kept,
@@ -243,19 +263,29 @@ async fn start_by_size(
         return Ok(Offset(0));
     };
     let store = &reader.serving().map_err(RouteError::Quarantined)?.store;
-    let from = standing.log_start;
+    let (id, from) = (shard.id(), standing.entries_start);
     if kept.from != from {
         *kept = Kept { from, to: from, bytes: 0 };
     }
     loop {
         let (store, before) = (store.clone(), *kept);
-        let added = reader.pool.run(move || add_up(&*store, shard, before, keep)).await;
+        let added = reader.pool.run(move || add_up(&*store, id, before, keep)).await;
         *kept = added.map_err(|full| fetch::Error::Overloaded(full.0))?.map_err(fetch::Error::from)?;
         // What is not stored yet waits for the next round.
         if kept.to == before.to || kept.to >= standing.next_offset {
-            return Ok(kept.from);
+            break;
         }
     }
+    if kept.from > from {
+        return Ok(kept.from);
+    }
+    Ok(shard.read(|state| {
+        // After a concurrent seal, some batches would count both in the log and in a chunk.
+        let partition = state.partition().filter(|partition| partition.entries_start() == from);
+        partition.map_or(Offset(0), |partition| {
+            chunks::by_size(partition.chunks().iter(), keep.saturating_sub(kept.bytes))
+        })
+    }))
 }
 
 /// The outcome is not waited for: what is lost is proposed again in the next round.
@@ -302,6 +332,7 @@ fn add_up(
 pub(crate) fn standing(state: &flotilla_machine::Shard) -> Standing {
     state.partition().map_or_else(Standing::default, |partition| Standing {
         log_start: partition.log_start(),
+        entries_start: partition.entries_start(),
         next_offset: partition.next_offset(),
         last_append: partition.last_append_time(),
         bytes: partition.bytes(),

@@ -5,6 +5,8 @@
 #![allow(missing_docs, clippy::unwrap_used, reason = "only tests use this module")]
 
 mod cluster;
+#[cfg(test)]
+pub(crate) mod sealing;
 mod start;
 
 pub use crate::quotas::Used;

@@ -8,6 +8,7 @@
 
 mod acknowledge;
 mod catch_up;
+mod chunks;
 mod cluster;
 mod fast_election;
 mod full;

@@ -9,7 +9,7 @@ use flotilla_raft::store::{MemoryStore, Store};
 use flotilla_types::{NodeId, Offset};
 use std::collections::BTreeSet;
 
-async fn propose(cluster: &Cluster, command: Command) -> Outcome {
+pub async fn propose(cluster: &Cluster, command: Command) -> Outcome {
     let leader = cluster.leader(SHARD).await;
     cluster.shard(leader, SHARD).propose(command, Bytes::new()).await.unwrap()
 }

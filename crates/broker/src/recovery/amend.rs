@@ -8,9 +8,12 @@ use flotilla_machine::groups::{self, OffsetCommit};
 use flotilla_machine::partitions::Marker;
 use flotilla_machine::{Command, Shard as State, transactions};
 use flotilla_types::limits::OFFSET_COMMITS_MAX;
-use flotilla_types::{GroupId, LogId, ProducerEpoch, ProducerId, ShardId, TimestampMs, TransactionalId};
+use flotilla_types::{
+    GroupId, LogId, Offset, ProducerEpoch, ProducerId, ShardId, TimestampMs, TransactionalId,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The changes to one shard. Repeating them before the forced partitions are available has no further effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +25,9 @@ pub(crate) struct Amendment {
     /// Deletes all transactional ids, so that their next producers get new producer ids. A forced coordinator may have
     /// lost epochs that partitions have seen.
     pub forget_ids: bool,
+    /// The offsets of compacted records that no survivor has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_ranges: Vec<Range<Offset>>,
 }
 
 /// Ends a transaction in a partition, or in a group of a coordinator.
@@ -72,6 +78,7 @@ impl Amendment {
         for id in self.aborts.iter().cloned() {
             script.push(Command::Transaction(transactions::Command::Abort { id, now }))?;
         }
+        script.drop_ranges(&self.lost_ranges, now)?;
         script.rewind_groups(&self.ends, now)?;
         if self.forget_ids {
             script.forget_ids(now)?;
@@ -89,6 +96,18 @@ impl Script {
         self.state.apply(at, &command).map_err(|broken| Error::Refused(broken.to_string()))?;
         self.commands.push(command);
         Ok(())
+    }
+
+    fn drop_ranges(&mut self, lost: &[Range<Offset>], now: TimestampMs) -> Result<(), Error> {
+        let Some(last) = lost.last() else { return Ok(()) };
+        // Without chunks, the loss is a prefix of the log. The partition may have queue groups, which cannot read gaps.
+        if self.state.partition().is_some_and(|partition| partition.chunks().is_empty()) {
+            return self.push(Command::Discard { log_start: last.end, now });
+        }
+        self.push(Command::DropChunks {
+            ranges: lost.iter().map(|range| (range.start, range.end)).collect(),
+            now,
+        })
     }
 
     fn rewind_groups(&mut self, ends: &Ends, now: TimestampMs) -> Result<(), Error> {

@@ -3,7 +3,7 @@
 //! The order lets a new plan continue after a failure at any point:
 //!
 //! 1. The controller is forced, and the lost stores are replaced with placeholders.
-//! 2. Every survivor records that, and rejects the lost stores from then on.
+//! 2. Every survivor records that, and rejects the lost stores from then on. Forced replicas copy missing chunks.
 //! 3. The available shards and the forced coordinators are amended, while all partitions still show their loss.
 //! 4. The partitions are forced, each with its markers.
 //! 5. The coordinators are forced. Only now do they forget the outcomes of their transactions.
@@ -29,6 +29,8 @@ use tokio::sync::oneshot;
 
 /// Shards that are forced, amended or moved at once.
 const SHARDS_AT_ONCE: usize = 16;
+/// The timeout of the copy of one chunk.
+const COPY_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 declare_request! {
@@ -147,6 +149,9 @@ impl Admin {
             wait_until(is_led, "the controller's leader").await?;
         }
         self.fence_lost_stores(plan).await?;
+        for (node, request) in &plan.copies {
+            self.send_within(*node, request.clone(), COPY_TIMEOUT).await?;
+        }
 
         let mut forced = plan.sources.forced.clone();
         let amendments: Vec<_> =
@@ -257,6 +262,9 @@ impl Admin {
         wait_until(is_running, &format!("the replica of shard {shard} on node {}", self.info.id)).await?;
         let state = self.replay(&*self.running_shard(shard)?)?.state;
         let commands = amendment.commands(state, self.clock.wall())?;
+        for range in &amendment.lost_ranges {
+            tracing::warn!(%shard, start = %range.start, end = %range.end, "forced recovery: no survivor has these offsets");
+        }
         self.force(
             shard,
             last,

@@ -1,20 +1,28 @@
 //! Reads what a recovery can make inconsistent: end offsets, open transactions and committed offsets.
 
+use super::lost_chunks::SealedExtent;
 use crate::admin::{Admin, Error};
 use crate::forward::{RequestError, Wire, declare_request};
 use crate::transactions::open::{Open, TransactionKey};
 use flotilla_machine::coordinator::Coordinator;
 use flotilla_machine::partitions::{Fate, Partition};
 use flotilla_raft::{Replayed, Shard};
-use flotilla_store::{ReadError, Store};
+use flotilla_store::{ChunkError, Chunks, ReadError, Store};
+use flotilla_types::chunk::Seek;
 use flotilla_types::limits::TRANSACTION_TIMEOUT_MAX_MS;
-use flotilla_types::{GroupId, IndexRow, Offset, PartitionId, ShardId, TimestampMs, TopicId};
+use flotilla_types::{
+    Chunk, FeatureLevel, GroupId, IndexRow, Offset, PartitionId, ShardId, TimestampMs, TopicId,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Index rows per read.
 const SCAN_ROWS: usize = 4096;
+/// Bytes of chunks that one request searches. An outcome without evidence is reported as uncertain.
+const SCAN_CHUNKS_MAX_BYTES: u64 = 1 << 30;
+/// The maximum time between two batches of a transaction, with a margin for clock differences.
+const TRANSACTION_SPAN_MS: i64 = 2 * TRANSACTION_TIMEOUT_MAX_MS as i64;
 
 /// The shards that a node reads, and whether each is forced. A forced shard is read with its whole log applied.
 pub(crate) type Selection = BTreeMap<ShardId, bool>;
@@ -27,6 +35,9 @@ pub(crate) struct Contents {
     pub extents: BTreeMap<ShardId, Extent>,
     pub open: Vec<Open>,
     pub ongoing: Vec<Ongoing>,
+    /// The forced partitions with records that are not in the log.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sealed: BTreeMap<ShardId, SealedExtent>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +75,12 @@ declare_request! {
         for (id, is_forced) in request.shards {
             let shard = admin.running_shard(id)?;
             let committed = is_forced.then(|| shard.progress().high_watermark);
-            admin.inspect(&shard, is_forced, |state, _| contents.add(id, state, committed))?;
+            admin.inspect(&shard, is_forced, |state, _| {
+                contents.add(id, state, committed);
+                if is_forced && admin.has_level(FeatureLevel::COMPACTION) {
+                    contents.sealed.extend(SealedExtent::of(&shard, state).map(|extent| (id, extent)));
+                }
+            })?;
             tokio::task::yield_now().await;
         }
         Ok(contents)
@@ -135,7 +151,7 @@ fn find_batch(
     key: &TransactionKey,
     since: TimestampMs,
 ) -> Result<Option<IndexRow>, ReadError> {
-    let earliest = since.saturating_sub(2 * i64::from(TRANSACTION_TIMEOUT_MAX_MS));
+    let earliest = since.saturating_sub(TRANSACTION_SPAN_MS);
     let (mut next, mut found) = (store.index_at_time(shard, earliest)?.map(|row| row.base_offset), None);
     while let Some(from) = next {
         let rows = store.index_range(shard, from, SCAN_ROWS)?;
@@ -145,6 +161,24 @@ fn find_batch(
         next = rows.last().filter(|_| !rows.iter().any(is_later)).map(IndexRow::end_offset);
     }
     Ok(found)
+}
+
+/// Whether a chunk has a batch of the transaction. Blocks.
+fn contains_batch(
+    files: &Chunks,
+    shard: ShardId,
+    chunk: &Chunk,
+    key: &TransactionKey,
+) -> Result<bool, ChunkError> {
+    for sealed in files.read(shard, chunk, Seek::Offset(chunk.start))? {
+        let header = sealed?.batch.header;
+        if header.transactional
+            && header.producer.is_some_and(|stamp| (stamp.id, stamp.epoch) == (key.producer, key.epoch))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 impl Admin {
@@ -171,7 +205,7 @@ impl Admin {
     }
 
     async fn find_evidence(&self, request: &FindEvidence) -> Result<Evidence, Error> {
-        let mut evidence = Evidence::default();
+        let (mut evidence, mut chunk_budget) = (Evidence::default(), SCAN_CHUNKS_MAX_BYTES);
         for (&id, &is_forced) in &request.shards {
             let shard = self.running_shard(id)?;
             let ended = self.inspect(&shard, is_forced, |state, unapplied| {
@@ -205,11 +239,51 @@ impl Admin {
                     self.inspect(&shard, is_forced, |state, _| Some(state.partition()?.fate(&row?)))?;
                 if let Some(fate @ (Fate::Kept | Fate::Aborted)) = fate {
                     evidence.outcomes.push((key, fate == Fate::Kept));
+                } else if self.has_sealed_batch(&shard, is_forced, &key, since, &mut chunk_budget).await? {
+                    evidence.outcomes.push((key, true));
                 }
             }
             tokio::task::yield_now().await;
         }
         Ok(evidence)
+    }
+
+    /// Whether a chunk proves the commit of a transaction that was ongoing at `since`. Chunks have no aborted batches.
+    async fn has_sealed_batch(
+        &self,
+        shard: &Shard,
+        is_forced: bool,
+        key: &TransactionKey,
+        since: TimestampMs,
+        budget_bytes: &mut u64,
+    ) -> Result<bool, Error> {
+        let is_near = |chunk: &Chunk| {
+            chunk.first_append_time <= since.saturating_add(TRANSACTION_SPAN_MS)
+                && chunk.last_append_time >= since.saturating_sub(TRANSACTION_SPAN_MS)
+        };
+        let mut chunks: Vec<Chunk> = self.inspect(shard, is_forced, |state, _| {
+            state
+                .partition()
+                .into_iter()
+                .flat_map(|partition| partition.chunks().iter())
+                .copied()
+                .filter(is_near)
+                .collect()
+        })?;
+        chunks.sort_by_key(|chunk| chunk.last_append_time < since);
+        let (id, files) = (shard.id(), self.serving().map_err(Error::quarantined)?.store.chunks());
+        for chunk in chunks {
+            let Some(rest) = budget_bytes.checked_sub(chunk.bytes) else { break };
+            *budget_bytes = rest;
+            let (files, key) = (files.clone(), key.clone());
+            let found = self.pool.run(move || contains_batch(&files, id, &chunk, &key)).await;
+            match found.map_err(|full| Error::Unavailable(full.to_string()))? {
+                Ok(true) => return Ok(true),
+                Ok(false) | Err(ChunkError::Missing { .. } | ChunkError::Damaged { .. }) => {}
+                Err(error) => return Err(Error::Refused(format!("node {}: {error}", self.info.id))),
+            }
+        }
+        Ok(false)
     }
 
     async fn stored_batch(

@@ -3,9 +3,10 @@
 use super::STEP_TIMEOUT;
 use super::amend::Amendment;
 use super::contents::{Contents, Ends, Evidence, FindEvidence, ReadContents, Selection};
+use super::lost_chunks::CollectChunk;
 use super::outcomes::Affected;
 use super::report::{GroupRewind, PartitionLoss, RecoveryPlan, ShardRecovery, SkippedShard};
-use super::sources::{Source, Sources, best, has_majority};
+use super::sources::{Source, Sources, best, has_majority, running_logs};
 use super::survey::{ReadTopology, ReplicaLog, Survey, Topology};
 use crate::admin::nodes::{check_count, unknown_node};
 use crate::admin::{Admin, Error};
@@ -33,6 +34,8 @@ pub(super) struct Plan {
     pub controller: Option<Source>,
     pub sources: Sources,
     pub amendments: BTreeMap<ShardId, Amendment>,
+    /// The chunks that forced replicas copy from other survivors, each with the node that receives it.
+    pub copies: Vec<(NodeId, CollectChunk)>,
 }
 
 impl Admin {
@@ -82,7 +85,7 @@ impl Admin {
 
     /// Adds the amendments to the plan.
     async fn find_effects(&self, plan: &mut Plan) -> Result<(Contents, Evidence), Error> {
-        let Plan { report, topology, sources, amendments, .. } = plan;
+        let Plan { report, surveys, topology, sources, amendments, copies, .. } = plan;
         let (rounds, mut contents) = (read_rounds(sources), Contents::default());
         for selections in &rounds {
             let mut requests = Vec::new();
@@ -93,7 +96,17 @@ impl Admin {
                 contents.extents.extend(part.extents);
                 contents.open.extend(part.open);
                 contents.ongoing.extend(part.ongoing);
+                contents.sealed.extend(part.sealed);
             }
+        }
+
+        for (&shard, source) in &sources.forced {
+            let Some(&extent) = contents.sealed.get(&shard) else { continue };
+            let logs = running_logs(shard, &topology.shards[&shard], surveys);
+            let others: Vec<NodeId> =
+                logs.iter().map(|log| log.id.node).filter(|node| *node != source.node).collect();
+            let lost = self.find_lost_ranges(shard, extent, source.node, &others, copies).await?;
+            amendments.entry(shard).or_default().lost_ranges = lost;
         }
 
         let mut ends = Ends::new();
@@ -253,6 +266,15 @@ impl Plan {
             let last = source.last.map(|last| last.to_string()).unwrap_or_default();
             digest.update(format!("{shard} {} {last}\n", source.node).as_bytes());
             let extent = contents.extents.get(&shard).copied().unwrap_or_default();
+            let lost_ranges = self
+                .amendments
+                .get(&shard)
+                .map(|amendment| amendment.lost_ranges.clone())
+                .unwrap_or_default();
+            // A further loss invalidates the plan that the operator has accepted.
+            for range in &lost_ranges {
+                digest.update(format!("{}..{}\n", range.start, range.end).as_bytes());
+            }
             let mut loss = None;
             if let Some((topic, id, partition)) =
                 self.topology.shards.get(&shard).and_then(|placed| placed.partition.clone())
@@ -272,6 +294,7 @@ impl Plan {
                     end_offset: extent.end,
                     known_lost_end: groups.iter().map(|(_, offset)| *offset).max(),
                     last_record_at: extent.last_record_at,
+                    lost_ranges,
                 });
             }
             let last_contact_at =

@@ -5,6 +5,7 @@ use flotilla_types::{
     TransactionalId,
 };
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 /// What a forced recovery does, and what it may lose.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,6 +58,8 @@ pub struct PartitionLoss {
     pub known_lost_end: Option<Offset>,
     /// The append time of the last record that is kept.
     pub last_record_at: Option<TimestampMs>,
+    /// The offsets of compacted records that no survivor has, in ascending order. They become gaps.
+    pub lost_ranges: Vec<Range<Offset>>,
 }
 
 /// A shard that cannot be recovered now.

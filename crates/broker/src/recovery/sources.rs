@@ -108,7 +108,7 @@ impl Sources {
     }
 }
 
-fn running_logs<'a>(
+pub(super) fn running_logs<'a>(
     shard: ShardId,
     placed: &Placed,
     surveys: &'a BTreeMap<NodeId, Survey>,

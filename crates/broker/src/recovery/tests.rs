@@ -1,5 +1,6 @@
 //! Forced recovery on whole nodes in one process, and tables for its pure parts.
 
+mod chunks;
 mod fixture;
 mod memberships;
 mod outcomes;
@@ -46,6 +47,7 @@ async fn a_lagging_survivor_continues_alone_until_the_lost_nodes_heal() {
         end_offset: Offset(2),
         known_lost_end: Some(Offset(4)),
         last_record_at: Some(last_kept.append_time),
+        lost_ranges: Vec::new(),
     };
     let losses: Vec<_> = plan.shards.iter().map(|shard| (shard.shard, shard.partition.clone())).collect();
     assert_eq!(losses, [(ShardId::CONTROLLER, None), (COORDINATOR, None), (orders, Some(loss))]);

@@ -1,0 +1,93 @@
+//! Forced recovery of partitions with chunks.
+
+use super::fixture::{Fixture, replicate};
+use super::transactions::ended;
+use crate::recovery::RecoveryPlan;
+use crate::testing::context;
+use crate::testing::sealing::seal_log;
+use flotilla_types::{ChunkId, NodeId, ShardId};
+
+/// `orders` on all of these nodes, with a chunk for each of `a`, `b` and `c`, and `d` in the log.
+async fn with_chunks(nodes: &[u32]) -> (Fixture, ShardId, Vec<ChunkId>) {
+    let (fixture, orders) = Fixture::with_orders(nodes.len() as u32, nodes).await;
+    let mut chunks = Vec::new();
+    for value in ["b", "c", "d"] {
+        chunks.push(seal_log(&*fixture.leader(orders).await, orders).await.id);
+        fixture.produce("orders", value).await;
+        replicate().await;
+    }
+    (fixture, orders, chunks)
+}
+
+fn lost_ranges(plan: &RecoveryPlan) -> Vec<(u64, u64)> {
+    let losses = plan.shards.iter().filter_map(|shard| shard.partition.as_ref());
+    losses.flat_map(|loss| &loss.lost_ranges).map(|range| (range.start.get(), range.end.get())).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn chunks_that_no_survivor_has_are_reported_and_skipped() {
+    for (missing, ranges, records) in [
+        (vec![], vec![], "abcdx"),
+        (vec![1_usize], vec![(1, 2)], "acdx"),
+        (vec![0, 2], vec![(0, 1), (2, 3)], "bdx"),
+        (vec![0, 1, 2], vec![(0, 3)], "dx"),
+    ] {
+        let (mut fixture, orders, chunks) = with_chunks(&[1, 2, 3]).await;
+        fixture.lose(&[1, 2]).await;
+        for number in missing {
+            assert!(fixture.cluster.store(NodeId(3)).lose_chunk(orders, chunks[number]));
+        }
+        assert_eq!(lost_ranges(&fixture.recover(&[1, 2]).await), ranges);
+        fixture.produce("orders", "x").await;
+        fixture.assert_records("orders", records).await;
+
+        seal_log(&*fixture.leader(orders).await, orders).await;
+        fixture.heal(&[1, 2]).await;
+        fixture.settled_on(orders, &[1, 2, 3]).await;
+        fixture.lose(&[3]).await;
+        fixture.assert_records("orders", records).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chunk_of_another_survivor_is_kept() {
+    let (mut fixture, orders, chunks) = with_chunks(&[1, 2, 3, 4, 5]).await;
+    fixture.lose(&[1, 2, 3]).await;
+    for (node, chunk) in [4, 5].into_iter().zip(chunks) {
+        assert!(fixture.cluster.store(NodeId(node)).lose_chunk(orders, chunk));
+    }
+    assert!(lost_ranges(&fixture.recover(&[1, 2, 3]).await).is_empty());
+    fixture.assert_records("orders", "abcd").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_that_is_found_after_a_plan_invalidates_it() {
+    let (mut fixture, orders, chunks) = with_chunks(&[1, 2, 3]).await;
+    fixture.lose(&[1, 2]).await;
+    let plan = fixture.plan(&[1, 2]).await;
+    assert!(fixture.cluster.store(NodeId(3)).damage_chunk(orders, chunks[1]));
+    // The report of an intact chunk must not cause its loss.
+    chunks.iter().for_each(|chunk| fixture.broker().core.notices.chunks.report(orders, *chunk));
+    replicate().await;
+    let error = fixture.broker().apply_recovery(&context(), &plan.id).await.unwrap_err();
+    assert!(error.to_string().contains("is outdated"), "{error}");
+    assert_eq!(lost_ranges(&fixture.recover(&[1, 2]).await), [(1, 2)]);
+    fixture.assert_records("orders", "acd").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sealed_batch_proves_the_commit_of_its_transaction() {
+    let (mut fixture, _) = Fixture::with_orders(4, &[1, 2, 3]).await;
+    let prices = fixture.topic("prices", &[4]).await;
+    let holder = fixture.begin(&["orders", "prices"], "t").await;
+    replicate().await;
+    fixture.cluster.silence(NodeId(3));
+    // Node 3 may have led the coordinator.
+    tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+    fixture.commit(&holder).await;
+    fixture.assert_records("prices", "t").await;
+    seal_log(&*fixture.leader(prices).await, prices).await;
+    fixture.lose(&[1, 2]).await;
+    assert_eq!(fixture.recover(&[1, 2]).await.transactions, [ended(&holder, Some(true), &["orders/0"])]);
+    fixture.assert_records("orders", "at").await;
+}
