@@ -89,7 +89,9 @@ impl Replaceable {
         }
         let root = self.directory.root();
         let aside = root.join(format!("{ASIDE_PREFIX}{time}"));
-        let has_data = directory::has_store(root)? || directory::exists(&self.directory.segments())?;
+        let has_data = directory::has_store(root)?
+            || directory::exists(&self.directory.segments())?
+            || directory::exists(&self.directory.chunks())?;
         if has_data && !directory::exists(&aside)? {
             before_step()?;
             directory::create_directory(&aside)?;
@@ -183,13 +185,14 @@ mod tests {
 
     #[test]
     fn a_move_continues_after_a_crash_at_each_step() {
-        // The directory, the marker, the database, the segments, the server's files, and both identities.
-        const STEPS: usize = 6 + SERVER_FILES.len();
+        // The directory, the marker, the database, the segments, the chunks, the server's files, and both identities.
+        const STEPS: usize = 7 + SERVER_FILES.len();
         for crash_at in 0..=STEPS {
             let home = tempfile::tempdir().unwrap();
             let (root, aside) = (home.path(), home.path().join("quarantined-5"));
             let (init, existing) = (expected(root, 1, OpenMode::Init), expected(root, 1, OpenMode::Existing));
             let old = open(&init).unwrap();
+            fs::create_dir(root.join("chunks")).unwrap();
             for name in SERVER_FILES.into_iter().chain(["ballast"]) {
                 fs::write(root.join(name), name).unwrap();
             }

@@ -3,8 +3,9 @@
 //! A purge only marks a range as deleted. Compacting that range drops its keys and references; payload files
 //! are deleted once nothing refers to them.
 //!
-//! Also removes segments that are purged, and empties the memory tables of an idle database.
+//! Also removes segments that are purged and the chunks of destroyed shards, and flushes the memtables of an idle database.
 
+use crate::chunks::directory::ChunkDirectory;
 use crate::log_rows::LogRows;
 use crate::log_writer::Breaker;
 use crate::metrics::Metrics;
@@ -29,6 +30,7 @@ const IDLE_MIN_BYTES: u64 = 8 << 20;
 pub(crate) struct Reclaimer {
     state: Mutex<State>,
     changed: Condvar,
+    chunks: ChunkDirectory,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +45,16 @@ struct State {
 }
 
 impl Reclaimer {
+    pub fn new(chunks: ChunkDirectory) -> Self {
+        Self { chunks, ..Self::default() }
+    }
+
+    /// Removes the chunks of a destroyed shard, and requests that its space be freed.
+    pub fn destroyed(&self, shard: ShardId) {
+        self.chunks.remove_shard(shard);
+        self.purged(shard, LogIndex(u64::MAX - 1));
+    }
+
     /// Requests the compaction of a purged log.
     pub fn purged(&self, shard: ShardId, upto: LogIndex) {
         let mut state = self.state.lock();
@@ -81,6 +93,7 @@ impl Reclaimer {
                 return;
             }
             log.reclaim_segments(&breaker.queue, watchdog);
+            self.chunks.reclaim();
             let Some(shard) = shard else {
                 idle.look(db);
                 continue;

@@ -8,6 +8,7 @@
 //! | `marker` | how far the write-ahead log must reach, see [`marker`](crate::marker) |
 //! | `db/` | the database |
 //! | `segments/` | payloads of the log, see [`segments`](crate::segments) |
+//! | `chunks/` | compacted records, see [`chunks`](crate::chunks) |
 //! | `peers`, `peer-batches`, `members`, `origin`, `quarantine`, `damaged`, `scrub` | written by the server |
 //! | `registration`, `healing`, `heal-cooldown` | written by the server when it replaces a store |
 //! | `quarantined-*/` | an earlier store, see [`aside`](crate::aside) |
@@ -22,15 +23,16 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// Only the server's user can read records.
-const DIRECTORY_MODE: u32 = 0o700;
-const FILE_MODE: u32 = 0o600;
+pub(crate) const DIRECTORY_MODE: u32 = 0o700;
+pub(crate) const FILE_MODE: u32 = 0o600;
 /// Followed by a Unix time in milliseconds.
 pub(crate) const ASIDE_PREFIX: &str = "quarantined-";
 /// The files of one store, in the order in which they are moved [`aside`](crate::aside).
-pub(crate) const STORE_FILES: [&str; 13] = [
+pub(crate) const STORE_FILES: [&str; 14] = [
     "marker",
     "db",
     "segments",
+    "chunks",
     "peers",
     "peer-batches",
     "members",
@@ -110,6 +112,10 @@ impl Directory {
         self.root.join("segments")
     }
 
+    pub fn chunks(&self) -> PathBuf {
+        self.root.join("chunks")
+    }
+
     pub fn marker(&self) -> PathBuf {
         self.root.join("marker")
     }
@@ -170,6 +176,19 @@ pub(crate) fn logs(database: &Path) -> io::Result<Vec<PathBuf>> {
     let files = fs::read_dir(database)?.map(|file| file.map(|file| file.path()));
     let is_log = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
     files.filter(|file| file.as_ref().map_or(true, is_log)).collect()
+}
+
+/// The paths in a directory, in any order. A missing directory is empty.
+pub(crate) fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    unless_missing(fs::read_dir(directory))?.into_iter().flatten().map(|file| Ok(file?.path())).collect()
+}
+
+/// Converts the error for a missing file to `None`.
+pub(crate) fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
 }
 
 /// The number in the name of a file with this extension.

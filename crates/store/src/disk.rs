@@ -1,5 +1,6 @@
 //! Disk usage, and recent read errors.
 
+use crate::directory::{entries, unless_missing};
 use crate::error::ReadError;
 use crate::interface::DiskUsage;
 use flotilla_types::{Clock, Monotonic};
@@ -56,7 +57,10 @@ impl Disk {
             Some((then, bytes)) if now.since(then) < FRESH => Ok(bytes),
             _ => {
                 let places = [self.root.clone(), self.root.join("db"), self.root.join("segments")];
-                let bytes = places.iter().map(|place| size_of_files(place)).sum::<io::Result<u64>>()?;
+                let mut bytes = places.iter().map(|place| size_of_files(place)).sum::<io::Result<u64>>()?;
+                for shard in entries(&self.root.join("chunks"))?.iter().filter(|path| path.is_dir()) {
+                    bytes += unless_missing(size_of_files(shard))?.unwrap_or(0);
+                }
                 *used = Some((now, bytes));
                 Ok(bytes)
             }

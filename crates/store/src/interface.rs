@@ -1,5 +1,6 @@
 //! The interface of a store. It is implemented by the database, for servers, and in memory, for simulations.
 
+use crate::chunks::Chunks;
 use crate::error::{ReadError, WriteError};
 use crate::identity::Identity;
 use crate::level::NodeLevel;
@@ -55,6 +56,9 @@ pub trait Store: Send + Sync + Debug + 'static {
 
     /// The indexes of all checkpoints, ascending.
     fn checkpoints(&self, shard: ShardId) -> Result<Vec<LogIndex>, ReadError>;
+
+    /// The chunk files of all shards.
+    fn chunks(&self) -> Chunks;
 
     /// All shards with any row, ascending.
     fn shards(&self) -> Result<Vec<ShardId>, ReadError>;

@@ -21,6 +21,7 @@
 //!   (`tests::failures`).
 //! - What was acknowledged is there after a start, or the store is quarantined (`tests::damage`).
 //! - A repair never restores an entry that was purged, truncated or destroyed (`tests::repair`).
+//! - A chunk is visible only when it is durable, and no unverified byte of it is returned (`tests::chunks`).
 
 #![allow(missing_docs, reason = "an internal crate: a comment says what the name cannot")]
 
@@ -30,6 +31,7 @@ pub mod aside;
 mod ballast;
 #[cfg(feature = "rocks")]
 mod checks;
+pub mod chunks;
 #[cfg(feature = "rocks")]
 mod compaction;
 pub mod config;
@@ -84,6 +86,7 @@ mod wal;
 mod watchdog;
 pub mod write;
 
+pub use chunks::{ChunkCopy, ChunkError, ChunkReader, ChunkWriter, Chunks};
 pub use config::Config;
 pub use error::{OpenError, ReadError, WriteError};
 pub use identity::Identity;

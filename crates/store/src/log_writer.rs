@@ -334,7 +334,7 @@ impl LogWriter {
             match &job.write {
                 Write::Purge { shard, upto, .. } => self.reclaimer.purged(*shard, *upto),
                 Write::Install { shard, applied, .. } => self.reclaimer.purged(*shard, applied.index),
-                Write::Destroy { shard, .. } => self.reclaimer.purged(*shard, LogIndex(u64::MAX - 1)),
+                Write::Destroy { shard, .. } => self.reclaimer.destroyed(*shard),
                 _ => {}
             }
         }

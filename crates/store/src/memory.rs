@@ -1,7 +1,9 @@
 //! A store in memory, for simulations: it forgets what was not synced when its machine loses power.
 
+mod chunks;
 mod tables;
 
+use crate::chunks::Chunks;
 use crate::error::{ReadError, WriteError};
 use crate::identity::Identity;
 use crate::interface::{DiskUsage, Permit, ShardMarks, Store};
@@ -57,6 +59,7 @@ struct Inner {
     /// Writes in `written` and not in `synced`, in order.
     unsynced: Vec<Write>,
     tails: Tails,
+    chunks: chunks::ChunkFiles,
     /// Why nothing is written any more.
     stopped: Option<WriteError>,
     /// The I/O error that all reads return.
@@ -159,7 +162,11 @@ impl MemoryStore {
             let queue = std::mem::take(&mut inner.queue);
             let queued = queue.iter().map(|(write, _)| write.clone());
             let at_risk = inner.unsynced.drain(..).chain(queued);
-            at_risk.take(kept).for_each(|write| inner.synced.write(&write));
+            for write in at_risk.take(kept) {
+                inner.synced.write(&write);
+                inner.chunks.write(&write);
+            }
+            inner.chunks.crash();
             inner.written = inner.synced.clone();
             inner.tails = inner.synced.tails();
             inner.stopped = None;
@@ -235,6 +242,7 @@ impl Inner {
             let written = &self.written;
             self.tails.admit(write, |shard, from| written.last_before(shard, from));
             self.written.write(write);
+            self.chunks.write(write);
             self.unsynced.push(write.clone());
         }
         if sync {
@@ -327,13 +335,18 @@ impl Store for MemoryStore {
         self.read(shard, |tables| tables.checkpoints(shard))
     }
 
+    fn chunks(&self) -> Chunks {
+        Chunks(Arc::new(self.clone()))
+    }
+
     fn shards(&self) -> Result<Vec<ShardId>, ReadError> {
         self.read(ShardId(0), Tables::shards)
     }
 
     fn disk(&self) -> Result<DiskUsage, String> {
         const TOTAL: u64 = 1 << 40;
-        let used = self.read(ShardId(0), Tables::weight).map_err(|error| error.to_string())?;
+        let rows = self.read(ShardId(0), Tables::weight).map_err(|error| error.to_string())?;
+        let used = rows + self.inner.lock().chunks.weight();
         Ok(DiskUsage { total: TOTAL, free: TOTAL.saturating_sub(used), used, reserved: 0 })
     }
 

@@ -191,11 +191,7 @@ pub(crate) fn find(directory: &Directory) -> Result<Found, OpenError> {
 }
 
 pub(crate) fn read_if_there(path: &Path) -> Result<Option<Vec<u8>>, OpenError> {
-    match fs::read(path) {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(directory::io_error("read", path)(error)),
-    }
+    directory::unless_missing(fs::read(path)).map_err(directory::io_error("read", path))
 }
 
 pub(crate) fn check_identity(found: &Identity, expected: &Expected) -> Result<(), OpenError> {

@@ -7,6 +7,8 @@
 //! | `store-reclaim` | compactions after purges, flushes when idle; detects failed flushes | when stopped by `close` |
 //! | `store-watchdog` | detects a disk operation that hangs | when stopped by `close`, or when one hangs |
 
+use crate::chunks::Chunks;
+use crate::chunks::directory::ChunkDirectory;
 use crate::compaction::Reclaimer;
 use crate::config::Config;
 use crate::database;
@@ -15,7 +17,7 @@ use crate::disk::Disk;
 use crate::error::{OpenError, ReadError, WriteError};
 use crate::fault::Faults;
 use crate::identity::Identity;
-use crate::interface::{DiskUsage, Permit, ShardMarks, Store};
+use crate::interface::{DiskUsage, Permit, ReplicaRecord, ShardMarks, Store};
 use crate::level::NodeLevel;
 use crate::log_rows::LogRows;
 use crate::log_writer::{Breaker, LogWriter, OnFatal};
@@ -49,6 +51,7 @@ pub struct RocksStore {
     level: Arc<NodeLevel>,
     reader: Reader,
     log: Arc<LogRows>,
+    chunks: ChunkDirectory,
     queue: Arc<Queue>,
     budget: Arc<Semaphore>,
     queue_max_bytes: usize,
@@ -132,7 +135,14 @@ impl RocksStore {
         let presence = Arc::new(Presence::new(&directory)?);
         let appender = Appender::new(Arc::clone(&segments), next, config.blob_file_bytes.0);
         let log = Arc::new(LogRows::new(reader.clone(), segments));
-        let reclaimer = Arc::new(Reclaimer::default());
+        let chunks = ChunkDirectory::new(directory.chunks());
+        // A shard whose marks are unreadable keeps its chunks.
+        let has_replica = |shard| {
+            let replica = shard_marks(&reader, &log, shard).map(|marks| marks.replica());
+            matches!(replica, Ok(Some(ReplicaRecord::Live(_))) | Err(_))
+        };
+        chunks.recover(has_replica).map_err(io_error("clean up", &directory.chunks()))?;
+        let reclaimer = Arc::new(Reclaimer::new(chunks.clone()));
         let watchdog = Arc::new(Watchdog::new(config.sync_timeout));
         let synced_batch = Arc::new(AtomicU64::new(0));
         let writer = LogWriter {
@@ -191,6 +201,7 @@ impl RocksStore {
             level: opening::stored_level(&directory, identity),
             reader,
             log,
+            chunks,
             queue,
             budget: Arc::new(Semaphore::new(queue_max_bytes)),
             queue_max_bytes,
@@ -250,6 +261,10 @@ impl RocksStore {
     pub(crate) fn wait_for_compactions(&self) {
         self.reclaimer.wait();
     }
+}
+
+fn shard_marks(reader: &Reader, log: &LogRows, shard: ShardId) -> Result<ShardMarks, ReadError> {
+    Ok(ShardMarks { last: log.last_below(shard, None)?, ..reader.marks(shard)? })
 }
 
 /// Starts a thread whose panic ends all writing, if panics do not end the process anyway.
@@ -322,7 +337,7 @@ impl Store for RocksStore {
     }
 
     fn shard_marks(&self, shard: ShardId) -> Result<ShardMarks, ReadError> {
-        self.read(|| Ok(ShardMarks { last: self.log.last_below(shard, None)?, ..self.reader.marks(shard)? }))
+        self.read(|| shard_marks(&self.reader, &self.log, shard))
     }
 
     fn state(&self, shard: ShardId) -> Result<Vec<(Bytes, Bytes)>, ReadError> {
@@ -349,6 +364,10 @@ impl Store for RocksStore {
         self.read(|| self.reader.checkpoints(shard))
     }
 
+    fn chunks(&self) -> Chunks {
+        Chunks(Arc::new(self.chunks.clone()))
+    }
+
     fn shards(&self) -> Result<Vec<ShardId>, ReadError> {
         // Not under the watchdog: its duration grows with the number of shards.
         self.reader.shards().inspect_err(|error| self.record(error))
@@ -371,6 +390,7 @@ impl Store for RocksStore {
                 _ => Ok(()),
             };
         };
+        self.chunks.close();
         self.queue.close();
         let number = threads.writer.join().ok().flatten();
         self.marker.stop();
@@ -398,6 +418,7 @@ impl Drop for RocksStore {
         // itself. Then the threads end by themselves, and the marker stays behind as after a crash.
         let on_writer = |threads: &Threads| threads.writer.thread().id() == std::thread::current().id();
         if self.threads.lock().as_ref().is_some_and(on_writer) {
+            self.chunks.close();
             self.queue.close();
             self.marker.stop();
             self.reclaimer.stop();

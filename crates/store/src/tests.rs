@@ -1,5 +1,6 @@
 //! Tests of the whole store on real directories.
 
+mod chunks;
 mod damage;
 mod failures;
 mod io_errors;

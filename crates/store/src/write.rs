@@ -120,7 +120,7 @@ pub enum Write {
     /// Replaces a damaged or missing entry with a copy from another replica. Has no effect if the entry is purged or the
     /// precondition is false, so it may be submitted at any time, also during a `Destroy`. Synced.
     Repair { shard: ShardId, row: LogRow, precondition: Precondition },
-    /// Removes every row of the shard. Nothing else of the shard may be submitted until `done`. Synced.
+    /// Removes every row and chunk of the shard. Nothing else of the shard may be submitted until `done`. Synced.
     Destroy {
         shard: ShardId,
         /// The generation to record as removed, in the same batch. `None` if the shard itself was deleted.

@@ -44,6 +44,17 @@ pub fn compress(compression: Compression, body: &[u8]) -> Vec<u8> {
     }
 }
 
+/// Compresses with the first codec whose result is within [`expansion_limit`]. A part of a valid body can exceed that
+/// ratio, and would then be unreadable. LZ4 cannot exceed it.
+pub(crate) fn recompress<C: Copy>(
+    codecs: [C; 2],
+    plain: &[u8],
+    encode: impl Fn(C, &[u8]) -> Vec<u8>,
+) -> Option<(C, Vec<u8>)> {
+    let mut results = codecs.into_iter().map(|codec| (codec, encode(codec, plain)));
+    results.find(|(_, body)| plain.len() <= expansion_limit(body.len()))
+}
+
 /// Speed over size: the producer compresses on its own critical path.
 const ZSTD_LEVEL: i32 = 1;
 

@@ -30,6 +30,10 @@ pub const BATCH_FREE_EXPANSION: usize = 4 << 20;
 /// Size limit of a response with records or with a page of a list. By default, gRPC clients accept messages of
 /// up to 4 MiB.
 pub const RESPONSE_MAX_BYTES: usize = 3 << 20;
+/// Maximum size of a chunk file.
+pub const CHUNK_MAX_BYTES: u64 = 128 << 20;
+/// Maximum number of chunks in a partition. Each checkpoint contains their list.
+pub const PARTITION_MAX_CHUNKS: usize = 32_768;
 /// Maximum number of partitions in a topic.
 pub const TOPIC_MAX_PARTITIONS: u32 = 10_000;
 /// Maximum number of replicas of a partition.

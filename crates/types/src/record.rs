@@ -5,11 +5,13 @@
 
 mod find;
 pub mod kafka;
+mod key;
 mod locate;
 mod parts;
 
 pub use find::{find_header, find_key, find_shared_header, find_value};
-pub use locate::{Located, locate};
+pub use key::RecordKey;
+pub use locate::{Located, locate, sparse_body};
 pub use parts::{Parts, add_bytes, add_header, add_number, field, headers, places, without};
 
 use crate::limits;
@@ -74,6 +76,11 @@ pub trait Visit<'a> {
         let _ = (index, carried);
     }
 
+    /// A record has no key. An empty key is a key.
+    fn missing_key(&mut self, index: u32) {
+        let _ = index;
+    }
+
     /// Receives the timestamp delta of each record in a native body.
     fn timestamp_delta(&mut self, delta: i64) {
         let _ = delta;
@@ -116,12 +123,13 @@ fn check_record<'a>(record: &'a [u8], index: u32, visit: &mut impl Visit<'a>) ->
             return Err(WalkError::RecordTooLarge { index, bytes });
         }
     }
-    let (mut headers, mut timestamp_delta) = (0usize, 0);
+    let (mut headers, mut timestamp_delta, mut has_key) = (0usize, 0, false);
     let mut cursor = Cursor { bytes: record, at: 0 };
     while let Some((field, value)) = cursor.field()? {
         match (field, value) {
             (field::OFFSET_DELTA, _) => return Err(WalkError::OffsetDelta { index }),
             (field::TIMESTAMP_DELTA, Value::Number(delta)) => timestamp_delta = delta as i64,
+            (field::KEY, Value::Bytes(_)) => has_key = true,
             (field::HEADER, header) => {
                 headers += 1;
                 if let Value::Bytes(header) = header
@@ -136,6 +144,9 @@ fn check_record<'a>(record: &'a [u8], index: u32, visit: &mut impl Visit<'a>) ->
         if headers > limits::RECORD_MAX_HEADERS {
             return Err(WalkError::TooManyHeaders { index });
         }
+    }
+    if !has_key {
+        visit.missing_key(index);
     }
     visit.timestamp_delta(timestamp_delta);
     Ok(())

@@ -1,7 +1,9 @@
 //! Kafka batches: every batch that passes validation can be converted for gRPC clients, and back.
 
+use bytes::Bytes;
 use flotilla_types::record::kafka::{self, Builder, Codec, testing};
 use flotilla_types::record::{Parts, places};
+use flotilla_types::{BatchHeader, Offset, StoredBatch, Term};
 
 /// The input is a batch from its magic byte on. Its CRC is corrected, so that mutations reach the records.
 pub fn run(data: &[u8]) {
@@ -11,7 +13,7 @@ pub fn run(data: &[u8]) {
         return;
     }
     let mut count = 0;
-    for piece in kafka::to_native(&batch.header, &batch.body, 1).expect("a valid batch converts") {
+    for piece in stored(batch.header, batch.body).convert().expect("a valid batch converts") {
         assert!(piece.header.verify(&piece.body));
         for range in places(&piece.body).expect("a converted body is valid") {
             Parts::read(&piece.body[range]).expect("a converted record is valid");
@@ -22,6 +24,17 @@ pub fn run(data: &[u8]) {
         assert_eq!(records.as_deref(), Ok(&piece.body[..]));
     }
     assert_eq!(count, batch.header.record_count);
+}
+
+pub(crate) fn stored(header: BatchHeader, body: Bytes) -> StoredBatch {
+    StoredBatch {
+        base_offset: Offset(0),
+        last_offset_delta: None,
+        term: Term(1),
+        append_time: 1,
+        header,
+        body,
+    }
 }
 
 /// One batch in each encoding.

@@ -6,6 +6,7 @@
 
 pub mod batches;
 pub mod calls;
+pub mod chunks;
 pub mod entries;
 pub mod files;
 pub mod filters;
@@ -34,6 +35,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "entries", run: entries::run, seeds: seeds::entries },
     Target { name: "snapshots", run: snapshots::run, seeds: seeds::snapshots },
     Target { name: "files", run: files::run, seeds: seeds::files },
+    Target { name: "chunks", run: chunks::run, seeds: chunks::seeds },
     Target { name: "settings", run: settings::run, seeds: seeds::settings },
     Target { name: "filters", run: filters::run, seeds: filters::seeds },
     Target { name: "kafka_requests", run: kafka_requests::run, seeds: kafka_requests::seeds },

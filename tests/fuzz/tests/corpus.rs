@@ -82,6 +82,11 @@ fn files() {
 }
 
 #[test]
+fn chunks() {
+    over_corpus("chunks");
+}
+
+#[test]
 fn settings() {
     over_corpus("settings");
 }

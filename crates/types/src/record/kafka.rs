@@ -10,12 +10,15 @@ mod error;
 mod header;
 mod records;
 pub mod testing;
+mod thin;
 
 pub use build::{Builder, commit_marker, prefix};
 pub use codec::Codec;
-pub use convert::{decode, from_native, to_native, to_records};
+pub(crate) use convert::to_native;
+pub use convert::{decode, from_native, to_records};
 pub use error::Error;
 pub use header::NO_TIMESTAMP;
+pub(crate) use thin::thin;
 
 use super::Visit;
 use crate::batch::{Batch, BatchHeader};
@@ -67,7 +70,7 @@ pub fn is_compressed(body: &[u8]) -> bool {
     codec(body).is_ok_and(|codec| codec != Codec::None)
 }
 
-/// Validates a produced body in one pass over its records, and reports their `traceparent` headers to `visit`.
+/// Validates a produced body in one pass over its records, and reports missing keys and `traceparent` headers to `visit`.
 pub fn walk(body: &[u8], visit: &mut impl for<'a> Visit<'a>) -> Result<Summary, Error> {
     let header = Header::read(body)?;
     let computed = crc32c::crc32c(&body[CRC_END..]);
@@ -82,6 +85,9 @@ pub fn walk(body: &[u8], visit: &mut impl for<'a> Visit<'a>) -> Result<Summary, 
         let index = record.index;
         if record.offset_delta != index {
             return Err(Error::OffsetDelta { index, delta: record.offset_delta });
+        }
+        if record.key.is_none() {
+            visit.missing_key(index);
         }
         max_timestamp = max_timestamp.max(record.timestamp);
         let mut id = None;

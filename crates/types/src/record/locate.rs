@@ -1,6 +1,6 @@
-//! Finds the offset and the byte range of each record in a body.
+//! Finds the offset and the byte range of each record in a body, and builds bodies with gaps.
 
-use super::{Cursor, RECORDS_FIELD, Value, WalkError, field};
+use super::{Cursor, RECORDS_FIELD, Value, WalkError, add_bytes, add_number, field, without};
 use crate::offset::{Offset, RecordOffsets, batch_end};
 use std::ops::Range;
 
@@ -34,6 +34,17 @@ pub fn locate(
         return Err(cursor.malformed("a last record that is not at the end of the batch"));
     }
     Ok(records)
+}
+
+/// Builds an uncompressed body from some `records` of the body `plain`. Each gets an `offset_delta`.
+pub fn sparse_body(plain: &[u8], base_offset: Offset, records: &[&Located]) -> Result<Vec<u8>, WalkError> {
+    let mut body = Vec::new();
+    for located in records {
+        let mut bytes = without(&plain[located.bytes.clone()], |number, _| number == field::OFFSET_DELTA)?;
+        add_number(&mut bytes, field::OFFSET_DELTA, (located.offset.get() - base_offset.get()) as i64);
+        add_bytes(&mut body, RECORDS_FIELD, &bytes);
+    }
+    Ok(body)
 }
 
 fn offset_delta(record: &[u8]) -> Result<Option<i64>, WalkError> {

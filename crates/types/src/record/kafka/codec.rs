@@ -1,4 +1,4 @@
-//! Decompression of Kafka records, bounded by [`expansion_limit`].
+//! Compression of Kafka records. Decompression is bounded by [`expansion_limit`].
 
 use super::error::Error;
 use crate::batch::Compression;
@@ -28,6 +28,24 @@ pub enum Codec {
 impl Codec {
     /// All codecs, indexed by their number.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
+
+    /// Snappy uses the raw format.
+    pub(super) fn compress(self, plain: &[u8]) -> Vec<u8> {
+        match self {
+            Self::None => plain.to_vec(),
+            Self::Gzip => {
+                let mut out = Vec::new();
+                let mut encoder = flate2::bufread::GzEncoder::new(plain, flate2::Compression::fast());
+                encoder.read_to_end(&mut out).expect("writing to memory cannot fail");
+                out
+            }
+            Self::Snappy => {
+                snap::raw::Encoder::new().compress_vec(plain).expect("the input is smaller than 4 GiB")
+            }
+            Self::Lz4 => compression::compress(Compression::Lz4, plain),
+            Self::Zstd => compression::compress(Compression::Zstd, plain),
+        }
+    }
 
     pub(super) fn decompress(self, input: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
         let plain = match self {

@@ -19,39 +19,67 @@ use crate::time::TimestampMs;
 
 /// A converted batch has at most this many bytes, or one record, to fit gRPC clients' message size limits.
 const PIECE_MAX_BYTES: usize = 1 << 20;
-/// The most bytes that a record's tag and length take in a body.
-const RECORD_OVERHEAD: usize = 5;
+/// The most bytes that a record's tag, length and offset delta take in a body.
+const RECORD_OVERHEAD: usize = 11;
 
-/// Converts a stored Kafka batch to consecutive, uncompressed native batches, each with its checksum.
-pub fn to_native(header: &BatchHeader, body: &[u8], append_time: TimestampMs) -> Result<Vec<Batch>, Error> {
-    let mut pieces = Vec::new();
-    let (mut count, mut piece) = (0u32, Vec::<u8>::new());
-    let base_timestamp = for_each_native(body, append_time, |record| {
-        let is_full = piece.len() + record.len() + RECORD_OVERHEAD > PIECE_MAX_BYTES;
-        if count == limits::BATCH_MAX_RECORDS || (count > 0 && is_full) {
-            pieces.push((std::mem::take(&mut count), std::mem::take(&mut piece)));
+/// A native body with some of the records of a Kafka batch.
+#[derive(Default)]
+struct Piece {
+    /// Its offsets, relative to the Kafka batch.
+    start: u32,
+    end: u32,
+    count: u32,
+    body: Vec<u8>,
+}
+
+impl Piece {
+    fn push(&mut self, offset_delta: u32, record: &mut Vec<u8>) {
+        let delta = offset_delta.saturating_sub(self.start);
+        if delta != self.count {
+            add_number(record, field::OFFSET_DELTA, delta.into());
         }
-        add_bytes(&mut piece, RECORDS_FIELD, record);
-        count += 1;
+        add_bytes(&mut self.body, RECORDS_FIELD, record);
+        self.end = self.start + delta + 1;
+        self.count += 1;
+    }
+}
+
+/// Converts a stored Kafka batch to uncompressed native batches. Each starts at the end of the previous one, and comes
+/// with its last offset delta if it has gaps.
+pub(crate) fn to_native(
+    header: &BatchHeader,
+    body: &[u8],
+    append_time: TimestampMs,
+) -> Result<Vec<(Batch, Option<u32>)>, Error> {
+    let (mut pieces, mut piece) = (Vec::new(), Piece::default());
+    let base_timestamp = for_each_native(body, append_time, |offset_delta, record| {
+        let is_full = piece.body.len() + record.len() + RECORD_OVERHEAD > PIECE_MAX_BYTES;
+        if piece.count == limits::BATCH_MAX_RECORDS || (piece.count > 0 && is_full) {
+            let next = Piece { start: piece.end, ..Piece::default() };
+            pieces.push(std::mem::replace(&mut piece, next));
+        }
+        piece.push(offset_delta, record);
     })?;
-    pieces.push((count, piece));
-    let mut batches = Vec::with_capacity(pieces.len());
-    let mut producer = header.producer;
-    for (record_count, piece) in pieces {
-        let header = BatchHeader { record_count, base_timestamp, producer, ..*header };
-        batches.push(Batch { header: header.with_checksum(&piece), body: piece.into_boxed_slice().into() });
-        producer = producer.map(|stamp| ProducerStamp {
-            base_sequence: Sequence(stamp.base_sequence.get() + u64::from(record_count)),
+    pieces.push(piece);
+    let batches = pieces.into_iter().map(|Piece { start, end, count, body }| {
+        let producer = header.producer.map(|stamp| ProducerStamp {
+            base_sequence: Sequence(stamp.base_sequence.get().wrapping_add(start.into())),
             ..stamp
         });
-    }
-    Ok(batches)
+        let header = BatchHeader { record_count: count, base_timestamp, producer, ..*header };
+        let batch = Batch { header: header.with_checksum(&body), body: body.into_boxed_slice().into() };
+        (batch, (end - start).checked_sub(1).filter(|last| *last >= count))
+    });
+    Ok(batches.collect())
 }
 
 /// Replaces the content of `out` with a Kafka body's records as one native body. Returns its base timestamp.
 pub fn decode(body: &[u8], append_time: TimestampMs, out: &mut Vec<u8>) -> Result<TimestampMs, Error> {
     out.clear();
-    for_each_native(body, append_time, |record| add_bytes(out, RECORDS_FIELD, record))
+    let mut piece = Piece { body: std::mem::take(out), ..Piece::default() };
+    let decoded = for_each_native(body, append_time, |offset_delta, record| piece.push(offset_delta, record));
+    *out = piece.body;
+    decoded
 }
 
 /// Like [`decode`], for a caller that does not read timestamps.
@@ -61,11 +89,11 @@ pub fn to_records(body: &[u8]) -> Result<Vec<u8>, Error> {
     Ok(records)
 }
 
-/// Passes each record to `emit` as a `flotilla.v1.Record`. Returns the base of their timestamp deltas.
+/// Passes each offset delta and `flotilla.v1.Record` to `emit`. Returns the base of the timestamp deltas.
 fn for_each_native(
     body: &[u8],
     append_time: TimestampMs,
-    mut emit: impl FnMut(&[u8]),
+    mut emit: impl FnMut(u32, &mut Vec<u8>),
 ) -> Result<TimestampMs, Error> {
     let header = Header::read(body)?;
     // A native base timestamp must be positive, because 0 stands for the append time.
@@ -75,9 +103,6 @@ fn for_each_native(
     let mut native = Vec::new();
     while let Some(record) = records.read()? {
         native.clear();
-        if record.offset_delta != record.index {
-            add_number(&mut native, field::OFFSET_DELTA, record.offset_delta.into());
-        }
         let delta = record.timestamp.unwrap_or(append_time).saturating_sub(base_timestamp);
         if delta != 0 {
             add_number(&mut native, field::TIMESTAMP_DELTA, delta);
@@ -91,7 +116,7 @@ fn for_each_native(
         for &(key, value) in records.headers() {
             add_header(&mut native, &String::from_utf8_lossy(key), value.unwrap_or_default());
         }
-        emit(&native);
+        emit(record.offset_delta, &mut native);
     }
     Ok(base_timestamp)
 }

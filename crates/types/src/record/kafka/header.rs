@@ -17,7 +17,7 @@ pub(super) const MAGIC: u8 = 2;
 /// Kafka's value for a missing timestamp.
 pub const NO_TIMESTAMP: TimestampMs = -1;
 
-const CODEC_MASK: u16 = 0x07;
+pub(super) const CODEC_MASK: u16 = 0x07;
 pub(super) const LOG_APPEND_TIME: u16 = 0x08;
 pub(super) const TRANSACTIONAL: u16 = 0x10;
 pub(super) const CONTROL: u16 = 0x20;

@@ -71,6 +71,10 @@ impl<'a> Records<'a> {
         Ok(Some(Record { index, offset_delta, timestamp, key, value }))
     }
 
+    pub fn unread_bytes(&self) -> usize {
+        self.input.rest.len()
+    }
+
     /// The headers of the record that was read last.
     pub fn headers(&self) -> &[RecordHeader<'a>] {
         &self.headers

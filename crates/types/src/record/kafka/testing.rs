@@ -3,12 +3,9 @@
 use super::build::{Builder, prefix};
 use super::codec::{Codec, XERIAL_MAGIC};
 use super::header::{HEADER_LEN, Header, PREFIX_LEN, TRANSACTIONAL};
-use crate::batch::Compression;
-use crate::compression::compress;
 use crate::offset::Offset;
 use crate::time::TimestampMs;
 use bytes::Bytes;
-use std::io::Read;
 
 /// A batch in wire form. `producer` is the id, the epoch and the base sequence.
 pub fn batch(values: &[&str], timestamp: TimestampMs, producer: Option<(i64, i16, i32)>) -> Bytes {
@@ -33,27 +30,14 @@ pub fn framed(body: &[u8]) -> Bytes {
 
 /// Compresses the records of an uncompressed body. Snappy uses the raw format.
 pub fn compressed(body: &[u8], codec: Codec) -> Vec<u8> {
-    let plain = &body[HEADER_LEN..];
-    let records = match codec {
-        Codec::None => plain.to_vec(),
-        Codec::Gzip => {
-            let mut out = Vec::new();
-            let mut encoder = flate2::bufread::GzEncoder::new(plain, flate2::Compression::fast());
-            encoder.read_to_end(&mut out).expect("writing to memory cannot fail");
-            out
-        }
-        Codec::Snappy => snappy(plain),
-        Codec::Lz4 => compress(Compression::Lz4, plain),
-        Codec::Zstd => compress(Compression::Zstd, plain),
-    };
-    with_records(body, codec, &records)
+    with_records(body, codec, &codec.compress(&body[HEADER_LEN..]))
 }
 
 /// Compresses the records of an uncompressed body with Snappy, in the Java client's format.
 pub fn xerial(body: &[u8]) -> Vec<u8> {
     let mut records = XERIAL_MAGIC.to_vec();
     records.extend_from_slice(&[0, 0, 0, 1, 0, 0, 0, 1]);
-    for block in body[HEADER_LEN..].chunks(32 << 10).map(snappy) {
+    for block in body[HEADER_LEN..].chunks(32 << 10).map(|plain| Codec::Snappy.compress(plain)) {
         records.extend_from_slice(&(block.len() as u32).to_be_bytes());
         records.extend(block);
     }
@@ -75,8 +59,4 @@ pub(super) fn with_header(mut body: Vec<u8>, change: impl FnOnce(&mut Header)) -
         header.write(&mut body);
     }
     body
-}
-
-fn snappy(plain: &[u8]) -> Vec<u8> {
-    snap::raw::Encoder::new().compress_vec(plain).expect("the input is smaller than 4 GiB")
 }

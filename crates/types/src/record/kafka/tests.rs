@@ -56,9 +56,10 @@ fn converted_batches_respect_the_native_limits() {
     for (values, counts) in [(vec![""; 10_001], [10_000, 1]), (vec![large.as_str(); 3], [2, 1])] {
         let stored = parse(&batch(&values, 1000, Some((7, 0, 5)))).unwrap();
         let pieces = to_native(&stored.header, &stored.body, APPENDED).unwrap();
-        assert_eq!(pieces.iter().map(|piece| piece.header.record_count).collect::<Vec<_>>(), counts);
-        assert_eq!(pieces[1].header.producer.unwrap().base_sequence.get(), 4 + values.len() as u64);
-        for Batch { header, body } in pieces {
+        assert_eq!(pieces.iter().map(|(piece, _)| piece.header.record_count).collect::<Vec<_>>(), counts);
+        assert_eq!(pieces[1].0.header.producer.unwrap().base_sequence.get(), 4 + values.len() as u64);
+        for (Batch { header, body }, last_offset_delta) in pieces {
+            assert_eq!(last_offset_delta, None);
             assert!(header.verify(&body));
             record::walk(&body, header.record_count, &mut |_: u32, _: &[u8]| {}).unwrap();
         }
