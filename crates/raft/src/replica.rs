@@ -204,6 +204,7 @@ pub(crate) fn progress_of(machine: &machine::Shard) -> Progress {
         progress.high_watermark = partition.next_offset();
         progress.last_stable = partition.last_stable_offset();
         progress.log_start = partition.log_start();
+        progress.entries_start = partition.entries_start();
     }
     progress
 }

@@ -42,6 +42,8 @@ pub struct Progress {
     pub last_stable: Offset,
     /// First offset that is kept.
     pub log_start: Offset,
+    /// The first offset that is read from the log. Earlier records are in chunks.
+    pub entries_start: Offset,
     /// The hash chain after the last entry.
     pub chain: u128,
 }

@@ -5,6 +5,8 @@ use super::transactions::ended;
 use crate::recovery::RecoveryPlan;
 use crate::testing::context;
 use crate::testing::sealing::seal_log;
+use bytes::Bytes;
+use flotilla_machine::Command;
 use flotilla_types::{ChunkId, NodeId, ShardId};
 
 /// `orders` on all of these nodes, with a chunk for each of `a`, `b` and `c`, and `d` in the log.
@@ -47,6 +49,25 @@ async fn chunks_that_no_survivor_has_are_reported_and_skipped() {
         fixture.lose(&[3]).await;
         fixture.assert_records("orders", records).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_without_its_seal_is_a_reported_loss() {
+    let (mut fixture, orders, _) = with_chunks(&[1, 2, 3]).await;
+    fixture.refuse_records(3, true);
+    fixture.produce("orders", "e").await;
+    let leader = fixture.leader(orders).await;
+    leader.core.shard(orders).unwrap().propose(Command::Checkpoint { now: 0 }, Bytes::new()).await.unwrap();
+    // This batch stays in the log, and keeps node 3 from receiving the seal after it.
+    fixture.begin(&["orders"], "t").await;
+    let chunk = seal_log(&leader, orders).await;
+    let survivor = fixture.cluster.broker(NodeId(3)).core.shard(orders).unwrap();
+    fixture.cluster.until("the snapshot", |_| survivor.progress().high_watermark == chunk.end).await;
+    fixture.lose(&[1, 2]).await;
+    fixture.refuse_records(3, false);
+    assert_eq!(lost_ranges(&fixture.recover(&[1, 2]).await), [(3, 5)]);
+    fixture.produce("orders", "x").await;
+    fixture.assert_records("orders", "abcx").await;
 }
 
 #[tokio::test(start_paused = true)]
