@@ -1,5 +1,9 @@
 //! The damaged log entries of this node. Readers add them and wait, and `repair` removes them.
 
+mod chunks;
+
+pub(crate) use chunks::{Change, ChunkNotices};
+
 use flotilla_types::{LogIndex, Monotonic, ShardId};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -493,6 +493,7 @@ mod tests {
             logs_ahead: Vec::new(),
             past_retention: Vec::new(),
             version: String::new(),
+            incomplete: BTreeSet::new(),
         };
         BTreeMap::from([(report.node, report)])
     }

@@ -3,6 +3,7 @@
 //! A leader reads the membership, then confirms its copy of the controller, and changes the membership only if it is
 //! still the same. Each step therefore uses a replica set that is at least as new as that of the step before.
 
+mod chunks;
 mod copies;
 mod step;
 
@@ -162,7 +163,7 @@ impl Mover {
                     Action::Step(step) => execute(&admin, &shard, &membership, &step).await,
                     Action::Report => {
                         let confirmed =
-                            tokio::time::timeout(STEP_TIMEOUT, confirmed_report(&shard, &set)).await;
+                            tokio::time::timeout(STEP_TIMEOUT, confirmed_report(&admin, &shard, &set)).await;
                         confirmed.ok().flatten().map_or(Outcome::Failed, Outcome::Confirmed)
                     }
                 };
@@ -207,6 +208,10 @@ impl Mover {
 }
 
 async fn execute(admin: &Admin, shard: &Shard, membership: &Membership, step: &Step) -> Outcome {
+    if !chunks::may_execute(admin, shard, membership, step).await {
+        tracing::debug!(shard = %shard.id(), %step, "replica change is waiting for chunks to be copied");
+        return Outcome::Failed;
+    }
     let executed = async {
         match step {
             Step::Change(change) => shard.change_membership(membership, change).await,
@@ -229,9 +234,12 @@ async fn execute(admin: &Admin, shard: &Shard, membership: &Membership, step: &S
 
 /// The membership after a read barrier. A deposed leader could otherwise report the removal of a replica that its
 /// successor has added.
-async fn confirmed_report(shard: &Shard, set: &ReplicaSet) -> Option<MembershipReport> {
+async fn confirmed_report(admin: &Admin, shard: &Shard, set: &ReplicaSet) -> Option<MembershipReport> {
     shard.read_barrier().await.ok()?;
     let membership = Some(shard.membership()).filter(|membership| is_unreported(set, membership))?;
+    if !chunks::may_report(admin, shard, set, &membership).await {
+        return None;
+    }
     let Membership { voters, learners, .. } = membership;
     Some(MembershipReport { shard: shard.id(), version: set.version, voters, learners })
 }

@@ -1,6 +1,6 @@
 //! What the shards of this node make known, for all its parts.
 
-use crate::damage::DamagedEntries;
+use crate::damage::{ChunkNotices, DamagedEntries};
 use crate::events::Events;
 use flotilla_machine::queue::Resolved;
 use flotilla_types::{NodeId, ShardId};
@@ -22,6 +22,7 @@ pub(crate) struct Notices {
     /// Shards in which corrupt data was found before this start, and why.
     pub earlier_damage: Mutex<BTreeMap<ShardId, String>>,
     pub damaged_entries: DamagedEntries,
+    pub chunks: ChunkNotices,
     pub resolutions: Resolutions,
     /// Replicas that lost what they had acknowledged, and why.
     pub reverted: Mutex<BTreeMap<(ShardId, NodeId), String>>,

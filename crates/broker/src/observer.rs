@@ -4,6 +4,7 @@
 //! blocks: it runs on the shards' own tasks.
 
 use crate::config::Config;
+use crate::damage::Change;
 use crate::fetch::{Deliveries, Noted};
 use crate::metrics::Metrics;
 use crate::notices::Notices;
@@ -110,6 +111,12 @@ impl Observer for BrokerObserver {
             if let Outcome::TransactionEnded { resolved, .. } = entry.outcome {
                 resolved.iter().for_each(|resolved| self.notices.resolutions.push(shard, resolved));
             }
+            if matches!(
+                entry.command,
+                Some(Command::Seal(_) | Command::DropChunks { .. } | Command::Trim { .. })
+            ) {
+                self.notices.chunks.notify(shard, Change::State);
+            }
         }
         let batches = batch.iter().filter_map(|entry| {
             let row = entry.index.first()?;
@@ -117,7 +124,9 @@ impl Observer for BrokerObserver {
                 self.deliveries.note(shard, noted);
             }
             match entry.command {
-                Some(Command::Append(append)) => Some(FetchedBatch::new(row, append, entry.payload.clone())),
+                Some(Command::Append(append)) => {
+                    Some(FetchedBatch::new(row, append.batch, entry.payload.clone()))
+                }
                 _ => None,
             }
         });
@@ -139,11 +148,14 @@ impl Observer for BrokerObserver {
             }
             self.groups.nudge();
             self.transactions.work.notify_one();
+        } else {
+            self.notices.chunks.notify(shard, Change::State);
         }
     }
 
     fn installed(&self, shard: ShardId) {
         self.tail.forget(shard);
+        self.notices.chunks.notify(shard, Change::State);
     }
 
     fn broken(&self, shard: ShardId, why: &str) {

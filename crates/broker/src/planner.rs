@@ -152,7 +152,9 @@ async fn balance(admin: &Admin, now: Monotonic, online_since: &BTreeMap<NodeId, 
         .filter_map(|(leader, state)| {
             let wanted = placed.get(&state.shard)?.replicas.clone();
             let is_damaged = |node: &NodeId| {
-                reports.get(node).is_some_and(|report| report.suspect.contains_key(&state.shard))
+                reports.get(node).is_some_and(|report| {
+                    report.suspect.contains_key(&state.shard) || report.incomplete.contains(&state.shard)
+                })
             };
             let caught_up = state
                 .replicas

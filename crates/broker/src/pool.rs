@@ -26,7 +26,7 @@ pub struct PoolFull(pub usize);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WhenFull {
     Reject,
-    /// Only for work that holds a produce permit, which bounds it.
+    /// Only for work that has a bound of its own, such as a produce permit.
     Wait,
 }
 

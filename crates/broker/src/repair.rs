@@ -23,9 +23,8 @@ use crate::admin::{self, Admin};
 use crate::core::Core;
 use crate::forward::{Component, Handler, Peers};
 use flotilla_store::Store;
-use flotilla_types::{LogId, Monotonic, NodeId, ShardId};
+use flotilla_types::{LogId, Monotonic, ShardId};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -88,28 +87,6 @@ impl Repairer {
     /// The last entry that this node's replica has applied, if it has started.
     fn applied(&self, shard: ShardId) -> Option<LogId> {
         self.shard(shard)?.progress().applied
-    }
-
-    /// The nodes that the controller has assigned the shard to.
-    fn placement(&self, shard: ShardId) -> BTreeSet<NodeId> {
-        let routes = self.routes();
-        let placed = routes.placed().filter(|placed| placed.shard == shard);
-        placed.flat_map(|placed| placed.replicas.iter().copied()).collect()
-    }
-
-    /// The other nodes that may have a copy of an entry. During a move, a leaving replica may have the only one.
-    fn other_replicas(&self, shard: ShardId) -> BTreeSet<NodeId> {
-        let mut nodes = self.placement(shard);
-        if let Some(set) = self.admin.replica_set(shard) {
-            nodes.extend(set.members.iter().map(|member| member.id.node));
-        }
-        if let Some(running) = self.shard(shard) {
-            nodes.extend(running.membership().replicas().map(|replica| replica.node));
-        } else if shard == ShardId::CONTROLLER {
-            nodes.extend(self.transport.peers());
-        }
-        nodes.remove(&self.info.id);
-        nodes
     }
 }
 

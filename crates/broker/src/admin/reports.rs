@@ -71,6 +71,9 @@ pub(crate) struct NodeReport {
     /// The version of its build. Absent from older nodes.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub version: String,
+    /// Its replicas that lack a listed chunk. Only in a report on all shards.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub incomplete: BTreeSet<ShardId>,
 }
 
 impl NodeReport {
@@ -106,7 +109,9 @@ impl Admin {
         let past_retention = serving.flat_map(|shard| {
             self.past_retention(shard).into_iter().map(|(group, records)| (shard.id(), group, records))
         });
+        let incomplete = led.iter().filter(|shard| shards.is_none() && !shard.missing_chunks().is_empty());
         NodeReport {
+            incomplete: incomplete.map(|shard| shard.id()).collect(),
             past_retention: past_retention.collect(),
             node: self.info.id,
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -162,6 +167,7 @@ impl Admin {
             last_stable,
             high_watermark,
             size_bytes,
+            compaction: shard.read(|state| state.partition().and_then(super::compaction::Compacted::of)),
         })
     }
 

@@ -1,4 +1,4 @@
-//! Checks whether every shard keeps a caught-up majority if some nodes stop.
+//! Checks whether every shard keeps a caught-up majority if some nodes stop. A replica that lacks chunks has not caught up.
 
 use super::nodes::check_count;
 use super::partitions::Role;
@@ -42,7 +42,10 @@ impl Admin {
         let led: BTreeMap<ShardId, &StateDto> =
             reports.values().flat_map(|report| &report.led).map(|state| (state.shard, state)).collect();
         let stays = |id: ShardId, node: &NodeId| {
-            !nodes.contains(node) && reports.get(node).is_some_and(|report| !report.broken.contains_key(&id))
+            !nodes.contains(node)
+                && reports.get(node).is_some_and(|report| {
+                    !report.broken.contains_key(&id) && !report.incomplete.contains(&id)
+                })
         };
 
         let mut problems = Vec::new();

@@ -4,8 +4,10 @@
 use crate::admin::Admin;
 use crate::admin::copies::{CopyProgress, Demand, Grant, Leases, ReserveCopies};
 use crate::admin::load::record_bytes;
+use crate::chunks::{listed, missing_on};
 use crate::forward::Component;
 use flotilla_machine::controller::{MemberState, ReplicaSet};
+use flotilla_machine::partitions::Partition;
 use flotilla_raft::Shard;
 use flotilla_types::error::Describe;
 use flotilla_types::{Monotonic, NodeId, Reason, ReplicaId, ShardId};
@@ -35,6 +37,22 @@ struct Transfer {
     is_healing: bool,
 }
 
+impl Transfer {
+    /// A learner that still copies chunks keeps its slot and its rate limit.
+    async fn count_chunks(&mut self, admin: &Admin) {
+        let Some(shard) = admin.shard(self.shard) else { return };
+        let chunks = listed(&shard);
+        let missing = missing_on(admin, self.to, self.shard, &chunks).await;
+        for chunk in chunks {
+            if missing.as_ref().is_none_or(|missing| missing.contains(&chunk.id)) {
+                self.is_caught_up = false;
+            } else {
+                self.copied_bytes += chunk.bytes;
+            }
+        }
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Sample {
     at: Monotonic,
@@ -58,7 +76,8 @@ impl CopyScheduler {
         let mut routes = self.admin.watch_routes();
         loop {
             routes.mark_unchanged();
-            let transfers = self.transfers();
+            let mut transfers = self.transfers();
+            self.count_chunks(&mut transfers).await;
             self.schedule(&transfers).await;
             self.record_progress(&transfers);
             tokio::time::sleep(INTERVAL).await;
@@ -79,6 +98,14 @@ impl CopyScheduler {
         }
         transfers.sort_by_key(|transfer| !transfer.is_healing);
         transfers
+    }
+
+    async fn count_chunks(&self, transfers: &mut [Transfer]) {
+        let mut requests = Vec::new();
+        for transfer in transfers.iter_mut().filter(|transfer| transfer.is_started) {
+            requests.push(transfer.count_chunks(&self.admin));
+        }
+        join_all(requests).await;
     }
 
     async fn schedule(&mut self, transfers: &[Transfer]) {
@@ -167,6 +194,7 @@ impl CopyScheduler {
 fn transfers_of(shard: &Shard, set: &ReplicaSet) -> Vec<Transfer> {
     let membership = shard.membership();
     let bytes = record_bytes(shard);
+    let log_bytes = shard.read(|state| state.partition().map_or(0, Partition::log_bytes));
     let caught_up =
         if membership.learners.is_empty() { BTreeSet::new() } else { shard.caught_up(&membership) };
     let is_healing = set.members.iter().any(|member| member.state == MemberState::Rebuilding);
@@ -177,7 +205,7 @@ fn transfers_of(shard: &Shard, set: &ReplicaSet) -> Vec<Transfer> {
             shard: shard.id(),
             to: id.node,
             bytes,
-            copied_bytes: (bytes as f64 * share) as u64,
+            copied_bytes: (log_bytes as f64 * share) as u64,
             can_start: membership.on(id.node).is_none(),
             is_started,
             is_caught_up: caught_up.contains(id),

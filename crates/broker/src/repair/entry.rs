@@ -10,6 +10,7 @@ use crate::admin;
 use crate::core::Serving;
 use crate::damage::CONTROLLER_REMEDY;
 use crate::forward::{Component, Wire, declare_request};
+use crate::replicas::other_replicas;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use flotilla_machine::Command;
@@ -168,7 +169,7 @@ impl Repairer {
         damaged: &Damaged,
     ) -> Option<(LogRow, Precondition)> {
         let mut responses = FuturesUnordered::new();
-        for node in self.other_replicas(shard) {
+        for node in other_replicas(&self.admin, shard) {
             responses.push(self.send(node, FetchEntry { shard, index }));
         }
         while let Some(response) = responses.next().await {

@@ -8,6 +8,7 @@ use super::Repairer;
 use crate::admin::moves::RebuildReplica;
 use crate::damage::{is_chain_mismatch, is_corruption};
 use crate::forward::{Component, Wire, declare_request};
+use crate::replicas::placement;
 use flotilla_store::ReplicaRecord;
 use flotilla_types::{FeatureLevel, LogIndex, Monotonic, Mutant, NodeId, ReplicaId, ShardId, planted};
 use futures::future::join_all;
@@ -148,7 +149,7 @@ impl Repairer {
 
     /// The voters that the controller has recorded. A stopped replica's own membership may be outdated.
     fn voters(&self, shard: ShardId) -> BTreeSet<NodeId> {
-        let Some(set) = self.admin.replica_set(shard) else { return self.placement(shard) };
+        let Some(set) = self.admin.replica_set(shard) else { return placement(&self.admin, shard) };
         set.members.iter().filter(|member| member.is_voter).map(|member| member.id.node).collect()
     }
 
@@ -163,6 +164,7 @@ impl Repairer {
         let running = self.shard(shard)?;
         let is_damaged = running.broken().is_some()
             || self.notices.damaged_entries.first(shard).is_some()
+            || !running.missing_chunks().is_empty()
             || self.suspect_shards().contains_key(&shard);
         if is_damaged || !running.leadership().voters.contains(&self.info.id) {
             return None;

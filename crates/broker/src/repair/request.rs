@@ -37,7 +37,7 @@ pub struct ScrubbedReplica {
     pub node: NodeId,
     /// Bytes that passed their checksums.
     pub checked_bytes: u64,
-    /// Entries that were replaced with a copy from another replica.
+    /// Entries and chunks that were replaced with a copy from another replica.
     pub repaired_entries: u64,
     /// The damage that remains.
     pub damage: Option<String>,

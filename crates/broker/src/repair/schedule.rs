@@ -76,6 +76,7 @@ impl Repairer {
             next = slice.next;
         }
         let is_reported = self.notices.damaged_entries.first(shard).is_some()
+            || self.notices.chunks.unrepaired().contains_key(&shard)
             || self.suspects.lock().contains_key(&shard)
             || self.notices.broken.lock().contains_key(&shard);
         if is_clean || is_reported {

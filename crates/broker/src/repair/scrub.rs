@@ -4,8 +4,9 @@
 //! continues, and a read from a purged position starts at the first retained entry.
 
 use super::Repairer;
+use crate::chunks::is_listed;
 use flotilla_store::{ReadError, Store};
-use flotilla_types::{LogId, LogIndex, Monotonic, Offset, ShardId};
+use flotilla_types::{Chunk, ChunkId, LogId, LogIndex, Monotonic, Offset, ShardId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,6 +21,9 @@ const READ_ROWS: usize = 4096;
 const INDEX_ROW_BYTES: usize = 64;
 /// Each read counts at least this much against the rate limit, for its seek.
 const READ_COST_MIN: usize = 16 << 10;
+/// How long a scrub waits for the repair of a chunk, which then continues in the background.
+const CHUNK_REPAIR_TIMEOUT: Duration = Duration::from_secs(4);
+const CHUNK_REPAIR_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Where a scrub continues. Shards are scrubbed in the order of their ids.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +49,11 @@ enum Position {
         next: LogIndex,
     },
     State,
+    /// At `byte` of the first chunk that ends after `next`.
+    Chunks {
+        next: Offset,
+        byte: u64,
+    },
 }
 
 /// The result of one slice.
@@ -108,18 +117,23 @@ impl Repairer {
         let unrepaired = self.notices.damaged_entries.unrepaired().remove(&shard);
         let suspect = self.suspects.lock().get(&shard).cloned();
         let broken = self.notices.broken.lock().get(&shard).cloned();
-        unrepaired.or(suspect).or(broken)
+        let chunk = self.notices.chunks.suspects(shard).into_keys().next();
+        let chunk = chunk.map(|id| format!("chunk {id} is missing or damaged, and has not been copied yet"));
+        unrepaired.or(suspect).or(broken).or(chunk)
     }
 
     /// Performs one read, and returns the next position in the shard.
     async fn scrub_step(&self, position: Position, scrubbed: &mut ScrubbedShard) -> Option<Position> {
+        if let Position::Chunks { next, byte } = position {
+            return self.scrub_chunk(next, byte, scrubbed).await;
+        }
         let (shard, applied) = (scrubbed.shard, self.applied(scrubbed.shard));
         let read = self.with_store(move |store| read_at(store, shard, position, applied)).await;
         let bytes = if let Ok(Ok((bytes, _))) = &read { *bytes } else { 0 };
         self.charge_read(bytes);
         scrubbed.bytes += bytes as u64;
         let error = match read {
-            Ok(Ok((_, next))) => return next,
+            Ok(Ok((_, next))) => return next.or_else(|| self.chunk_position(shard, Offset(0))),
             Ok(Err(error)) => error,
             // The pool is full.
             Err(_) => return Some(position),
@@ -138,6 +152,51 @@ impl Repairer {
         tracing::error!(%shard, %error, "cannot scrub the rest of a replica");
         scrubbed.damage = Some(error.to_string());
         None
+    }
+
+    fn chunk_from(&self, shard: ShardId, from: Offset) -> Option<Chunk> {
+        self.shard(shard)?.read(|state| state.partition()?.chunks().iter_from(from).next().copied())
+    }
+
+    fn chunk_position(&self, shard: ShardId, next: Offset) -> Option<Position> {
+        self.chunk_from(shard, next).map(|_| Position::Chunks { next, byte: 0 })
+    }
+
+    /// Reads one range of a chunk, and returns the next position.
+    async fn scrub_chunk(&self, next: Offset, byte: u64, scrubbed: &mut ScrubbedShard) -> Option<Position> {
+        let shard = scrubbed.shard;
+        let chunk = self.chunk_from(shard, next)?;
+        // Compaction may have replaced the chunk with a shorter one.
+        let byte = if byte < chunk.bytes { byte } else { 0 };
+        let read =
+            self.with_store(move |store| store.chunks().read_bytes(shard, &chunk, byte, READ_BYTES)).await;
+        let bytes = if let Ok(Ok(bytes)) = &read { bytes.len() } else { 0 };
+        self.charge_read(bytes);
+        scrubbed.bytes += bytes as u64;
+        let byte = byte + bytes as u64;
+        if matches!(read, Ok(Err(_))) {
+            scrubbed.repaired += u64::from(self.repair_chunk(shard, chunk.id).await);
+        } else if byte < chunk.bytes {
+            return Some(Position::Chunks { next, byte });
+        }
+        self.chunk_position(shard, chunk.end)
+    }
+
+    /// Returns whether the chunk is intact again. Does not wait for one that was known to be missing, because a new
+    /// replica may lack thousands.
+    async fn repair_chunk(&self, shard: ShardId, id: ChunkId) -> bool {
+        let notices = &self.notices.chunks;
+        if notices.is_suspect(shard, id) {
+            return false;
+        }
+        notices.report(shard, id);
+        let resolved = async {
+            while notices.is_suspect(shard, id) {
+                tokio::time::sleep(CHUNK_REPAIR_INTERVAL).await;
+            }
+        };
+        let is_resolved = tokio::time::timeout(CHUNK_REPAIR_TIMEOUT, resolved).await.is_ok();
+        is_resolved && self.shard(shard).is_some_and(|shard| is_listed(&shard, id))
     }
 
     /// Waits until the next read is allowed. Returns false if the slice ends first.
@@ -196,6 +255,8 @@ fn read_at(
                 None => (0, Some(Position::State)),
             }
         }
+        // Chunks are not rows: see `scrub_chunk`.
+        Position::Chunks { .. } => (0, None),
         Position::State => {
             // Damage in the last entry is reported by its repair.
             match store.shard_marks(shard) {

@@ -295,6 +295,14 @@ async fn every_request_follows_its_retry_rule() {
     table.one_node::<crate::repair::rebuild::GetIntegrity>(&*broker.repairer).await;
     table.one_node::<crate::repair::request::ScrubNode>(&*broker.repairer).await;
 
+    table.one_node::<crate::chunks::transfer::ReadChunk>(&*broker.chunks).await;
+    table.one_node::<crate::chunks::stage::PullChunks>(&*broker.chunks).await;
+    table.one_node::<crate::chunks::stage::DiscardChunks>(&*broker.chunks).await;
+    table.one_node::<crate::chunks::survey::GetMissingChunks>(&*broker.chunks).await;
+    table.one_node::<crate::recovery::lost_chunks::ListChunks>(&*broker.admin).await;
+    table.one_node::<crate::recovery::lost_chunks::CheckChunks>(&*broker.admin).await;
+    table.one_node::<crate::recovery::lost_chunks::CollectChunk>(&*broker.admin).await;
+
     assert!(table.wrong.is_empty(), "{:#?}", table.wrong);
     assert_covers_all_requests(&table.covered);
 }

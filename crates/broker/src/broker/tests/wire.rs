@@ -27,6 +27,7 @@ fn requests_and_responses_keep_their_bytes() {
     samples.queues();
     samples.events();
     samples.repair();
+    samples.chunks();
     samples.recovery();
     samples.schemas();
     samples.relay();
@@ -436,6 +437,29 @@ impl Samples {
         let scrubbed = json!({"shard": 1024, "bytes": 4096, "repaired": 1, "damage": "checksum"});
         let slice = json!({"shards": [scrubbed], "next": cursor, "remaining": 2});
         self.add("Scrub", of::<ScrubNode>(json!({"shards": [1024], "from": cursor})), slice);
+    }
+
+    fn chunks(&mut self) {
+        use crate::chunks::{stage, survey, transfer};
+        use crate::recovery::lost_chunks::{CheckChunks, CollectChunk, ListChunks};
+        let id = json!({"term": 3, "number": 2});
+        let chunk = json!({
+            "id": id, "start": 5, "end": 9, "first_append_time": 10, "last_append_time": 11, "max_timestamp": 12,
+            "bytes": 300, "records": 2, "hash": 7, "oldest_tombstone": 13,
+        });
+        let read = json!({"shard": 1024, "chunk": chunk, "position": 64, "charge_to": 2});
+        self.add("ReadChunk", of::<transfer::ReadChunk>(read), json!({"bytes": "AQID", "throttle_ms": 8}));
+        let pull =
+            json!({"shard": 1024, "replica": {"node": 2, "generation": 1}, "leader": 1, "chunks": [chunk]});
+        self.add("PullChunks", of::<stage::PullChunks>(&pull), "Synced");
+        self.add("PullChunks.Copying", of::<stage::PullChunks>(&pull), json!({"Copying": {"bytes": 64}}));
+        self.add("PullChunks.Failed", of::<stage::PullChunks>(pull), json!({"Failed": "why"}));
+        let ids = json!({"shard": 1024, "chunks": [id]});
+        self.add("DiscardChunks", of::<stage::DiscardChunks>(&ids), Value::Null);
+        self.add("MissingChunks", of::<survey::GetMissingChunks>(ids), [id]);
+        self.add("ListChunks", of::<ListChunks>(json!({"shard": 1024, "from": 5})), [&chunk]);
+        self.add("CheckChunks", of::<CheckChunks>(json!({"shard": 1024, "chunks": [chunk]})), [&chunk]);
+        self.add("CollectChunk", of::<CollectChunk>(json!({"shard": 1024, "chunk": chunk, "from": 2})), 300);
     }
 
     fn recovery(&mut self) {
