@@ -74,6 +74,17 @@ impl<'a> Authentication<'a> {
         self.authenticator.login_timeout()
     }
 
+    /// Completes only if a required login does not succeed within its time limit.
+    pub async fn login_expired(&self) -> ConnectionError {
+        if let Some(limit) = self.pending_login() {
+            tokio::time::sleep(limit).await;
+            if self.pending_login().is_some() {
+                return ConnectionError::TimedOut("authenticate", limit);
+            }
+        }
+        std::future::pending().await
+    }
+
     /// Whether the next frame is a SASL message without a Kafka header.
     pub fn expects_raw(&self) -> bool {
         self.state.lock().is_raw

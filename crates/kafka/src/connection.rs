@@ -79,17 +79,25 @@ impl Service {
         let (started, in_flight) = mpsc::channel(IN_FLIGHT_MAX);
         let (completed, responses) = mpsc::channel(IN_FLIGHT_MAX);
         // When a stage ends, the earlier stages stop, and the later ones finish their queues.
-        let (reading, completing, writing) = tokio::join!(
-            connection.read_requests(&mut reader, started, shutdown).inspect(|_| connection.end_waits()),
-            connection.complete_requests(in_flight, completed),
-            write_responses(&mut writer, responses),
-        );
+        let stages = async {
+            let (reading, completing, writing) = tokio::join!(
+                connection.read_requests(&mut reader, started, shutdown).inspect(|_| connection.end_waits()),
+                connection.complete_requests(in_flight, completed),
+                write_responses(&mut writer, responses),
+            );
+            reading.and(completing).and(writing)
+        };
+        let result = tokio::select! {
+            biased;
+            error = connection.authentication.login_expired() => Err(error),
+            result = stages => result,
+        };
         let close = async {
             writer.shutdown().await?;
             tokio::io::copy_buf(&mut reader, &mut tokio::io::sink()).await
         };
         tokio::time::timeout(LINGER, close).await.ok();
-        reading.and(completing).and(writing).inspect_err(|error| {
+        result.inspect_err(|error| {
             self.metrics.connection_errors.get_or_create(&ReasonLabel { reason: error.reason() }).inc();
         })
     }
@@ -108,8 +116,6 @@ impl<'a> Connection<'a> {
     ) -> Result<(), ConnectionError> {
         let service = self.service;
         let mut shutdown = pin!(shutdown);
-        let login_timeout = self.authentication.pending_login().unwrap_or_default();
-        let mut login_deadline = pin!(tokio::time::sleep(login_timeout));
         let mut throttle = Duration::ZERO;
         loop {
             let needs_login = self.authentication.pending_login().is_some();
@@ -125,9 +131,6 @@ impl<'a> Connection<'a> {
                 () = &mut shutdown => None,
                 () = started.closed() => None,
                 () = self.authentication.ended() => return Err(ConnectionError::Unauthenticated),
-                () = &mut login_deadline, if needs_login => {
-                    return Err(ConnectionError::TimedOut("authenticate", login_timeout));
-                }
                 next = next => next?,
             };
             let Some((frame, reservation)) = next else { return Ok(()) };

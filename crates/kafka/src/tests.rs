@@ -4,6 +4,7 @@ mod access;
 mod admin;
 mod batches;
 mod budget;
+mod compaction;
 mod configs;
 mod connection;
 mod consumers;
@@ -36,6 +37,8 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 const TOPIC: &str = "orders";
+/// The capacity of a connection in each direction.
+const STREAM_BYTES: usize = 3000;
 
 async fn until(condition: impl Fn() -> bool) {
     let reached = async {
@@ -77,7 +80,7 @@ struct Client {
 
 impl Client {
     fn connect(service: impl Into<Arc<Service>>, authenticator: impl Authenticator + 'static) -> Self {
-        let (stream, accepted) = tokio::io::duplex(3000);
+        let (stream, accepted) = tokio::io::duplex(STREAM_BYTES);
         let mut client = Self {
             service: service.into(),
             stream,

@@ -228,6 +228,29 @@ async fn size_and_time_are_limited_before_authentication() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_login_deadline_applies_to_a_client_that_does_not_read() {
+    let (_node, first) = start().await;
+    let response_bytes = {
+        let mut client = Tokens::connect(&first);
+        client.send(4, &ApiVersionsRequest::default()).await;
+        size_of::<u32>() + client.read_frame().await.len()
+    };
+    // One response does not fit. The node then waits for a request, for a free slot, or only for the write.
+    for (queued, ends_input) in [(0, false), (5, false), (0, true)] {
+        let mut client = Tokens::connect(&first);
+        for _ in 0..=super::STREAM_BYTES / response_bytes + queued {
+            client.send(4, &ApiVersionsRequest::default()).await;
+        }
+        if ends_input {
+            client.stream.shutdown().await.unwrap();
+        }
+        let served = timeout(LOGIN_TIMEOUT + SECOND, client.served.join_next()).await.unwrap();
+        let error = served.unwrap().unwrap().unwrap_err();
+        assert_eq!(error.to_string(), "client did not authenticate within 5s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_session_ends_with_its_token_unless_it_is_renewed() {
     let (_node, first) = start().await;
     let (mut expiring, mut renewed) = (session(&first, "1").await, session(&first, "2").await);
