@@ -19,6 +19,7 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{self, BrokerId, MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::{BTreeMap, HashSet};
+use std::time::Duration;
 
 pub(super) const LAYOUT: &[Field] = &[
     field("topics", Structs(TOPIC)),
@@ -30,6 +31,10 @@ const TOPIC: &[Field] = &[field("topic_id", Fixed(16)).since(10), field("name", 
 
 /// The number of topics that one request creates. The others are reported as unknown, and clients retry.
 const CREATE_MAX: usize = 32;
+
+/// How long an unreachable node remains in the list of brokers. librdkafka looks for a new group coordinator only after
+/// a failed connection attempt, up to 10 s apart, and stops connecting to a node that is not listed.
+const OUTAGE_GRACE: Duration = Duration::from_secs(30);
 
 /// Kafka's `AclOperation` codes with the permission that each requires. 10 and 11 describe and alter configs.
 const CLUSTER_OPERATIONS: &[(u8, Operation)] = &[
@@ -102,7 +107,9 @@ pub(super) async fn metadata(
     }
     // Every node forwards requests to the controller.
     let controller = routes.controller.map(|(node, _)| node).filter(|node| brokers.contains_key(node));
-    let brokers = brokers.into_values().map(|node| {
+    let is_recent = |id: &NodeId| found.silences.get(id).is_none_or(|silence| *silence < OUTAGE_GRACE);
+    let listed = routes.nodes.keys().copied().filter(|id| brokers.contains_key(id) || is_recent(id));
+    let listed = listed.filter_map(|id| Endpoint::find(routes, id)).map(|node| {
         MetadataResponseBroker::default()
             .with_node_id(node.id)
             .with_host(node.host)
@@ -113,7 +120,7 @@ pub(super) async fn metadata(
         .with_throttle_time_ms(call.throttle_ms())
         .with_cluster_id(Some(StrBytes::from_string(service.broker.cluster().to_string())))
         .with_controller_id(ids::broker_id(controller.unwrap_or(own)))
-        .with_brokers(brokers.collect()))
+        .with_brokers(listed.collect()))
 }
 
 fn resolve(call: &Call<'_>, topic: &MetadataRequestTopic) -> Result<TopicName, Error> {

@@ -111,6 +111,26 @@ async fn a_follower_redirects_to_the_leader() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unreachable_node_is_listed_for_a_grace_period_without_a_role() {
+    let mut cluster = Cluster::start(3, |_| {}).await;
+    let (leader, mut client) = connect_to_cluster(&cluster, false).await;
+    cluster.kill(leader);
+    until(|| !client.service.broker.routes().nodes[&leader].online).await;
+    let dead = crate::ids::broker_id(leader);
+    for (wait_seconds, is_listed) in [(0, true), (25, true), (6, false)] {
+        tokio::time::sleep(Duration::from_secs(wait_seconds)).await;
+        let response = client.call(12, &metadata_request(&[TOPIC])).await;
+        assert_eq!(response.brokers.iter().any(|node| node.node_id == dead), is_listed);
+        assert_eq!(response.brokers.len(), 2 + usize::from(is_listed));
+        assert_ne!(response.controller_id, dead);
+        let partition = &response.topics[0].partitions[0];
+        assert_ne!(partition.leader_id, dead);
+        assert!(!partition.isr_nodes.contains(&dead));
+        assert_eq!(partition.offline_replicas, [dead]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn every_version_finds_the_coordinator() {
     let (node, mut client) = start().await;
     let key = flotilla_broker::CoordinatorKey::Group("billing");
