@@ -10,6 +10,7 @@ use crate::ids;
 use flotilla_broker::admin::{CreateTopic, Topic};
 use flotilla_types::NodeId;
 use flotilla_types::limits::{REPLICATION_MAX, TOPIC_MAX_PARTITIONS};
+use flotilla_types::topic::TopicSettings;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
@@ -94,7 +95,8 @@ fn parse(requested: &CreatableTopic, validate_only: bool) -> Result<CreateTopic,
         let null = || Error::new(Code::InvalidConfig, format!("config {name:?} has a null value"));
         configs.push((name, Change::Set(config.value.as_deref().ok_or_else(null)?)));
     }
-    let edit = topic::edit(&BTreeMap::new(), &configs).map_err(|why| Error::new(Code::InvalidConfig, why))?;
+    let edit = topic::edit(&TopicSettings::default(), &BTreeMap::new(), &configs)
+        .map_err(|why| Error::new(Code::InvalidConfig, why))?;
     let replication_factor =
         count("replication factor", requested.replication_factor.into(), REPLICATION_MAX)
             .map_err(|why| Error::new(Code::InvalidReplicationFactor, why))?;
