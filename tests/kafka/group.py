@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from threading import Event
 
-from clients import Client
+from clients import CONSUMER_PROTOCOL_CLIENTS, Client
 from history import History
 from nodes import Nodes
 from rows import FIRST_TIMESTAMP, PARTITIONS, Row
@@ -61,11 +61,19 @@ class Group:
     def balance(self) -> None:
         def is_balanced() -> bool:
             owners = self.owners()
-            sizes = [len(owned) for owned in owners.values()]
+            sizes = [len(owners.get(name, ())) for name in self.members]
             assigned = sorted(partition for owned in owners.values() for partition in owned)
-            return owners.keys() == self.members.keys() and assigned == list(range(PARTITIONS)) and max(sizes) - min(sizes) <= 1
+            if assigned != list(range(PARTITIONS)) or max(sizes) - min(sizes) > 1:
+                return False
+            return owners.keys() == self.members.keys() or self._is_reconciled()
 
         self.wait(is_balanced)
+
+    def _is_reconciled(self) -> bool:
+        """With KIP-848, librdkafka does not report an empty first assignment, so only the coordinator knows of it."""
+        if self.client not in CONSUMER_PROTOCOL_CLIENTS.values():
+            return False
+        return [member["state"] for member in self.query("describe --members")] == ["STABLE"] * len(self.members)
 
     def next_row(self) -> Row:
         offset, partition = divmod(len(self.sent), PARTITIONS)
