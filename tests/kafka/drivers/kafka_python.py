@@ -8,6 +8,7 @@ from typing import Any
 
 from kafka import ConsumerRebalanceListener, KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition
 from kafka.coordinator.assignors.cooperative_sticky import CooperativeStickyAssignor
+from kafka.errors import KafkaConnectionError, UnknownBrokerIdError
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
 from credentials import Credentials
@@ -57,6 +58,7 @@ class KafkaPython:
 
     def transactions(self, topic: str, transactional_id: str, timeout_ms: int) -> Transactions:
         producer = KafkaProducer(**self._connection(), transactional_id=transactional_id, transaction_timeout_ms=timeout_ms)
+        _retry_unsent_requests(producer)
         producer.init_transactions()
 
         def send(records: list[tuple[int, bytes]]) -> None:
@@ -82,6 +84,24 @@ class KafkaPython:
     def _connection(self) -> dict[str, Any]:
         provider = type("Provider", (AbstractTokenProvider,), {"token": lambda _: self.credentials.token})
         return {"bootstrap_servers": self.bootstrap, **python_options(self.credentials, provider())}
+
+
+def _retry_unsent_requests(producer: Any) -> None:
+    """Corrects a bug in kafka-python 3.0.13 that no broker can avoid.
+
+    If a coordinator is unreachable, `await_ready` raises an error. The sender retries its request only if the method returns
+    false, and otherwise drops it, so the caller blocks forever.
+    """
+    client = producer._sender._client
+    original = client.await_ready
+
+    def await_ready(node: object, timeout_ms: int) -> bool:
+        try:
+            return bool(original(node, timeout_ms))
+        except (KafkaConnectionError, UnknownBrokerIdError):
+            return False
+
+    client.await_ready = await_ready
 
 
 if __name__ == "__main__":
