@@ -2,7 +2,7 @@
 
 admin RETENTION_MS     creates and alters the topic, prints its partition count and configs, and deletes it (KafkaJS, sarama)
 produce CODEC          sends the rows on stdin idempotently as they arrive, and prints their offsets in input order
-consume OFFSET COUNT   prints COUNT committed rows, reading both partitions from OFFSET without a group
+consume OFFSET COUNT   prints COUNT committed rows, reading both partitions from OFFSET without a group (KafkaJS: in a new group)
 offset TIMESTAMP       prints the offset of a time in partition 0; -2 is the start and -1 the end
 member NAME GROUP MODE consumes in a group and commits until stdin ends. MODE is eager, cooperative, or static with the
                        instance id NAME. history.py describes the output. The session lasts 10 s, or 2 min if static
@@ -29,6 +29,7 @@ from rows import CODECS
 
 INSTALLED = Path(os.environ["FLOTILLA_TEST_KAFKA_CLIENTS"])
 JAVA_VERSIONS = ("3.9.1", "4.3.1")
+JAVA_OPTIONS = ("-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 # With "lost", a library distinguishes lost partitions from revoked ones.
 # With "member-fencing", it sends the group member with the offsets of a transaction (KIP-447).
 FEATURES = frozenset({*CODECS, "consume", "cooperative", "static", "lost", "member-fencing"})
@@ -79,9 +80,9 @@ class Client:
                 process.kill()
 
 
-def java(version: str, main: str) -> Client:
+def java(version: str, main: str, *options: str) -> Client:
     directory = INSTALLED / f"java-{version}"
-    return Client(["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", f"{directory}:{directory}/*", main])
+    return Client(["java", *JAVA_OPTIONS, *options, "-cp", f"{directory}:{directory}/*", main])
 
 
 def _python(module: str, features: frozenset[str] = FEATURES) -> Client:

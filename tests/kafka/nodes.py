@@ -27,10 +27,13 @@ class Nodes(Cluster):
         self.control("up")
         self.cli("cluster health --exit-when-healthy --timeout 2m")
 
-    def create_topic(self) -> str:
+    def create_topic(self, options: str = "") -> str:
         topic = uuid.uuid4().hex
-        self.cli(f"topic create {topic} --partitions {PARTITIONS}")
+        self.cli(f"topic create {topic} --partitions {PARTITIONS} {options}")
         return topic
+
+    def compact(self, topic: str) -> None:
+        self.cli(f"topic compact {topic} --wait")
 
     def kill_leader(self, topic: str) -> None:
         self.control("kill", self.leader(topic))

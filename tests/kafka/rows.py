@@ -42,6 +42,24 @@ def sample(count: int) -> list[Row]:
     return rows
 
 
+def updates() -> list[Row]:
+    """Returns the first records of a new topic. Compaction leaves gaps, empty keys and values, and a tombstone at the end."""
+    pairs: list[tuple[bytes, bytes | None]] = []
+    for number in range(20):
+        pairs += [(b"updated", b"%d" % number), (b"key-%d" % number, b"value" * 100)]
+    pairs += [(b"key-3", None), (b"key-4", None), (b"key-4", b"again"), (b"key-5", b""), (b"", b"value"), (b"key-19", None)]
+    return [
+        Row(partition, offset, FIRST_TIMESTAMP + 10 * offset, key, value, [("tag", b"%d" % offset)])
+        for offset, (key, value) in enumerate(pairs)
+        for partition in range(PARTITIONS)
+    ]
+
+
+def compacted(rows: list[Row]) -> list[Row]:
+    """Returns the last row of each key, by partition."""
+    return sorted({(row.partition, row.key): row for row in rows}.values())
+
+
 def by_partition(rows: list[Row]) -> list[Row]:
     """Keeps the order within each partition, so that a comparison detects reordering."""
     return sorted(rows, key=lambda row: row.partition)

@@ -7,14 +7,14 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 from credentials import Credentials
 from drivers import main
 from drivers.member import Member
 from drivers.security import librdkafka_settings
 from drivers.transactions import Batch, Transactions
-from rows import PARTITIONS, Row
+from rows import PARTITIONS, Row, by_partition
 
 TIMEOUT_SECONDS = 120
 BATCH_RECORDS = 500
@@ -24,7 +24,7 @@ BATCH_RECORDS = 500
 class Confluent:
     bootstrap: str
     topic: str
-    credentials: Credentials
+    credentials: Credentials = field(default_factory=Credentials)
     settings: dict[str, Any] = field(default_factory=dict)
 
     def produce(self, codec: str, rows: Iterable[Row]) -> list[int]:
@@ -56,8 +56,29 @@ class Confluent:
             for _ in range(count):
                 m: Any = consumer.poll(TIMEOUT_SECONDS)
                 assert m is not None, "timed out"
-                assert m.error() is None, m.error()
-                yield Row(m.partition(), m.offset(), m.timestamp()[1], m.key(), m.value(), m.headers() or [])
+                yield _row(m)
+
+    def scan(self, partitions: int = PARTITIONS) -> list[Row]:
+        """Returns the committed rows by partition. The consumer must reach the end of each partition."""
+        rows, unfinished = [], set(range(partitions))
+        with closing(self._consumer({"enable.partition.eof": True, "fetch.wait.max.ms": 10})) as consumer:
+            consumer.assign([TopicPartition(self.topic, partition, OFFSET_BEGINNING) for partition in unfinished])
+            while unfinished:
+                m: Any = consumer.poll(TIMEOUT_SECONDS)
+                assert m is not None, f"did not reach the end of partitions {unfinished}"
+                if m.error() and m.error().code() == KafkaError._PARTITION_EOF:
+                    unfinished.discard(m.partition())
+                else:
+                    rows.append(_row(m))
+        return by_partition(rows)
+
+    def has_open_transaction(self) -> bool:
+        """Whether partition 0 has records beyond its last stable offset."""
+        ends = []
+        for isolation in ("read_uncommitted", "read_committed"):
+            with closing(self._consumer({"isolation.level": isolation})) as consumer:
+                ends.append(consumer.get_watermark_offsets(TopicPartition(self.topic, 0), TIMEOUT_SECONDS)[1])
+        return ends[0] > ends[1]
 
     def member(self, member: Member) -> None:
         with closing(self._member(member, {"enable.auto.offset.store": False})) as consumer:
@@ -126,12 +147,19 @@ class Confluent:
             settings["partition.assignment.strategy"] = "cooperative-sticky" if member.mode == "cooperative" else "range"
         return Consumer(self.config(settings | overrides))
 
-    def _consumer(self) -> Consumer:
+    def _consumer(self, overrides: dict[str, Any] | None = None) -> Consumer:
         # The library requires a group id even if the consumer never joins.
-        return Consumer(self.config({"group.id": "unused", "enable.auto.commit": False, "check.crcs": True}))
+        return Consumer(
+            self.config({"group.id": "unused", "enable.auto.commit": False, "check.crcs": True, **(overrides or {})})
+        )
 
     def config(self, settings: dict[str, Any]) -> dict[str, Any]:
         return {"bootstrap.servers": self.bootstrap, **librdkafka_settings(self.credentials), **settings, **self.settings}
+
+
+def _row(m: Any) -> Row:
+    assert m.error() is None, m.error()
+    return Row(m.partition(), m.offset(), m.timestamp()[1], m.key(), m.value(), m.headers() or [])
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-<!-- The libraries of Driver.java, and Kafka's tools. scripts/prepare-kafka sets kafka.version. -->
+<!-- The libraries of Driver.java, and Kafka's tools and applications. scripts/prepare-kafka sets kafka.version. -->
 <project>
   <modelVersion>4.0.0</modelVersion>
   <groupId>flotilla</groupId><artifactId>kafka-tests</artifactId><version>1</version><packaging>pom</packaging>
@@ -7,4 +7,14 @@
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-tools</artifactId><version>${kafka.version}</version></dependency>
     <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>${kafka.version}</version></dependency>
   </dependencies>
+  <profiles><profile>
+    <id>applications</id>
+    <dependencies>
+      <dependency><groupId>org.apache.kafka</groupId><artifactId>kafka-streams</artifactId><version>${kafka.version}</version></dependency>
+      <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-runtime</artifactId><version>${kafka.version}</version></dependency>
+      <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-file</artifactId><version>${kafka.version}</version></dependency>
+      <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-mirror</artifactId><version>${kafka.version}</version></dependency>
+      <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>1.7.36</version></dependency>
+    </dependencies>
+  </profile></profiles>
 </project>

@@ -1,4 +1,5 @@
 // The driver of KafkaJS. tests/kafka/clients.py describes the commands.
+const { randomUUID } = require("node:crypto");
 const { once } = require("node:events");
 const { readFileSync } = require("node:fs");
 const { createInterface } = require("node:readline");
@@ -22,6 +23,7 @@ const kafka = new Kafka({
 });
 
 const decode = (text) => (text === "-" ? null : Buffer.from(text.slice(1), "hex"));
+const encode = (bytes) => (bytes === null ? "-" : `x${bytes.toString("hex")}`);
 
 function parse(line) {
   const [partition, , timestamp, key, value, ...rest] = line.split(" ");
@@ -51,6 +53,27 @@ async function produce(codec) {
   await flush();
   await producer.disconnect();
   console.log(offsets.join("\n"));
+}
+
+function format(partition, { offset, timestamp, key, value, headers }) {
+  const pairs = Object.entries(headers).flatMap(([name, values]) => [values].flat().map((bytes) => `${name} ${encode(bytes)}`));
+  return [partition, offset, timestamp, encode(key), encode(value), ...pairs].join(" ");
+}
+
+async function consume(offset, count) {
+  const consumer = kafka.consumer({ groupId: randomUUID(), ...MEMBER });
+  await consumer.connect();
+  await consumer.subscribe({ topic, fromBeginning: true });
+  await new Promise((resolve, reject) => {
+    async function eachMessage({ partition, message }) {
+      console.log(format(partition, message));
+      if (--count === 0) resolve();
+    }
+    consumer.on(consumer.events.CRASH, ({ payload }) => reject(payload.error));
+    consumer.run({ eachMessage }).catch(reject);
+    for (const partition of [0, 1]) consumer.seek({ topic, partition, offset });
+  });
+  await consumer.disconnect();
 }
 
 async function member(name, groupId) {
@@ -140,4 +163,4 @@ async function admin(retention) {
   await client.disconnect();
 }
 
-({ produce, member, transact, copy, offset, admin })[command](...args);
+({ produce, consume, member, transact, copy, offset, admin })[command](...args);

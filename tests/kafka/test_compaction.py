@@ -1,0 +1,52 @@
+"""Every client reads a compacted topic to its end, across gaps within and between batches."""
+
+import pytest
+
+from clients import CLIENTS, Client
+from drivers.confluent import Confluent
+from nodes import Nodes
+from rows import PARTITIONS, Row, by_partition, compacted, parse, updates
+
+Topic = tuple[str, list[Row]]
+
+
+@pytest.fixture(params=["tombstones", "final-gap"])
+def topic(nodes: Nodes, request: pytest.FixtureRequest) -> Topic:
+    """Returns a compacted topic with batches of both APIs, and its remaining rows."""
+    name, rows = nodes.create_topic("--cleanup compact"), updates()
+    kafka, remaining = Confluent(nodes.bootstrap, name), compacted(rows)
+    # Nothing remains of the first batch of each partition.
+    kafka.produce("none", rows[:PARTITIONS])
+    kafka.produce("gzip", rows[PARTITIONS:30])
+    nodes.write(name, rows[30:60])
+    nodes.compact(name)
+    kafka.produce("none", rows[60:])
+    nodes.compact(name)
+    if request.param == "final-gap":
+        nodes.cli(f"topic update {name} --tombstone-retention 1ms")
+        remaining = [row for row in remaining if row.value is not None]
+        while len(kafka.scan()) > len(remaining):
+            nodes.compact(name)
+    assert kafka.scan() == remaining
+    return name, remaining
+
+
+@pytest.mark.parametrize("client", CLIENTS)
+def test_a_consumer_reads_the_remaining_records_and_then_new_ones(nodes: Nodes, topic: Topic, client: str) -> None:
+    name, remaining = topic
+    added = [row._replace(offset=row.offset + 1, value=b"new") for row in updates()[-PARTITIONS:]]
+    with CLIENTS[client].start(nodes.bootstrap, name, "consume", 0, len(remaining + added)) as consumer:
+        assert consumer.stdout
+        lines = [consumer.stdout.readline() for _ in remaining]
+        nodes.write(name, added)
+        lines += consumer.stdout
+    assert by_partition(list(map(parse, lines))) == by_partition(remaining + added)
+
+
+@pytest.mark.parametrize("isolation", ["read_committed", "read_uncommitted"])
+def test_kcat_reaches_the_end_from_every_offset(nodes: Nodes, topic: Topic, isolation: str) -> None:
+    name, remaining = topic
+    kcat = Client(["kcat", "-b", nodes.bootstrap, "-C", "-t", name, "-p0", "-e", "-f", "%o\n", "-Xfetch.wait.max.ms=10"])
+    for start in range(updates()[-1].offset + 1):
+        expected = [str(row.offset) for row in remaining if row.partition == 0 and row.offset >= start]
+        assert kcat.run("-o", start, f"-Xisolation.level={isolation}") == expected
